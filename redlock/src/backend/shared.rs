@@ -19,6 +19,7 @@ pub(crate) mod dispatch;
 pub(crate) mod endpoint;
 pub(crate) mod failure;
 pub(crate) mod handshake;
+pub(crate) mod main_key;
 pub(crate) mod marker_change;
 pub(crate) mod marker_text;
 #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]

@@ -3,11 +3,9 @@
 //! The main key of a lock is `prefix:name`. All other keys begin with a lead of their own. A main key that
 //! would begin so is escaped.
 
+use crate::backend::shared::main_key;
 use crate::id::LockName;
 
-/// All keys of ours begin like this, except main keys.
-const LEAD: &[u8] = b"#redlock:";
-const ESCAPED: &[u8] = b"#redlock:esc:";
 const AUXILIARY: &[u8] = b"#redlock:aux:";
 const SAID: &[u8] = b"#redlock:said:";
 /// The key of the common ceiling, which no fencing counter exceeds.
@@ -27,11 +25,7 @@ pub(super) struct Keys {
 
 impl Keys {
     pub(super) fn of(prefix: &str, name: &LockName) -> Self {
-        let plain = match prefix {
-            "" => name.as_bytes().to_vec(),
-            prefix => [prefix.as_bytes(), b":", name.as_bytes()].concat(),
-        };
-        let main = escaped(plain);
+        let main = main_key::main(prefix, name);
         Self { counter: [AUXILIARY, &main].concat(), said: [SAID, &main].concat(), main }
     }
 }
@@ -41,23 +35,13 @@ impl Keys {
 pub(super) fn listed(prefix: &str) -> Vec<u8> {
     match prefix {
         "" => AUXILIARY.to_vec(),
-        prefix => escaped([prefix.as_bytes(), b":"].concat()),
+        prefix => main_key::escaped(main_key::plain(prefix, b"")),
     }
 }
 
 /// The name that such a key belongs to.
 pub(super) fn name_of(prefix: &str, key: &[u8]) -> Option<LockName> {
-    let main = if prefix.is_empty() { key.strip_prefix(AUXILIARY)? } else { key };
-    let plain = main.strip_prefix(ESCAPED).unwrap_or(main);
-    let name = match prefix {
-        "" => plain,
-        prefix => plain.strip_prefix(prefix.as_bytes())?.strip_prefix(b":")?,
-    };
-    LockName::new(name).ok()
-}
-
-fn escaped(plain: Vec<u8>) -> Vec<u8> {
-    if plain.starts_with(LEAD) { [ESCAPED, &plain].concat() } else { plain }
+    main_key::name_of(prefix, if prefix.is_empty() { key.strip_prefix(AUXILIARY)? } else { key })
 }
 
 #[cfg(test)]

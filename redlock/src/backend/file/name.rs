@@ -1,5 +1,6 @@
 //! From the name of a lock to the name of its file.
 
+use crate::backend::shared::main_key;
 use crate::backend::shared::url::percent_decode;
 use crate::id::LockName;
 
@@ -20,8 +21,7 @@ pub(super) struct Key {
 
 impl Key {
     pub(super) fn new(prefix: &str, name: &[u8]) -> Self {
-        let separator: &[u8] = if prefix.is_empty() { b"" } else { b":" };
-        let bytes = [prefix.as_bytes(), separator, name].concat();
+        let bytes = main_key::plain(prefix, name);
         let mut text = String::with_capacity(bytes.len());
         for (at, &byte) in bytes.iter().enumerate() {
             let is_plain = byte.is_ascii_alphanumeric() || b"-_=@+,:".contains(&byte);
@@ -59,12 +59,7 @@ impl Key {
 
 /// The name whose key has this text. `None`: it has another prefix.
 pub(super) fn name_of(prefix: &str, text: &str) -> Option<LockName> {
-    let name = percent_decode(text).0;
-    let name = match prefix {
-        "" => &name[..],
-        prefix => name.strip_prefix(prefix.as_bytes())?.strip_prefix(b":")?,
-    };
-    LockName::new(name).ok()
+    main_key::name_in_plain(prefix, &percent_decode(text).0)
 }
 
 fn hex(digit: u8) -> char {

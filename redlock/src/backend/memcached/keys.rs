@@ -7,11 +7,9 @@
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use sha2::{Digest, Sha256};
 
+use crate::backend::shared::main_key::{ESCAPED, LEAD, plain};
 use crate::id::{Incarnation, LockName};
 
-/// All keys of ours begin like this, except plain main keys.
-const LEAD: &[u8] = b"#redlock:";
-const ESCAPED: &[u8] = b"#redlock:esc:";
 const HASHED: &[u8] = b"#redlock:sha:";
 const AUXILIARY: &[u8] = b"#redlock:aux:";
 const AUXILIARY_OF_LONG: &[u8] = b"#redlock:aux#";
@@ -32,10 +30,7 @@ const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 /// The key that holds the owner token.
 pub(super) fn main(prefix: &str, name: &LockName) -> Vec<u8> {
-    let plain = match prefix {
-        "" => name.as_bytes().to_vec(),
-        prefix => [prefix.as_bytes(), b":", name.as_bytes()].concat(),
-    };
+    let plain = plain(prefix, name.as_bytes());
     let fits = plain.iter().all(|&byte| byte > b' ' && byte != 0x7f);
     if fits && plain.len() <= LONGEST && !plain.starts_with(LEAD) {
         return plain;

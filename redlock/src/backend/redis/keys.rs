@@ -5,11 +5,8 @@
 
 use fred::util::redis_keyslot;
 
-use crate::id::LockName;
+pub(super) use crate::backend::shared::main_key::{escaped, main, name_of};
 
-/// All keys of ours begin like this, except main keys.
-const LEAD: &[u8] = b"#redlock:";
-const ESCAPED: &[u8] = b"#redlock:esc:";
 const AUXILIARY: &[u8] = b"#redlock:aux:{";
 /// What every auxiliary key begins with.
 pub(super) const AUXILIARY_LEAD: &str = "#redlock:aux:";
@@ -21,30 +18,6 @@ pub(super) const TOP: &str = "#redlock:top";
 /// This key is only ever in a server's log, never in its memory. Auxiliary keys go on with a brace, so none
 /// has this name.
 pub(super) const LOG: &str = "#redlock:aux:log";
-
-/// The key that holds the owner token.
-pub(super) fn main(prefix: &str, name: &LockName) -> Vec<u8> {
-    let plain = match prefix {
-        "" => name.as_bytes().to_vec(),
-        prefix => [prefix.as_bytes(), b":", name.as_bytes()].concat(),
-    };
-    escaped(plain)
-}
-
-/// Escapes a main key, or the beginning of one, if it begins like our other keys.
-pub(super) fn escaped(plain: Vec<u8>) -> Vec<u8> {
-    if plain.starts_with(LEAD) { [ESCAPED, &plain].concat() } else { plain }
-}
-
-/// The name that has this main key. `None`: the key is another prefix's.
-pub(super) fn name_of(prefix: &str, main: &[u8]) -> Option<LockName> {
-    let plain = main.strip_prefix(ESCAPED).unwrap_or(main);
-    let name = match prefix {
-        "" => plain,
-        prefix => plain.strip_prefix(prefix.as_bytes())?.strip_prefix(b":")?,
-    };
-    LockName::new(name).ok()
-}
 
 /// The main key that an auxiliary key belongs to.
 pub(super) fn main_of(auxiliary: &[u8]) -> Option<&[u8]> {
@@ -84,6 +57,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::backend::shared::main_key::LEAD;
+    use crate::id::LockName;
 
     fn name(bytes: impl AsRef<[u8]>) -> LockName {
         LockName::new(bytes).unwrap()

@@ -1,0 +1,40 @@
+//! The main key of a lock, which is `prefix:name` on every store, and the way back to the name.
+
+use crate::id::LockName;
+
+/// All keys of ours begin like this, except main keys.
+pub(crate) const LEAD: &[u8] = b"#redlock:";
+/// What stands before a main key that would begin so.
+pub(crate) const ESCAPED: &[u8] = b"#redlock:esc:";
+
+/// `prefix:name`, or the name alone without a prefix.
+pub(crate) fn plain(prefix: &str, name: &[u8]) -> Vec<u8> {
+    match prefix {
+        "" => name.to_vec(),
+        prefix => [prefix.as_bytes(), b":", name].concat(),
+    }
+}
+
+/// The name in `prefix:name`. `None`: it has another prefix.
+pub(crate) fn name_in_plain(prefix: &str, plain: &[u8]) -> Option<LockName> {
+    let name = match prefix {
+        "" => plain,
+        prefix => plain.strip_prefix(prefix.as_bytes())?.strip_prefix(b":")?,
+    };
+    LockName::new(name).ok()
+}
+
+/// The key of this name on a store that takes any bytes.
+pub(crate) fn main(prefix: &str, name: &LockName) -> Vec<u8> {
+    escaped(plain(prefix, name.as_bytes()))
+}
+
+/// The name that has this key there. `None`: it has another prefix.
+pub(crate) fn name_of(prefix: &str, main: &[u8]) -> Option<LockName> {
+    name_in_plain(prefix, main.strip_prefix(ESCAPED).unwrap_or(main))
+}
+
+/// Escapes a main key, or the beginning of one, if it begins like our other keys.
+pub(crate) fn escaped(plain: Vec<u8>) -> Vec<u8> {
+    if plain.starts_with(LEAD) { [ESCAPED, &plain].concat() } else { plain }
+}
