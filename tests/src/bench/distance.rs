@@ -9,11 +9,11 @@ use redlock::testing::servers::RedisFleet;
 
 use super::Result;
 use super::contender::{FRED, OURS, RSLOCK, entry};
-use super::figures::{Metric, extent, table};
+use super::figures::{Metric, TIME, by_tasks};
 use super::section::Section;
 use super::yardstick::{self, Effort};
 
-/// What every message takes, each way.
+/// What every message takes, each way. Timers of tokio are too coarse for it, and so are the delays of [`crate::network`].
 const WAY: Duration = Duration::from_micros(500);
 
 pub fn run(effort: &Effort) -> Result<Section> {
@@ -32,8 +32,8 @@ pub fn run(effort: &Effort) -> Result<Section> {
     ));
     let Some(measured) = all.first() else { return Ok(section) };
     let acquire = |name| measured.median(name, Metric::AcquireMedian).unwrap_or(f64::NAN);
-    let compared = ("redlock's time / this [95 %]", Metric::CycleMedian);
-    Ok(section.table(extent([measured]), table("tasks", [("1".to_owned(), measured)], compared)).verdict(
+    let (caption, table) = by_tasks(&all, TIME);
+    Ok(section.table(caption, table).verdict(
         "nodes 0.5 ms away: acquire takes at most 50 us more than a bare `SET NX`",
         format!("{:+.0} us", acquire(OURS) - acquire(FRED)),
         format!("{FRED}: {:.0} us", acquire(FRED)),

@@ -130,7 +130,7 @@ impl Outcome {
 pub fn table<'a>(
     varied: &str,
     all: impl IntoIterator<Item = (String, &'a Measured)>,
-    (compared, metric): (&str, Metric),
+    (compared, metric): Compared,
 ) -> Table {
     let headings = ["", varied].into_iter().chain(Metric::ALL.map(|(_, heading, _)| heading));
     let mut table = Table::new(headings.chain([compared]));
@@ -145,6 +145,17 @@ pub fn table<'a>(
         }
     }
     table
+}
+
+/// What the last column of a table compares, with its heading.
+pub type Compared = (&'static str, Metric);
+pub const TIME: Compared = ("redlock's time / this [95 %]", Metric::CycleMedian);
+pub const RATE: Compared = ("redlock's cycles/s / this [95 %]", Metric::Rate);
+
+/// The caption and the table of what was measured with several numbers of tasks.
+pub fn by_tasks(all: &[Measured], compared: Compared) -> (String, Table) {
+    let rows = all.iter().map(|measured| (measured.tasks.to_string(), measured));
+    (extent(all), table("tasks", rows, compared))
 }
 
 /// How much was measured, for a caption.

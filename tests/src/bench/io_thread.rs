@@ -2,7 +2,7 @@
 
 use redlock::testing::servers::RedisFleet;
 
-use super::figures::{Metric, extent, table};
+use super::figures::{Metric, by_tasks};
 use super::place::{Caller, Io};
 use super::section::Section;
 use super::yardstick::{self, Entry};
@@ -26,9 +26,8 @@ pub fn run(effort: &Effort) -> Result<Section> {
          and the round counted by the caller's task, or by one beside the sockets. It is why the library has a thread for I/O.",
     );
     let all = yardstick::measure("I/O thread", entries(), &urls, &[1, 64], &effort.blocks)?;
-    let rows = all.iter().map(|measured| (measured.tasks.to_string(), measured));
-    let compared = ("time of the caller's / this [95 %]", Metric::CycleMedian);
-    let section = section.table(extent(&all), table("tasks", rows, compared));
+    let (caption, table) = by_tasks(&all, ("time of the caller's / this [95 %]", Metric::CycleMedian));
+    let section = section.table(caption, table);
     let caption = "Renewal every 100 ms, every thread of the caller busy";
     Ok(section.table(caption, starvation::measure(&urls, effort.starvation)?))
 }

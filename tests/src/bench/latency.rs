@@ -7,13 +7,11 @@ use super::contender::{
     FRED, FRED_FENCED, FRED_MULTI, FRED_OWN, FRED_OWN_FENCED, FRED_SCRIPTS, OURS, OURS_MULTI, RSLOCK,
     RSLOCK_MULTI, UNFENCED, entry,
 };
-use super::figures::{Measured, Metric, extent, table};
+use super::figures::{Measured, Metric, TIME, by_tasks};
 use super::peers::{Library, Peers};
 use super::plot::{Axis, Plot};
 use super::section::Section;
 use super::yardstick::{self, Effort, Entry};
-
-const TIME: (&str, Metric) = ("redlock's time / this [95 %]", Metric::CycleMedian);
 
 pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
     let fleet = RedisFleet::start(5)?;
@@ -25,17 +23,16 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
     );
     for measured in &all {
         section = measured.failures().into_iter().chain(peers.missing()).fold(section, Section::text);
-        section = goals(section, measured)
-            .plot(Plot {
-                file: "latency",
-                title: "Acquire + release of a free lock: one task, five nodes".to_owned(),
-                across: Axis::percentile("share of the cycles"),
-                up: Axis::logarithmic("time, us"),
-                lines: measured.percentiles(),
-            })
-            .table(extent([measured]), table("tasks", [("1".to_owned(), measured)], TIME));
+        section = goals(section, measured).plot(Plot {
+            file: "latency",
+            title: "Acquire + release of a free lock: one task, five nodes".to_owned(),
+            across: Axis::percentile("share of the cycles"),
+            up: Axis::logarithmic("time, us"),
+            lines: measured.percentiles(),
+        });
     }
-    Ok(section)
+    let (caption, table) = by_tasks(&all, TIME);
+    Ok(section.table(caption, table))
 }
 
 fn entries(peers: &Peers) -> Vec<Entry> {

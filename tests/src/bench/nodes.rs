@@ -4,7 +4,7 @@ use redlock::testing::servers::RedisFleet;
 
 use super::Result;
 use super::contender::{FRED, OURS, RSLOCK, entry};
-use super::figures::{Measured, Metric, extent, lines, table};
+use super::figures::{Measured, Metric, RATE, extent, lines, table};
 use super::peers::{Library, Peers};
 use super::plot::{Axis, Plot};
 use super::section::Section;
@@ -62,9 +62,8 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
             ));
     }
     let rows = all.iter().map(|(nodes, measured)| (format!("{nodes}, {}", measured.tasks), measured));
-    let compared = ("redlock's cycles/s / this [95 %]", Metric::Rate);
     let caption = extent(all.iter().map(|(_, measured)| measured));
-    Ok(section.table(caption, table("nodes, tasks", rows, compared)))
+    Ok(section.table(caption, table("nodes, tasks", rows, RATE)))
 }
 
 fn entries(peers: &Peers) -> Vec<Entry> {

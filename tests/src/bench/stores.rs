@@ -11,7 +11,7 @@ use redlock::testing::servers::{MemcachedServer, RedisFleet, ZooKeeperEnsemble};
 
 use super::Result;
 use super::contender::{Connecting, Contender};
-use super::figures::{Metric, extent, table};
+use super::figures::{Metric, by_tasks};
 use super::place::{Caller, Io};
 use super::plot::{Axis, Plot};
 use super::section::Section;
@@ -73,9 +73,8 @@ pub fn run(effort: &StoresEffort) -> Result<Section> {
             lines: one.percentiles(),
         });
     }
-    let rows = all.iter().map(|measured| (measured.tasks.to_string(), measured));
-    let compared = ("time of redis, 5 / this [95 %]", Metric::CycleMedian);
-    Ok(section.table(extent(&all), table("tasks", rows, compared)))
+    let (caption, table) = by_tasks(&all, ("time of redis, 5 / this [95 %]", Metric::CycleMedian));
+    Ok(section.table(caption, table))
 }
 
 /// Connects a [`Locks`] to these nodes, or to a table in this process where there are none.

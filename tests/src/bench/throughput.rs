@@ -4,7 +4,7 @@ use redlock::testing::servers::RedisFleet;
 
 use super::Result;
 use super::contender::{FRED, FRED_FENCED, FRED_MULTI, OURS, OURS_MULTI, RSLOCK, RSLOCK_MULTI, entry};
-use super::figures::{Measured, Metric, extent, lines, table};
+use super::figures::{Measured, Metric, RATE, by_tasks, lines};
 use super::peers::{Library, Peers};
 use super::plot::{Axis, Plot};
 use super::section::Section;
@@ -24,13 +24,13 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
     let fleet = RedisFleet::start(5)?;
     let urls = fleet.admin_urls();
     let all = yardstick::measure("throughput", entries(peers), &urls, &effort.tasks, &effort.blocks)?;
-    let by_tasks: Vec<_> = all.iter().map(|measured| (measured.tasks as f64, measured)).collect();
+    let points: Vec<_> = all.iter().map(|measured| (measured.tasks as f64, measured)).collect();
     let plot = |file, title: &str, up, metric| Plot {
         file,
         title: title.to_owned(),
         across: Axis::logarithmic("concurrent tasks"),
         up,
-        lines: lines(&by_tasks, metric),
+        lines: lines(&points, metric),
     };
     let mut section = Section::new("Many tasks, each its own lock, five nodes").text(
         "Each task acquires and releases locks that nobody else wants. The servers run on the same cores: where a line is flat, client and \
@@ -54,9 +54,8 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
     for measured in &all {
         section = goals(section, measured);
     }
-    let rows = all.iter().map(|measured| (measured.tasks.to_string(), measured));
-    let compared = ("redlock's cycles/s / this [95 %]", Metric::Rate);
-    Ok(section.table(extent(&all), table("tasks", rows, compared)))
+    let (caption, table) = by_tasks(&all, RATE);
+    Ok(section.table(caption, table))
 }
 
 fn entries(peers: &Peers) -> Vec<Entry> {
