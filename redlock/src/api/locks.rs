@@ -165,7 +165,7 @@ impl Locks {
     ///
     /// The holder loses the lock with [`LostReason::Revoked`](crate::LostReason::Revoked) at its next renewal, about a
     /// third of its TTL later. Nobody else gets the lock before the holder's validity would have ended, so this takes up
-    /// to a TTL. A holder with an earlier version of this library can only not renew the lock any more.
+    /// to a TTL. A holder that runs version 0.1.0 of this library is told only that it cannot renew the lock.
     ///
     /// The lock of a holder that is dead ends no earlier by this. Not possible on ZooKeeper.
     ///

@@ -394,7 +394,7 @@ const LOOKS: usize = 64;
 
 /// All locks that somebody holds.
 pub(crate) async fn list(driver: &Driver, patience: Duration) -> Result<Vec<LockView>, ListError> {
-    let needed = driver.nodes().len() - driver.quorum.size() + 1;
+    let needed = driver.quorum.blocking();
     let (mut names, mut listed, mut nodes) = (BTreeSet::new(), 0, Vec::new());
     for (_, answer) in driver.list(LIST_PATIENCE).await {
         match answer {

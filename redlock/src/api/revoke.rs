@@ -62,7 +62,7 @@ pub(crate) async fn revoke(core: &Core, name: LockName) -> Result<Option<Holding
     if let Some(node) = driver.nodes().iter().find(|node| !node.abilities().revocation) {
         return Err(RevokeError::Unsupported { node: node.address().into() });
     }
-    let needed = driver.nodes().len() - driver.quorum.size() + 1;
+    let needed = driver.quorum.blocking();
     let patience = settings.node_timeout(settings.ttl);
     let mut view = look_at_all(driver, name.clone(), patience).await;
     let Some(seen) = view.likely_owner() else {

@@ -111,9 +111,9 @@ impl<'a> Acquisition<'a> {
             return Err(AcquireError::NodeSetChanged { ours, theirs });
         }
         self.attempts = self.attempts.saturating_add(1);
-        let is_lost_case = self.slots.as_ref().is_some_and(Slots::is_unknown) && !self.find_free_slot().await;
+        let none_is_free = self.slots.as_ref().is_some_and(Slots::is_unknown) && !self.find_free_slot().await;
         let mut tried = self.round().await?;
-        let others = if is_lost_case { 0 } else { self.slots.as_ref().map_or(0, Slots::len) };
+        let others = if none_is_free { 0 } else { self.slots.as_ref().map_or(0, Slots::len) };
         for _ in 0..others {
             let is_taken = matches!(&tried, Err(failure) if matches!(failure.why, RoundFailure::Held { .. }));
             if !is_taken || !self.find_free_slot().await {
@@ -155,16 +155,13 @@ impl<'a> Acquisition<'a> {
     /// Looks at all slots of a semaphore, and chooses one that is free. In a box, since few acquisitions need it.
     fn find_free_slot(&mut self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
-            let Some(slots) = &mut self.slots else { return false };
-            let env = &*self.core.driver.env;
-            let patience = self.options.node_timeout;
-            let looks = slots.names().map(|name| look::look(&self.core.driver, name.clone(), patience));
-            let looks = join_all(looks);
+            let (env, looks) = (&*self.core.driver.env, self.look_at_slots());
             let views = match self.give_up_at {
                 None => looks.await,
                 Some(limit) => before(env, limit, looks).await.unwrap_or_default(),
             };
-            slots.choose(views.iter().map(LockView::is_free), jitter(env))
+            let is_free = views.iter().map(LockView::is_free);
+            self.slots.as_mut().is_some_and(|slots| slots.choose(is_free, jitter(env)))
         })
     }
 
@@ -385,10 +382,7 @@ impl<'a> Acquisition<'a> {
     /// Others hold all permits of a semaphore. One look at the nodes says who.
     async fn no_permit(&mut self, waited: Duration) -> AcquireError {
         self.span.end(Outcome::Busy);
-        let names: Vec<LockName> = self.slots.iter().flat_map(Slots::names).cloned().collect();
-        let patience = self.options.node_timeout;
-        let views =
-            join_all(names.into_iter().map(|name| look::look(&self.core.driver, name, patience))).await;
+        let views = self.look_at_slots().await;
         let holders = views.iter().filter_map(|view| self.other_holder(view)).collect();
         let (name, permits) = (self.name.clone(), self.lock.permits.unwrap_or_default());
         AcquireError::NoPermit { name, permits, waited, attempts: self.attempts, holders }
@@ -431,6 +425,13 @@ impl<'a> Acquisition<'a> {
     fn look(&self) -> impl Future<Output = LockView> + use<'a> {
         let (core, name, patience) = (self.core, self.asked().clone(), self.options.node_timeout);
         async move { look::look(&core.driver, name, patience).await }
+    }
+
+    /// A view of each slot of a semaphore, in their order.
+    fn look_at_slots(&self) -> impl Future<Output = Vec<LockView>> + use<'a> {
+        let (core, patience) = (self.core, self.options.node_timeout);
+        let names: Vec<LockName> = self.slots.iter().flat_map(Slots::names).cloned().collect();
+        join_all(names.into_iter().map(move |name| look::look(&core.driver, name, patience)))
     }
 
     fn waited(&self) -> Duration {

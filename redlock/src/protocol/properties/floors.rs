@@ -82,7 +82,7 @@ proptest! {
         let stored = &order[..quorum.size()];
         let ceiling = |node: usize| if stored.contains(&node) && remembers(fates[node]) { TOKEN } else { lows[node] };
         let nodes: Vec<ObservedNode> = (0..quorum.nodes()).map(|node| seen(fates[node], ceiling(node))).collect();
-        let needed = quorum.nodes() - quorum.size() + 1;
+        let needed = quorum.blocking();
         let remember = (1..quorum.nodes()).filter(|&node| remembers(fates[node])).count();
         let ours = NodeSetConfig::new(1, 0, 5, 3, std::time::Duration::from_secs(1));
         let floor = floor(0, &nodes, quorum, Agreed { ours, marks: Some(ours) }, true);
