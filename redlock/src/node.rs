@@ -116,6 +116,13 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         Some(request)
     }
 
+    /// Whether [`revoke`](Node::revoke) works. Implement both, or neither.
+    ///
+    /// This is none of the [`Abilities`], because a wrapper may pass those on without passing on `revoke`.
+    fn can_revoke(&self) -> bool {
+        false
+    }
+
     /// Puts the [tombstone](OwnerToken::tombstone) of an owner in the owner's place, or where nobody has the name.
     /// The tombstone stays for `ttl`, and no shorter than the owner would have had the name. Refused if another
     /// owner has it. Optional: by default it is unsupported.

@@ -86,6 +86,10 @@ impl Node for CountedNode {
         self.inner().release(request)
     }
 
+    fn can_revoke(&self) -> bool {
+        self.node.can_revoke()
+    }
+
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
         self.inner().revoke(request)
     }

@@ -21,7 +21,7 @@ pub enum RevokeError {
     #[error(transparent)]
     InvalidName(#[from] InvalidName),
     /// A kind of node cannot revoke locks.
-    #[error("{node} cannot revoke locks: there a lock ends with the session of its holder")]
+    #[error("{node} cannot revoke locks; stop the process of the holder instead")]
     Unsupported {
         /// The address of the node.
         node: Arc<str>,
@@ -59,7 +59,7 @@ const AGAIN: (Duration, Duration) = (Duration::from_millis(50), Duration::from_s
 /// Returns who held the lock, once its validity has ended. `None`: nobody held it, or its holder released it in time.
 pub(crate) async fn revoke(core: &Core, name: LockName) -> Result<Option<Holding>, RevokeError> {
     let (driver, settings) = (&core.driver, &core.settings);
-    if let Some(node) = driver.nodes().iter().find(|node| !node.abilities().revocation) {
+    if let Some(node) = driver.nodes().iter().find(|node| !node.can_revoke()) {
         return Err(RevokeError::Unsupported { node: node.address().into() });
     }
     let needed = driver.quorum.blocking();

@@ -185,7 +185,6 @@ impl Node for EtcdNode {
             steps: 4,
             settable_clock: false,
             descriptions: true,
-            revocation: true,
             ..Abilities::default()
         }
     }
@@ -213,6 +212,10 @@ impl Node for EtcdNode {
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
         let (name, until) = (request.name.clone(), self.until(None));
         self.run(Some(name), until, |core, until| core.release(request, until))
+    }
+
+    fn can_revoke(&self) -> bool {
+        true
     }
 
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {

@@ -313,7 +313,6 @@ impl Node for FileNode {
             steps: 1,
             settable_clock: false,
             descriptions: true,
-            revocation: true,
             ..Abilities::default()
         }
     }
@@ -368,6 +367,10 @@ impl Node for FileNode {
             let now = self.env.now();
             Ok(Released::new(was_held, unsettled.is_none_or(|deadline| now > deadline)))
         })
+    }
+
+    fn can_revoke(&self) -> bool {
+        true
     }
 
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {

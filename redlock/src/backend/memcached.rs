@@ -185,7 +185,6 @@ impl Node for MemcachedNode {
             steps: 3,
             settable_clock: false,
             descriptions: true,
-            revocation: true,
             ..Abilities::default()
         }
     }
@@ -215,6 +214,10 @@ impl Node for MemcachedNode {
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
         self.run(request.name.clone(), |shard| shard.release(request))
+    }
+
+    fn can_revoke(&self) -> bool {
+        true
     }
 
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {

@@ -243,7 +243,6 @@ impl Node for MemoryNode {
             notification: true,
             durability: Durability::None,
             descriptions: true,
-            revocation: true,
             ..Abilities::default()
         }
     }
@@ -268,6 +267,10 @@ impl Node for MemoryNode {
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
         Box::pin(async move { Ok(self.release_now(&request)) })
+    }
+
+    fn can_revoke(&self) -> bool {
+        true
     }
 
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {

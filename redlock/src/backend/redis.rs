@@ -419,7 +419,7 @@ impl Node for RedisNode {
     }
 
     fn abilities(&self) -> Abilities {
-        Abilities { notification: true, descriptions: true, revocation: true, ..Abilities::default() }
+        Abilities { notification: true, descriptions: true, ..Abilities::default() }
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
@@ -449,6 +449,10 @@ impl Node for RedisNode {
     fn submit(self: Arc<Self>, request: NodeRequest, give_up_at: Instant) -> Option<NodeRequest> {
         self.ask(request, Some(give_up_at));
         None
+    }
+
+    fn can_revoke(&self) -> bool {
+        true
     }
 
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {

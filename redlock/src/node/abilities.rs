@@ -33,8 +33,6 @@ pub struct Abilities {
     /// Whether a lock stays for its TTL if its holder's process ends. [`Lock::hold_at_least`](crate::Lock::hold_at_least)
     /// needs it.
     pub outlives_holder: bool,
-    /// Whether [`Node::revoke`](super::Node::revoke) works.
-    pub revocation: bool,
     /// Has no effect.
     #[deprecated = "it has no effect"]
     pub wakes_when_answered: bool,
@@ -81,7 +79,6 @@ impl Default for Abilities {
             settable_clock: true,
             descriptions: false,
             outlives_holder: true,
-            revocation: false,
             wakes_when_answered: false,
         }
     }

@@ -378,6 +378,10 @@ impl Node for FaultyNode {
         Box::pin(self.send(what, move |node| node.release(request.clone())))
     }
 
+    fn can_revoke(&self) -> bool {
+        self.node.can_revoke()
+    }
+
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
         let what = Subject::new(Op::Mark, Some(&request.name), Some(request.owner));
         Box::pin(self.send(what, move |node| node.revoke(request.clone())))

@@ -22,6 +22,7 @@ macro_rules! hand_on {
     (@clock $inner:ident) => { hand_on!(@get clock $inner Option<ClockReading>); };
     (@standing $inner:ident) => { hand_on!(@get standing $inner MemoryStatus); };
     (@incarnation $inner:ident) => { hand_on!(@get incarnation $inner Option<Incarnation>); };
+    (@can_revoke $inner:ident) => { hand_on!(@get can_revoke $inner bool); };
     (@probe $inner:ident) => { hand_on!(@ask probe $inner Identity); };
     (@examine $inner:ident) => { hand_on!(@ask examine $inner Examination); };
     (@raise $inner:ident) => { hand_on!(@ask raise $inner Reply, request: RaiseRequest); };
@@ -77,5 +78,5 @@ impl Node for Spy {
         self.overhear(Op::Extend, request.owner, |node| node.extend(request))
     }
 
-    hand_on!(inner: address abilities probe raise release revoke inspect watch examine clock standing incarnation mark);
+    hand_on!(inner: address abilities probe raise release can_revoke revoke inspect watch examine clock standing incarnation mark);
 }

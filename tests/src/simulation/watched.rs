@@ -93,6 +93,10 @@ impl Node for Watched {
         self.run(about, call)
     }
 
+    fn can_revoke(&self) -> bool {
+        self.node.can_revoke()
+    }
+
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
         let RevokeRequest { ttl, deadline, .. } = request;
         let (owner, name) = (request.owner.tombstone(), request.name.clone());

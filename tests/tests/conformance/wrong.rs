@@ -88,6 +88,10 @@ macro_rules! requests {
                 abilities
             }
 
+            fn can_revoke(&self) -> bool {
+                self.place.node.can_revoke()
+            }
+
             fn clock(&self) -> Option<ClockReading> {
                 self.place.node.clock().filter(|_| !self.wrong.tells_no_time)
             }

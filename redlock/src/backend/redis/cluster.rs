@@ -186,7 +186,7 @@ impl Node for RedisClusterNode {
     }
 
     fn abilities(&self) -> Abilities {
-        Abilities { notification: true, descriptions: true, revocation: true, ..Abilities::default() }
+        Abilities { notification: true, descriptions: true, ..Abilities::default() }
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
@@ -230,6 +230,10 @@ impl Node for RedisClusterNode {
             let elsewhere = request.unsettled.is_none_or(|unsettled| self.is_over_elsewhere(unsettled, &by));
             Ok(Released { settled: released.settled && elsewhere, ..released })
         })
+    }
+
+    fn can_revoke(&self) -> bool {
+        true
     }
 
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {

@@ -6,7 +6,7 @@ use futures::future::LocalBoxFuture;
 
 use super::bench::Bench;
 use super::{Subject, stage};
-use crate::node::{Abilities, Durability, LateRequests, MemoryStatus};
+use crate::node::{Abilities, Durability, LateRequests, MemoryStatus, Node};
 
 /// What running a check's body comes to.
 pub(super) type Verdict<T = ()> = Result<T, Stop>;
@@ -34,7 +34,7 @@ macro_rules! demand {
 }
 pub(super) use demand;
 
-/// One clause of the contract of [`Node`](crate::node::Node), as something that can be looked at.
+/// One clause of the contract of [`Node`], as something that can be looked at.
 #[derive(Clone, Copy)]
 pub struct Check {
     pub(super) name: &'static str,
@@ -106,8 +106,6 @@ pub enum Need {
     Notification,
     /// No [`Abilities::notification`].
     NoNotification,
-    /// [`Abilities::revocation`].
-    Revocation,
     /// [`LateRequests::Refused`].
     LateRefused,
     /// [`LateRequests::EndsInTime`].
@@ -126,6 +124,8 @@ pub enum Need {
     Restarting,
     /// [`Subject::forgetting`].
     Forgetting,
+    /// [`Node::can_revoke`].
+    Revocation,
 }
 
 impl Need {
@@ -134,14 +134,15 @@ impl Need {
         matches!(self, Self::Marker | Self::Pausing | Self::Restarting | Self::Forgetting)
     }
 
-    pub(super) fn is_met(self, subject: &Subject, abilities: &Abilities, standing: MemoryStatus) -> bool {
+    pub(super) fn is_met(self, subject: &Subject, node: &dyn Node, standing: MemoryStatus) -> bool {
+        let abilities: Abilities = node.abilities();
         match self {
             Self::Fencing => abilities.fencing,
             Self::NoFencing => !abilities.fencing,
             Self::Descriptions => abilities.descriptions,
             Self::Notification => abilities.notification,
             Self::NoNotification => !abilities.notification,
-            Self::Revocation => abilities.revocation,
+            Self::Revocation => node.can_revoke(),
             Self::LateRefused => abilities.late_requests == LateRequests::Refused,
             Self::LateEndsInTime => abilities.late_requests == LateRequests::EndsInTime,
             Self::Durable => abilities.durability == Durability::Durable,
@@ -163,7 +164,7 @@ impl fmt::Display for Need {
             Self::Descriptions => "for nodes that keep descriptions (`Abilities::descriptions`)",
             Self::Notification => "for nodes that notify (`Abilities::notification`)",
             Self::NoNotification => "for nodes that do not notify (`Abilities::notification`)",
-            Self::Revocation => "for nodes that can revoke (`Abilities::revocation`)",
+            Self::Revocation => "for nodes that can revoke (`Node::can_revoke`)",
             Self::LateRefused => "for nodes that refuse late requests (`Abilities::late_requests`)",
             Self::LateEndsInTime => "for nodes whose late grants end in time (`Abilities::late_requests`)",
             Self::Durable => "for durable nodes (`Abilities::durability`)",

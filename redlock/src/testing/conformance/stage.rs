@@ -91,7 +91,7 @@ impl Stage {
 
     /// Why the check does not apply, if it does not.
     fn applies(&self, check: &Check) -> Option<String> {
-        let unmet = |need: &&super::Need| !need.is_met(&self.subject, &self.abilities, self.standing);
+        let unmet = |need: &&super::Need| !need.is_met(&self.subject, &*self.one.node, self.standing);
         check.needs.iter().find(unmet).map(ToString::to_string)
     }
 

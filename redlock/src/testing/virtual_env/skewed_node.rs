@@ -115,6 +115,10 @@ impl Node for SkewedNode {
         })
     }
 
+    fn can_revoke(&self) -> bool {
+        self.node.can_revoke()
+    }
+
     fn revoke(self: Arc<Self>, mut request: RevokeRequest) -> NodeFuture<Reply> {
         Box::pin(async move {
             request.deadline = self.deadline(request.deadline);
