@@ -1,10 +1,12 @@
 //! What stands on the server, and what becomes of that of others.
 
-use redlock::node::{Effect, Inspection, NodeErrorKind, OwnerId, RefusalReason, Released};
+use std::time::Duration;
+
+use redlock::node::{Effect, Inspection, NodeErrorKind, OwnerId, Raise, RefusalReason, Released, Reply};
 use redlock_tests::support::eventually;
 
 use super::*;
-use crate::asking::{from_now, release_behind};
+use crate::asking::{extension, from_now, release_behind};
 
 fn pttl(server: &RedisServer, key: &str) -> i64 {
     server.command(&["PTTL", key]).unwrap().integer().unwrap()
@@ -65,4 +67,18 @@ fn a_release_settles_only_what_can_no_longer_run() {
     let soon = from_now(50);
     eventually("the deadline has passed on the server", || is_settled(soon));
     assert!(!is_settled(from_now(60_000)));
+}
+
+#[test]
+fn an_extension_keeps_a_counter_that_is_stored_already_for_longer() {
+    const COUNTER: &str = "#redlock:aux:{redlock:a}";
+    let (server, node) = server();
+    assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
+    server.command(&["SET", COUNTER, "7", "PX", "60000"]).unwrap();
+    let mut request = extension("a", 1, 600_000);
+    request.fence = Some(Raise::new(7, Duration::from_secs(600)));
+    let reply = block_on(node.extend(request)).unwrap();
+    assert!(matches!(&reply, Reply::Granted(grant) if grant.counter == Some(7)), "{reply:?}");
+    assert_eq!(say(&server, &["GET", COUNTER]), "7");
+    assert!(pttl(&server, "redlock:a") > 60_000 && pttl(&server, COUNTER) > 600_000);
 }

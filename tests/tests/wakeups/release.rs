@@ -89,15 +89,17 @@ fn a_renewal_by_the_holder_makes_no_waiter_ask() {
     let held = block_on(holder.lock("a").ttl(Duration::from_secs(1)).acquire()).unwrap();
     let waiter = waiter(&client(&fleet));
     eventually_watched(&fleet);
+    // Each prolongs the key, and prolongs or stores its counter.
+    let renewals = |server| (calls(server, "pexpire") + calls(server, "set")) / 2;
     // Who came late takes the first renewal for a release, perhaps. From then on the TTL is known.
-    eventually("it was renewed", || fleet.iter().all(|server| calls(server, "pexpire") >= 3));
+    eventually("it was renewed", || fleet.iter().all(|server| renewals(server) >= 3));
     fleet.iter().for_each(reset_calls);
-    eventually("it was renewed again", || fleet.iter().all(|server| calls(server, "pexpire") >= 5));
+    eventually("it was renewed again", || fleet.iter().all(|server| renewals(server) >= 5));
     for server in &fleet {
         // Every renewal is a script; none may run between two of these looks.
         eventually("nothing runs for a moment", || {
             let scripts = calls(server, "evalsha");
-            let renewals = calls(server, "pexpire");
+            let renewals = renewals(server);
             let is_quiet = scripts == calls(server, "evalsha");
             assert!(!is_quiet || scripts == renewals, "{scripts} scripts, {renewals} renewals");
             is_quiet

@@ -8,6 +8,12 @@ if not keep then
     --> give
     return now
 end
+-- Usually the counter is stored already, and only needs more time.
+if token <= now + 1000000 and call('GET', counter_key) == stored then
+    --> give
+    call('PEXPIRE', counter_key, keep)
+    return now
+end
 --> read_counter
 local counter = math.max(old, token)
 --> give
