@@ -6,6 +6,8 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is the one place for them")]
 
 mod clock;
+#[cfg(feature = "redis")]
+mod idle;
 mod process;
 mod real;
 mod timer;
@@ -16,6 +18,8 @@ use futures::future::BoxFuture;
 
 use crate::id::{Instant, OwnerToken};
 
+#[cfg(feature = "redis")]
+pub(crate) use idle::when_idle;
 pub(crate) use process::Process;
 pub(crate) use real::{RealEnv, block_on, is_in_async_task, wait_for};
 

@@ -43,7 +43,7 @@ pub use config::{RedisConfig, RedisConfigError, TlsFiles};
 use connection::{Outcome, Tls, Waiting};
 use failure::{is_for, refused_by_server};
 use link::{Session, Shared};
-use operation::{Count, Keys, Least, Operation, Terms};
+use operation::{Count, Least, Operation, Terms};
 use reply::{Answer, ProtocolError, ScriptReply};
 use scripts::{Guard, Script};
 use wake::Wakeups;
@@ -180,13 +180,12 @@ impl RedisNode {
             Ok(operation) => operation,
             Err(error) => return tell(self, Err(error)),
         };
-        let keys = self.keys(name);
         let (node, script, of) = (Arc::clone(self), operation.script(), Arc::clone(&session));
         let waiting = Waiting::new(give_up_at, move |outcome| {
             let understood = node.understand(&of, script, outcome, meaning);
             tell(&node, understood.map(|(meaning, clock)| (meaning, &*of, clock)));
         });
-        session.connection.request(&session.hashes, &operation, keys, waiting);
+        session.connection.request(&session.hashes, &operation, &self.key(name), waiting);
     }
 
     /// Calls a script with its hash and all that follows.
@@ -335,14 +334,12 @@ impl RedisNode {
         let hash = link::load(&session.connection, session.server.bind(text)).await;
         let hash = hash.map_err(|failure| failure.to_error(&self.address))?;
         // It works with what a request to raise the counter has.
-        let all = Operation::Raise { terms, fence }.alone(&hash, self.keys(&name));
+        let all = Operation::Raise { terms, fence }.alone(&hash, &self.key(&name));
         Ok(self.call(&session, Script::Revoke, all, Answer::fenced_vote).await?.0)
     }
 
-    fn keys(&self, name: &LockName) -> Keys {
-        let main = keys::main(&self.shared.config.prefix, name);
-        let auxiliary = keys::auxiliary(&main).into_boxed_slice();
-        Keys { main: main.into_boxed_slice(), auxiliary }
+    fn key(&self, name: &LockName) -> Vec<u8> {
+        keys::main(&self.shared.config.prefix, name)
     }
 
     /// Waits for the answer to what `begin` sends.
@@ -481,8 +478,7 @@ impl Node for RedisNode {
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
-        let key = keys::main(&self.shared.config.prefix, &name);
-        self.wakeups.watch(&self.address, key)
+        self.wakeups.watch(&self.address, self.key(&name))
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
@@ -556,7 +552,7 @@ pub fn script_texts() -> [String; 3] {
 pub fn script_argument(owner: OwnerToken, hint: Option<u64>) -> Box<[u8]> {
     let fence = hint.map(|last| Count { keep: 632_000, last, span: 1, description: None });
     let terms = Terms { owner, ttl: 30_000, deadline: FencingToken::MAX };
-    Operation::Acquire { terms, fence }.packed(|_| ())
+    Operation::Acquire { terms, fence }.argument(|_| ()).into()
 }
 
 /// Starts the node that a configuration asks for: one master, or a Cluster.

@@ -24,6 +24,10 @@ thread_local! {
     static IS_OURS: Cell<bool> = const { Cell::new(false) };
 }
 
+pub(super) fn is_own_thread() -> bool {
+    IS_OURS.get()
+}
+
 /// Starts a thread that belongs to the library.
 pub(super) fn start_thread(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let work = move || {
@@ -94,7 +98,7 @@ pub(crate) fn is_in_async_task() -> bool {
 /// Blocks the thread until `env` has completed a task, but at most for `longest` of real time. Does nothing
 /// on the library's own threads, which would wait for themselves.
 pub(crate) fn wait_for(env: &dyn Env, longest: Duration, task: impl Future<Output = ()> + Send + 'static) {
-    if IS_OURS.get() {
+    if is_own_thread() {
         return;
     }
     let (running, ended) = mpsc::channel::<()>();

@@ -26,13 +26,13 @@ use tokio::sync::{Notify, oneshot};
 
 use super::config::RedisConfig;
 use super::failure::{closed_early, is_for, of_io, refused_command};
-use super::operation::{Keys, Operation};
+use super::operation::Operation;
 use super::reply::{self, ScriptReply};
 use super::scripts::{Hashes, Script};
 use crate::backend::shared::failure::Failure;
 use crate::backend::shared::lock;
 use crate::backend::shared::reconnect::{Control, ControlRequest};
-use crate::env::Env;
+use crate::env::{Env, Process, when_idle};
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 use queue::{Awaited, SendQueue};
@@ -57,11 +57,14 @@ type Stream = Box<dyn AsyncWrite + Send + Unpin>;
 /// A connection to one server.
 pub(super) struct Connection {
     env: Arc<dyn Env>,
+    process: Process,
     output: Mutex<Output>,
     /// The reader has to send what was collected, or to write what the socket did not take.
     has_rest: Notify,
     /// The reader has to watch the time for those who wait.
     has_timed: Notify,
+    /// The reader has to see that what is left to callers goes out.
+    has_put_off: Notify,
     /// How many answers have come; tells a slow server from a silent one.
     answered: AtomicU64,
     /// Why the server refused the last script, if it did.
@@ -133,9 +136,11 @@ impl Connection {
         };
         let connection = Arc::new(Self {
             env: Arc::clone(env),
+            process: Process::current(),
             output: Mutex::new(output),
             has_rest: Notify::new(),
             has_timed: Notify::new(),
+            has_put_off: Notify::new(),
             answered: AtomicU64::new(0),
             script_refusal: Mutex::default(),
             closed: OnceLock::new(),
@@ -185,8 +190,14 @@ impl Connection {
     }
 
     /// Runs an operation on the keys of a name, behind all earlier requests. It goes out at once, or together
-    /// with others as soon as the reader gets to run.
-    pub(super) fn request(&self, hashes: &Hashes, operation: &Operation, keys: Keys, waiting: Waiting) {
+    /// with others.
+    pub(super) fn request(
+        self: &Arc<Self>,
+        hashes: &Hashes,
+        operation: &Operation,
+        key: &[u8],
+        waiting: Waiting,
+    ) {
         let mut output = match self.output() {
             Ok(output) if output.queue.is_full() => {
                 drop(output);
@@ -197,19 +208,41 @@ impl Connection {
         };
         let now = self.env.now();
         let (is_timed, waiting) = (waiting.is_timed(), waiting.since(now));
-        let needs = if output.queue.is_free() {
-            let arguments = operation.alone(hashes.of(operation.script()), keys);
+        let needs = if output.queue.is_free(now) {
+            let arguments = operation.alone(hashes.of(operation.script()), key);
             output.send(now, "EVALSHA", &arguments, Awaited::Alone(waiting))
         } else {
-            // The reader knows of the first.
+            // The first finds somebody to send them all. Without room, they go out with the reply that makes some.
             let is_first = !output.queue.has_collected();
-            output.queue.collect(hashes.of(Script::Batch), operation, keys, waiting);
-            is_first
+            output.queue.collect(hashes.of(Script::Batch), operation, key, waiting);
+            is_first && output.queue.has_room() && !(output.queue.is_busy(now) && self.send_when_idle())
         };
         if is_timed && !std::mem::replace(&mut output.is_timed, true) {
             self.has_timed.notify_one();
         }
         self.see_to(output, needs);
+    }
+
+    /// Leaves it to the caller's thread to send what is collected, once its other tasks have added their requests. Says
+    /// whether it has a runtime for that.
+    fn send_when_idle(self: &Arc<Self>) -> bool {
+        let connection = Arc::clone(self);
+        let is_put_off = when_idle(move || {
+            // In a forked child the socket is the parent's.
+            if !connection.process.was_left() {
+                connection.send_collected();
+            }
+        });
+        if is_put_off {
+            self.has_put_off.notify_one();
+        }
+        is_put_off
+    }
+
+    fn send_collected(&self) {
+        let mut output = lock(&self.output);
+        let has_rest = output.send_collected(self.env.now());
+        self.see_to(output, has_rest);
     }
 
     /// The output, unless the connection has ended. It stays open for as long as this is locked.
@@ -337,19 +370,20 @@ impl Output {
     fn send(&mut self, now: Instant, command: &str, arguments: &[Value], awaited: Awaited) -> bool {
         self.queue.sent(now, awaited);
         resp::encode(&mut self.unsent, command, arguments);
-        // The caller need not be woken. The reader tries again with a waker of its own, and finds an error
-        // again, too.
-        !self.is_blocked
-            && !matches!(self.write(&mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(())))
+        self.try_write()
     }
 
     /// Sends what was collected. Says whether the reader has to write a rest.
     fn send_collected(&mut self, now: Instant) -> bool {
-        let mut has_rest = false;
-        while let Some((arguments, waiting)) = self.queue.next_batch() {
-            has_rest |= self.send(now, "EVALSHA", &arguments, Awaited::Batch(waiting));
-        }
-        has_rest
+        self.queue.send_batches(now, &mut self.unsent) && self.try_write()
+    }
+
+    /// Writes what the socket takes now. Says whether the reader has to write a rest.
+    fn try_write(&mut self) -> bool {
+        // The caller need not be woken. The reader tries again with a waker of its own, and finds an error
+        // again, too.
+        !self.is_blocked
+            && !matches!(self.write(&mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(())))
     }
 
     /// Writes all that is unsent. It stays blocked until this has succeeded.

@@ -4,6 +4,7 @@ use fred::bytes_utils::Str;
 use fred::types::Value;
 
 use super::auxiliary::{Described, Digits};
+use super::keys;
 use super::scripts::Script;
 use crate::id::OwnerToken;
 use crate::node::Description;
@@ -74,7 +75,7 @@ impl Operation {
         }
     }
 
-    /// Its place in the list of `scripts/batch.lua`.
+    /// Its number in `scripts/batch.lua`.
     fn number(&self) -> u64 {
         match self {
             Self::Acquire { .. } => 1,
@@ -100,40 +101,39 @@ impl Operation {
         matches!(self, Self::Inspect) || self.counter().is_some()
     }
 
-    /// What EVALSHA needs to run it alone.
-    pub(super) fn alone(&self, hash: &Str, keys: Keys) -> Vec<Value> {
-        let has_fence = self.has_fence();
+    /// The key of the counter that belongs to the main key, if it touches the counter.
+    pub(super) fn counter_key(&self, key: &[u8]) -> Option<Vec<u8>> {
+        self.has_fence().then(|| keys::auxiliary(key))
+    }
+
+    /// What EVALSHA needs to run it alone on this main key.
+    pub(super) fn alone(&self, hash: &Str, key: &[u8]) -> Vec<Value> {
+        let bytes = |bytes: Vec<u8>| Value::Bytes(bytes.into());
         let mut all = Vec::with_capacity(5);
-        all.extend([hash.clone().into(), Value::Integer(1 + i64::from(has_fence)), keys.main.into()]);
-        all.extend(has_fence.then(|| keys.auxiliary.into()));
-        all.push(self.argument(|_| ()));
+        all.extend([
+            hash.clone().into(),
+            Value::Integer(1 + i64::from(self.has_fence())),
+            bytes(key.to_vec()),
+        ]);
+        all.extend(self.counter_key(key).map(bytes));
+        all.push(bytes(self.argument(|_| ())));
         all
     }
 
-    /// Adds it to what a batch is made of.
-    pub(super) fn add_to(&self, keys: Keys, all_keys: &mut Vec<Value>, entries: &mut Entries) {
-        all_keys.push(keys.main.into());
-        let has_fence = self.has_fence();
-        if has_fence {
-            all_keys.push(keys.auxiliary.into());
-        }
-        entries.0.push(self.argument(|packed| {
+    /// Its argument in a batch.
+    pub(super) fn entry(&self) -> Vec<u8> {
+        self.argument(|packed| {
             packed.number(self.number());
-            packed.boolean(has_fence);
-        }));
-    }
-
-    /// What its script works with. A release needs no more than the owner.
-    fn argument(&self, lead: impl FnOnce(&mut Packed)) -> Value {
-        match self {
-            Self::Release { owner, .. } => owner.to_hex().into(),
-            _ => self.packed(lead).into(),
-        }
+            packed.boolean(self.has_fence());
+        })
     }
 
     /// What the scripts call `owner, ttl, deadline, keep, stored, token, span, restore`, as far as it needs them, behind
-    /// a lead.
-    pub(super) fn packed(&self, lead: impl FnOnce(&mut Packed)) -> Box<[u8]> {
+    /// a lead. A release needs no more than the owner.
+    pub(super) fn argument(&self, lead: impl FnOnce(&mut Packed)) -> Vec<u8> {
+        if let Self::Release { owner, .. } = self {
+            return owner.hex().to_vec();
+        }
         let mut packed = Packed(Vec::with_capacity(USUAL));
         lead(&mut packed);
         match self {
@@ -159,29 +159,7 @@ impl Operation {
             }
             Self::Release { .. } | Self::Inspect => packed.nothing(1),
         }
-        packed.0.into_boxed_slice()
-    }
-}
-
-/// The keys of a name.
-#[derive(Debug, Clone)]
-pub(super) struct Keys {
-    pub(super) main: Box<[u8]>,
-    pub(super) auxiliary: Box<[u8]>,
-}
-
-/// The operations of a batch, one argument each.
-#[derive(Debug)]
-pub(super) struct Entries(Vec<Value>);
-
-impl Entries {
-    /// With room for so many operations.
-    pub(super) fn new(expected: usize) -> Self {
-        Self(Vec::with_capacity(expected))
-    }
-
-    pub(super) fn finish(self) -> Vec<Value> {
-        self.0
+        packed.0
     }
 }
 
@@ -191,7 +169,7 @@ impl Entries {
 pub(super) struct Packed(Vec<u8>);
 
 /// How many bytes an operation has at most, unless its description is long.
-const USUAL: usize = 160;
+const USUAL: usize = 256;
 const FALSE: u8 = 0xc2;
 const TRUE: u8 = 0xc3;
 /// The leads of a number of eight bytes, and of a text of up to 255 bytes. A text shorter than 32 has its length in its lead.

@@ -1,19 +1,18 @@
 //! Who waits for which reply, and what waits to be sent.
 //!
-//! An operation goes out at once unless another one is unanswered. Then it is collected, and the reader sends all that
-//! were collected as one call as soon as it gets to run (natural batching, or group commit). The busier the machine is, the more go
-//! together, and over a slow network nobody waits for a reply to somebody else. Order stays: nothing goes out alone
-//! while something is collected.
+//! An operation goes out at once, unless another one is unanswered or several have just come together. Then it is
+//! collected, and all that were collected go out as one call (group commit). The busier the machine is, the more go
+//! together. Order stays: nothing goes out alone while something is collected.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use fred::bytes_utils::Str;
-use fred::types::Value;
 use tokio::sync::oneshot;
 
 use super::Outcome;
-use crate::backend::redis::operation::{Entries, Keys, Operation};
+use super::resp::{self, Arguments};
+use crate::backend::redis::operation::Operation;
 use crate::backend::redis::reply::ScriptReply;
 use crate::id::Instant;
 
@@ -23,9 +22,11 @@ pub(in super::super) const MOST_WAITING: usize = 8_192;
 /// The most operations in one call. The server does nothing else meanwhile.
 const LARGEST_BATCH: usize = 128;
 
-/// The most calls of that kind without an answer: one that runs, and one to go on with. A server that hangs gets no
-/// more, and has less to refuse when it goes on.
-const MOST_BATCHES: usize = 2;
+/// No batch goes out while so many calls have no answer. A server that hangs has less to refuse when it goes on.
+const MOST_CALLS: usize = 3;
+
+/// After a batch of several operations, more are expected for so long.
+const BUSY_FOR: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub(super) struct SendQueue {
@@ -43,6 +44,8 @@ pub(super) struct SendQueue {
     has_batches: bool,
     /// The size of the last batch. The next one gets as much room.
     usual: usize,
+    /// When the last batch was sent.
+    last_batch: Instant,
 }
 
 /// A command without a reply so far.
@@ -129,8 +132,13 @@ impl SendQueue {
     }
 
     /// Whether an operation may go out by itself, now.
-    pub(super) fn is_free(&self) -> bool {
-        self.collected.is_empty() && (self.alone == 0 || !self.has_batches)
+    pub(super) fn is_free(&self, now: Instant) -> bool {
+        self.collected.is_empty() && (!self.has_batches || (self.alone == 0 && !self.is_busy(now)))
+    }
+
+    /// Whether an operation is likely to get company.
+    pub(super) fn is_busy(&self, now: Instant) -> bool {
+        self.usual > 1 && now.saturating_since(self.last_batch) < BUSY_FOR
     }
 
     /// Something is being sent.
@@ -165,7 +173,7 @@ impl SendQueue {
     }
 
     /// Puts an operation behind all that have been collected.
-    pub(super) fn collect(&mut self, hash: &Str, operation: &Operation, keys: Keys, waiting: Waiting) {
+    pub(super) fn collect(&mut self, hash: &Str, operation: &Operation, key: &[u8], waiting: Waiting) {
         self.waiting += 1;
         // Another hash means another marker, which needs a batch of its own.
         let fits = |batch: &Batch| batch.waiting.len() < LARGEST_BATCH && batch.hash == *hash;
@@ -173,19 +181,29 @@ impl SendQueue {
             self.collected.push_back(Batch::new(hash.clone(), self.usual));
         }
         if let Some(batch) = self.collected.back_mut() {
-            operation.add_to(keys, &mut batch.keys, &mut batch.entries);
+            batch.keys.push(key);
+            operation.counter_key(key).iter().for_each(|key| batch.keys.push(key));
+            batch.entries.push(&operation.entry());
             batch.waiting.push(waiting);
         }
     }
 
-    /// Takes the next batch, with what EVALSHA needs, unless enough are on their way.
-    pub(super) fn next_batch(&mut self) -> Option<(Vec<Value>, Vec<Waiting>)> {
-        if self.batches >= MOST_BATCHES {
-            return None;
+    /// Whether a further batch may go out.
+    pub(super) fn has_room(&self) -> bool {
+        self.alone + self.batches < MOST_CALLS
+    }
+
+    /// Appends the batches that may go out now. Says whether there were any.
+    pub(super) fn send_batches(&mut self, now: Instant, out: &mut Vec<u8>) -> bool {
+        let before = self.batches;
+        while self.has_room()
+            && let Some(Batch { hash, keys, entries, waiting }) = self.collected.pop_front()
+        {
+            (self.usual, self.last_batch) = (waiting.len(), now);
+            self.sent(now, Awaited::Batch(waiting));
+            resp::encode_script(out, &hash, &keys, &entries);
         }
-        let batch = self.collected.pop_front()?;
-        self.usual = batch.waiting.len();
-        Some(batch.into_call())
+        self.batches > before
     }
 
     /// Takes everything: what was sent, and who waits for what was not.
@@ -222,28 +240,16 @@ impl SendQueue {
 /// Operations that go out together, each with who waits for it.
 struct Batch {
     hash: Str,
-    keys: Vec<Value>,
-    entries: Entries,
+    keys: Arguments,
+    entries: Arguments,
     waiting: Vec<Waiting>,
 }
 
 impl Batch {
     /// With room for so many operations.
     fn new(hash: Str, expected: usize) -> Self {
-        // EVALSHA takes the hash and the number of keys first. An operation has two keys at most.
-        let mut keys = Vec::with_capacity(3 + 2 * expected);
-        keys.extend([hash.clone().into(), Value::Integer(0)]);
-        Self { hash, keys, entries: Entries::new(expected), waiting: Vec::with_capacity(expected) }
-    }
-
-    /// What EVALSHA needs, and who waits.
-    fn into_call(self) -> (Vec<Value>, Vec<Waiting>) {
-        let mut all = self.keys;
-        let keys = all.len().saturating_sub(2);
-        if let Some(count) = all.get_mut(1) {
-            *count = Value::Integer(i64::try_from(keys).unwrap_or(i64::MAX));
-        }
-        all.extend(self.entries.finish());
-        (all, self.waiting)
+        const BYTES_EACH: usize = 160;
+        let room = || Arguments::with_capacity(expected * BYTES_EACH);
+        Self { hash, keys: room(), entries: room(), waiting: Vec::with_capacity(expected) }
     }
 }

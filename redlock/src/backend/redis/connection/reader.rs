@@ -5,9 +5,10 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
-use futures::future::{Either, select};
+use futures::future::{Either, join3, select};
 use tokio::io::AsyncReadExt as _;
 
 use super::queue::{Awaited, Sent};
@@ -22,6 +23,9 @@ use crate::node::NodeErrorKind;
 
 /// The room for replies. It grows for a longer one, up to [`resp::LARGEST`].
 const READ_AT_ONCE: usize = 16 * 1_024;
+
+/// How long a request waits at most for a caller that was to send it.
+const LONGEST_PUT_OFF: Duration = Duration::from_millis(2);
 
 /// The reading side of a connection, which works for as long as [`run`](Self::run) does.
 pub(in super::super) struct Reader {
@@ -47,11 +51,11 @@ impl Reader {
     /// with the time at which the question was sent.
     pub(in super::super) async fn run(mut self, on_clock: impl Fn(u64, Instant)) {
         let connection = Arc::clone(&self.connection);
-        let (writing, giving_up) = (pin!(connection.write_rests()), pin!(connection.give_up()));
-        let end = match select(pin!(self.deliver(on_clock)), select(writing, giving_up)).await {
+        let duties = pin!(join3(connection.write_rests(), connection.stand_in(), connection.give_up()));
+        let end = match select(pin!(self.deliver(on_clock)), duties).await {
             Either::Left((Err(end), _)) => end,
             Either::Left((Ok(never), _)) => match never {},
-            Either::Right((never, _)) => match never.factor_first().0 {},
+            Either::Right((never, _)) => match never.0 {},
         };
         connection.close(match end {
             End::Nonsense(why) => not_redis(why),
@@ -80,12 +84,13 @@ impl Reader {
 }
 
 impl Connection {
-    /// Who waits for the reply that has come. What was collected meanwhile goes out first, so that the server
+    /// Who waits for the reply that has come. What has waited for room goes out first, so that the server
     /// has something to do.
     fn take_answered(&self) -> Option<Sent> {
         let mut output = lock(&self.output);
+        let had_room = output.queue.has_room();
         let answered = output.queue.answered();
-        let needs = output.send_collected(self.env.now());
+        let needs = !had_room && output.send_collected(self.env.now());
         self.see_to(output, needs);
         self.answered.fetch_add(1, Ordering::AcqRel);
         answered
@@ -123,6 +128,17 @@ impl Connection {
                 // Whoever reads learns why, such as a certificate that the server does not accept.
                 return std::future::pending().await;
             }
+        }
+    }
+
+    /// Sends what a caller has put off, in case that its thread is blocked. Renewals may wait behind it.
+    async fn stand_in(&self) -> Infallible {
+        const STEP: u64 = LONGEST_PUT_OFF.as_nanos() as u64;
+        loop {
+            self.has_put_off.notified().await;
+            // All connections look at the same moments, so that the thread wakes up once.
+            self.env.sleep_until(Instant::from_nanos(self.env.now().as_nanos().next_multiple_of(STEP))).await;
+            self.send_collected();
         }
     }
 

@@ -25,6 +25,33 @@ pub(super) fn encode(out: &mut Vec<u8>, command: &str, arguments: &[Value]) {
     }
 }
 
+/// Arguments of a command, encoded as they come.
+pub(super) struct Arguments {
+    encoded: Vec<u8>,
+    count: usize,
+}
+
+impl Arguments {
+    pub(super) fn with_capacity(bytes: usize) -> Self {
+        Self { encoded: Vec::with_capacity(bytes), count: 0 }
+    }
+
+    pub(super) fn push(&mut self, argument: &[u8]) {
+        bulk(&mut self.encoded, argument);
+        self.count += 1;
+    }
+}
+
+/// Appends the call of a script.
+pub(super) fn encode_script(out: &mut Vec<u8>, hash: &str, keys: &Arguments, others: &Arguments) {
+    length_line(out, b'*', 3 + keys.count + others.count);
+    bulk(out, b"EVALSHA");
+    bulk(out, hash.as_bytes());
+    bulk(out, Digits::new(keys.count as u64).as_bytes());
+    out.extend_from_slice(&keys.encoded);
+    out.extend_from_slice(&others.encoded);
+}
+
 fn length_line(out: &mut Vec<u8>, kind: u8, length: usize) {
     out.push(kind);
     out.extend_from_slice(Digits::new(length as u64).as_bytes());

@@ -1,3 +1,4 @@
+use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::sync::mpsc;
 
@@ -31,11 +32,13 @@ fn hashes() -> Hashes {
 }
 
 /// Asks for an operation; the outcome comes through the channel.
-fn request(connection: &Connection, give_up_at: Option<Instant>) -> mpsc::Receiver<Outcome<ScriptReply>> {
+fn request(
+    connection: &Arc<Connection>,
+    give_up_at: Option<Instant>,
+) -> mpsc::Receiver<Outcome<ScriptReply>> {
     let (tell, told) = mpsc::channel();
-    let keys = Keys { main: Box::from(&b"a"[..]), auxiliary: Box::from(&b"b"[..]) };
     let waiting = Waiting::new(give_up_at, move |outcome| tell.send(outcome).unwrap());
-    connection.request(&hashes(), &Operation::Inspect, keys, waiting);
+    connection.request(&hashes(), &Operation::Inspect, b"a", waiting);
     told
 }
 
@@ -90,4 +93,29 @@ fn whoever_waits_is_told_when_the_time_has_passed() {
     }
     assert!(connection.env.now() >= soon && connection.is_waited_for());
     close(&connection);
+}
+
+#[tokio::test]
+async fn what_a_caller_has_put_off_is_sent_although_its_runtime_is_blocked() {
+    let (connection, server) = unanswered();
+    lock(&connection.output).queue.collect(&"0a".into(), &Operation::Inspect, b"a", Waiting::new(None, drop));
+    assert!(connection.send_when_idle());
+    let (stream, _) = server.accept().unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    assert_eq!(BufReader::new(stream).lines().nth(2).unwrap().unwrap(), "EVALSHA");
+    close(&connection);
+}
+
+#[test]
+fn an_operation_waits_for_company_only_soon_after_others_had_some() {
+    let at = |millis: u64| Instant::from_nanos(millis * 1_000_000);
+    let mut queue = SendQueue::default();
+    queue.allow_batches(true);
+    for (together, is_free) in [(2, false), (1, true)] {
+        for _ in 0..together {
+            queue.collect(&"0a".into(), &Operation::Inspect, b"a", Waiting::new(None, drop));
+        }
+        assert!(queue.send_batches(at(100), &mut Vec::new()) && queue.answered().is_some());
+        assert_eq!([queue.is_free(at(101)), queue.is_free(at(200))], [is_free, true]);
+    }
 }
