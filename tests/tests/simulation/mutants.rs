@@ -20,12 +20,12 @@ macro_rules! missed {
 }
 
 missed! {
-    memories: validity_check 1_000 marker_check 100 quarantine 100 quarantine_from_marker 100;
+    memories: marker_check 100 quarantine 100 quarantine_from_marker 100;
     rates: drift_allowance 10 lost_ahead 10;
     leftovers: fresh_owner 20 stale_deadline 20 release_unknown 20 adopt_stragglers 20 fence_quorum 60 fence_once 100;
     network: release_owner_check 10;
     deletions: extend_owner_check 10 lost_on_majority 10 restore_new_only 100;
-    clocks: never_shorten 40 fence_clamp 100 clock_guard 100 own_clock 100;
+    clocks: validity_check 1_000 never_shorten 40 fence_clamp 100 clock_guard 100 own_clock 100;
     lines: extend_in_time 100 handoff_hold 10 handoff_validity 40 handoff_token 10 handoff_bound 20;
     erosion: fence_extend 100 restore 100;
     setback: fence_floor 100;
