@@ -37,10 +37,7 @@ impl LeaseGuard {
         // Check after adding it to the schedule. If the clock is found wrong later, `lose_all` finds the
         // lease there.
         lease.lose_if_clock_moved();
-        // A semaphore may have further permits, so nobody waits for this one alone.
-        if lease.name == *line {
-            core.queue.held(&lease);
-        }
+        core.queue.held(&lease);
         Self { core, lease, line: line.clone(), renewal, armed: true, yields: false }
     }
 

@@ -113,7 +113,7 @@ impl LocalQueue {
         self.lines().get(name)?.holder.clone()
     }
 
-    /// Notes that this process now holds the lock.
+    /// Notes that this process now holds the lock. A permit is noted under the name of its slot.
     pub(crate) fn held(&self, lease: &Arc<Lease>) {
         let mut lines = self.lines();
         let line = lines.entry(lease.name.clone()).or_default();
@@ -138,13 +138,11 @@ impl LocalQueue {
     /// `yield_until`, other processes may ask the nodes first.
     pub(crate) fn released(&self, name: &LockName, lease: &Arc<Lease>, yield_until: Option<Instant>) {
         let mut lines = self.lines();
-        let Some(line) = lines.get_mut(name) else { return };
-        let was_holder = line.holder.take_if(|holder| Arc::ptr_eq(holder, lease));
-        if let Some(until) = yield_until {
-            line.yield_until = until;
-        }
-        let signals = line.mark_changed();
-        remove_if_empty(&mut lines, name);
+        let was_holder = take_holder(&mut lines, lease);
+        let signals = lines.get_mut(name).and_then(|line| {
+            line.yield_until = yield_until.unwrap_or(line.yield_until);
+            line.mark_changed()
+        });
         drop(lines);
         drop(was_holder);
         notify(signals);
@@ -155,6 +153,13 @@ fn notify(signals: Option<Arc<Signals>>) {
     if let Some(signals) = signals {
         signals.changed.notify_one();
     }
+}
+
+/// Takes the lease out, unless another one has its place. Drop the result after the mutex is released.
+fn take_holder(lines: &mut HashMap<LockName, Line>, lease: &Arc<Lease>) -> Option<Arc<Lease>> {
+    let holder = lines.get_mut(&lease.name)?.holder.take_if(|holder| Arc::ptr_eq(holder, lease));
+    remove_if_empty(lines, &lease.name);
+    holder
 }
 
 fn remove_if_empty(lines: &mut HashMap<LockName, Line>, name: &LockName) {
@@ -202,8 +207,7 @@ impl QueueTicket<'_> {
     /// Removes a lease that has ended without a notice to the queue.
     pub(crate) fn forget(&self, lease: &Arc<Lease>) {
         let mut lines = self.queue.lines();
-        let Some(line) = lines.get_mut(&self.name) else { return };
-        let forgotten = line.holder.take_if(|holder| Arc::ptr_eq(holder, lease));
+        let forgotten = take_holder(&mut lines, lease);
         drop(lines);
         drop(forgotten);
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
+use redlock::testing::faulty::Op;
 use redlock::{AcquireError, InvalidName, LocksBuilder, RunError, Semaphore};
 
 use crate::world::{MS, SECOND, World};
@@ -120,4 +121,44 @@ fn names_and_numbers_that_cannot_be_are_refused() {
     assert!(world.within(MS, locks.semaphore("x".repeat(495), 64).try_acquire()).unwrap().is_some());
     let reserved = world.within(MS, locks.lock("#redlock:slot:0:a").try_acquire()).unwrap_err();
     assert!(matches!(reserved, AcquireError::InvalidName(InvalidName::Reserved)), "{reserved}");
+}
+
+#[test]
+fn nodes_are_not_asked_for_permits_that_this_process_holds() {
+    let world = World::new(1);
+    let client = world.client();
+    let semaphore = client.locks.semaphore("a", 8).wait_at_most(100 * MS);
+    let _permits = [(); 8].map(|()| world.within(SECOND, semaphore.acquire()).unwrap());
+    let refused = world.within(SECOND, semaphore.acquire()).unwrap_err();
+    assert!(matches!(refused, AcquireError::NoPermit { .. }), "{refused}");
+    assert_eq!(client.arrivals(Op::Acquire).len(), 8);
+}
+
+#[test]
+fn a_lost_permit_holds_up_nobody_in_its_process_although_its_guard_stays() {
+    let world = World::new(3);
+    let client = world.client();
+    let semaphore = || client.locks.semaphore("a", 3).ttl(SECOND);
+    let _others = [(); 2].map(|()| world.within(SECOND, semaphore().acquire()).unwrap());
+    let lost = world.within(SECOND, semaphore().renew_at_most(SECOND).acquire()).unwrap();
+    let next = world.within(3 * SECOND, semaphore().acquire()).unwrap();
+    assert!(!lost.is_valid() && next.slot() == lost.slot());
+}
+
+#[test]
+fn nobody_is_handed_a_slot_beyond_its_own_number_of_permits() {
+    let world = World::new(3);
+    let client = world.client();
+    let mut permits =
+        [(); 2].map(|()| world.within(SECOND, client.locks.semaphore("a", 2).acquire()).unwrap());
+    permits.sort_by_key(|permit| std::cmp::Reverse(permit.slot()));
+    let release = async {
+        for permit in permits {
+            world.sim.sleep(MS).await;
+            permit.finish().await;
+        }
+    };
+    let narrow = client.locks.semaphore("a", 1);
+    let (permit, ()) = world.within(SECOND, async { futures::join!(narrow.acquire(), release) });
+    assert_eq!(permit.unwrap().slot(), 0);
 }

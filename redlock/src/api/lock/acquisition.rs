@@ -77,8 +77,7 @@ impl<'a> Acquisition<'a> {
             info: HolderInfo::new(core.by.clone(), lock.description.clone()),
         };
         let backoff = Backoff::new(settings.acquire_interval);
-        let slots =
-            lock.permits.map(|permits| Slots::new(&name, permits, jitter(&*driver.env))).transpose()?;
+        let slots = lock.permits.map(|permits| Slots::new(&name, permits)).transpose()?;
         Ok(Self {
             lock,
             core,
@@ -109,6 +108,11 @@ impl<'a> Acquisition<'a> {
         if let Some((ours, theirs)) = core.driver.monitor.as_ref().and_then(|monitor| monitor.replaced()) {
             self.span.end(Outcome::Failed);
             return Err(AcquireError::NodeSetChanged { ours, theirs });
+        }
+        if let Some(slots) = self.slots.as_mut().filter(|_| self.attempts == 0) {
+            let may_be_free: Vec<bool> =
+                slots.names().map(|name| core.queue.holder(name).is_none()).collect();
+            slots.choose(may_be_free.into_iter(), jitter(&*core.driver.env));
         }
         self.attempts = self.attempts.saturating_add(1);
         let none_is_free = self.slots.as_ref().is_some_and(Slots::is_unknown) && !self.find_free_slot().await;
@@ -165,8 +169,8 @@ impl<'a> Acquisition<'a> {
         })
     }
 
-    /// Waits at the head of the local queue while asking the nodes is pointless: a holder in this process has
-    /// the lock, or has just released it and other processes get their turn.
+    /// Waits at the head of the local queue while asking the nodes is pointless: this process has the lock or all
+    /// permits, or has just released it and other processes get their turn.
     ///
     /// Cancel safe: a lease that was offered and not taken stays in the queue; one that was taken is
     /// released.
@@ -178,28 +182,32 @@ impl<'a> Acquisition<'a> {
                 self.span.end(Outcome::Failed);
                 return Err(AcquireError::ShutDown);
             }
-            let (lease, until) = match ticket.look(env.now()) {
+            // Read first: a permit that is released in between must not hide the turn of other processes.
+            let all_permits = self.all_permits_here();
+            let (leases, until) = match ticket.look(env.now()) {
                 QueueView::Offered(guard) => match self.take(guard).await {
                     Some(guard) => return Ok(AtHead::Handed(guard)),
                     None => continue,
                 },
-                QueueView::Held(lease) => (Some(lease), None),
-                QueueView::Yield(until) => (None, Some(until)),
-                QueueView::Free => return Ok(AtHead::Free),
+                QueueView::Held(lease) => (vec![lease], None),
+                QueueView::Yield(until) => (Vec::new(), Some(until)),
+                QueueView::Free => match all_permits {
+                    Some(leases) => (leases, None),
+                    None => return Ok(AtHead::Free),
+                },
             };
-            let report_at = lease.as_ref().and_then(|lease| self.report_own_hold(lease));
+            let latest = leases.iter().max_by_key(|lease| lease.held_since());
+            let report_at = latest.and_then(|lease| self.report_own_hold(lease));
             let over = async {
-                match (&lease, until) {
-                    (Some(lease), _) => {
-                        if lease.lost().await.is_none() {
-                            // The release notifies the queue, but its future may never be polled again.
-                            env.sleep_until(env.now().saturating_add(self.options.node_timeout)).await;
-                        }
-                        ticket.forget(lease);
-                    }
-                    (None, Some(until)) => env.sleep_until(until).await,
-                    (None, None) => {}
+                if let Some(until) = until {
+                    return env.sleep_until(until).await;
                 }
+                let (lost, at, _) = select_all(leases.iter().map(|lease| Box::pin(lease.lost()))).await;
+                if lost.is_none() {
+                    // The release notifies the queue, but its future may never be polled again.
+                    env.sleep_until(env.now().saturating_add(self.options.node_timeout)).await;
+                }
+                ticket.forget(&leases[at]);
             };
             let next = async {
                 tokio::select! {
@@ -219,6 +227,11 @@ impl<'a> Acquisition<'a> {
                 }
             }
         }
+    }
+
+    /// The leases of all permits of a semaphore, if this process holds them all.
+    fn all_permits_here(&self) -> Option<Vec<Arc<Lease>>> {
+        self.slots.as_ref()?.names().map(|name| self.core.queue.holder(name)).collect()
     }
 
     /// Reports once that this process holds the lock itself, if one and the same hold has kept this
@@ -241,7 +254,10 @@ impl<'a> Acquisition<'a> {
     /// is left. Returns `None` if it cannot be used; then it is released.
     async fn take(&mut self, guard: Box<LeaseGuard>) -> Option<LockGuard> {
         let lease = Arc::clone(guard.lease());
-        if self.options.handoff.is_none() || lease.takeover_delay != self.options.takeover_delay {
+        // The holder before may have had a greater number of permits.
+        let is_wanted = self.slots.as_ref().is_none_or(|slots| slots.names().any(|name| *name == lease.name));
+        if !is_wanted || self.options.handoff.is_none() || lease.takeover_delay != self.options.takeover_delay
+        {
             return None;
         }
         let hold = match lease.begin(&self.options) {

@@ -13,12 +13,9 @@ pub(super) struct Slots {
 }
 
 impl Slots {
-    /// Probably all are free, so any may be chosen.
-    pub(super) fn new(semaphore: &LockName, permits: u32, random: u64) -> Result<Self, InvalidName> {
+    pub(super) fn new(semaphore: &LockName, permits: u32) -> Result<Self, InvalidName> {
         let names = (0..permits).map(|slot| slot::name(semaphore, slot)).collect::<Result<Vec<_>, _>>()?;
-        let mut slots = Self { names, chosen: 0, is_unknown: false };
-        slots.choose((0..permits).map(|_| true), random);
-        Ok(slots)
+        Ok(Self { names, chosen: 0, is_unknown: false })
     }
 
     pub(super) fn len(&self) -> usize {
