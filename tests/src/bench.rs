@@ -6,6 +6,7 @@
 pub mod bare_fred;
 pub mod contender;
 pub mod contention;
+pub mod cost;
 pub mod distance;
 pub mod document;
 pub mod draw;

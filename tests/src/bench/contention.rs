@@ -56,16 +56,15 @@ const WAYS: [(Way, &str); 4] = [
 pub fn run(effort: &Effort) -> Result<Section> {
     let stage = Stage::new(effort)?;
     let section = Section::new("Contention between processes").text(format!(
-        "{NODES} Redis; every client is a process of its own with its own connections, which are up before anything is \
-         measured. \"Told\" is the library; \"polling\" is the library as an ACL user that may not be told (`CLIENT` denied); \
-         the others are bare fred with the library's scripts (without fencing), which asks again after a pause that is drawn \
-         from 0 to 20 ms, or is always 20 ms. Blocks are interleaved; figures are medians of {} blocks.",
+        "Each client is a process with connections to {NODES} Redis. \"Told\" is the library. \"Polling\" is the library without the right to \
+         be told of releases. Bare fred runs the library's scripts without fencing, and pauses between rounds. The figures are medians of {} blocks.",
         effort.blocks
     ));
-    let section = stage.handovers(section)?;
-    let section = stage.together(section)?;
-    let section = stage.always(section)?;
-    stage.rounds(section)
+    let mut table = Table::new([""].into_iter().chain(WAYS.map(|(_, name)| name)).chain(["told / polling"]));
+    let section = stage.handovers(section, &mut table)?;
+    let section = stage.together(section, &mut table)?;
+    let section = stage.always(section, &mut table)?;
+    Ok(stage.rounds(section, &mut table)?.table(table))
 }
 
 struct Stage<'a> {
@@ -114,7 +113,7 @@ impl<'a> Stage<'a> {
     }
 
     /// From one process to another: from the call of release until the other one holds.
-    fn handovers(&self, section: Section) -> Result<Section> {
+    fn handovers(&self, section: Section, table: &mut Table) -> Result<Section> {
         let mut crowds = self.crowds(&WAYS, 2)?;
         let mut sides = vec![Side::default(); crowds.len()];
         let mut all = vec![Vec::new(); crowds.len()];
@@ -140,7 +139,7 @@ impl<'a> Stage<'a> {
             all[index].extend(micros);
             Ok(())
         })?;
-        let table = compared(["us", "p50", "p99"], &sides, 0);
+        compare(table, "from a release to the next holder", ["median, us", "p99, us"], &sides, 0);
         let lines =
             WAYS.iter().zip(&all).map(|((_, name), micros)| (name.to_string(), stats::shares(micros)));
         let plot = Plot {
@@ -151,15 +150,13 @@ impl<'a> Stage<'a> {
             lines: lines.collect(),
         };
         let reached = format!("{:.2} ms", stats::median(&sides[0].first) / 1e3);
-        let polling = format!("the same library polling: {:.2} ms", stats::median(&sides[1].first) / 1e3);
         Ok(section
-            .verdict("release to the next holder in another process: median at most 0.7 ms", reached, polling)
-            .table("Handover from one process to another that waits for it, from the call of release", table)
+            .verdict("release to the next holder in another process: median at most 0.7 ms", reached)
             .plot(plot))
     }
 
     /// Ten processes of ten tasks, each of which adds 1 to a counter under the lock.
-    fn together(&self, section: Section) -> Result<Section> {
+    fn together(&self, section: Section, table: &mut Table) -> Result<Section> {
         let mut crowds = self.crowds(&WAYS, self.effort.crowd.into())?;
         let mut sides = vec![Side::default(); crowds.len()];
         self.blocks("counter", &mut crowds, |index, crowd, random| {
@@ -171,15 +168,11 @@ impl<'a> Stage<'a> {
             sides[index].second.push(stats::share(&waits, 1.0) / mean);
             Ok(())
         })?;
-        let table = compared(["", "counter at 100, ms", "longest wait / mean"], &sides, 1);
-        let crowd = self.effort.crowd;
-        let caption = format!(
-            "{crowd} processes of {crowd} tasks; each task acquires once, adds 1 to a counter, releases"
-        );
+        let what = format!("{0} processes of {0} tasks, one turn each", self.effort.crowd);
+        compare(table, &what, ["all served, ms", "longest wait / mean"], &sides, 1);
         let [millis, longest] = [&sides[0].first, &sides[0].second].map(|values| stats::median(values));
-        let fred = format!("bare fred, 0 to 20 ms: {:.0} ms", stats::median(&sides[2].first));
         let goal = "10 processes x 10 tasks, one key: at most 250 ms, longest wait at most 5 times the mean";
-        Ok(section.verdict(goal, format!("{millis:.0} ms, {longest:.1} times"), fred).table(caption, table))
+        Ok(section.verdict(goal, format!("{millis:.0} ms, {longest:.1} times")))
     }
 
     /// The counter's way up: milliseconds from the signal until all have reported, and what they reported.
@@ -199,7 +192,7 @@ impl<'a> Stage<'a> {
     }
 
     /// Some that want it all the time.
-    fn always(&self, section: Section) -> Result<Section> {
+    fn always(&self, section: Section, table: &mut Table) -> Result<Section> {
         let mut crowds = self.crowds(&WAYS, ALWAYS)?;
         let mut sides = vec![Side::default(); crowds.len()];
         let lasts_millis = self.effort.contend_millis;
@@ -215,37 +208,40 @@ impl<'a> Stage<'a> {
             sides[index].second.push(stats::share(&waits, 1.0) / 1e3);
             Ok(())
         })?;
-        let table = compared(["", "turns/s", "longest wait, ms"], &sides, 0);
-        let caption = format!("{ALWAYS} processes that want it all the time and hold it for {HOLD:?}");
+        let what = format!("{ALWAYS} processes always want it, for {HOLD:?}");
+        compare(table, &what, ["turns/s", "longest wait, ms"], &sides, 0);
         let goal = format!("{ALWAYS} processes that always want one lock: as many turns as by polling");
         let told = Ratio::told(Ratio::paired(&sides[0].first, &sides[1].first));
-        Ok(section.verdict(goal, told, "the same library polling").table(caption, table))
+        Ok(section.verdict(goal, told))
     }
 
     /// How many rounds an acquisition takes when so many ask at the same moment.
-    fn rounds(&self, mut section: Section) -> Result<Section> {
-        let headings =
-            ["processes", "way", "all served, ms", "longest wait, ms", "rounds p50", "p90", "p99", "most"];
-        let (mut table, mut lines) = (Table::new(headings), Vec::new());
+    fn rounds(&self, section: Section, table: &mut Table) -> Result<Section> {
+        let mut lines = Vec::new();
         for &count in &self.effort.processes {
             let mut crowds = self.crowds(&WAYS, count.into())?;
-            let mut sides = vec![(Vec::new(), Vec::new(), Vec::new()); crowds.len()];
+            let mut sides = vec![Side::default(); crowds.len()];
+            let mut all = vec![Vec::new(); crowds.len()];
             self.blocks(&format!("{count} processes"), &mut crowds, |index, crowd, random| {
                 let (millis, accounts) = self.count(crowd, 1, random)?;
-                let (walls, waits, rounds) = &mut sides[index];
-                walls.push(millis);
-                for account in accounts {
-                    waits.extend(account.waits_micros.into_iter().map(|wait| wait as f64 / 1e3));
-                    rounds.extend(account.rounds.into_iter().map(|rounds| rounds as f64));
-                }
+                let rounds: Vec<f64> = accounts
+                    .iter()
+                    .flat_map(|account| &account.rounds)
+                    .map(|rounds| *rounds as f64)
+                    .collect();
+                sides[index].first.push(millis);
+                sides[index].second.push(stats::share(&rounds, 1.0));
+                all[index].extend(rounds);
                 Ok(())
             })?;
-            for ((way, name), (walls, waits, rounds)) in WAYS.iter().zip(&sides) {
-                let times =
-                    [stats::median(walls), stats::share(waits, 1.0)].map(|millis| format!("{millis:.1}"));
-                let taken = [0.5, 0.9, 0.99, 1.0].map(|part| format!("{:.0}", stats::share(rounds, part)));
-                let head = [count.to_string(), (*name).to_owned()];
-                table.row(head.into_iter().chain(times).chain(taken));
+            compare(
+                table,
+                &format!("{count} processes ask at once"),
+                ["all served, ms", "most rounds"],
+                &sides,
+                0,
+            );
+            for ((way, name), rounds) in WAYS.iter().zip(&all) {
                 if matches!(way, Way::Told | Way::BareJitter) {
                     lines.push((format!("{name}, {count}"), stats::shares(rounds)));
                 }
@@ -258,8 +254,6 @@ impl<'a> Stage<'a> {
             up: Axis::logarithmic("rounds"),
             lines,
         };
-        section =
-            section.table("All ask at the same moment, each for one turn that adds 1 to a counter", table);
         Ok(section.plot(plot))
     }
 }
@@ -300,13 +294,12 @@ struct Side {
     second: Vec<f64>,
 }
 
-/// Medians, and each way beside the first.
-fn compared(headings: [&str; 3], sides: &[Side], digits: usize) -> Table {
-    let mut table = Table::new(headings.into_iter().chain(["told / this [95 %]"]));
-    for ((_, name), side) in WAYS.iter().zip(sides) {
-        let figures = [&side.first, &side.second].map(|values| format!("{:.digits$}", stats::median(values)));
-        let ratio = Ratio::told(Ratio::paired(&sides[0].first, &side.first));
-        table.row([(*name).to_owned()].into_iter().chain(figures).chain([ratio]));
+/// Adds a row for each of the two figures: the median of every way, and how the first two ways compare.
+fn compare(table: &mut Table, what: &str, figures: [&str; 2], sides: &[Side], digits: usize) {
+    let (first, second): (Vec<_>, Vec<_>) = sides.iter().map(|side| (&side.first, &side.second)).unzip();
+    for (figure, ways) in figures.into_iter().zip([first, second]) {
+        let medians = ways.iter().map(|blocks| format!("{:.digits$}", stats::median(blocks)));
+        let ratio = Ratio::told(Ratio::paired(ways[0], ways[1]));
+        table.row([format!("{what}: {figure}")].into_iter().chain(medians).chain([ratio]));
     }
-    table
 }

@@ -9,7 +9,7 @@ use redlock::testing::servers::RedisFleet;
 
 use super::Result;
 use super::contender::{FRED, OURS, RSLOCK, entry};
-use super::figures::{Metric, TIME, by_tasks};
+use super::figures::{Metric, extent};
 use super::section::Section;
 use super::yardstick::{self, Effort};
 
@@ -27,16 +27,14 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let all = yardstick::measure("distance", entries, &urls, &[1], effort)?;
     let section = Section::new("Nodes on other machines").text(format!(
         "One task, free locks, five nodes. Every message passes a proxy that holds it for {} ms, as a network would. Each library has its \
-         defaults; only redlock's locks have fencing tokens. The CPU is that of the proxies, too.",
-        WAY.as_secs_f64() * 1e3
+         defaults; only redlock's locks have fencing tokens. The CPU is that of the proxies, too. {}",
+        WAY.as_secs_f64() * 1e3, extent(&all)
     ));
     let Some(measured) = all.first() else { return Ok(section) };
     let acquire = |name| measured.median(name, Metric::AcquireMedian).unwrap_or(f64::NAN);
-    let (caption, table) = by_tasks(&all, TIME);
-    Ok(section.table(caption, table).verdict(
+    Ok(section.table(measured.in_full()).verdict(
         "nodes 0.5 ms away: acquire takes at most 50 us more than a bare `SET NX`",
         format!("{:+.0} us", acquire(OURS) - acquire(FRED)),
-        format!("{FRED}: {:.0} us", acquire(FRED)),
     ))
 }
 

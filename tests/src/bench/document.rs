@@ -66,11 +66,11 @@ fn with_goals(before: &str, benchmark: &str, verdicts: &[Verdict]) -> String {
     let rows: Vec<Vec<&str>> = before.lines().skip_while(|line| line.is_empty()).skip(2).map(cells).collect();
     let is_ours = |row: &Vec<&str>| row.last() == Some(&mark.as_str());
     let at = rows.iter().position(is_ours).unwrap_or(rows.len());
-    let mut table = Table::new(["goal", "reached", "yardstick", "chapter"]);
+    let mut table = Table::new(["goal", "reached", "benchmark"]);
     let (ahead, behind) = rows.split_at(at);
     ahead.iter().for_each(|row| table.row(row.iter().copied()));
-    for Verdict { goal, reached, yardstick } in verdicts {
-        table.row([goal, reached, yardstick, &mark].map(|cell| cell.replace('|', "/")));
+    for Verdict { goal, reached } in verdicts {
+        table.row([goal, reached, &mark].map(|cell| cell.replace('|', "/")));
     }
     behind.iter().filter(|row| !is_ours(row)).for_each(|row| table.row(row.iter().copied()));
     table.to_string()

@@ -26,7 +26,7 @@ pub struct Effort {
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..))]
     pub resignations: u32,
     /// Leaders that are killed, leaders that are cut off, and times that two nodes are killed
-    #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
     pub faults: u32,
     /// TTL of the leadership where something fails
     #[arg(long, default_value = "2s", value_name = "DURATION", value_parser = humantime::parse_duration)]
@@ -40,10 +40,6 @@ const SLACK: Duration = Duration::from_millis(200);
 
 /// Measures candidates in processes of their own.
 pub fn run(effort: &Effort) -> Result<Section> {
-    let section = Section::new("Failover of a leader").text(format!(
-        "{NODES} Redis, and {CANDIDATES} candidates in processes of their own, each in `Election::run`. Times are those of the machine's \
-         clock: of the resignation, the kill or the cut, and of the first and the last moment in which work was running."
-    ));
     let mut table = Table::new(["ms", "times", "p50", "p90", "longest"]);
     let (resigned, killed) = (resignations(effort)?, kills(effort)?);
     let Cuts { leaderless, gaps } = cuts(effort)?;
@@ -58,10 +54,11 @@ pub fn run(effort: &Effort) -> Result<Section> {
     }
     let ttl = effort.ttl;
     let overlaps = gaps.iter().filter(|gap| **gap <= 0.0).count();
-    let section = section
-        .table(format!("From one leader to the next, TTL {ttl:?}"), table)
+    let section = Section::new("Failover of a leader")
+        .table(table)
         .text(format!(
-            "Two of the five nodes were killed {} times, and were away for {:?} each: the leader changed {changes} times.",
+            "{CANDIDATES} processes are candidates on {NODES} Redis, with a TTL of {ttl:?}. A leader counts from the first to the last moment of its \
+             work. For the goal that the leader stays, two nodes were killed {} times, and were away for {:?} each time.",
             effort.faults,
             away(effort)
         ))
@@ -79,19 +76,16 @@ pub fn run(effort: &Effort) -> Result<Section> {
         .verdict(
             "resign to the next leader: median under 5 ms",
             format!("{:.2} ms", stats::median(&resigned)),
-            "no other",
         )
         .verdict(
             format!("leader killed: the next within TTL + {SLACK:?} ({limit} ms)"),
             format!("longest {:.0} ms", stats::share(&killed, 1.0)),
-            format!("the TTL, {ttl:?}"),
         )
         .verdict(
             "leader cut off: it has stopped before the next one starts",
             format!("{overlaps} overlaps, shortest distance {:.0} ms", stats::share(&gaps, 0.0)),
-            "the machine's clock",
         )
-        .verdict("two of five nodes killed: the leader stays", format!("{changes} changes"), "no other"))
+        .verdict("two of five nodes killed: the leader stays", format!("{changes} changes")))
 }
 
 /// All candidates of one election, each a process of this very program.

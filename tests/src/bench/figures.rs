@@ -1,5 +1,7 @@
 //! What was measured, as tables, curves and ratios.
 
+use std::collections::HashSet;
+
 use hdrhistogram::Histogram;
 
 use super::stats::{self, Ratio};
@@ -38,17 +40,17 @@ pub enum Metric {
 }
 
 /// A metric with its heading, and how a block tells it.
-type Column = (Metric, &'static str, fn(&Block) -> f64);
+type Reading = (Metric, &'static str, fn(&Block) -> f64);
 
 impl Metric {
     /// In their order.
-    const ALL: [Column; 6] = [
+    const ALL: [Reading; 6] = [
         (Self::AcquireMedian, "acquire, us", |block| micros(&block.acquire, 0.5)),
         (Self::ReleaseMedian, "release, us", |block| micros(&block.release, 0.5)),
-        (Self::CycleMedian, "both, us", |block| micros(&block.cycle, 0.5)),
-        (Self::CycleP99, "both, p99 us", |block| micros(&block.cycle, 0.99)),
+        (Self::CycleMedian, "cycle, us", |block| micros(&block.cycle, 0.5)),
+        (Self::CycleP99, "cycle p99, us", |block| micros(&block.cycle, 0.99)),
         (Self::Rate, "cycles/s", |block| block.cycles as f64 / block.wall.as_secs_f64()),
-        (Self::Cpu, "CPU us/cycle", |block| block.cpu.as_secs_f64() * 1e6 / block.cycles as f64),
+        (Self::Cpu, "CPU, us", |block| block.cpu.as_secs_f64() * 1e6 / block.cycles as f64),
     ];
 
     fn of(self, block: &Block) -> f64 {
@@ -125,59 +127,80 @@ impl Outcome {
     }
 }
 
-/// The medians of all blocks, a line for each contender and each value of what was varied. The last column compares in `metric` what the
-/// contender stands beside with it.
-pub fn table<'a>(
-    varied: &str,
-    all: impl IntoIterator<Item = (String, &'a Measured)>,
-    (compared, metric): Compared,
-) -> Table {
-    let headings = ["", varied].into_iter().chain(Metric::ALL.map(|(_, heading, _)| heading));
-    let mut table = Table::new(headings.chain([compared]));
-    for (value, measured) in all {
-        for outcome in measured.outcomes.iter().filter(|outcome| !outcome.blocks.is_empty()) {
-            let digits = |metric| usize::from(metric == Metric::Cpu);
-            let cells =
-                Metric::ALL.map(|(metric, ..)| format!("{:.*}", digits(metric), outcome.median(metric)));
-            let ratio =
-                outcome.beside.map_or("-".to_owned(), |other| measured.ratio(other, outcome.name, metric));
-            table.row([outcome.name.to_owned(), value.clone()].into_iter().chain(cells).chain([ratio]));
-        }
+/// A heading, and the cell of each contender that was measured.
+pub struct Column {
+    heading: String,
+    cells: Vec<(&'static str, String)>,
+}
+
+impl Column {
+    /// Puts what was varied before the heading.
+    #[must_use]
+    pub fn of(self, varied: &str) -> Self {
+        Self { heading: format!("{varied}: {}", self.heading), ..self }
+    }
+}
+
+impl Measured {
+    /// The medians of all blocks.
+    pub fn medians(&self, metric: Metric) -> Column {
+        self.column(Metric::ALL[metric as usize].1, |outcome| Some(format!("{:.0}", outcome.median(metric))))
+    }
+
+    /// Compares with each contender the one that it stands beside.
+    pub fn ratios(&self, heading: &str, metric: Metric) -> Column {
+        self.column(heading, |outcome| Some(self.ratio(outcome.beside?, outcome.name, metric)))
+    }
+
+    /// Every metric, and how the times compare.
+    pub fn in_full(&self) -> Table {
+        let medians = Metric::ALL.map(|(metric, ..)| self.medians(metric));
+        table(medians.into_iter().chain([self.ratios("redlock's time / this", Metric::CycleMedian)]))
+    }
+
+    fn column(&self, heading: &str, cell: impl Fn(&Outcome) -> Option<String>) -> Column {
+        let cells = self.names().filter_map(|name| Some((name, cell(self.find(name)?)?)));
+        Column { heading: heading.to_owned(), cells: cells.collect() }
+    }
+}
+
+/// A row for each contender.
+pub fn table(columns: impl IntoIterator<Item = Column>) -> Table {
+    let columns: Vec<Column> = columns.into_iter().collect();
+    let mut table = Table::new([""].into_iter().chain(columns.iter().map(|column| &*column.heading)));
+    for name in distinct(columns.iter().flat_map(|column| &column.cells).map(|(name, _)| *name)) {
+        let cells = columns.iter().map(|column| column.cells.iter().find(|(of, _)| *of == name));
+        table.row([name].into_iter().chain(cells.map(|cell| cell.map_or("-", |(_, cell)| cell))));
     }
     table
 }
 
-/// What the last column of a table compares, with its heading.
-pub type Compared = (&'static str, Metric);
-pub const TIME: Compared = ("redlock's time / this [95 %]", Metric::CycleMedian);
-pub const RATE: Compared = ("redlock's cycles/s / this [95 %]", Metric::Rate);
-
-/// The caption and the table of what was measured with several numbers of tasks.
-pub fn by_tasks(all: &[Measured], compared: Compared) -> (String, Table) {
-    let rows = all.iter().map(|measured| (measured.tasks.to_string(), measured));
-    (extent(all), table("tasks", rows, compared))
+/// `1 task`, `4 tasks`.
+pub fn counted(count: usize, thing: &str) -> String {
+    format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }
 
-/// How much was measured, for a caption.
+/// A sentence that says how much was measured.
 pub fn extent<'a>(all: impl IntoIterator<Item = &'a Measured>) -> String {
     let all: Vec<_> = all.into_iter().collect();
     let blocks = all.iter().map(|measured| measured.blocks).max().unwrap_or_default();
     let cycles = all.iter().map(|measured| measured.cycles);
     let (least, most) = (cycles.clone().min().unwrap_or_default(), cycles.max().unwrap_or_default());
     let cycles = if least == most { most.to_string() } else { format!("{least} to {most}") };
-    format!("Medians of {blocks} interleaved blocks of {cycles} cycles")
+    format!("The figures are medians of {blocks} blocks of {cycles} cycles.")
 }
 
 /// One line for each contender: a figure against what was varied.
 pub fn lines(measured: &[(f64, &Measured)], metric: Metric) -> Vec<(String, Vec<(f64, f64)>)> {
-    let mut names: Vec<&'static str> = Vec::new();
-    for name in measured.iter().flat_map(|(_, measured)| measured.names()) {
-        if !names.contains(&name) {
-            names.push(name);
-        }
-    }
+    let names = distinct(measured.iter().flat_map(|(_, measured)| measured.names()));
     let points = |name: &str| {
         measured.iter().filter_map(|(x, measured)| Some((*x, measured.median(name, metric)?))).collect()
     };
     names.into_iter().map(|name| (name.to_owned(), points(name))).collect()
+}
+
+/// Each name once, in their order.
+fn distinct(names: impl Iterator<Item = &'static str>) -> Vec<&'static str> {
+    let mut seen = HashSet::new();
+    names.filter(|name| seen.insert(*name)).collect()
 }

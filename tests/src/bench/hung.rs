@@ -11,6 +11,7 @@ use redlock::testing::servers::{RedisFleet, RedisServer};
 use super::{
     Result,
     contender::{Contender, ours},
+    figures::counted,
     place::{Caller, Io, Place},
     plot::{Axis, Plot},
     progress::Progress,
@@ -121,11 +122,13 @@ fn first(fleet: &RedisFleet, nodes: usize) -> impl Iterator<Item = &RedisServer>
 }
 
 pub fn run(effort: &Effort) -> Result<Section> {
-    let mut section = Section::new("Nodes that hang or are dead").text(
-        "Five nodes, of which some stand still (SIGSTOP: the kernel goes on taking connections and bytes for them) or are \
-         dead (SIGKILL: connections are refused), and a fleet of its own for each; interleaved blocks. \"Just now\" is from the \
-         moment of the SIGSTOP on, while the connection looks alive; \"for long\" is after that.",
-    );
+    let mut section = Section::new("Nodes that hang or are dead").text(format!(
+        "The table has the time to acquire, as medians of {} blocks. A hung node is stopped (SIGSTOP), so its kernel still takes bytes. \
+         A dead one refuses connections. \"Just now\" is while the connection still looks alive.",
+        effort.blocks
+    ));
+    let mut headings = vec![String::new()];
+    let mut rows = Fate::ALL.map(|fate| vec![fate.name()]);
     let mut stages = Fate::ALL.into_iter().map(Stage::new).collect::<Result<Vec<_>>>()?;
     thread::sleep(SETTLED);
     let mut slowest = Vec::new();
@@ -142,52 +145,26 @@ pub fn run(effort: &Effort) -> Result<Section> {
             progress.step();
             thread::sleep(BACK);
         }
-        section = section.table(
-            format!(
-                "{tasks} task(s), {} blocks of {cycles} cycles, each with a name of its own:",
-                effort.blocks
-            ),
-            figures(&stages),
-        );
+        let tasks = counted(tasks, "task");
+        headings
+            .extend(["median, us", "p99, us", "p99 / all well"].map(|heading| format!("{tasks}: {heading}")));
         let well = stages.iter().find(|stage| stage.fate == Fate::Healthy);
-        for stage in stages.iter().filter(|stage| stage.fate != Fate::Healthy) {
-            if let Some(ratio) = well.and_then(|well| Ratio::paired(&stage.p99, &well.p99)) {
-                slowest.push((ratio, format!("{}, {tasks} task(s)", stage.fate.name())));
-            }
+        for (stage, row) in stages.iter().zip(&mut rows) {
+            let other = well.filter(|well| well.fate != stage.fate);
+            let ratio = other.and_then(|well| Ratio::paired(&stage.p99, &well.p99));
+            row.extend([&stage.p50, &stage.p99].map(|micros| format!("{:.0}", stats::median(micros))));
+            row.push(Ratio::told(ratio));
+            slowest.extend(ratio);
         }
     }
     drop(stages);
-    slowest.sort_by(|(one, _), (other, _)| one.mean.total_cmp(&other.mean));
-    if let Some((ratio, what)) = slowest.last() {
+    if let Some(ratio) = slowest.iter().max_by(|one, other| one.mean.total_cmp(&other.mean)) {
         let goal = "one or two of five nodes hung or dead: acquire p99 at most 1.5 times as long";
-        section = section.verdict(goal, format!("at most {ratio}: {what}"), "the same with all nodes well");
+        section = section.verdict(goal, format!("at most {ratio}"));
     }
-    watch_memory(effort.length, section)
-}
-
-fn figures(stages: &[Stage]) -> Table {
-    let mut table = Table::new([
-        "median of blocks",
-        "acquire p50 us",
-        "p99 us",
-        "p50 / all well [95 %]",
-        "p99 / all well [95 %]",
-    ]);
-    let Some(well) = stages.iter().find(|stage| stage.fate == Fate::Healthy) else { return table };
-    for stage in stages {
-        let ratio = |ours: &[f64], theirs: &[f64]| match Ratio::paired(ours, theirs) {
-            Some(ratio) if stage.fate != Fate::Healthy => ratio.to_string(),
-            _ => "-".to_owned(),
-        };
-        table.row([
-            stage.fate.name(),
-            format!("{:.0}", stats::median(&stage.p50)),
-            format!("{:.0}", stats::median(&stage.p99)),
-            ratio(&stage.p50, &well.p50),
-            ratio(&stage.p99, &well.p99),
-        ]);
-    }
-    table
+    let mut table = Table::new(headings);
+    rows.into_iter().for_each(|row| table.row(row));
+    watch_memory(effort.length, section.table(table))
 }
 
 /// Goes on acquiring and releasing while one node stands still, and looks at the process's memory every second.
@@ -225,17 +202,7 @@ fn watch_memory(length: Duration, section: Section) -> Result<Section> {
         cycles += runtime.block_on(user)??;
     }
     fleet.server(0).resume()?;
-    let quarter = |number: usize| {
-        let part = seen.len() / 4;
-        stats::median(&seen.iter().skip(number * part).take(part).map(|&(_, mb)| mb).collect::<Vec<_>>())
-    };
-    let mut table = Table::new(["memory (RSS)", "MB"]);
-    table.row(["before the hang".to_owned(), format!("{:.1}", before as f64 / 1e6)]);
-    for (number, name) in ["first", "second", "third", "last"].into_iter().enumerate() {
-        table.row([format!("median of the {name} quarter"), format!("{:.1}", quarter(number))]);
-    }
     let most = seen.iter().map(|&(_, mb)| mb).fold(0.0, f64::max);
-    table.row(["most".to_owned(), format!("{most:.1}")]);
     let plot = Plot {
         file: "hung-memory",
         title: "The client's memory while one of five nodes hangs".to_owned(),
@@ -243,13 +210,8 @@ fn watch_memory(length: Duration, section: Section) -> Result<Section> {
         up: Axis::linear("RSS, MB"),
         lines: vec![("one of five hung".to_owned(), seen)],
     };
-    Ok(section
-        .table(
-            format!(
-                "One of five nodes hung for {length:.0?} while {USERS} tasks acquired and released {cycles} times; the whole \
-                 process:"
-            ),
-            table,
-        )
-        .plot(plot))
+    Ok(section.plot(plot).text(format!(
+        "{USERS} tasks did {cycles} cycles while one node hung for {length:.0?}. The process had {:.0} MB before, and {most:.0} MB at most.",
+        before as f64 / 1e6
+    )))
 }

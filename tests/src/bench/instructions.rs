@@ -15,6 +15,7 @@ use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{RedisServer, redis_program};
 
 use super::contender::{Connecting, Contender};
+use super::figures::counted;
 use super::progress::Progress;
 use super::section::Section;
 use super::table::Table;
@@ -56,7 +57,7 @@ fn connect(urls: Vec<String>, fencing: bool) -> Connecting {
 }
 
 pub fn run(effort: &Effort) -> Result<Section> {
-    let section = Section::new("Instructions a cycle");
+    let mut section = Section::new("Instructions a cycle");
     if let Err(error) = Command::new("valgrind").arg("--version").output() {
         return Ok(section.text(format!(
             "Nothing was counted: `valgrind` cannot be started ({error}). `apt-get install valgrind` installs it."
@@ -66,24 +67,29 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let mut progress = Progress::start("instructions".to_owned(), 2 * CONTENDERS.len() as u32);
     for (name, connect) in CONTENDERS {
         let mut cells = vec![name.to_owned()];
-        for together in [1, TOGETHER] {
+        for (together, goal) in [(1, 80_000), (TOGETHER, 45_000)] {
             let rounds = effort.cycles / together;
             let [fewer, more] =
                 [rounds / 4, rounds + rounds / 4].map(|rounds| count(connect, together, rounds));
             let instructions = more?.saturating_sub(fewer?) as f64 / f64::from(rounds * together);
             cells.push(format!("{:.1}", instructions / 1_000.0));
+            if name == "redlock" {
+                let goal = format!(
+                    "{}: a cycle costs a server at most {goal} instructions",
+                    counted(together as usize, "task")
+                );
+                section = section.verdict(goal, format!("{instructions:.0}"));
+            }
             progress.step();
         }
         table.row(cells);
     }
-    let section = section.text(
-        "What one server does for an acquire and a release, counted by callgrind: the difference between a longer and a shorter \
-         run. It hardly depends on the machine or on what else it does. Every task has a lock of its own, which it takes again and \
-         again. Of the requests that come together the library sends all but the first ones in a batch.",
-    );
-    let version = redis_version()?;
-    Ok(section
-        .table(format!("Thousands of instructions a cycle, {} cycles, {version}:", effort.cycles), table))
+    Ok(section.table(table).text(format!(
+        "The table has the thousands of instructions that a cycle costs one server, {}. callgrind counts two runs that differ by {} cycles. \
+         Each task takes a lock of its own again and again. The figures hardly depend on the machine.",
+        redis_version()?,
+        effort.cycles
+    )))
 }
 
 /// All instructions of a server on which so many tasks do so many cycles each.

@@ -2,7 +2,7 @@
 
 use redlock::testing::servers::RedisFleet;
 
-use super::figures::{Metric, by_tasks};
+use super::figures::{Metric, counted, extent, table};
 use super::place::{Caller, Io};
 use super::section::Section;
 use super::yardstick::{self, Entry};
@@ -21,15 +21,19 @@ pub struct Effort {
 pub fn run(effort: &Effort) -> Result<Section> {
     let fleet = RedisFleet::start(5)?;
     let urls = fleet.admin_urls();
-    let section = Section::new("A thread of its own for the I/O").text(
-        "Bare fred, doing the library's scripts: its sockets polled by the caller's runtime, or by a thread of their own; \
-         and the round counted by the caller's task, or by one beside the sockets. It is why the library has a thread for I/O.",
-    );
     let all = yardstick::measure("I/O thread", entries(), &urls, &[1, 64], &effort.blocks)?;
-    let (caption, table) = by_tasks(&all, ("time of the caller's / this [95 %]", Metric::CycleMedian));
-    let section = section.table(caption, table);
-    let caption = "Renewal every 100 ms, every thread of the caller busy";
-    Ok(section.table(caption, starvation::measure(&urls, effort.starvation)?))
+    let columns = all.iter().flat_map(|measured| {
+        [measured.medians(Metric::CycleMedian), measured.ratios("caller's / this", Metric::CycleMedian)]
+            .map(|column| column.of(&counted(measured.tasks, "task")))
+    });
+    Ok(Section::new("A thread of its own for the I/O")
+        .text(format!(
+            "Bare fred runs the library's scripts. Its sockets are polled by the caller's runtime, or by a thread of their own. \
+             \"With the round\" means that this thread also counts the votes. {}",
+            extent(&all)
+        ))
+        .text(starvation::measure(&urls, effort.starvation)?)
+        .table(table(columns)))
 }
 
 fn entries() -> Vec<Entry> {

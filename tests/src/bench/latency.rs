@@ -7,7 +7,7 @@ use super::contender::{
     FRED, FRED_FENCED, FRED_MULTI, FRED_OWN, FRED_OWN_FENCED, FRED_SCRIPTS, OURS, OURS_MULTI, RSLOCK,
     RSLOCK_MULTI, UNFENCED, entry,
 };
-use super::figures::{Measured, Metric, TIME, by_tasks};
+use super::figures::{Measured, Metric, extent};
 use super::peers::{Library, Peers};
 use super::plot::{Axis, Plot};
 use super::section::Section;
@@ -16,14 +16,14 @@ use super::yardstick::{self, Effort, Entry};
 pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
     let fleet = RedisFleet::start(5)?;
     let all = yardstick::measure("latency", entries(peers), &fleet.admin_urls(), &[1], effort)?;
-    let mut section = Section::new("One task, free locks, five nodes").text(
-        "A library of another language is in a process of its own, and its blocks take turns with the others'; \
-         redlock-py does a fifth, pottery a twentieth of the cycles. Each has its defaults and a TTL of 30 s. \
-         rslock waits for all nodes and redlock-py asks one after the other, the rest wait for a majority.",
-    );
+    let mut section = Section::new("One task, free locks, five nodes").text(format!(
+        "Each library has its defaults and a TTL of 30 s. rslock waits for all nodes, redlock-py asks one after the other, and the rest wait \
+         for a majority. {} redlock-py does a fifth of the cycles, and pottery a twentieth.",
+        extent(&all)
+    ));
     for measured in &all {
         section = measured.failures().into_iter().chain(peers.missing()).fold(section, Section::text);
-        section = goals(section, measured).plot(Plot {
+        section = goals(section, measured).table(measured.in_full()).plot(Plot {
             file: "latency",
             title: "Acquire + release of a free lock: one task, five nodes".to_owned(),
             across: Axis::percentile("share of the cycles"),
@@ -31,8 +31,7 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
             lines: measured.percentiles(),
         });
     }
-    let (caption, table) = by_tasks(&all, TIME);
-    Ok(section.table(caption, table))
+    Ok(section)
 }
 
 fn entries(peers: &Peers) -> Vec<Entry> {
@@ -61,13 +60,8 @@ fn goals(section: Section, measured: &Measured) -> Section {
     };
     section
         .verdict(
-            "one task, acquire + release: median within 1.10 of bare fred's, p99 within 1.3",
+            "one task: at most 1.1 times the time of fred with an I/O thread, p99 1.3",
             reached(OURS, FRED_OWN),
-            FRED_OWN,
         )
-        .verdict(
-            "one task, acquire + release: at most 1.0 times the time of rslock",
-            reached(OURS, RSLOCK),
-            RSLOCK,
-        )
+        .verdict("one task: at most 1.0 times the time of rslock", reached(OURS, RSLOCK))
 }

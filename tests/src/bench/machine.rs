@@ -12,15 +12,11 @@ pub fn description(peers: &str) -> Result<String> {
     let day = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let lines = [
         format!(
-            "- {}, {} cores, Linux {}",
+            "- {}, {} cores, Linux {}, on {}",
             cpu_model(),
             thread::available_parallelism().map_or(0, usize::from),
-            one_line("/proc/sys/kernel/osrelease")
-        ),
-        format!(
-            "- on {}, when the load was {}",
-            day.split('T').next().unwrap_or_default(),
-            one_line("/proc/loadavg")
+            one_line("/proc/sys/kernel/osrelease"),
+            day.split('T').next().unwrap_or_default()
         ),
         format!(
             "- {}, {}, {}",

@@ -4,7 +4,7 @@ use redlock::testing::servers::RedisFleet;
 
 use super::Result;
 use super::contender::{FRED, OURS, RSLOCK, entry};
-use super::figures::{Measured, Metric, RATE, extent, lines, table};
+use super::figures::{Measured, Metric, counted, extent, lines, table};
 use super::peers::{Library, Peers};
 use super::plot::{Axis, Plot};
 use super::section::Section;
@@ -16,7 +16,7 @@ pub struct Effort {
     #[command(flatten)]
     blocks: yardstick::Effort,
     /// Numbers of nodes
-    #[arg(long, value_delimiter = ',', default_value = "1,3,5,7,9", value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, value_delimiter = ',', default_value = "1,3,5,9", value_parser = clap::value_parser!(u8).range(1..))]
     nodes: Vec<u8>,
     /// Numbers of concurrent tasks
     #[arg(long, value_delimiter = ',', default_value = "1,64", value_parser = clap::value_parser!(u16).range(1..))]
@@ -33,9 +33,10 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
             yardstick::measure(&what, entries(peers), &fleet.admin_urls(), &effort.tasks, &effort.blocks)?;
         all.extend(measured.into_iter().map(|measured| (nodes, measured)));
     }
-    let mut section = Section::new("What a node costs").text(
-        "The same with more and fewer nodes. Every node is asked and answers, while a majority is waited for; all servers share the machine.",
-    );
+    let mut section = Section::new("What a node costs").text(format!(
+        "Every node is asked and answers, and all servers share the machine. {}",
+        extent(all.iter().map(|(_, measured)| measured))
+    ));
     let failures = all.iter().flat_map(|(_, measured)| measured.failures()).chain(peers.missing());
     section = failures.fold(section, Section::text);
     let with = |tasks: usize| {
@@ -50,20 +51,23 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
         section = section
             .plot(plot(
                 "nodes",
-                format!("Acquire + release, {few} task(s)"),
+                format!("Acquire + release, {}", counted(few.into(), "task")),
                 Axis::linear("median, us"),
                 latency,
             ))
             .plot(plot(
                 "nodes-cpu",
-                format!("Client CPU, {many} task(s)"),
+                format!("Client CPU, {}", counted(many.into(), "task")),
                 Axis::linear("CPU, us a cycle"),
                 cpu,
             ));
     }
-    let rows = all.iter().map(|(nodes, measured)| (format!("{nodes}, {}", measured.tasks), measured));
-    let caption = extent(all.iter().map(|(_, measured)| measured));
-    Ok(section.table(caption, table("nodes, tasks", rows, RATE)))
+    all.sort_by_key(|(_, measured)| measured.tasks);
+    let columns = all.iter().map(|(nodes, measured)| {
+        let varied = format!("{}, {}", counted(measured.tasks, "task"), counted((*nodes).into(), "node"));
+        measured.medians(Metric::Rate).of(&varied)
+    });
+    Ok(section.table(table(columns)))
 }
 
 fn entries(peers: &Peers) -> Vec<Entry> {

@@ -78,26 +78,22 @@ pub fn run(effort: &Effort) -> Result<Section> {
     }
     drop(progress);
     let (tasks, waiters) = (effort.tasks, effort.waiters);
-    let section = Section::new("Many tasks, one key")
+    let [enter, alone, served, left] = line(waiters, effort.blocks)?;
+    let millis = sides.first().map_or(f64::NAN, |side| stats::median(&side.millis));
+    Ok(Section::new("Many tasks, one key")
         .text(format!(
-            "{tasks} tasks of one process each take one lock on {NODES} Redis, add to a counter, and release. The time is that \
-             until all have done so; each holder's fencing token is checked to be above the one before. fred polls with full \
-             jitter, {} ms at most. The median of {} interleaved blocks.",
+            "{tasks} tasks of one process each take the same lock on {NODES} Redis, add to a counter, and release. fred polls after random \
+             pauses of up to {} ms. The figures are medians of {} blocks.",
             POLL.as_millis(),
             effort.blocks
         ))
-        .table(format!("Until the counter stands at {tasks}"), figures(&sides));
-    let millis = |index: usize| sides.get(index).map_or(f64::NAN, |side| stats::median(&side.millis));
-    let (line, enter) = line(waiters, effort.blocks)?;
-    let goal = "100 tasks, one key, one process: at most 10 ms";
-    let polling =
-        format!("{}: {:.0} ms", sides.last().map_or("", |side| &side.name), millis(sides.len() - 1));
-    let section = section.verdict(goal, format!("{:.1} ms", millis(0)), polling).verdict(
-        "10,000 local waiters: at most 1 us of queue cost each",
-        format!("{:.2} us", enter / 1e3),
-        "alone in a line of its own, in its table",
-    );
-    Ok(section.table(format!("A line of {waiters} on the memory backend, by waiter"), line))
+        .text(format!(
+            "In a queue of {waiters} on the memory backend, a waiter takes {served:.1} us to be served, or {left:.1} us to give up. \
+             Taking and dropping a free lock there takes {alone:.1} us."
+        ))
+        .table(figures(&sides))
+        .verdict("100 tasks, one key, one process: at most 10 ms", format!("{millis:.1} ms"))
+        .verdict("10,000 local waiters: each enters the queue within 1 us", format!("{enter:.2} us")))
 }
 
 struct Side {
@@ -114,7 +110,7 @@ enum Client {
 }
 
 fn figures(sides: &[Side]) -> Table {
-    let mut table = Table::new(["", "ms", "longest wait ms", "time / fred's [95 %]"]);
+    let mut table = Table::new(["", "all served, ms", "longest wait, ms", "time / fred's"]);
     let yardstick = sides.last().map(|side| side.millis.as_slice()).unwrap_or_default();
     for side in sides {
         let ratio = Ratio::told(Ratio::paired(&side.millis, yardstick));
@@ -179,8 +175,8 @@ async fn count(client: &Client, name: &str, tasks: u32) -> Result<(Duration, Dur
     if counted == all { Ok((took, longest)) } else { Err(format!("{counted} of {all} were counted").into()) }
 }
 
-/// Entering, being served, and giving up; and what entering costs a waiter, in nanoseconds.
-fn line(waiters: u32, blocks: u32) -> Result<(Table, f64)> {
+/// The microseconds that it takes a waiter to enter, to take a free lock, to be served, and to give up.
+fn line(waiters: u32, blocks: u32) -> Result<[f64; 4]> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut columns = [(); 4].map(|()| Vec::new());
     for block in 0..blocks {
@@ -188,13 +184,7 @@ fn line(waiters: u32, blocks: u32) -> Result<(Table, f64)> {
             column.push(nanos);
         }
     }
-    let mut table = Table::new(["", "ns"]);
-    let rows = ["enter", "enter, no others", "be served by hand-over", "give up, in any order"];
-    for (name, column) in rows.into_iter().zip(&columns) {
-        table.row([name.to_owned(), format!("{:.0}", stats::median(column))]);
-    }
-    let cost = columns.first().map_or(f64::NAN, |entering| stats::median(entering));
-    Ok((table, cost))
+    Ok(columns.map(|nanos| stats::median(&nanos) / 1e3))
 }
 
 type Waiting<'a> = BoxFuture<'a, Result<u32>>;

@@ -86,7 +86,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
         say(&found)?;
         return Ok(Section::default());
     }
-    let mut ours = Table::new([
+    let mut table = Table::new([
         "locks held, TTL",
         "acquired in, s",
         "CPU, % of a core",
@@ -95,15 +95,9 @@ pub fn run(effort: &Effort) -> Result<Section> {
         "lost",
         "least validity left",
         "another lock p50 / p99 us",
-    ]);
-    let mut nodes = Table::new([
-        "a node and second",
-        "renewals",
-        "script calls",
-        "commands",
-        "KB in",
-        "KB out",
-        "CPU, % of a core",
+        "a node: script calls/s",
+        "a node: KB/s in",
+        "a node: CPU, % of a core",
     ]);
     let mut verdicts = Vec::new();
     let mut acquired = Vec::new();
@@ -120,7 +114,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
             format!("{} lost, {:.1} %, {:.0} bytes", found.lost, found.cpu * 100.0, found.memory),
         ));
         acquired.push((locks, found.acquired_in));
-        ours.row([
+        table.row([
             format!("{locks}, {ttl:?}"),
             format!("{:.2}", found.acquired_in),
             format!("{:.1}", found.cpu * 100.0),
@@ -132,14 +126,8 @@ pub fn run(effort: &Effort) -> Result<Section> {
                 0 => format!("{:.0} / {:.0}", found.others.0, found.others.1),
                 more => format!("{:.0} / {:.0}, {more} unconfirmed", found.others.0, found.others.1),
             },
-        ]);
-        nodes.row([
-            format!("{locks}, {ttl:?}"),
-            format!("{:.0}", found.rate),
             format!("{:.0}", served.scripts),
-            format!("{:.0}", served.commands),
             format!("{:.0}", served.bytes_in / 1e3),
-            format!("{:.0}", served.bytes_out / 1e3),
             format!("{:.1}", served.cpu * 100.0),
         ]);
     }
@@ -153,31 +141,22 @@ pub fn run(effort: &Effort) -> Result<Section> {
         0 => String::new(),
         hung => format!(" {hung} of them stood still (SIGSTOP) from the moment when the locks were held."),
     };
-    let mut section =
-        verdicts.into_iter().fold(Section::new("Many locks held"), |section, (goal, reached)| {
-            section.verdict(goal, reached, "no other")
-        });
-    section = section.text(format!(
-        "One process holds N locks on five nodes, with fencing and guards, and does nothing else for {:.0?}; each N in a \
-         process of its own.{hung} CPU is that of the whole process (less what looking at the guards takes), memory the \
-         growth of its resident set, guards included, over what it had before the first lock. Every 50 ms all guards \
-         are looked at: the least validity left is the nearest that any of them came to its end. Another task acquires and \
-         releases a lock of its own every 20 ms.",
+    let fred = match effort.bare {
+        0 => String::new(),
+        locks => {
+            let (cpu, rate) = bare(effort)?;
+            format!(
+                " Bare fred holds {locks} locks at {:.0} us a renewal, with one script call for each.",
+                cpu / rate * 1e6
+            )
+        }
+    };
+    let section = Section::new("Many locks held").table(table).text(format!(
+        "One process holds the locks on five nodes for {:.0?}.{hung} Memory is the growth of its resident set. The validity of every guard is \
+         read every 50 ms, which does not count as CPU. Another task acquires and releases a lock every 20 ms.{fred}",
         effort.length
     ));
-    if effort.bare > 0 {
-        let (cpu, rate) = bare(effort)?;
-        section = section.text(format!(
-            "Beside it, bare fred on a current-thread runtime, one script call a lock and node, {} locks extended at the rate \
-             that a TTL of 3 s asks for: {:.1} us of CPU a renewal ({rate:.0} renewals a second, {:.1} % of a core). It would need \
-             {:.0} % of a core for 10,000 such locks, if one were enough.",
-            effort.bare,
-            cpu / rate * 1e6,
-            cpu * 100.0,
-            cpu / effort.bare as f64 * 1e6,
-        ));
-    }
-    Ok(section.table("The client:", ours).table("The nodes, the mean of those that ran:", nodes))
+    Ok(verdicts.into_iter().fold(section, |section, (goal, reached)| section.verdict(goal, reached)))
 }
 
 /// Has another process hold them, and watches the nodes meanwhile.

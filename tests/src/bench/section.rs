@@ -1,6 +1,6 @@
 //! What one benchmark has found: a chapter of `docs/performance.md`, and what it prints.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use super::plot::Plot;
 use super::table::Table;
@@ -11,7 +11,7 @@ pub struct Section {
     pub title: String,
     /// What was measured and how, and what it shows; Markdown, a paragraph each.
     pub text: Vec<String>,
-    pub tables: Vec<(String, Table)>,
+    pub table: Option<Table>,
     pub plots: Vec<Plot>,
     /// What stands in the table of goals at the document's beginning.
     pub verdicts: Vec<Verdict>,
@@ -23,8 +23,6 @@ pub struct Verdict {
     /// What was to be reached, with its unit.
     pub goal: String,
     pub reached: String,
-    /// What it was measured beside, in the same run.
-    pub yardstick: String,
 }
 
 impl Section {
@@ -39,11 +37,10 @@ impl Section {
         self
     }
 
-    /// Adds a table under a caption.
+    /// Sets the one table.
     #[must_use]
-    pub fn table(mut self, caption: impl Into<String>, table: Table) -> Self {
-        self.tables.push((caption.into(), table));
-        self
+    pub fn table(self, table: Table) -> Self {
+        Self { table: Some(table), ..self }
     }
 
     /// Adds a plot.
@@ -55,42 +52,28 @@ impl Section {
 
     /// Adds a line to the table of goals.
     #[must_use]
-    pub fn verdict(
-        mut self,
-        goal: impl Into<String>,
-        reached: impl Into<String>,
-        yardstick: impl Into<String>,
-    ) -> Self {
-        let (goal, reached, yardstick) = (goal.into(), reached.into(), yardstick.into());
-        self.verdicts.push(Verdict { goal, reached, yardstick });
+    pub fn verdict(mut self, goal: impl Into<String>, reached: impl Into<String>) -> Self {
+        self.verdicts.push(Verdict { goal: goal.into(), reached: reached.into() });
         self
     }
 
     /// The chapter, with pictures that lie in `folder` beside the document.
     pub fn to_markdown(&self, folder: &str) -> String {
-        let mut text = self.heading();
-        for plot in &self.plots {
-            // Writing to a string cannot fail.
-            let _ = writeln!(text, "![{}]({folder}/{}.svg)\n", plot.title, plot.file);
-        }
-        text + &self.figures()
+        let pictures = self.plots.iter().map(|plot| format!("![{}]({folder}/{}.svg)", plot.title, plot.file));
+        self.words_and_figures() + &pictures.collect::<Vec<_>>().join(" ")
     }
 
-    fn heading(&self) -> String {
-        let paragraphs = self.text.iter().map(|paragraph| format!("{paragraph}\n\n"));
-        std::iter::once(format!("## {}\n\n", self.title)).chain(paragraphs).collect()
-    }
-
-    fn figures(&self) -> String {
-        self.tables.iter().map(|(caption, table)| format!("{caption}\n\n{table}\n")).collect()
+    fn words_and_figures(&self) -> String {
+        let table = self.table.as_ref().map(|table| format!("{table}\n")).unwrap_or_default();
+        format!("## {}\n{}\n\n{table}", self.title, self.text.join("\n\n"))
     }
 }
 
 impl fmt::Display for Section {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.heading(), self.figures())?;
-        for Verdict { goal, reached, yardstick } in &self.verdicts {
-            writeln!(f, "goal: {goal}; reached: {reached} ({yardstick})")?;
+        f.write_str(&self.words_and_figures())?;
+        for Verdict { goal, reached } in &self.verdicts {
+            writeln!(f, "goal: {goal}; reached: {reached}")?;
         }
         Ok(())
     }

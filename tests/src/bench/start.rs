@@ -91,13 +91,12 @@ pub fn run(effort: &Effort) -> Result<Section> {
         table.row([side.name.clone(), format!("{:.1}", stats::median(&side.took)), format!("{most:.1}")]);
     }
     let told = |side: &Side| format!("{:.1} ms", stats::median(&side.took));
-    let yardstick = sides.last().map(|side| format!("{}: {}", side.name, told(side))).unwrap_or_default();
     Ok(section
         .text(format!(
-            "The time from the start of `redlock run` to the first output of its command, `/bin/echo`; {} starts of each, in turn. Every start \
+            "The time runs until the first output of the command, `/bin/echo`. Each line was started {} times. Every start \
              connects to all nodes, checks them, takes the lock, and starts two more processes: one that keeps the lock, and the command's.",
             effort.starts
         ))
-        .table("Until the command's first output", table)
-        .verdict("`redlock run` on five nodes, start to command: at most 8 ms", told(&sides[1]), yardstick))
+        .table(table)
+        .verdict("`redlock run` on five nodes, start to command: at most 8 ms", told(&sides[1])))
 }

@@ -16,7 +16,6 @@ use super::{
     place::{Caller, Io, Place, WORKERS},
     progress::Progress,
     stats,
-    table::Table,
 };
 
 const PERIOD: Duration = Duration::from_millis(100);
@@ -26,7 +25,7 @@ const PERIOD: Duration = Duration::from_millis(100);
 #[group(skip)] // Others of the same name flatten it.
 pub struct Effort {
     /// How often the caller's threads are kept busy, in each arrangement
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     repeats: u32,
     /// For how long
     #[arg(long, default_value = "2s", value_parser = humantime::parse_duration)]
@@ -52,24 +51,28 @@ const CASES: [Case; 4] = [
 
 /// Renews every 100 ms where each case says, blocks every thread of the caller's runtime, and reports the
 /// largest time between two confirmed renewals.
-pub fn measure(urls: &[String], effort: Effort) -> Result<Table> {
-    let mut table = Table::new(["renewal runs on", "largest gap ms, median", "worst", "idle, median"]);
+pub fn measure(urls: &[String], effort: Effort) -> Result<String> {
+    let (mut worst, mut idle) = (Vec::new(), Vec::new());
     let mut progress =
         Progress::start("renewals while the caller is busy", CASES.len() * effort.repeats as usize);
     for case in CASES {
         progress.doing(case.0);
-        let (mut blocked, mut idle) = (Vec::new(), Vec::new());
+        let mut blocked = Vec::new();
         for _ in 0..effort.repeats {
             let gaps = Gaps::measure(case, urls.to_vec(), effort)?;
             blocked.push(gaps.blocked);
             idle.push(gaps.idle);
             progress.step();
         }
-        let worst = blocked.iter().copied().fold(0.0, f64::max);
-        let cells = [stats::median(&blocked), worst, stats::median(&idle)].map(|value| format!("{value:.0}"));
-        table.row(std::iter::once(case.0.to_owned()).chain(cells));
+        worst.push(format!("{:.0} ms ({})", stats::share(&blocked, 1.0), case.0));
     }
-    Ok(table)
+    Ok(format!(
+        "The thread keeps locks alive. Renewals are {:.0} ms apart while the caller is idle. With all its threads busy for {:?}, the longest \
+         gap is {}.",
+        stats::median(&idle),
+        effort.busy,
+        worst.join(", ")
+    ))
 }
 
 /// Largest gaps in milliseconds.

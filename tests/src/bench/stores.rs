@@ -11,7 +11,7 @@ use redlock::testing::servers::{MemcachedServer, RedisFleet, ZooKeeperEnsemble};
 
 use super::Result;
 use super::contender::{Connecting, Contender};
-use super::figures::{Metric, by_tasks};
+use super::figures::{Metric, counted, extent, table};
 use super::place::{Caller, Io};
 use super::plot::{Axis, Plot};
 use super::section::Section;
@@ -23,7 +23,7 @@ pub struct StoresEffort {
     /// Interleaved blocks; every store runs once in each
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u32).range(super::stats::FEWEST_BLOCKS as i64..))]
     pub blocks: u32,
-    /// Cycles a block for one task; four times as many for several tasks together
+    /// Cycles a block for one task; up to eight times as many for several tasks together
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..))]
     pub cycles: u32,
     /// Numbers of concurrent tasks, each with its own names
@@ -53,28 +53,31 @@ pub fn run(effort: &StoresEffort) -> Result<Section> {
     let etcd = EtcdEnsemble::start(3)?;
     #[cfg(feature = "etcd")]
     stores.push(("etcd, 3 members", vec![format!("etcd://{}", etcd.addresses().join(","))]));
-    let entry = |name| {
-        let entry = Entry::here(name, Caller::CurrentThread, Io::Callers, connect);
-        if name == "redis, 5" { entry } else { entry.beside("redis, 5") }
-    };
+    let entry = |name| Entry::here(name, Caller::CurrentThread, Io::Callers, connect);
     let entries = stores.into_iter().map(|(name, urls)| (entry(name), urls)).collect();
     let blocks = Effort { blocks: effort.blocks, cycles: effort.cycles };
     let all = yardstick::measure_each("stores", entries, &effort.tasks, &blocks)?;
-    let mut section = Section::new("All stores side by side").text(
-        "Acquire and release of free locks, with fencing tokens, from a current-thread runtime. An ensemble is one node of the \
-         lock, and counts among its own members; memcached and Redis are counted by the client.",
-    );
+    let mut section = Section::new("All stores side by side").text(format!(
+        "Tasks on a current-thread runtime acquire and release free locks. ZooKeeper runs without fsync, so it is slower in production. {}",
+        extent(&all)
+    ));
     if let Some(one) = all.first() {
         section = section.plot(Plot {
             file: "stores",
-            title: format!("Acquire + release on each store, {} task(s)", one.tasks),
+            title: format!("Acquire + release on each store, {}", counted(one.tasks, "task")),
             across: Axis::percentile("share of the cycles"),
             up: Axis::logarithmic("time, us"),
             lines: one.percentiles(),
         });
     }
-    let (caption, table) = by_tasks(&all, ("time of redis, 5 / this [95 %]", Metric::CycleMedian));
-    Ok(section.table(caption, table))
+    let columns = all.iter().flat_map(|measured| {
+        let metrics = match measured.tasks {
+            1 => [Metric::AcquireMedian, Metric::ReleaseMedian, Metric::CycleP99],
+            _ => [Metric::Rate, Metric::CycleP99, Metric::Cpu],
+        };
+        metrics.map(|metric| measured.medians(metric).of(&counted(measured.tasks, "task")))
+    });
+    Ok(section.table(table(columns)))
 }
 
 /// Connects a [`Locks`] to these nodes, or to a table in this process where there are none.

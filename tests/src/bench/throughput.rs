@@ -4,7 +4,7 @@ use redlock::testing::servers::RedisFleet;
 
 use super::Result;
 use super::contender::{FRED, FRED_FENCED, FRED_MULTI, OURS, OURS_MULTI, RSLOCK, RSLOCK_MULTI, entry};
-use super::figures::{Measured, Metric, RATE, by_tasks, lines};
+use super::figures::{Measured, Metric, counted, extent, lines, table};
 use super::peers::{Library, Peers};
 use super::plot::{Axis, Plot};
 use super::section::Section;
@@ -16,7 +16,7 @@ pub struct Effort {
     #[command(flatten)]
     blocks: yardstick::Effort,
     /// Numbers of concurrent tasks
-    #[arg(long, value_delimiter = ',', default_value = "1,4,16,64,256", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, value_delimiter = ',', default_value = "4,16,64,256", value_parser = clap::value_parser!(u16).range(1..))]
     tasks: Vec<u16>,
 }
 
@@ -32,10 +32,11 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
         up,
         lines: lines(&points, metric),
     };
-    let mut section = Section::new("Many tasks, each its own lock, five nodes").text(
-        "Each task acquires and releases locks that nobody else wants. The servers run on the same cores: where a line is flat, client and \
-         servers together have used up the machine. Tasks are threads in Python.",
-    );
+    let mut section = Section::new("Many tasks, each its own lock, five nodes").text(format!(
+        "Each task acquires and releases locks that nobody else wants. Tasks are threads in Python. Where a line is flat, client and servers \
+         have used up the machine. {}",
+        extent(&all)
+    ));
     let failures = all.iter().flat_map(Measured::failures).chain(peers.missing());
     section = failures.fold(section, Section::text);
     section = section
@@ -54,8 +55,15 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
     for measured in &all {
         section = goals(section, measured);
     }
-    let (caption, table) = by_tasks(&all, RATE);
-    Ok(section.table(caption, table))
+    let columns = all.iter().flat_map(|measured| {
+        let mut columns = vec![measured.medians(Metric::Rate).of(&counted(measured.tasks, "task"))];
+        if measured.tasks == 64 {
+            let more = [measured.ratios("redlock's / this", Metric::Rate), measured.medians(Metric::Cpu)];
+            columns.extend(more.map(|column| column.of("64 tasks")));
+        }
+        columns
+    });
+    Ok(section.table(table(columns)))
 }
 
 fn entries(peers: &Peers) -> Vec<Entry> {
@@ -73,25 +81,19 @@ fn entries(peers: &Peers) -> Vec<Entry> {
 }
 
 fn goals(section: Section, measured: &Measured) -> Section {
-    let figure = |name, metric| measured.median(name, metric).unwrap_or(f64::NAN);
-    let beside = |metric, unit| {
-        let [ours, theirs] = [OURS, RSLOCK].map(|name| figure(name, metric));
-        format!("{}: {ours:.0} beside {theirs:.0} {unit}", measured.ratio(OURS, RSLOCK, metric))
+    let ratios = |metric| {
+        let (current, multi) =
+            (measured.ratio(OURS, RSLOCK, metric), measured.ratio(OURS_MULTI, RSLOCK_MULTI, metric));
+        format!("{current}, multi-thread {multi}")
     };
     let rate = |least: f64| {
-        let goal = format!("{} tasks: at least {least} times the cycles a second of rslock", measured.tasks);
-        (goal, beside(Metric::Rate, "cycles/s"))
+        format!("{} tasks: at least {least} times the cycles a second of rslock", measured.tasks)
     };
     match measured.tasks {
-        4 => {
-            let (goal, reached) = rate(0.75);
-            section.verdict(goal, reached, RSLOCK)
-        }
-        64 => {
-            let (goal, reached) = rate(1.25);
-            let cpu = "64 tasks: at most half of rslock's CPU in the client";
-            section.verdict(goal, reached, RSLOCK).verdict(cpu, beside(Metric::Cpu, "us a cycle"), RSLOCK)
-        }
+        4 => section.verdict(rate(0.75), ratios(Metric::Rate)),
+        64 => section
+            .verdict(rate(1.25), ratios(Metric::Rate))
+            .verdict("64 tasks: at most half of rslock's CPU in the client", ratios(Metric::Cpu)),
         _ => section,
     }
 }

@@ -8,8 +8,8 @@ use redlock_tests::bench::peers::Peers;
 use redlock_tests::bench::section::Section;
 use redlock_tests::bench::yardstick::Effort;
 use redlock_tests::bench::{
-    Result, contention, distance, failover, groups, hung, instructions, io_thread, latency, machine, nodes,
-    one_key, permits, renewal, start, stores, throughput,
+    Result, contention, cost, distance, failover, groups, hung, instructions, io_thread, latency, machine,
+    nodes, one_key, permits, renewal, start, stores, throughput,
 };
 
 /// Measures on servers that it starts itself on loopback; tables go to stdout, progress to stderr
@@ -64,8 +64,10 @@ enum What {
     /// One of the candidates
     #[command(hide = true)]
     FailoverCandidate(failover::candidate::Options),
-    /// Groups of nodes, and what a lock costs
+    /// Groups of nodes
     Groups(groups::Effort),
+    /// What a lock costs a node and the client
+    Cost(cost::Effort),
     /// From the start of `redlock run` to that of its command; needs the command
     Start(start::Effort),
     /// What a cycle costs a server in instructions; needs valgrind
@@ -80,7 +82,7 @@ impl What {
 }
 
 /// Every benchmark in the order of the document, and how little of it is enough to see that it works.
-const ALL: [(&str, &str); 15] = [
+const ALL: [(&str, &str); 16] = [
     ("latency", "--blocks 5 --cycles 10"),
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
     ("nodes", "--blocks 5 --cycles 5 --nodes 1,3 --tasks 1,2"),
@@ -93,7 +95,8 @@ const ALL: [(&str, &str); 15] = [
     ("renewal", "--locks 20:1s --for 1s --bare 10"),
     ("stores", "--blocks 5 --cycles 2 --tasks 1"),
     ("io-thread", "--blocks 5 --cycles 1 --repeats 1 --busy 400ms"),
-    ("groups", "--blocks 5 --cycles 1000 --tasks 4 --nodes 3 --groups 1,2 --locks 1000"),
+    ("groups", "--blocks 5 --cycles 1000 --tasks 4 --nodes 3 --groups 1,2"),
+    ("cost", "--locks 1000"),
     ("start", "--starts 1"),
     ("instructions", "--cycles 64"),
 ];
@@ -164,6 +167,7 @@ fn run(what: &What, peers: &Peers) -> Result<Section> {
         What::Hung(effort) => hung::run(effort),
         What::Failover(effort) => failover::run(effort),
         What::Groups(effort) => groups::run(effort),
+        What::Cost(effort) => cost::run(effort),
         What::Instructions(effort) => instructions::run(effort),
         What::Start(effort) => start::run(effort),
         What::Stores(effort) => stores::run(effort),

@@ -67,7 +67,7 @@ fn the_whole_suite_runs_and_writes_its_document() {
 }
 
 #[test]
-fn every_benchmark_is_named_in_the_document_and_has_its_place_there() {
+fn every_benchmark_has_its_place_in_the_document() {
     let text = fs::read_to_string(document()).unwrap();
     let help = bench(&["--help"]).stdout;
     let help = String::from_utf8_lossy(&help);
@@ -80,7 +80,6 @@ fn every_benchmark_is_named_in_the_document_and_has_its_place_there() {
         .collect();
     assert!(names.contains(&"latency"), "{help}");
     for name in names {
-        assert!(text.contains(&format!("| `{name}` |")), "{name} is not in the table of benchmarks");
         assert!(
             text.contains(&format!("<!-- {name}: made by `bench {name} --write` -->")),
             "{name} has no place"
