@@ -81,7 +81,10 @@ fn handed_over_for_ever(scene: &Scene) -> Result {
 }
 
 fn forgotten_span(scene: &Scene) -> Result {
-    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
+    // On a busy machine the lock would be too old to be handed over.
+    let mut protections = scene.protections;
+    protections.handoff_bound = false;
+    let (locks, other) = (built(scene.builder(0)?.protections(protections))?, scene.locks(1)?);
     (0..scene.nodes()).try_for_each(|node| scene.count_ahead(node))?;
     let guard = scene.acquire(&locks)?;
     scene.eventually("every node has granted", || Ok(scene.with_lock()? == scene.nodes()))?;

@@ -36,7 +36,7 @@ pub(super) struct Scene {
     // Before the fleet: the ways end first.
     network: Network,
     fleet: Box<dyn Fleet>,
-    protections: Protections,
+    pub(super) protections: Protections,
     ttl: Duration,
     program: PathBuf,
 }
