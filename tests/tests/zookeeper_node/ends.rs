@@ -53,3 +53,15 @@ fn what_is_not_extended_ends_and_nothing_is_left_of_it() {
     });
     assert!(counter(acquire(&two, "swept", 2, 1_000)) > high);
 }
+
+#[test]
+fn a_client_does_not_end_what_another_client_of_the_owner_has_extended() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let lasting = || config(&ensemble, "moved").session_timeout(Duration::from_secs(60));
+    let [one, two] = [(); 2].map(|()| connected(lasting()));
+    counter(acquire(&one, "a", 1, 2_000));
+    assert!(is_granted(&extend(&two, "a", 1, 50_000)));
+    counter(acquire(&one, "later", 2, 2_200));
+    eventually("a later lock of the first client has ended", || !look(&one, "later").held);
+    assert!(look(&one, "a").held);
+}

@@ -220,6 +220,10 @@ impl Attempt<'_> {
             let known = seen.counter.map_or(0, |(counter, _)| counter.keep_until);
             Counter { value, keep_until: u64::try_from(keep_until).unwrap_or(u64::MAX).max(known) }
         });
+        // A lock that moves to this session begins with version 0 again. Others notice by the version of the name.
+        let holder = seen.lock.as_ref().and_then(|lock| lock.holder.as_ref());
+        let moves = holder.is_some_and(|holder| holder.session != session.id);
+        let counter = counter.or(seen.counter.filter(|_| moves).map(|(same, _)| same));
         match (seen.counter, counter) {
             (Some((_, version)), Some(counter)) => {
                 writer.add_set_data(&paths.name, counter.text().as_bytes(), Some(version))?;

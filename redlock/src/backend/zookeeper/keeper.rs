@@ -55,6 +55,7 @@ async fn connect(shared: &Shared, link: &Link) -> Failure {
         Ok(session) => Arc::new(session),
         Err(failure) => return failure.with_effect(Effect::None),
     };
+    shared.leases.note_session(&session.id);
     shared.state.set(ConnectionState::Connected(Arc::clone(&session)));
     let (life, heartbeats) =
         (std::pin::pin!(follow(link, &session)), std::pin::pin!(send_heartbeats(shared, &session)));

@@ -1,6 +1,6 @@
 //! Notes when the locks of this node end. A znode lives as long as the session, but a lock only for its TTL.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Mutex;
 
 use tokio::sync::Notify;
@@ -8,10 +8,15 @@ use tokio::sync::Notify;
 use crate::backend::shared::lock;
 use crate::id::{Instant, LockName, OwnerToken};
 
+/// So many sessions are remembered. Locks of older ones end with their session.
+const SESSIONS: usize = 16;
+
 /// The locks that this node may have. Each is noted before it is requested.
 #[derive(Debug, Default)]
 pub(super) struct Leases {
     ends: Mutex<Ends>,
+    /// The markers of this node's sessions, the latest first.
+    sessions: Mutex<VecDeque<String>>,
     /// Something is due earlier than [`due`](Leases::due) has said.
     changed: Notify,
 }
@@ -24,6 +29,17 @@ struct Ends {
 }
 
 impl Leases {
+    pub(super) fn note_session(&self, marker: &str) {
+        let mut sessions = lock(&self.sessions);
+        sessions.push_front(marker.to_owned());
+        sessions.truncate(SESSIONS);
+    }
+
+    /// Whether the ends that are noted here count for a lock of this session.
+    pub(super) fn is_own_session(&self, marker: &str) -> bool {
+        lock(&self.sessions).iter().any(|own| own == marker)
+    }
+
     /// The lock is kept at least until then.
     pub(super) fn keep(&self, name: &LockName, owner: OwnerToken, until: Instant) {
         self.set(name, owner, self.end(name, owner).map_or(until, |end| end.max(until)));

@@ -8,6 +8,7 @@ use zookeeper_client::Error;
 
 use super::change::{check_holder, left, wrong_type};
 use super::failure::is_conflict;
+use super::record::Holder;
 use super::session::StoredLock;
 use super::shared::Shared;
 use crate::backend::shared::failure::Failure;
@@ -24,13 +25,24 @@ impl Shared {
     /// requests of this session run in order, before the look, and earlier sessions were fenced off before
     /// this one was opened.
     pub(super) async fn release(&self, name: &LockName, owner: OwnerToken) -> Result<Released, NodeError> {
+        self.release_if(name, owner, |_| true).await
+    }
+
+    async fn release_if(
+        &self,
+        name: &LockName,
+        owner: OwnerToken,
+        is_meant: impl Fn(&Holder) -> bool,
+    ) -> Result<Released, NodeError> {
         let session = self.session().await?;
         let paths = self.tree.name(name);
         for _ in 0..TRIES {
             let seen = session.look(&paths).await.map_err(|error| self.failed(error))?;
             let is_owners = |lock: &&StoredLock| match &lock.holder {
-                Some(holder) => holder.owner == owner.to_hex() || !self.protections.release_owner_check(),
-                None => false,
+                Some(holder) if is_meant(holder) => {
+                    holder.owner == owner.to_hex() || !self.protections.release_owner_check()
+                }
+                _ => false,
             };
             let Some(lock) = seen.lock.as_ref().filter(is_owners) else {
                 self.leases.forget(name, owner);
@@ -83,8 +95,10 @@ impl Shared {
 
     /// Ends a lock whose time is up, unless it was extended meanwhile.
     async fn end(&self, name: &LockName, owner: OwnerToken) -> Result<(), NodeError> {
+        // Another client that extends the lock moves it to its own session, and sees to its end.
+        let is_ours = |holder: &Holder| self.leases.is_own_session(&holder.session);
         match self.leases.end(name, owner) {
-            Some(end) if end <= self.env.now() => self.release(name, owner).await.map(drop),
+            Some(end) if end <= self.env.now() => self.release_if(name, owner, is_ours).await.map(drop),
             _ => Ok(()),
         }
     }
