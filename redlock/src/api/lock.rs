@@ -15,6 +15,7 @@ use crate::api::error::{AcquireError, RunError};
 use crate::api::guard::{Held, LockGuard};
 use crate::engine::core::Core;
 use crate::engine::lease::RoundError;
+use crate::engine::queue::LockKind;
 use crate::engine::settings::{DEFAULT_TTL, MOST_HANDOFF};
 use crate::id::{Instant, InvalidName, LockName, Ttl, slot};
 use crate::protocol::RoundFailure;
@@ -57,8 +58,7 @@ pub struct Lock {
     takeover_delay: Duration,
     /// How long the nodes keep it at least, even if it is released before.
     at_least: Option<Duration>,
-    /// For a semaphore: how many may hold it.
-    permits: Option<u32>,
+    kind: LockKind,
     /// Text that describes the holder to people.
     description: Option<Arc<str>>,
     /// The same name in another group of nodes, while groups change. It is held in both, or in neither.
@@ -82,7 +82,7 @@ impl Lock {
             handoff: None,
             takeover_delay: Duration::ZERO,
             at_least: None,
-            permits: None,
+            kind: LockKind::Exclusive,
             description: None,
             core: Some(core),
             second: None,
@@ -102,7 +102,7 @@ impl Lock {
             handoff: None,
             takeover_delay: Duration::ZERO,
             at_least: None,
-            permits: None,
+            kind: LockKind::Exclusive,
             description: None,
             second: None,
         }
@@ -210,7 +210,7 @@ impl Lock {
 
     /// At most so many hold it, each with a slot of its own.
     pub(crate) fn with_permits(self, permits: u32) -> Self {
-        Self { permits: Some(permits), ..self }
+        Self { kind: LockKind::Semaphore { permits }, ..self }
     }
 
     /// A text that tells people what the holder does, or for whom. It is shown together with the holder's
@@ -308,13 +308,14 @@ impl Lock {
         give_up_at: Option<Instant>,
     ) -> Result<LockGuard, AcquireError> {
         let (core, name, ttl) = self.checked()?;
-        let mut acquisition = Acquisition::new(self, core, name.clone(), ttl, started, give_up_at)?;
+        let mut acquisition = Acquisition::new(self, core, name, ttl, started, give_up_at)?;
 
         let ticket = match (self.max_retries, give_up_at) {
             // In the queue it could wait for ever behind callers without a limit.
             (Some(_), _) => None,
-            (None, None) => Some(core.queue.enter(&name).await),
-            (None, Some(at)) => match before(&*core.driver.env, at, core.queue.enter(&name)).await {
+            (None, None) => Some(core.queue.enter(&acquisition.key).await),
+            (None, Some(at)) => match before(&*core.driver.env, at, core.queue.enter(&acquisition.key)).await
+            {
                 Some(ticket) => Some(ticket),
                 None => return Err(acquisition.timed_out_in_queue().await),
             },
@@ -474,7 +475,9 @@ impl Lock {
                 return Err(AcquireError::EndsWithHolder { node: node.address().into() });
             }
         }
-        if let Some(permits) = self.permits.filter(|permits| !(1..=slot::MOST).contains(permits)) {
+        if let LockKind::Semaphore { permits } = self.kind
+            && !(1..=slot::MOST).contains(&permits)
+        {
             return Err(AcquireError::InvalidPermits { permits });
         }
         Ok((core, name, ttl))

@@ -8,10 +8,11 @@ use std::time::Duration;
 use crate::engine::core::Core;
 use crate::engine::error::{ReleaseError, release_end};
 use crate::engine::lease::{HandoverResult, Hold, Lease, ReleaseResult};
+use crate::engine::queue::QueueKey;
 use crate::engine::renewal::RenewalTicket;
 use crate::engine::report::Nodes;
 use crate::env::{Env, jitter};
-use crate::id::{Instant, LockName};
+use crate::id::Instant;
 use crate::protocol::LostReason;
 use crate::telemetry::events;
 
@@ -19,8 +20,8 @@ use crate::telemetry::events;
 pub(crate) struct LeaseGuard {
     core: Arc<Core>,
     lease: Arc<Lease>,
-    /// The name that others in this process wait for: that of the lock, or of the semaphore.
-    line: LockName,
+    /// The queue that the lease was acquired for. It can be handed over only there.
+    key: QueueKey,
     /// Its ticket in the renewal schedule.
     renewal: RenewalTicket,
     /// Whether dropping it must still start the release. An explicit release clears this.
@@ -31,18 +32,18 @@ pub(crate) struct LeaseGuard {
 
 impl LeaseGuard {
     /// Takes over a lease that the nodes have granted. It is renewed from now on, and those who wait in this
-    /// process for `line` know about it.
-    pub(crate) fn new(core: Arc<Core>, lease: Arc<Lease>, line: &LockName) -> Self {
+    /// process for `key` know about it.
+    pub(crate) fn new(core: Arc<Core>, lease: Arc<Lease>, key: &QueueKey) -> Self {
         let renewal = core.renewal.add(&lease);
         // Check after adding it to the schedule. If the clock is found wrong later, `lose_all` finds the
         // lease there.
         lease.lose_if_clock_moved();
         core.queue.held(&lease);
-        Self { core, lease, line: line.clone(), renewal, armed: true, yields: false }
+        Self { core, lease, key: key.clone(), renewal, armed: true, yields: false }
     }
 
-    pub(crate) fn line(&self) -> &LockName {
-        &self.line
+    pub(crate) fn key(&self) -> &QueueKey {
+        &self.key
     }
 
     pub(crate) fn lease(&self) -> &Arc<Lease> {
@@ -53,7 +54,7 @@ impl LeaseGuard {
     /// released, if nobody waits or if it must not be handed over.
     pub(crate) fn hand_over(mut self: Box<Self>, hold: &Hold) -> Result<(), Box<Self>> {
         let core = Arc::clone(&self.core);
-        if core.driver.was_left_by_fork() || core.is_closed() || !core.queue.is_waited_for(&self.line) {
+        if core.driver.was_left_by_fork() || core.is_closed() || !core.queue.is_waited_for(&self.key) {
             return Err(self);
         }
         match self.lease.pass_on(hold) {
@@ -121,7 +122,7 @@ impl Drop for LeaseGuard {
         }
         // Whoever is woken by it asks the nodes behind the release.
         self.core.queue.released(
-            &self.line,
+            &self.key,
             &self.lease,
             self.yields.then(|| turn_of_others(env, self.lease.took())),
         );

@@ -1,10 +1,12 @@
-//! The local queue. For each name, one waiter of this process at a time asks the nodes, or is handed the lock
-//! by the previous holder.
+//! The local queue. For each lock or semaphore, one waiter of this process at a time asks the nodes, or is
+//! handed the lease by the previous holder.
 //!
 //! The others wait in FIFO order without network traffic. A release in this process wakes the waiter at the
-//! head at once. Entering and leaving take constant time.
+//! head at once.
 
-use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, Semaphore};
@@ -13,13 +15,58 @@ use crate::engine::lease::Lease;
 use crate::engine::lease_guard::LeaseGuard;
 use crate::id::{Instant, LockName};
 
-/// The queues of all names that somebody in this process waits for or holds.
-#[derive(Debug, Default)]
-pub(crate) struct LocalQueue {
-    lines: Mutex<HashMap<LockName, Line>>,
+/// Identifies a queue. A lease is handed over only within the queue that it was acquired for.
+///
+/// Keys sort by name first, so the queues of one name are adjacent.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct QueueKey {
+    pub(crate) name: LockName,
+    pub(crate) kind: LockKind,
 }
 
-/// The queue of one name.
+/// The kind of lock that a caller asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LockKind {
+    Exclusive,
+    Semaphore { permits: u32 },
+}
+
+impl QueueKey {
+    /// The keys of all queues whose waiters compete with this one on the nodes.
+    fn competitors(&self) -> RangeInclusive<Self> {
+        let semaphore = |permits| Self { name: self.name.clone(), kind: LockKind::Semaphore { permits } };
+        match self.kind {
+            LockKind::Exclusive => self.clone()..=self.clone(),
+            LockKind::Semaphore { .. } => semaphore(0)..=semaphore(u32::MAX),
+        }
+    }
+}
+
+/// The waiters and the holders of this process.
+#[derive(Debug, Default)]
+pub(crate) struct LocalQueue {
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// A line exists while it has a waiter.
+    lines: BTreeMap<QueueKey, Line>,
+    /// Leases by their name on the nodes. A permit has the name of its slot.
+    holders: HashMap<LockName, Arc<Lease>>,
+}
+
+impl State {
+    /// Removes the lease, unless another one has its place. Drop the result after the mutex is released.
+    fn take_holder(&mut self, lease: &Arc<Lease>) -> Option<Arc<Lease>> {
+        match self.holders.entry(lease.name.clone()) {
+            Entry::Occupied(entry) if Arc::ptr_eq(entry.get(), lease) => Some(entry.remove()),
+            _ => None,
+        }
+    }
+}
+
+/// The waiters for one key.
 #[derive(Debug, Default)]
 struct Line {
     /// How many waiters there are, including the one at the head.
@@ -28,8 +75,6 @@ struct Line {
     signals: Option<Arc<Signals>>,
     /// The head must look at the queue again, but `signals` did not exist when this was noticed.
     must_look: bool,
-    /// The lease of this name that this process holds, if that is known.
-    holder: Option<Arc<Lease>>,
     /// Leases that were handed over and not taken yet: only of a semaphore more than one. There are some only while
     /// somebody waits.
     #[allow(clippy::vec_box, reason = "they come and go in boxes")]
@@ -72,27 +117,27 @@ impl Line {
 
     /// Marks the queue as changed. Returns the signals, which must be notified after the mutex is released.
     fn mark_changed(&mut self) -> Option<Arc<Signals>> {
-        self.must_look = self.signals.is_none() && self.waiting > 0;
+        self.must_look = self.signals.is_none();
         self.signals.clone()
     }
 }
 
 impl LocalQueue {
-    fn lines(&self) -> MutexGuard<'_, HashMap<LockName, Line>> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits until this caller is at the head. Cancel safe: a dropped future leaves the queue.
-    pub(crate) async fn enter(&self, name: &LockName) -> QueueTicket<'_> {
+    pub(crate) async fn enter(&self, key: &QueueKey) -> QueueTicket<'_> {
         let signals = {
-            let mut lines = self.lines();
-            let line = lines.entry(name.clone()).or_default();
+            let mut state = self.state();
+            let line = state.lines.entry(key.clone()).or_default();
             line.waiting += 1;
             // The only waiter is at the head at once.
             (line.waiting > 1).then(|| Arc::clone(line.signals()))
         };
         // Create the ticket before waiting, so that a dropped future leaves the queue.
-        let mut turn = QueueTicket { queue: self, name: name.clone(), is_head: signals.is_none() };
+        let mut turn = QueueTicket { queue: self, key: key.clone(), is_head: signals.is_none() };
         if let Some(signals) = signals {
             // The semaphore is fair, and is never closed.
             if let Ok(permit) = signals.head.acquire().await {
@@ -103,76 +148,59 @@ impl LocalQueue {
         turn
     }
 
-    /// Whether somebody in this process waits for this name, and no lease was offered to it.
-    pub(crate) fn is_waited_for(&self, name: &LockName) -> bool {
-        self.lines().get(name).is_some_and(Line::wants_lease)
+    /// Whether somebody in this process waits for this key, and no lease was offered to it.
+    pub(crate) fn is_waited_for(&self, key: &QueueKey) -> bool {
+        self.state().lines.get(key).is_some_and(Line::wants_lease)
     }
 
     /// The lease of this name that this process holds, if that is known.
     pub(crate) fn holder(&self, name: &LockName) -> Option<Arc<Lease>> {
-        self.lines().get(name)?.holder.clone()
+        self.state().holders.get(name).cloned()
     }
 
     /// Notes that this process now holds the lock. A permit is noted under the name of its slot.
     pub(crate) fn held(&self, lease: &Arc<Lease>) {
-        let mut lines = self.lines();
-        let line = lines.entry(lease.name.clone()).or_default();
-        let earlier = line.holder.replace(Arc::clone(lease));
-        drop(lines);
+        let earlier = self.state().holders.insert(lease.name.clone(), Arc::clone(lease));
         drop(earlier);
     }
 
     /// Offers a lease to the waiter at the head. Returns it if nobody waits any more.
     pub(crate) fn offer(&self, guard: Box<LeaseGuard>) -> Result<(), Box<LeaseGuard>> {
-        let mut lines = self.lines();
-        let line = lines.get_mut(guard.line()).filter(|line| line.wants_lease());
+        let mut state = self.state();
+        let line = state.lines.get_mut(guard.key()).filter(|line| line.wants_lease());
         let Some(line) = line else { return Err(guard) };
         line.offered.push(guard);
         let signals = line.mark_changed();
-        drop(lines);
+        drop(state);
         notify(signals);
         Ok(())
     }
 
-    /// Notes that a lock with this name was released in this process, and wakes the head of its queue. With
-    /// `yield_until`, other processes may ask the nodes first.
-    pub(crate) fn released(&self, name: &LockName, lease: &Arc<Lease>, yield_until: Option<Instant>) {
-        let mut lines = self.lines();
-        let was_holder = take_holder(&mut lines, lease);
-        let signals = lines.get_mut(name).and_then(|line| {
-            line.yield_until = yield_until.unwrap_or(line.yield_until);
-            line.mark_changed()
-        });
-        drop(lines);
+    /// Notes that a lease was released in this process, and wakes the heads of the queues that compete for it.
+    /// With `yield_until`, the queue of `key` lets all others ask the nodes first.
+    pub(crate) fn released(&self, key: &QueueKey, lease: &Arc<Lease>, yield_until: Option<Instant>) {
+        let mut state = self.state();
+        let was_holder = state.take_holder(lease);
+        if let Some((until, line)) = yield_until.zip(state.lines.get_mut(key)) {
+            line.yield_until = until;
+        }
+        let signals: Vec<_> =
+            state.lines.range_mut(key.competitors()).filter_map(|(_, line)| line.mark_changed()).collect();
+        drop(state);
         drop(was_holder);
         notify(signals);
     }
 }
 
-fn notify(signals: Option<Arc<Signals>>) {
-    if let Some(signals) = signals {
-        signals.changed.notify_one();
-    }
-}
-
-/// Takes the lease out, unless another one has its place. Drop the result after the mutex is released.
-fn take_holder(lines: &mut HashMap<LockName, Line>, lease: &Arc<Lease>) -> Option<Arc<Lease>> {
-    let holder = lines.get_mut(&lease.name)?.holder.take_if(|holder| Arc::ptr_eq(holder, lease));
-    remove_if_empty(lines, &lease.name);
-    holder
-}
-
-fn remove_if_empty(lines: &mut HashMap<LockName, Line>, name: &LockName) {
-    if lines.get(name).is_some_and(|line| line.waiting == 0 && line.holder.is_none()) {
-        lines.remove(name);
-    }
+fn notify(signals: impl IntoIterator<Item = Arc<Signals>>) {
+    signals.into_iter().for_each(|signals| signals.changed.notify_one());
 }
 
 /// The right to ask the nodes about a name, and to be handed its lock. Dropping it passes the right on.
 #[derive(Debug)]
 pub(crate) struct QueueTicket<'a> {
     queue: &'a LocalQueue,
-    name: LockName,
+    key: QueueKey,
     is_head: bool,
 }
 
@@ -181,9 +209,9 @@ impl QueueTicket<'_> {
     /// handed over in this process since the last call.
     pub(crate) async fn changed(&self) {
         let signals = {
-            let mut lines = self.queue.lines();
+            let mut state = self.queue.state();
             // The queue exists as long as anybody waits in it.
-            let Some(line) = lines.get_mut(&self.name) else { return };
+            let Some(line) = state.lines.get_mut(&self.key) else { return };
             if std::mem::take(&mut line.must_look) {
                 return;
             }
@@ -194,9 +222,11 @@ impl QueueTicket<'_> {
 
     /// The state of the queue. An offered lease is taken out by this call.
     pub(crate) fn look(&self, now: Instant) -> QueueView {
-        let mut lines = self.queue.lines();
-        let Some(line) = lines.get_mut(&self.name) else { return QueueView::Free };
-        match (line.offered.pop(), &line.holder) {
+        let mut state = self.queue.state();
+        let State { lines, holders } = &mut *state;
+        let Some(line) = lines.get_mut(&self.key) else { return QueueView::Free };
+        let holder = holders.get(&self.key.name).filter(|_| self.key.kind == LockKind::Exclusive);
+        match (line.offered.pop(), holder) {
             (Some(guard), _) => QueueView::Offered(guard),
             (None, Some(lease)) => QueueView::Held(Arc::clone(lease)),
             (None, None) if now < line.yield_until => QueueView::Yield(line.yield_until),
@@ -206,29 +236,25 @@ impl QueueTicket<'_> {
 
     /// Removes a lease that has ended without a notice to the queue.
     pub(crate) fn forget(&self, lease: &Arc<Lease>) {
-        let mut lines = self.queue.lines();
-        let forgotten = take_holder(&mut lines, lease);
-        drop(lines);
+        let forgotten = self.queue.state().take_holder(lease);
         drop(forgotten);
     }
 }
 
 impl Drop for QueueTicket<'_> {
     fn drop(&mut self) {
-        let mut lines = self.queue.lines();
-        let Some(line) = lines.get_mut(&self.name) else { return };
+        let mut state = self.queue.state();
+        let Some(line) = state.lines.get_mut(&self.key) else { return };
         line.waiting -= 1;
         let mut unclaimed = Vec::new();
         let mut next = None;
         if line.waiting == 0 {
-            line.signals = None;
-            line.must_look = false;
             unclaimed = std::mem::take(&mut line.offered);
-            remove_if_empty(&mut lines, &self.name);
+            state.lines.remove(&self.key);
         } else if self.is_head {
             next = line.signals.clone();
         }
-        drop(lines);
+        drop(state);
         if let Some(signals) = next {
             signals.head.add_permits(1);
         }
@@ -244,17 +270,17 @@ mod tests {
 
     use super::*;
 
-    fn name(text: &str) -> LockName {
-        LockName::new(text).unwrap()
+    fn key(name: &str) -> QueueKey {
+        QueueKey { name: LockName::new(name).unwrap(), kind: LockKind::Exclusive }
     }
 
     #[test]
     fn turns_come_in_fifo_order_and_a_cancelled_waiter_is_skipped() {
         let queue = LocalQueue::default();
-        let name = name("n");
-        let first = block_on(queue.enter(&name));
-        let mut second = Box::pin(queue.enter(&name));
-        let mut third = Box::pin(queue.enter(&name));
+        let key = key("n");
+        let first = block_on(queue.enter(&key));
+        let mut second = Box::pin(queue.enter(&key));
+        let mut third = Box::pin(queue.enter(&key));
         assert!(second.as_mut().now_or_never().is_none());
         assert!(third.as_mut().now_or_never().is_none());
         drop(second);
@@ -265,10 +291,10 @@ mod tests {
     #[test]
     fn one_who_was_made_the_head_and_never_looked_passes_it_on() {
         let queue = LocalQueue::default();
-        let name = name("n");
-        let first = block_on(queue.enter(&name));
-        let mut second = Box::pin(queue.enter(&name));
-        let mut third = Box::pin(queue.enter(&name));
+        let key = key("n");
+        let first = block_on(queue.enter(&key));
+        let mut second = Box::pin(queue.enter(&key));
+        let mut third = Box::pin(queue.enter(&key));
         assert!(second.as_mut().now_or_never().is_none());
         assert!(third.as_mut().now_or_never().is_none());
         drop(first);
@@ -279,46 +305,46 @@ mod tests {
     #[test]
     fn an_empty_line_leaves_nothing_behind() {
         let queue = LocalQueue::default();
-        let name = name("n");
-        let turn = block_on(queue.enter(&name));
-        assert!(queue.enter(&name).now_or_never().is_none());
-        assert_eq!(queue.lines().len(), 1);
+        let key = key("n");
+        let turn = block_on(queue.enter(&key));
+        assert!(queue.enter(&key).now_or_never().is_none());
+        assert_eq!(queue.state().lines.len(), 1);
         drop(turn);
-        assert!(queue.lines().is_empty());
+        assert!(queue.state().lines.is_empty());
     }
 
     #[test]
     fn those_who_leave_at_the_same_moment_leave_nothing_behind() {
         let queue = LocalQueue::default();
-        let name = name("n");
+        let key = key("n");
         for _ in 0..1_000 {
-            let turn = block_on(queue.enter(&name));
-            let mut waiting = Box::pin(queue.enter(&name));
+            let turn = block_on(queue.enter(&key));
+            let mut waiting = Box::pin(queue.enter(&key));
             assert!(waiting.as_mut().now_or_never().is_none());
             std::thread::scope(|scope| {
                 scope.spawn(|| drop(turn));
                 scope.spawn(|| drop(waiting));
             });
-            assert!(queue.lines().is_empty());
+            assert!(queue.state().lines.is_empty());
         }
     }
 
     #[test]
     fn of_many_who_come_and_go_on_several_threads_one_at_a_time_is_at_the_head() {
         let queue = LocalQueue::default();
-        let name = name("n");
+        let key = key("n");
         let at_head = std::sync::atomic::AtomicUsize::new(0);
         std::thread::scope(|scope| {
             for thread in 0..4 {
-                let (queue, name, at_head) = (&queue, &name, &at_head);
+                let (queue, key, at_head) = (&queue, &key, &at_head);
                 scope.spawn(move || {
                     for round in 0..2_000 {
                         // Some waiters give up at once, whether they have reached the head or not.
                         if (round + thread) % 3 == 0 {
-                            drop(Box::pin(queue.enter(name)).as_mut().now_or_never());
+                            drop(Box::pin(queue.enter(key)).as_mut().now_or_never());
                             continue;
                         }
-                        let turn = block_on(queue.enter(name));
+                        let turn = block_on(queue.enter(key));
                         let others = at_head.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
                         assert_eq!(others, 0);
                         at_head.fetch_sub(1, std::sync::atomic::Ordering::SeqCst);
@@ -327,6 +353,6 @@ mod tests {
                 });
             }
         });
-        assert!(queue.lines().is_empty());
+        assert!(queue.state().lines.is_empty());
     }
 }

@@ -162,3 +162,37 @@ fn nobody_is_handed_a_slot_beyond_its_own_number_of_permits() {
     let (permit, ()) = world.within(SECOND, async { futures::join!(narrow.acquire(), release) });
     assert_eq!(permit.unwrap().slot(), 0);
 }
+
+#[test]
+fn a_permit_is_not_handed_to_a_waiter_for_the_lock_of_the_same_name() {
+    let world = World::new(3);
+    let _holder = world.acquire(&world.client(), "a", 10 * SECOND);
+    let locks = world.client().locks;
+    let permit = world.within(SECOND, locks.semaphore("a", 3).acquire()).unwrap();
+    let release = async {
+        world.sim.sleep(MS).await;
+        drop(permit);
+    };
+    let waiter = locks.lock("a").wait_at_most(100 * MS).acquire();
+    let (result, ()) = world.within(SECOND, async { futures::join!(waiter, release) });
+    assert!(matches!(result, Err(AcquireError::Busy { .. })), "{result:?}");
+}
+
+#[test]
+fn a_lock_does_not_block_the_semaphore_of_the_same_name() {
+    let world = World::new(3);
+    let client = world.client();
+    let _guard = world.acquire(&client, "a", 10 * SECOND);
+    assert!(world.within(MS, client.locks.semaphore("a", 1).acquire()).is_ok());
+}
+
+#[test]
+fn a_waiter_for_a_full_semaphore_blocks_neither_a_wider_one_nor_the_lock() {
+    let world = World::new(3);
+    let _permit = world.within(MS, world.client().locks.semaphore("a", 1).acquire()).unwrap();
+    let locks = world.client().locks;
+    let mut narrow = Box::pin(locks.semaphore("a", 1).acquire());
+    assert!(world.within(MS, async { futures::poll!(&mut narrow).is_pending() }));
+    assert_eq!(world.within(MS, locks.semaphore("a", 2).acquire()).unwrap().slot(), 1);
+    assert!(world.within(MS, locks.lock("a").acquire()).is_ok());
+}

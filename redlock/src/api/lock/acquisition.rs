@@ -16,7 +16,7 @@ use crate::engine::driver::Watching;
 use crate::engine::holder::HolderInfo;
 use crate::engine::lease::{HoldOptions, Lease, RoundError};
 use crate::engine::lease_guard::LeaseGuard;
-use crate::engine::queue::{QueueTicket, QueueView};
+use crate::engine::queue::{LockKind, QueueKey, QueueTicket, QueueView};
 use crate::engine::report::{NodeReport, had_no_time, readiness_of};
 use crate::env::{Env, jitter};
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
@@ -28,7 +28,7 @@ use crate::telemetry::{AcquisitionSpan, Outcome, events};
 pub(super) struct Acquisition<'a> {
     lock: &'a Lock,
     core: &'a Arc<Core>,
-    name: LockName,
+    pub(super) key: QueueKey,
     options: HoldOptions,
     /// When the wait limit ends.
     give_up_at: Option<Instant>,
@@ -77,11 +77,14 @@ impl<'a> Acquisition<'a> {
             info: HolderInfo::new(core.by.clone(), lock.description.clone()),
         };
         let backoff = Backoff::new(settings.acquire_interval);
-        let slots = lock.permits.map(|permits| Slots::new(&name, permits)).transpose()?;
+        let slots = match lock.kind {
+            LockKind::Exclusive => None,
+            LockKind::Semaphore { permits } => Some(Slots::new(&name, permits)?),
+        };
         Ok(Self {
             lock,
             core,
-            name,
+            key: QueueKey { name, kind: lock.kind },
             options,
             give_up_at,
             earlier_owner: None,
@@ -148,12 +151,12 @@ impl<'a> Acquisition<'a> {
         };
         let hold = lease.hold();
         self.span.acquired(hold.token());
-        Ok(Ok(LockGuard::new(Box::new(LeaseGuard::new(Arc::clone(core), lease, &self.name)), hold)))
+        Ok(Ok(LockGuard::new(Box::new(LeaseGuard::new(Arc::clone(core), lease, &self.key)), hold)))
     }
 
     /// The name that the nodes are asked for: that of the lock, or of one permit.
     fn asked(&self) -> &LockName {
-        self.slots.as_ref().map_or(&self.name, Slots::chosen)
+        self.slots.as_ref().map_or(&self.key.name, Slots::chosen)
     }
 
     /// Looks at all slots of a semaphore, and chooses one that is free. In a box, since few acquisitions need it.
@@ -246,7 +249,7 @@ impl<'a> Acquisition<'a> {
             return Some(due);
         }
         self.is_own_hold_reported = true;
-        events::waits_for_own_process(&self.name, self.waited(), now.saturating_since(since));
+        events::waits_for_own_process(&self.key.name, self.waited(), now.saturating_since(since));
         None
     }
 
@@ -254,10 +257,7 @@ impl<'a> Acquisition<'a> {
     /// is left. Returns `None` if it cannot be used; then it is released.
     async fn take(&mut self, guard: Box<LeaseGuard>) -> Option<LockGuard> {
         let lease = Arc::clone(guard.lease());
-        // The holder before may have had a greater number of permits.
-        let is_wanted = self.slots.as_ref().is_none_or(|slots| slots.names().any(|name| *name == lease.name));
-        if !is_wanted || self.options.handoff.is_none() || lease.takeover_delay != self.options.takeover_delay
-        {
+        if self.options.handoff.is_none() || lease.takeover_delay != self.options.takeover_delay {
             return None;
         }
         let hold = match lease.begin(&self.options) {
@@ -290,7 +290,7 @@ impl<'a> Acquisition<'a> {
         }
         outage.is_reported = true;
         if let Some(readiness) = readiness_of(&failure.nodes) {
-            events::waits_for_nodes(&self.name, self.waited(), readiness);
+            events::waits_for_nodes(&self.key.name, self.waited(), readiness);
         }
     }
 
@@ -310,7 +310,7 @@ impl<'a> Acquisition<'a> {
         if uses_watches && self.watching.is_empty() {
             let watch = |name| Watching::new(&core.driver, name);
             self.watching = match &self.slots {
-                None => vec![watch(&self.name)],
+                None => vec![watch(&self.key.name)],
                 Some(slots) => slots.names().map(watch).collect(),
             };
         }
@@ -388,35 +388,35 @@ impl<'a> Acquisition<'a> {
         if readiness_of(&said).is_some() {
             return self.unavailable(said, waited);
         }
-        if self.slots.is_some() {
-            return Box::pin(self.no_permit(waited)).await;
+        if let LockKind::Semaphore { permits } = self.key.kind {
+            return Box::pin(self.no_permit(permits, waited)).await;
         }
         self.span.end(Outcome::Busy);
         self.held(self.other_holder(&view), nodes, waited)
     }
 
     /// Others hold all permits of a semaphore. One look at the nodes says who.
-    async fn no_permit(&mut self, waited: Duration) -> AcquireError {
+    async fn no_permit(&mut self, permits: u32, waited: Duration) -> AcquireError {
         self.span.end(Outcome::Busy);
         let views = self.look_at_slots().await;
         let holders = views.iter().filter_map(|view| self.other_holder(view)).collect();
-        let (name, permits) = (self.name.clone(), self.lock.permits.unwrap_or_default());
+        let name = self.key.name.clone();
         AcquireError::NoPermit { name, permits, waited, attempts: self.attempts, holders }
     }
 
     fn unavailable(&mut self, nodes: Vec<NodeReport>, waited: Duration) -> AcquireError {
         self.span.end(Outcome::Unavailable);
-        AcquireError::Unavailable { name: self.name.clone(), waited, attempts: self.attempts, nodes }
+        AcquireError::Unavailable { name: self.key.name.clone(), waited, attempts: self.attempts, nodes }
     }
 
     /// Somebody else holds the lock. One look at the nodes says who.
     async fn busy(&mut self, nodes: Vec<NodeReport>) -> AcquireError {
         let waited = self.waited();
-        if self.slots.is_some() {
-            return Box::pin(self.no_permit(waited)).await;
+        if let LockKind::Semaphore { permits } = self.key.kind {
+            return Box::pin(self.no_permit(permits, waited)).await;
         }
         self.span.end(Outcome::Busy);
-        let own = self.core.queue.holder(&self.name).filter(|lease| lease.held_since() <= self.started);
+        let own = self.core.queue.holder(&self.key.name).filter(|lease| lease.held_since() <= self.started);
         let view = self.look().await;
         let holder = match own {
             Some(lease) => Some(Holding::of_this_process(&lease.hold(), view.holder())),
@@ -426,7 +426,7 @@ impl<'a> Acquisition<'a> {
     }
 
     fn held(&self, holder: Option<Holding>, nodes: Vec<NodeReport>, waited: Duration) -> AcquireError {
-        let (name, holder) = (self.name.clone(), holder.map(Box::new));
+        let (name, holder) = (self.key.name.clone(), holder.map(Box::new));
         AcquireError::Busy { name, waited, attempts: self.attempts, holder, nodes }
     }
 
