@@ -16,7 +16,8 @@ ARG RUNTIME=gcr.io/distroless/cc-debian12:nonroot
 FROM ${BUILDER} AS build
 WORKDIR /src
 COPY . .
-RUN cargo install --path redlock-cli --locked --root /out
+# `production` is the default command without the demo.
+RUN cargo install --path redlock-cli --locked --no-default-features --features production --root /out
 
 FROM ${RUNTIME}
 COPY --from=build /out/bin/redlock /usr/local/bin/redlock

@@ -15,7 +15,6 @@ pub(crate) struct Args {
 
 /// Says how to build it.
 pub(crate) fn run(_: Args) -> ExitCode {
-    let advice = "the demo is not built in, since it can switch safeguards off: run `cargo demo` in the source, or install it with \
-               `cargo install --path redlock-cli --locked --features demo`";
+    let advice = "this redlock was built without the demo: install it with `cargo install --path redlock-cli --locked`";
     CliError::Unavailable(advice.to_owned()).report()
 }
