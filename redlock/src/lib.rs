@@ -296,6 +296,8 @@
 //! Linux, and macOS on a best-effort basis. Other platforms do not compile, because the library needs a clock
 //! that counts the time a machine sleeps. Rust 1.88 or later; raising that is not a breaking change.
 #![deny(missing_docs)]
+// Marks each item on docs.rs with the cargo feature that it needs.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(
     test,
     allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests run in real time")
