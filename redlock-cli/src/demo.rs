@@ -18,7 +18,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::builder::RangedU64ValueParser;
-use redlock::testing::servers::RedisFleet;
 use rustix::process::Signal;
 
 use crate::exit;
@@ -138,7 +137,7 @@ impl Args {
         if self.in_process {
             Started::in_process(nodes, clients)
         } else {
-            Started::best(nodes, clients, RedisFleet::start)
+            Started::best(nodes, clients, fleet::start_servers)
         }
     }
 

@@ -9,6 +9,19 @@ use redlock::testing::faulty::{Fault, FaultyNode};
 use redlock::testing::real_env;
 use redlock::testing::servers::{RedisFleet, RedisServer, ServerError};
 
+/// The Redis user of the workers, and its password. Only the demo's servers have this user, so a worker
+/// with a safeguard switched off cannot log in to any other server.
+pub(super) const LOGIN: &str = "redlock-demo";
+
+/// Starts Redis servers that accept the workers.
+pub(super) fn start_servers(count: usize) -> Result<RedisFleet, ServerError> {
+    let servers = RedisFleet::start(count)?;
+    for server in servers.iter() {
+        server.command(&["ACL", "SETUSER", LOGIN, "on", &format!(">{LOGIN}"), "~*", "&*", "+@all"])?;
+    }
+    Ok(servers)
+}
+
 /// The nodes. They end when this value is dropped.
 #[derive(Debug)]
 pub(super) enum Fleet {

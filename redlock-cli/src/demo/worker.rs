@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::client::{Client, Workload};
 use super::counter::Counter;
 use super::event::Event;
+use super::fleet::LOGIN;
 use super::without::Without;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -81,7 +82,7 @@ async fn contend(args: Args, started: oneshot::Receiver<()>) -> Result<(), Error
 fn redis_nodes(urls: &[String], without: Without) -> Result<Vec<Arc<dyn Node>>, Error> {
     let env = real_env()?;
     let node = |url: &String| -> Result<Arc<dyn Node>, Error> {
-        let config = RedisConfig::from_url(url)?;
+        let config = RedisConfig::from_url(url)?.username(LOGIN).password(LOGIN);
         Ok(RedisNode::start(config, Arc::clone(&env), without.protections())?)
     };
     urls.iter().map(node).collect()

@@ -2,11 +2,13 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Stdio;
 
+use redlock::testing::servers::RedisServer;
 use rustix::process::Signal;
 
 use crate::processes::{Running, is_alive, send, start, until_gone};
-use crate::support::{Finished, finish, redlock, until};
+use crate::support::{Finished, Sandbox, finish, redlock, until};
 
 /// So many increments that the demo does not end while a test looks at it.
 const ENDLESS: [&str; 4] = ["--rounds", "10000", "--limit", "300"];
@@ -68,6 +70,19 @@ fn without_the_lock_increments_are_lost_and_the_demo_fails() {
         let ran = demo(&[&["--without", "lock"], nodes].concat()).exits(1).prints("overlapped");
         assert!(verdict(&ran).starts_with("FAILED: the counter is "), "{ran}");
     }
+}
+
+#[test]
+fn a_worker_cannot_use_a_server_that_the_demo_did_not_start() {
+    let server = RedisServer::start().unwrap();
+    let keys = server.command(&["DBSIZE"]).unwrap();
+    let sandbox = Sandbox::new();
+    let mut worker =
+        redlock(["demo-worker", "--first=0", "--contenders=1", "--rounds=1", "--without=quarantine"]);
+    worker.arg("--counter").arg(sandbox.write("counter", "0")).arg(server.url()).stdin(Stdio::piped());
+    let event = start(worker).line();
+    assert!(event.starts_with("failed") && event.contains("WRONGPASS"), "{event}");
+    assert_eq!(server.command(&["DBSIZE"]).unwrap(), keys);
 }
 
 #[test]
