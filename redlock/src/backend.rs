@@ -4,6 +4,8 @@
 pub mod etcd;
 #[cfg(feature = "file")]
 pub mod file;
+#[cfg(fuzzing)]
+pub mod fuzz;
 #[cfg(feature = "memcached")]
 pub mod memcached;
 #[cfg(feature = "memory")]

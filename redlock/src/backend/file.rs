@@ -34,6 +34,8 @@ mod config;
 mod directory;
 mod failure;
 mod file_system;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod machine;
 mod name;
 #[cfg(target_os = "linux")]

@@ -8,6 +8,8 @@ mod connection;
 mod counter;
 mod examine;
 mod failure;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod keys;
 mod link;
 mod marking;

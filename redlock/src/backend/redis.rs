@@ -39,6 +39,8 @@ use tokio::sync::oneshot;
 
 pub use cluster::RedisClusterNode;
 pub use config::{RedisConfig, RedisConfigError, TlsFiles};
+#[cfg(fuzzing)]
+pub use connection::fuzz;
 
 use connection::{Outcome, Tls, Waiting};
 use failure::{is_for, refused_by_server};

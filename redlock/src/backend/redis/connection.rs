@@ -6,6 +6,8 @@
 //!
 //! A connection is used once. When it breaks, every request on it fails, and nothing is repeated.
 
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod queue;
 mod reader;
 mod resp;
