@@ -8,9 +8,10 @@ pub(crate) mod groups;
 pub(crate) mod guard;
 pub(crate) mod lock;
 pub(crate) mod locks;
-pub(crate) mod look;
 pub(crate) mod node_set;
 pub mod preflight;
 pub(crate) mod process_default;
 pub(crate) mod revoke;
 pub(crate) mod semaphore;
+
+pub(crate) use crate::engine::look;

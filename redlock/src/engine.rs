@@ -7,6 +7,7 @@ pub(crate) mod error;
 pub(crate) mod holder;
 pub(crate) mod lease;
 pub(crate) mod lease_guard;
+pub(crate) mod look;
 pub(crate) mod monitor;
 pub(crate) mod queue;
 pub(crate) mod readiness;
