@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::exit::{self, CliError};
 use crate::readiness;
-use crate::source::Source;
+use crate::source::LockSource;
 use crate::terminal::{self, Colours};
 use attempt::Attempt;
 
@@ -37,7 +37,7 @@ Exit codes: 0 nothing to do, 1 errors or warnings were found (see --fail-on), or
 69 too few nodes answer, 78 the configuration is wrong or missing, or a setting keeps too many nodes from being used")]
 pub(crate) struct Args {
     #[command(flatten)]
-    source: Source,
+    source: LockSource,
     /// Print one JSON object, which `redlock man doctor` describes
     #[arg(long)]
     json: bool,

@@ -112,8 +112,8 @@ impl Args {
     async fn elect(&self, name: &LockName, keeper: &mut Keeper) -> Result<ExitCode, CliError> {
         // To give up without a quorum would bring back no node, and a service manager would only start the candidate again.
         let builder = self.source.builder()?.start_without_quorum();
-        let locks = keeper.unless_interrupted(|| self.source.build(builder.clone())).await??;
-        let margins = Margins::new(locks.ttl(), self.grace).map_err(CliError::Usage)?;
+        let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
+        let margins = self.source.margins(&locks, self.grace)?;
         let election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
         if let Some(file) = &self.health_file {
             health::write_regularly(file.clone(), election.clone()).map_err(|error| {

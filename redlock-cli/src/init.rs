@@ -1,13 +1,15 @@
 //! `redlock init`: lets new nodes grant locks at once. The operator confirms that nobody holds a lock.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use redlock::node::{MemoryStatus, Node, NodeError};
+use redlock::LockName;
+use redlock::node::{Durability, MemoryStatus, Node, NodeError};
 
 use crate::exit::{self, CliError};
 use crate::nodes::{confirm, listing};
-use crate::source::FleetSource;
+use crate::source::Source;
 
 /// Let new nodes grant locks at once: you confirm that nobody holds one
 ///
@@ -15,7 +17,10 @@ use crate::source::FleetSource;
 /// wait too, once. This command ends the wait. Use it on new servers, or while all clients are stopped. It is also the way to change
 /// maxExpiration or the list of nodes while all clients are stopped.
 ///
-/// If somebody does hold a lock, a second client can get it.
+/// If somebody does hold a lock, a second client can get it. The command names the locks that it can see.
+///
+/// Nodes that are already admitted with the same settings stay unchanged, so the command can be repeated.
+/// Unless a maxExpiration is given, it keeps a stored one above 30 s. Directories, etcd and ZooKeeper need no init.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Other users of this machine can read the \
@@ -29,7 +34,7 @@ Exit codes: 0 all nodes are admitted, 1 not confirmed, 64 usage (also: no termin
 reached, 78 the configuration is wrong or missing")]
 pub(crate) struct Args {
     #[command(flatten)]
-    source: FleetSource,
+    source: Source,
     /// Confirm that no client holds a lock, instead of being asked
     #[arg(long)]
     yes: bool,
@@ -44,12 +49,17 @@ impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
         let builder = self.source.builder()?;
         let nodes = builder.look().await?;
+        check_guarded(&nodes)?;
+        check_reached(&nodes).await?;
         println!("To be admitted at once, as one fleet:");
         listing::print(&nodes);
-        check_nodes(&nodes).await?;
+        // No client has used new nodes.
+        let used: Vec<_> =
+            nodes.into_iter().filter(|node| node.standing() != MemoryStatus::Unmarked(None)).collect();
+        report_held_locks(builder.held_locks(&used).await?);
         let refused = "give --yes if no client holds a lock on these nodes";
         confirm(self.yes, "No client holds a lock on these nodes?", refused)?;
-        drop(nodes);
+        drop(used);
         let locks = builder.init().await?;
         println!("Admitted:");
         listing::print(locks.nodes());
@@ -57,27 +67,62 @@ impl Args {
     }
 }
 
-/// An error unless every node can be reached and keeps a marker of its memory.
-async fn check_nodes(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
-    let mut unreached: Vec<NodeError> = Vec::new();
-    for node in nodes {
-        match node.standing() {
-            MemoryStatus::Unguarded => {
-                let off = "nothing to initialise: the restart guard is off in this configuration \
-                           (restartGuard = false), so that the nodes keep no marker";
-                return Err(CliError::Misconfigured(off.to_owned()));
-            }
-            MemoryStatus::Unknown => unreached.extend(Arc::clone(node).probe().await.err()),
-            _ => {}
+/// Warns of the locks that any node knows, and of nodes that cannot list theirs.
+fn report_held_locks(lists: Vec<Result<Vec<LockName>, NodeError>>) {
+    const MAX_NAMED: usize = 10;
+    let mut held = BTreeSet::new();
+    let mut unknown = Vec::new();
+    for list in lists {
+        match list {
+            Ok(names) => held.extend(names),
+            Err(error) => unknown.push(error.node),
         }
+    }
+    if !unknown.is_empty() {
+        println!("Locks could not be listed on {}; some may be held there.", unknown.join(", "));
+    }
+    let names = held.iter().take(MAX_NAMED).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let found = match held.len() {
+        0 => return,
+        1 => format!("the lock {names} is held"),
+        count @ 2..=MAX_NAMED => format!("{count} locks are held: {names}"),
+        count => format!("{count} locks are held, among them {names}"),
+    };
+    exit::say(format_args!(
+        "warning: {found}. If init changes a node, holders may lose their locks, or share them with other clients"
+    ));
+}
+
+/// An error if no node keeps a marker of its memory.
+fn check_guarded(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
+    if nodes.iter().any(|node| node.standing() != MemoryStatus::Unguarded) {
+        return Ok(());
+    }
+    let why = if nodes.iter().all(|node| node.address().starts_with("file://")) {
+        "a directory needs no init"
+    } else if nodes.iter().all(|node| node.abilities().durability == Durability::Durable) {
+        "etcd and ZooKeeper keep their locks over a restart, and need no init"
+    } else {
+        "these nodes have no restart guard (restartGuard = false, a Redis Cluster, or a sharded memcached)"
+    };
+    Err(CliError::Misconfigured(format!(
+        "nothing to initialise: {why}; there is no wait before the first lock"
+    )))
+}
+
+/// An error unless every node can be reached.
+async fn check_reached(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
+    let mut unreached: Vec<NodeError> = Vec::new();
+    for node in nodes.iter().filter(|node| node.standing() == MemoryStatus::Unknown) {
+        unreached.extend(Arc::clone(node).probe().await.err());
     }
     if unreached.is_empty() {
         return Ok(());
     }
     let reasons: Vec<String> = unreached.iter().map(ToString::to_string).collect();
-    let why = format!("nothing was changed: every node is needed: {}", reasons.join("; "));
+    let why = format!("nothing was changed: init needs every node: {}", reasons.join("; "));
     match unreached.iter().all(|error| error.kind.is_transient()) {
-        true => Err(CliError::Unavailable(why)),
+        true => Err(CliError::Unavailable(format!("{why}. Start the servers, or correct their addresses"))),
         false => Err(CliError::Misconfigured(why)),
     }
 }

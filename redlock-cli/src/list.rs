@@ -44,7 +44,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
 
 impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
-        let locks = self.source.build(self.source.builder()?.start_without_quorum()).await?;
+        let locks = self.source.builder()?.start_without_quorum().build().await?;
         let held = locks.list().await.map_err(|error| {
             let message = error.to_string();
             match error.nodes.iter().any(|node| !node.kind.is_transient()) {

@@ -49,7 +49,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
 
 impl Args {
     async fn observe(&self) -> Result<ExitCode, CliError> {
-        let locks = self.source.build(self.source.builder()?.start_without_quorum()).await?;
+        let locks = self.source.builder()?.start_without_quorum().build().await?;
         let observer = locks.election(self.name.as_bytes()).observe();
         let mut observer = observer.map_err(|error| CliError::Usage(error.to_string()))?;
         loop {

@@ -48,7 +48,7 @@ impl Args {
         let usage = |error: redlock::InvalidName| CliError::Usage(error.to_string());
         let name = LockName::new(self.name.as_bytes()).map_err(usage)?;
         let name = self.slot.map_or(Ok(name.clone()), |slot| name.with_slot(slot)).map_err(usage)?;
-        let locks = self.source.build(self.source.builder()?.start_without_quorum()).await?;
+        let locks = self.source.builder()?.start_without_quorum().build().await?;
         if let Some(holding) = locks.look(&name).await.ok().and_then(|view| view.holder()) {
             exit::say(format_args!("{name} is {holding}; telling it to stop"));
         }

@@ -7,6 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use redlock::node::MemoryStatus;
 use redlock::{AcquireError, Instant, Lock, LockGuard, LockName, Locks, Permit, ReleaseError, Semaphore};
 use tokio::time::sleep;
 
@@ -143,8 +144,8 @@ impl Args {
         if let Some(time) = self.at_least {
             builder = self.source.keeping_out(builder, time);
         }
-        let locks = keeper.unless_interrupted(|| self.source.build(builder.clone())).await??;
-        let margins = Margins::new(locks.ttl(), self.grace).map_err(CliError::Usage)?;
+        let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
+        let margins = self.source.margins(&locks, self.grace)?;
         let limit =
             self.wait_limit().map(|limit| limit.saturating_sub(Instant::now().saturating_since(started)));
         let acquired =
@@ -192,7 +193,8 @@ impl Args {
         if waits { lock.acquire().await.map(Some) } else { lock.try_acquire().await }
     }
 
-    /// Acquires, and says why it takes long: with `--verbose` again and again, otherwise once, and only on a terminal.
+    /// Acquires, and says why it takes long: with `--verbose` again and again, otherwise once. Without a
+    /// terminal it only reports a quarantine: a wait for another holder is normal.
     async fn acquire_and_explain_delays(
         &self,
         locks: &Locks,
@@ -204,10 +206,13 @@ impl Args {
         }
         let mut acquired = Box::pin(self.acquire(locks, name, limit));
         let mut pause = Duration::from_secs(if self.verbose { 1 } else { 3 });
-        let mut explains = self.explains();
+        let mut explains = true;
         loop {
             let reason = async {
                 sleep(pause).await;
+                while !self.explains() && !is_quarantined(locks) {
+                    sleep(pause).await;
+                }
                 let readiness = locks.readiness().await;
                 if readiness.is_ready() {
                     self.describe_holder(locks, name).await
@@ -298,6 +303,19 @@ impl Args {
             (EndReason::Normal | EndReason::FrontDied, _) => outcome.exit_code.into(),
         })
     }
+}
+
+/// Whether nodes in quarantine are needed for a quorum. Sends no request.
+fn is_quarantined(locks: &Locks) -> bool {
+    let (mut quarantined, mut admitted) = (0, 0);
+    for node in locks.nodes() {
+        match node.standing() {
+            MemoryStatus::Marked(marker) if marker.floor.is_none() => quarantined += 1,
+            MemoryStatus::Marked(_) | MemoryStatus::Unguarded => admitted += 1,
+            _ => {}
+        }
+    }
+    quarantined > 0 && admitted < locks.quorum().size()
 }
 
 /// Says so if this process runs under the very lock that it waits for: the wait would never end.

@@ -9,14 +9,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use redlock::config::Reader;
-use redlock::node::MemoryStatus;
-use redlock::{BuildError, FleetView, Locks, LocksBuilder};
+use redlock::{BuildError, Locks, LocksBuilder};
 
 use crate::duration;
-use crate::exit::CliError;
+use crate::exit::{self, CliError};
+use crate::supervise::Margins;
 
 /// The variable with the password of nodes whose URL has none.
 pub(crate) const PASSWORD: &str = "REDLOCK_PASSWORD";
+
+/// The variable that stands for `--max-ttl`.
+const MAX_EXPIRATION: &str = "REDLOCK_MAX_EXPIRATION";
 
 /// Names the nodes.
 #[derive(Debug, clap::Args)]
@@ -39,6 +42,13 @@ pub(crate) struct Source {
     /// The number of this list of nodes (nodeSet), if `redlock nodes` has changed it [default: that of the configuration, or 0]
     #[arg(long, value_name = "NUMBER")]
     node_set: Option<u64>,
+    /// The longest TTL of any client (maxExpiration): 30s, 1m30s; a plain number is seconds
+    ///
+    /// The default is REDLOCK_MAX_EXPIRATION, or else the value of the configuration file. With only a list of
+    /// nodes it is read from them. They forget it if all of them restart, so a lock is then valid for at most
+    /// 30 s after each renewal, whatever its TTL.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    max_ttl: Option<Duration>,
 }
 
 /// In bytes.
@@ -61,8 +71,23 @@ impl Source {
             (None, None) => reader.env().transpose(),
         };
         let Some(config) = config else { return Ok(None) };
-        let builder = config.map_err(BuildError::from)?.into_builder()?;
+        let config = config.map_err(BuildError::from)?;
+        let builder = match self.stated_max_ttl()? {
+            Some(max) => config.with_max_ttl(max).map_err(BuildError::from)?.into_builder()?,
+            None if self.is_file() => config.into_builder()?,
+            None => config.into_builder()?.max_ttl_from_nodes(),
+        };
         Ok(Some(self.node_set.into_iter().fold(builder, LocksBuilder::node_set)))
+    }
+
+    /// The value of `--max-ttl` or of its variable.
+    fn stated_max_ttl(&self) -> Result<Option<Duration>, CliError> {
+        match (self.max_ttl, env::var_os(MAX_EXPIRATION)) {
+            (None, Some(text)) => duration::parse(&text.to_string_lossy())
+                .map(Some)
+                .map_err(|why| CliError::Misconfigured(format!("{MAX_EXPIRATION}: {why}"))),
+            (max, _) => Ok(max),
+        }
     }
 
     /// The password of `--password-file` or `REDLOCK_PASSWORD`. If the nodes come from the environment, the library reads the variable.
@@ -97,29 +122,7 @@ impl Source {
     }
 }
 
-/// [`Source`] and the longest TTL, for subcommands that change the nodes themselves: all clients must agree on it.
-#[derive(Debug, clap::Args)]
-pub(crate) struct FleetSource {
-    #[command(flatten)]
-    source: Source,
-    /// The longest TTL of any client (maxExpiration): 30s, 1m30s; a plain number is seconds
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    max_ttl: Option<Duration>,
-}
-
-impl FleetSource {
-    /// The builder is for reading and changing nodes. It takes no locks.
-    pub(crate) fn builder(&self) -> Result<LocksBuilder, CliError> {
-        let builder = self.source.builder()?;
-        Ok(match self.max_ttl {
-            // The default TTL may be above this, which the builder would refuse.
-            Some(max) => builder.max_ttl(max).ttl(max),
-            None => builder,
-        })
-    }
-}
-
-/// [`Source`] or `--local`, for subcommands that take locks.
+/// [`Source`] or `--local`, for subcommands that take or inspect locks.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LockSource {
     #[command(flatten)]
@@ -127,7 +130,7 @@ pub(crate) struct LockSource {
     /// Lock only between the processes of this user on this machine; this needs no nodes
     ///
     /// A reboot frees all these locks. Fencing tokens keep rising, unless the clock was set back.
-    #[arg(long, conflicts_with_all = ["nodes", "config"])]
+    #[arg(long, conflicts_with_all = ["nodes", "config", "max_ttl"])]
     local: bool,
     /// How long the nodes keep the lock without renewal: 30s, 500ms; a plain number is seconds [default: that of the configuration]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
@@ -163,31 +166,19 @@ impl LockSource {
         if self.local && longest > DEFAULT_MAX_TTL { builder.max_ttl(longest) } else { builder }
     }
 
-    /// Connects. A list of URLs does not say which longest TTL the clients have agreed on, so that one is read from the nodes.
-    pub(crate) async fn build(&self, builder: LocksBuilder) -> Result<Locks, BuildError> {
-        let refused = match builder.clone().build().await {
-            Err(refused) if !self.local && !self.source.is_file() => refused,
-            built => return built,
-        };
-        let reader = match refused {
-            BuildError::Misconfigured { .. } => builder.clone(),
-            BuildError::TtlAboveMax { ttl, .. } => builder.clone().max_ttl(ttl),
-            _ => return Err(refused),
-        };
-        match reader.view(&[]).await.ok().and_then(|view| longest_ttl(&view)) {
-            Some(longest) => builder.max_ttl(longest).build().await,
-            None => Err(refused),
-        }
+    /// The margins of a command under these locks. A `grace` that only suits the TTL of `--ttl` is shortened if
+    /// the validity is shorter than that.
+    pub(crate) fn margins(&self, locks: &Locks, grace: Option<Duration>) -> Result<Margins, CliError> {
+        let valid = locks.ttl();
+        let asked = Margins::new(self.ttl.unwrap_or(valid), grace).map_err(CliError::Usage)?;
+        Margins::new(valid, grace).or_else(|_| {
+            let grace = Margins::max_grace(valid);
+            exit::say(format_args!(
+                "--grace is shortened from {:?} to {grace:?}: without --max-ttl or {MAX_EXPIRATION}, a lock is \
+                 valid for {valid:?} after each renewal",
+                asked.grace
+            ));
+            Margins::new(valid, Some(grace)).map_err(CliError::Usage)
+        })
     }
-}
-
-/// The longest TTL of the nodes, if all that know one agree.
-fn longest_ttl(view: &FleetView) -> Option<Duration> {
-    let mut known = view.nodes.iter().filter_map(|node| match node.standing {
-        MemoryStatus::Marked(marker) => Some(marker.charter.max_ttl),
-        MemoryStatus::Unmarked(charter) => charter.map(|charter| charter.max_ttl),
-        _ => None,
-    });
-    let first = known.next()?;
-    known.all(|other| other == first).then_some(first)
 }

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use redlock::{LockName, LockView};
 
 use crate::exit::{self, CliError};
-use crate::source::Source;
+use crate::source::LockSource;
 use crate::terminal;
 
 /// Show every node, and who holds a lock
@@ -32,7 +32,7 @@ Exit codes: 0 a quorum of nodes has answered, 64 usage, 69 no quorum has answere
 78 the configuration is wrong or missing")]
 pub(crate) struct Args {
     #[command(flatten)]
-    source: Source,
+    source: LockSource,
     /// The locks to look at
     #[arg(value_name = "NAME")]
     names: Vec<OsString>,

@@ -90,6 +90,9 @@ The URLs of the nodes, separated by commas, if REDLOCK_CONFIG is not set either.
 \\fBREDLOCK_NODE_SET\\fR
 The number of the node set that REDLOCK_NODES lists. 0 if it is not set.
 .TP
+\\fBREDLOCK_MAX_EXPIRATION\\fR
+The longest TTL of any client (maxExpiration), if \\-\\-max\\-ttl is not given.
+.TP
 \\fBREDLOCK_PASSWORD\\fR
 The password of all nodes that have none in their URL or in the configuration. The command that runs under a lock does not inherit it.
 .TP

@@ -9,7 +9,7 @@ use redlock::{LocksBuilder, NodeChange, NodeSetChange, Progress};
 use super::{confirm, listing};
 use crate::duration::whole_seconds;
 use crate::exit::{self, CliError};
-use crate::source::FleetSource;
+use crate::source::Source;
 
 /// Add a server
 #[derive(Debug, clap::Args)]
@@ -48,7 +48,7 @@ pub(super) struct Replace {
 #[derive(Debug, clap::Args)]
 struct Options {
     #[command(flatten)]
-    source: FleetSource,
+    source: Source,
     /// Confirm the change, and in later runs that all clients have been restarted, instead of being asked
     #[arg(long)]
     yes: bool,

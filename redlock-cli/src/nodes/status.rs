@@ -6,13 +6,13 @@ use redlock::node::{MemoryStatus, NodeSetConfig, Stage};
 
 use super::listing;
 use crate::exit::CliError;
-use crate::source::FleetSource;
+use crate::source::Source;
 
 /// Show which list of nodes is in force, and how far a change has come
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     #[command(flatten)]
-    source: FleetSource,
+    source: Source,
 }
 
 impl Args {

@@ -16,8 +16,8 @@ impl Margins {
     /// The default grace is a quarter of the TTL. Both margins together leave at least half of the TTL to renewals. These come
     /// every third of it, so some may fail.
     pub(crate) fn new(ttl: Duration, grace: Option<Duration>) -> Result<Self, String> {
-        let kill = (ttl / 10).clamp(Duration::from_millis(50), Duration::from_secs(1));
-        let most = (ttl / 2).saturating_sub(kill);
+        let kill = Self::kill(ttl);
+        let most = Self::max_grace(ttl);
         match grace {
             _ if ttl < Duration::from_millis(200) => Err(format!(
                 "a TTL of {ttl:?} is too short to end a command in time; give --ttl 200ms or more"
@@ -28,6 +28,14 @@ impl Margins {
             )),
             grace => Ok(Self { grace: grace.unwrap_or(ttl / 4), kill, ttl }),
         }
+    }
+
+    fn kill(ttl: Duration) -> Duration {
+        (ttl / 10).clamp(Duration::from_millis(50), Duration::from_secs(1))
+    }
+
+    pub(crate) fn max_grace(ttl: Duration) -> Duration {
+        (ttl / 2).saturating_sub(Self::kill(ttl))
     }
 
     /// The time between SIGTERM and the end.

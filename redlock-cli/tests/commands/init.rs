@@ -97,7 +97,7 @@ fn every_node_must_be_there_and_none_is_changed_otherwise() {
     let fleet = RedisFleet::start(3).unwrap();
     fleet.server(2).kill();
     let ran = init(&fleet).exits(69).reports(&fleet.server(2).address());
-    assert_eq!(states(&ran, &fleet, 0)[2], "not reached");
+    assert_eq!(ran.stdout, "", "nothing is announced");
     assert!(fleet.iter().take(2).all(|server| server.keys().unwrap().is_empty()));
 }
 
@@ -131,4 +131,69 @@ fn nodes_without_a_restart_guard_and_a_ttl_of_0_are_refused() {
     finish(unguarded).exits(78).reports("restartGuard = false");
     finish(on(&fleet, &["init", "--yes", "--max-ttl", "0"])).exits(78).reports("0ns");
     assert!(is_untouched(&fleet));
+}
+
+#[test]
+fn simultaneous_commands_agree_on_one_fleet() {
+    let fleet = RedisFleet::start(3).unwrap();
+    let begin = |turn: usize| {
+        let mut urls = fleet.urls();
+        urls.rotate_left(turn % 3);
+        start(redlock(["init", "--yes"]).env("REDLOCK_NODES", urls.join(",")))
+    };
+    let running: Vec<_> = (0..8).map(begin).collect();
+    let mut admitted: Vec<_> =
+        running.into_iter().flat_map(|one| states(&one.finish().exits(0), &fleet, 1)).collect();
+    admitted.dedup();
+    assert_eq!(admitted.len(), 1, "{admitted:?}");
+    assert!(is_usable(&fleet));
+}
+
+#[test]
+fn a_longer_max_ttl_is_kept_unless_another_is_given() {
+    let fleet = RedisFleet::start(3).unwrap();
+    let first = finish(on(&fleet, &["init", "--yes", "--max-ttl", "60"])).exits(0);
+    assert_eq!(states(&init(&fleet).exits(0), &fleet, 1), states(&first, &fleet, 1));
+}
+
+#[test]
+fn a_lock_that_only_one_node_remembers_is_named() {
+    let fleet = RedisFleet::start(3).unwrap();
+    init(&fleet).exits(0);
+    fleet.server(2).command(&["SET", "redlock:nightly", "somebody", "PX", "600000"]).unwrap();
+    let mut command = redlock(["init", "--yes"]);
+    finish(command.env("REDLOCK_NODES", fleet.admin_urls().join(",")))
+        .exits(0)
+        .reports("the lock nightly is held");
+}
+
+#[test]
+fn a_directory_needs_no_init() {
+    finish(Sandbox::new().redlock("init", &["--yes"])).exits(78).reports("a directory needs no init");
+}
+
+#[test]
+fn servers_in_a_quorum_with_a_directory_are_admitted() {
+    let (fleet, sandbox) = (RedisFleet::start(2).unwrap(), Sandbox::new());
+    let nodes = format!("{},{}", fleet.urls().join(","), sandbox.nodes());
+    for command in [&["init", "--yes"][..], &["run", "-w", "20", "a", "true"]] {
+        finish(redlock(command).env("REDLOCK_NODES", &nodes)).exits(0);
+    }
+}
+
+#[test]
+fn a_longer_list_of_nodes_is_refused_with_the_cure() {
+    let fleet = RedisFleet::start(3).unwrap();
+    finish(redlock(["init", "--yes"]).env("REDLOCK_NODES", &fleet.urls()[0])).exits(0);
+    let ran = finish(on(&fleet, &["run", "-n", "a", "true"])).exits(78);
+    ran.reports("a set of 1 node with").reports("`redlock init`").reports("`redlock nodes add`");
+    assert!(fleet.all_keys().unwrap()[1..].iter().all(Vec::is_empty));
+    init(&fleet).exits(0);
+    assert!(is_usable(&fleet));
+}
+
+#[test]
+fn run_reports_a_wait_for_a_quarantine_without_a_terminal() {
+    let fleet = RedisFleet::start(1).unwrap();
+    finish(on(&fleet, &["run", "--max-ttl", "8", "a", "true"])).exits(0).reports("is in quarantine");
 }

@@ -54,3 +54,47 @@ fn the_longest_ttl_is_that_of_the_nodes_if_nothing_says_another() {
         finish(on(&fleet, &[&["run"], options, &["a", "true"]].concat())).exits(0);
     }
 }
+
+#[test]
+fn status_and_doctor_read_the_longest_ttl_as_run_does() {
+    let fleet = RedisFleet::start(3).unwrap();
+    finish(on(&fleet, &["init", "--yes", "--max-ttl", "60"])).exits(0);
+    for command in ["status", "doctor"] {
+        assert_eq!(finish(on(&fleet, &[command, "--json"])).json()["readiness"]["ready"], true, "{command}");
+    }
+}
+
+#[test]
+fn the_option_states_the_longest_ttl_or_else_the_variable() {
+    let fleet = RedisFleet::start(1).unwrap();
+    let with =
+        |value: &str, command: &[&str]| finish(on(&fleet, command).env("REDLOCK_MAX_EXPIRATION", value));
+    with("120", &["init", "--yes"]).exits(0).prints("maxExpiration 120s");
+    with("1m", &["run", "a", "true"]).exits(78).reports("maxExpiration = 120s");
+    with("1m", &["run", "--max-ttl", "2m", "a", "true"]).exits(0);
+    with("long", &["run", "a", "true"]).exits(78).reports("REDLOCK_MAX_EXPIRATION");
+}
+
+#[test]
+fn a_long_grace_is_shortened_unless_the_longest_ttl_is_stated() {
+    let fleet = RedisFleet::start(1).unwrap();
+    finish(on(&fleet, &["init", "--yes", "--max-ttl", "10m"])).exits(0);
+    let mut run = on(&fleet, &["run", "--ttl", "5m", "--grace", "1m", "a", "true"]);
+    finish(&mut run).exits(0).reports("--grace is shortened from 60s to 14s");
+    assert_eq!(finish(run.env("REDLOCK_MAX_EXPIRATION", "10m")).exits(0).stderr, "");
+}
+
+#[test]
+fn one_replica_or_refused_login_among_three_nodes_stops_no_command() {
+    for is_replica in [true, false] {
+        let fleet = fleet(3);
+        let port = fleet.server(1).port().to_string();
+        let fault: &[&str] = match is_replica {
+            true => &["REPLICAOF", "127.0.0.1", &port],
+            false => &["ACL", "SETUSER", "locker", "resetpass", ">another"],
+        };
+        fleet.server(0).command(fault).unwrap();
+        finish(on(&fleet, &["run", "a", "true"])).exits(0);
+        finish(on(&fleet, &["doctor", "--fail-on", "error"])).exits(1).prints(&fleet.server(0).address());
+    }
+}

@@ -1,7 +1,9 @@
 //! Builds a `Locks`: collects its settings, checks them and connects to the nodes.
 
 mod error;
+mod init;
 mod look;
+mod max_ttl;
 mod node_config;
 mod node_set;
 mod start;
@@ -17,7 +19,7 @@ use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
 use crate::api::preflight::{self, Criteria};
 use crate::engine::driver::Driver;
-use crate::engine::settings::{DEFAULT_FENCING_RETENTION, DEFAULT_TTL, MOST_HANDOFF, Settings};
+use crate::engine::settings::{DEFAULT_FENCING_RETENTION, DEFAULT_TTL, MOST_HANDOFF, MaxTtlSource, Settings};
 use crate::env::{Env, RealEnv};
 use crate::id::Ttl;
 use crate::node::{Identity, Node, NodeError};
@@ -63,7 +65,8 @@ pub struct LocksBuilder {
     quorum: Option<usize>,
     start_without_quorum: bool,
     strict: bool,
-    ttl: Duration,
+    /// `None`: that of `settings`.
+    ttl: Option<Duration>,
     max_ttl: Option<Duration>,
     drift_factor: f64,
     settings: Settings,
@@ -101,7 +104,7 @@ impl LocksBuilder {
             quorum: None,
             start_without_quorum: false,
             strict: false,
-            ttl: settings.ttl.get(),
+            ttl: None,
             max_ttl: Some(settings.max_ttl.get()),
             drift_factor: settings.drift_factor.get(),
             settings,
@@ -217,7 +220,7 @@ impl LocksBuilder {
     /// The TTL of locks that do not set their own: 10 s by default. The range is 10 ms to
     /// [`max_ttl`](LocksBuilder::max_ttl). See [`Lock::ttl`](crate::Lock::ttl).
     pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.ttl = ttl;
+        self.ttl = Some(ttl);
         self
     }
 
@@ -229,6 +232,7 @@ impl LocksBuilder {
     /// `redlock init --max-ttl=45s` (or call [`init`](LocksBuilder::init)).
     pub fn max_ttl(mut self, max: Duration) -> Self {
         self.max_ttl = Some(max);
+        self.settings.max_ttl_source = MaxTtlSource::Client;
         self
     }
 
@@ -394,9 +398,10 @@ impl LocksBuilder {
 
     /// Checks all settings, starts the library's threads, and connects to all nodes at once.
     ///
-    /// Returns when every node has answered or failed once, or soon after a quorum has answered. Some
-    /// problems need a changed setting, and are an error even if only one node has them: it refuses the
-    /// credentials, or is not the expected kind of server. It is also an error if
+    /// Returns when every node has answered or failed once, or soon after a quorum that can grant has answered.
+    /// Nodes that are replicas, or refuse the login or the TLS handshake, are logged and do not vote. They are an
+    /// error only if the others are too few, or in [strict](LocksBuilder::strict) mode. A server of the wrong
+    /// kind or of another fleet is always an error. It is also an error if
     /// [preflight](crate::preflight) finds that locks can get lost ([`BuildError::Preflight`]).
     ///
     /// Nodes that have not answered by then are tried again in the background. They are checked in the same
@@ -417,31 +422,6 @@ impl LocksBuilder {
             if !nodes.is_empty() {
                 return Err(BuildError::Misconfigured { nodes });
             }
-        }
-        Ok(self.start(driver, settings))
-    }
-
-    /// As [`build`](LocksBuilder::build), for an operator who knows that **no client holds a lock** on these
-    /// nodes. The nodes form a new fleet with these settings, and grant at once, whatever they have
-    /// forgotten.
-    ///
-    /// Use it for new nodes, or to change `maxExpiration` or the list of nodes after all clients were
-    /// stopped. If somebody does hold a lock, another client may get it too.
-    ///
-    /// Not cancel safe: after a dropped future some nodes may be initialised and others not. It can be
-    /// repeated.
-    ///
-    /// # Errors
-    /// As [`build`](LocksBuilder::build), and [`BuildError::InitIncomplete`] unless every node has answered.
-    pub async fn init(self) -> Result<Locks, BuildError> {
-        let (driver, settings) = self.connect(WaitFor::All).await?;
-        if let Some(monitor) = &driver.monitor {
-            let patience = Duration::from_secs(5);
-            let nodes = monitor.init(&driver, patience).await;
-            if !nodes.is_empty() {
-                return Err(BuildError::InitIncomplete { nodes });
-            }
-            monitor.look(&driver, None).await;
         }
         Ok(self.start(driver, settings))
     }
@@ -484,11 +464,15 @@ impl LocksBuilder {
             WaitFor::Quorum => start::introductions(&*env, &nodes, quorum, self.start_without_quorum).await,
         };
         self.judge(quorum, &nodes, &answers)?;
+        let settings = self.agreed_settings(settings, &nodes)?;
         let late: Vec<usize> = (0..nodes.len()).filter(|&node| answers[node].is_err()).collect();
         if self.protections.preflight() {
             let report =
                 preflight::run_on_probed(&env, &nodes, answers, Criteria::new(quorum, &settings)).await;
-            let findings = report.refused(self.strict);
+            let mut findings = report.refused(self.strict);
+            // Nodes that failed the probe do not vote before they pass these checks.
+            let is_late = |address: &str| late.iter().any(|&node| nodes[node].address() == address);
+            findings.retain(|found| self.strict || !found.node.as_deref().is_some_and(is_late));
             if !findings.is_empty() {
                 return Err(BuildError::Preflight { findings });
             }
@@ -518,13 +502,13 @@ impl LocksBuilder {
     }
 
     fn checked_settings(&self) -> Result<Settings, BuildError> {
-        let ttl = Ttl::new(self.ttl)?;
+        let ttl = self.ttl.map_or(Ok(self.settings.ttl), Ttl::new)?;
         let mut settings = Settings { ttl, max_ttl: Settings::new(ttl).max_ttl, ..self.settings.clone() };
         if let Some(max) = self.max_ttl {
             settings.max_ttl = Ttl::new(max)?;
         }
         if ttl > settings.max_ttl {
-            return Err(BuildError::TtlAboveMax { ttl: self.ttl, max: settings.max_ttl.get() });
+            return Err(BuildError::TtlAboveMax { ttl: ttl.get(), max: settings.max_ttl.get() });
         }
         settings.drift_factor = DriftFactor::new(self.drift_factor)?;
         if settings.handoff > MOST_HANDOFF {
@@ -576,14 +560,7 @@ impl LocksBuilder {
             }
             known.extend(instance.split('+').map(|server| (server, node.address())));
         }
-        if failed.iter().any(|error| !error.kind.is_transient()) {
-            failed.retain(|error| !error.kind.is_transient());
-            return Err(BuildError::Misconfigured { nodes: failed });
-        }
-        if quorum.blocked_by(failed.len()) && !self.start_without_quorum {
-            return Err(BuildError::NoQuorum { quorum, nodes: failed });
-        }
-        Ok(())
+        self.tolerate(quorum, failed)
     }
 }
 

@@ -83,9 +83,10 @@ impl Locks {
         self.core.driver.quorum
     }
 
-    /// The default TTL: how long nodes keep a lock without renewal ([`LocksBuilder::ttl`]).
+    /// The default TTL: how long nodes keep a lock without renewal ([`LocksBuilder::ttl`]). With
+    /// [`LocksBuilder::max_ttl_from_nodes`] it is the part of it that a holder may rely on: 30 s at most.
     pub fn ttl(&self) -> Duration {
-        self.core.settings.ttl.get()
+        self.core.settings.split_ttl(self.core.settings.ttl).0.get()
     }
 
     /// The nodes, in the order in which they were given.

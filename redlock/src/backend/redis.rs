@@ -399,7 +399,7 @@ impl RedisNode {
             let detail = format!("its memory is new, and its marker cannot be written: {}", error.detail);
             return NodeError::without_effect(&self.address, error.kind, detail);
         }
-        let detail = "the server's memory is not the one that was judged; it is being judged anew";
+        let detail = "the server was restarted, flushed or initialised meanwhile; checking it again";
         NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail)
     }
 
@@ -505,7 +505,10 @@ impl Node for RedisNode {
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
         Box::pin(async move {
             let changed = self.change_marker(&request).await;
-            let refusal = changed.as_ref().err().filter(|error| error.effect == Effect::None).cloned();
+            // `NotReady` means that another client has changed the marker first.
+            let is_refusal =
+                |error: &&NodeError| error.effect == Effect::None && error.kind != NodeErrorKind::NotReady;
+            let refusal = changed.as_ref().err().filter(is_refusal).cloned();
             *lock(&self.unwritten) = refusal;
             changed
         })

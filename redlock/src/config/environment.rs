@@ -6,7 +6,7 @@ use std::path::Path;
 #[cfg(feature = "redis")]
 use super::redis;
 use super::store::Backend;
-use super::{Config, Reader, timing};
+use super::{Config, Reader, duration, timing};
 use super::{ConfigError, ConfigErrorKind};
 use crate::api::builder::NodeConfig;
 #[cfg(feature = "redis")]
@@ -15,12 +15,27 @@ use crate::api::builder::backend_of;
 use crate::backend::redis::RedisConfig;
 
 const CONFIG: &str = "REDLOCK_CONFIG";
+const MAX_EXPIRATION: &str = "REDLOCK_MAX_EXPIRATION";
 const NODES: &str = "REDLOCK_NODES";
 const NODE_SET: &str = "REDLOCK_NODE_SET";
 const PASSWORD: &str = "REDLOCK_PASSWORD";
 
 /// Reads the variables. `lookup` returns the value of a variable.
 pub(super) fn load(
+    lookup: impl Fn(&str) -> Option<OsString>,
+    reader: &Reader,
+) -> Result<Option<Config>, ConfigError> {
+    let Some(config) = load_nodes(&lookup, reader)? else { return Ok(None) };
+    let Some(text) = lookup(MAX_EXPIRATION) else { return Ok(Some(config)) };
+    let text = text.to_string_lossy();
+    // A plain number is seconds, as on the command line.
+    let unit = if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') { "s" } else { "" };
+    let max = duration::parse(&format!("{text}{unit}"))
+        .ok_or_else(|| error(MAX_EXPIRATION, format!("expected {}", duration::EXPECTED)))?;
+    config.with_max_ttl(max).map(Some).map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))
+}
+
+fn load_nodes(
     lookup: impl Fn(&str) -> Option<OsString>,
     reader: &Reader,
 ) -> Result<Option<Config>, ConfigError> {

@@ -1,13 +1,24 @@
 //! Turns a configuration into a builder.
 
 use std::path::Path;
+use std::time::Duration;
 
 use crate::api::builder::{BuildError, LocksBuilder, NodeConfig};
 use crate::api::locks::Locks;
+use crate::id::{InvalidTtl, Ttl};
 
 use super::Config;
 
 impl Config {
+    /// Replaces `maxExpiration`, and lowers `expiration` to it if necessary.
+    ///
+    /// # Errors
+    /// [`InvalidTtl`] if it is out of range.
+    pub fn with_max_ttl(mut self, max: Duration) -> Result<Self, InvalidTtl> {
+        self.settings = self.settings.with_max_ttl(Ttl::new(max)?);
+        Ok(self)
+    }
+
     /// A builder with the nodes and settings of this configuration. Nothing is connected yet.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! The nodes of one `Locks`, and what their answers count for.
 
+mod connecting;
 mod latecomers;
 mod submit;
 mod survey;
@@ -21,6 +22,7 @@ use crate::protections::Protections;
 use crate::protocol::{DriftFactor, Quorum, Vote};
 use crate::telemetry::Meters;
 
+use connecting::Outages;
 use latecomers::Latecomers;
 pub(crate) use watching::Watching;
 
@@ -37,6 +39,7 @@ pub(crate) struct Driver {
     /// The guard over the nodes, where there is one.
     pub(crate) monitor: Option<Arc<NodeMonitor>>,
     pub(crate) latecomers: Latecomers,
+    outages: Outages,
     pub(crate) meters: Meters,
     /// Leases that are being released, and may have left something.
     unsettled: AtomicUsize,
@@ -65,6 +68,7 @@ impl Driver {
             addresses,
             monitor,
             latecomers: Latecomers::default(),
+            outages: Outages::default(),
             meters,
             unsettled: AtomicUsize::new(0),
             all_settled: Notify::new(),
@@ -157,6 +161,9 @@ impl Driver {
             let detail = "it came back after the start, and its vote counts once it has been judged";
             *answer =
                 Err(NodeError::with_unknown_effect(&self.addresses[node], NodeErrorKind::NotReady, detail));
+        }
+        if answer.is_ok() {
+            self.outages.end(node);
         }
         self.meters.voted(node, answer);
     }

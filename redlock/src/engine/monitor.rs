@@ -4,6 +4,8 @@
 //! background task. The task looks at the nodes regularly, and at once when a vote shows a problem.
 
 mod clocks;
+mod init;
+mod max_ttl;
 mod memories;
 mod outlook;
 
@@ -17,7 +19,7 @@ use crate::engine::driver::Driver;
 use crate::engine::renewal::Renewal;
 use crate::env::{jitter, random_number};
 use crate::id::{Incarnation, Instant, Marker, MemoryStatus, NodeSetConfig, Ttl};
-use crate::node::{ClockReading, Mark, MarkRequest, Node, NodeError, NodeErrorKind, RefusalReason, Reply};
+use crate::node::{ClockReading, Node, NodeError, NodeErrorKind, RefusalReason, Reply};
 use crate::protections::Protections;
 use crate::protocol::restart::{self, ConfigMismatch, ObservedNode};
 use crate::protocol::{Clocks, DriftFactor, Quorum, Trust};
@@ -69,6 +71,7 @@ struct NodeRecord {
     logged: Option<LoggedState>,
     /// When the last logged jump of its clock was noticed.
     moved: Option<Instant>,
+    cover: max_ttl::Cover,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -235,6 +238,7 @@ impl NodeMonitor {
             let pause = pause.saturating_sub(Duration::from_nanos(jitter(&*driver.env) % quarter));
             let timer = driver.env.sleep_until(driver.env.now().saturating_add(pause));
             tokio::select! {
+                biased;
                 () = self.wake.notified() => {
                     // Wait a moment, to handle the problems of many rounds in one look.
                     let moment = Duration::from_millis(1);
@@ -294,7 +298,8 @@ impl NodeMonitor {
             }
         }
         let clocks_are_odd = self.look_at_clocks(driver, renewal, &seen, patience).await;
-        self.look_at_memories(driver, &seen, &quarantine_over, patience).await || clocks_are_odd
+        let memories_are_odd = self.look_at_memories(driver, &seen, &quarantine_over, patience).await;
+        self.look_at_max_ttls(driver, renewal) || memories_are_odd || clocks_are_odd
     }
 
     /// With this protection switched off, a provisional floor counts like a final one.
@@ -350,12 +355,12 @@ impl NodeMonitor {
     pub(crate) fn foreign(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
         let seen = nodes.iter().map(|node| ObservedNode { standing: node.standing(), ceiling: None });
         let has_epochs = self.protections.node_set_epoch();
-        let agreed = restart::agree(self.wanted, &seen.collect::<Vec<_>>(), has_epochs);
-        let mismatches =
-            nodes.iter().filter_map(|node| match restart::step(node.standing(), agreed, has_epochs) {
-                restart::Step::Foreign(mismatch) => Some((node, mismatch)),
-                _ => None,
-            });
+        let seen: Vec<_> = seen.collect();
+        let steps = restart::steps(&seen, restart::agree(self.wanted, &seen, has_epochs), has_epochs);
+        let mismatches = nodes.iter().zip(steps).filter_map(|(node, step)| match step {
+            restart::Step::Foreign(mismatch) => Some((node, mismatch)),
+            _ => None,
+        });
         let mismatches: Vec<_> = mismatches.collect();
         // As in `mismatches`: these nodes only missed a change of the node set, and the others are enough.
         let are_behind =
@@ -367,27 +372,6 @@ impl NodeMonitor {
             NodeError::without_effect(&node.address().into(), NodeErrorKind::Foreign, mismatch.to_string())
         });
         foreign.collect()
-    }
-
-    /// Admits every node at once, in a new fleet, because the operator states that nobody holds a lock.
-    /// Changes nothing unless every node answers. Returns the errors.
-    pub(crate) async fn init(&self, driver: &Driver, patience: Duration) -> Vec<NodeError> {
-        let (mut floor, mut silent) = (0, Vec::new());
-        for (_, answer) in driver.survey(0..self.quorum.nodes(), patience).await {
-            match answer {
-                Ok(identity) => floor = floor.max(identity.ceiling.unwrap_or(0)),
-                Err(error) => silent.push(error),
-            }
-        }
-        if !silent.is_empty() {
-            return silent;
-        }
-        let guarded = |node: &usize| driver.nodes()[*node].standing() != MemoryStatus::Unguarded;
-        let requests = (0..self.quorum.nodes()).filter(guarded).map(|node| {
-            let mark = Mark::Init { incarnation: new_incarnation(driver), floor };
-            (node, MarkRequest::new(self.wanted, mark))
-        });
-        driver.mark(requests.collect::<Vec<_>>(), patience).await
     }
 }
 

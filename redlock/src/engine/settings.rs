@@ -8,6 +8,17 @@ use crate::protocol::DriftFactor;
 /// The default TTL.
 pub(crate) const DEFAULT_TTL: Ttl = Ttl::from_const(Duration::from_secs(10));
 
+/// The origin of the longest TTL.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MaxTtlSource {
+    /// This client's configuration, or its default.
+    Client,
+    /// The markers of the nodes.
+    Nodes,
+    /// The markers, unless their value is below the default. For `init`, which must not lower it unasked.
+    NodesIfLonger,
+}
+
 /// How locks are acquired, renewed and released. A single lock can override some of these settings.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Settings {
@@ -15,6 +26,7 @@ pub(crate) struct Settings {
     pub(crate) ttl: Ttl,
     /// The longest TTL that a lock may have.
     pub(crate) max_ttl: Ttl,
+    pub(crate) max_ttl_source: MaxTtlSource,
     /// How long a node may take to answer; `None` for the default, see [`Settings::node_timeout`].
     pub(crate) node_timeout: Option<Duration>,
     /// The largest number of steps that any of the nodes needs for a request.
@@ -53,6 +65,7 @@ impl Settings {
         Self {
             ttl,
             max_ttl: ttl.max(DEFAULT_MAX_TTL),
+            max_ttl_source: MaxTtlSource::Client,
             node_timeout: None,
             steps: 1,
             drift_factor: DriftFactor::DEFAULT,
@@ -69,6 +82,20 @@ impl Settings {
             linger: Duration::ZERO,
             only_looks: false,
         }
+    }
+
+    /// Sets the longest TTL, and lowers the default TTL to it if necessary.
+    pub(crate) fn with_max_ttl(self, max_ttl: Ttl) -> Self {
+        Self { ttl: self.ttl.min(max_ttl), max_ttl, ..self }
+    }
+
+    /// Splits a TTL into the part that a holder may rely on, and the rest, which only keeps others out.
+    ///
+    /// A longest TTL that was read from the nodes is lost with their memory. The next client then begins a
+    /// quarantine of the default length, and every validity must end within it.
+    pub(crate) fn split_ttl(&self, ttl: Ttl) -> (Ttl, Duration) {
+        let valid = if self.max_ttl_source == MaxTtlSource::Client { ttl } else { ttl.min(DEFAULT_MAX_TTL) };
+        (valid, ttl.get().saturating_sub(valid.get()))
     }
 
     /// How long a node may take to answer a request about a lock with this TTL. The default is a twentieth of
@@ -96,7 +123,7 @@ pub(crate) const DEFAULT_HANDOFF: u32 = 128;
 pub(crate) const MOST_HANDOFF: u32 = 256;
 
 /// `maxExpiration` is at least this, or the default TTL if that is longer.
-const DEFAULT_MAX_TTL: Ttl = Ttl::from_const(Duration::from_secs(30));
+pub(crate) const DEFAULT_MAX_TTL: Ttl = Ttl::from_const(Duration::from_secs(30));
 
 #[cfg(test)]
 mod tests {

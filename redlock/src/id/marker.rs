@@ -57,6 +57,11 @@ impl NodeSetConfig {
         Self { stage, ..self }
     }
 
+    /// Whether both are equal in all but the fleet.
+    pub(crate) fn has_settings_of(&self, other: &Self) -> bool {
+        *self == Self { fleet: self.fleet, ..*other }
+    }
+
     /// Whether a node with this configuration serves clients of this node set. It serves its own set, and the
     /// previous one while it is open to that.
     pub fn serves(&self, node_set: u64) -> bool {

@@ -81,6 +81,11 @@ impl NodeError {
         format!("{}{more}", Readable(short))
     }
 
+    /// Whether nothing listens at the address of the node.
+    pub(crate) fn is_connection_refused(&self) -> bool {
+        self.detail.to_ascii_lowercase().contains("connection refused")
+    }
+
     /// An error of a request that has certainly not taken effect.
     pub fn without_effect(node: &Arc<str>, kind: NodeErrorKind, detail: impl Into<String>) -> Self {
         Self { node: Arc::clone(node), kind, effect: Effect::None, detail: detail.into() }

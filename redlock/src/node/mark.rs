@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::id::{Incarnation, NodeSetConfig};
+use crate::id::{Incarnation, Marker, NodeSetConfig};
 
 /// Asks a node to change its marker.
 #[derive(Debug, Clone, Copy)]
@@ -45,7 +45,8 @@ pub enum Mark {
         after: Duration,
     },
     /// Admits the node at once, whatever its marker says, because the operator states that nobody holds a
-    /// lock.
+    /// lock. There is one exception, so that clients which do this at the same time agree: a node that is
+    /// admitted with the same settings in another fleet only changes if `incarnation` is its own.
     Init {
         /// The incarnation of the memory, if it has none.
         incarnation: Incarnation,
@@ -63,5 +64,14 @@ impl MarkRequest {
     /// A request with these fields.
     pub fn new(charter: NodeSetConfig, mark: Mark) -> Self {
         Self { charter, mark }
+    }
+
+    /// Whether this is a [`Mark::Init`] that must change nothing, because that of another client came first.
+    #[allow(dead_code, reason = "a build may have no backend that keeps markers")]
+    pub(crate) fn has_lost_to(&self, stored: &Marker) -> bool {
+        matches!(self.mark, Mark::Init { incarnation, .. } if incarnation != stored.incarnation)
+            && stored.floor.is_some()
+            && stored.charter.fleet != self.charter.fleet
+            && stored.charter.has_settings_of(&self.charter)
     }
 }

@@ -29,4 +29,11 @@ pub enum LostReason {
     /// The lock was acquired before this process was forked, and belongs to the parent.
     #[error("this process was forked off the one that has acquired it: build Locks after the fork")]
     Forked,
+    /// Nodes have lost their memory, and a client with a smaller `maxExpiration` has begun their quarantine. It
+    /// could end before the validity of this lock.
+    #[error(
+        "the nodes were restarted or flushed, and a client with a smaller maxExpiration has set them up; give \
+         all clients the same value"
+    )]
+    MaxTtlLowered,
 }

@@ -32,7 +32,9 @@ pub enum BuildError {
     Ttl(#[from] InvalidTtl),
     /// The default TTL is longer than the longest one allowed.
     #[error(
-        "a TTL of {ttl:?} is above maxExpiration, which is {max:?}; lower it, or raise maxExpiration on every client"
+        "a TTL of {ttl:?} is above maxExpiration, which is {max:?}; lower it, or raise maxExpiration on every \
+         client (--max-ttl, REDLOCK_MAX_EXPIRATION). Redis and memcached store the value: stop all clients, \
+         and run `redlock init --max-ttl={ttl:?}` first"
     )]
     TtlAboveMax {
         /// The TTL.

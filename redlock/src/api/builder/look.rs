@@ -46,7 +46,7 @@ impl LocksBuilder {
     /// # Errors
     /// [`BuildError`] says which setting is wrong.
     pub async fn preflight(&self, nodes: &[Arc<dyn Node>]) -> Result<Report, BuildError> {
-        let settings = self.checked_settings()?;
+        let settings = self.agreed_settings(self.checked_settings()?, nodes)?;
         let quorum = self.quorum_of(nodes.len())?;
         let env = self.environment()?;
         let mut report = preflight::run(&env, nodes, Criteria::new(quorum, &settings)).await;
@@ -77,6 +77,7 @@ impl LocksBuilder {
         let nodes = self.start_nodes(&env, &settings)?;
         refuse_duplicates(&nodes)?;
         let identities = join_all(nodes.iter().map(|node| Arc::clone(node).probe())).await;
+        let settings = self.agreed_settings(settings, &nodes)?;
         let guard = self.guard(quorum, &settings, &env, &nodes);
         let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, None);
         let locks = names.iter().map(|name| look::look_at_all(&driver, name.clone(), PATIENCE));

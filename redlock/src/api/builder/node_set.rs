@@ -32,6 +32,7 @@ impl LocksBuilder {
             return Err(NodeSetError::NotMajority);
         }
         join_all(nodes.iter().map(|node| Arc::clone(node).probe())).await;
+        let settings = self.agreed_settings(settings, &nodes)?;
         let (text, adds) = match &change {
             NodeChange::Add(text) => (text, true),
             NodeChange::Remove(text) => (text, false),

@@ -10,27 +10,27 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt, pending};
 use futures::stream::{FuturesUnordered, StreamExt};
 
-use super::LocksBuilder;
+use super::{BuildError, LocksBuilder};
 use crate::api::preflight::{self, Criteria, FindingKind, OneLine};
 use crate::engine::driver::Driver;
 use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::node::{Identity, Node, NodeError, NodeErrorKind};
-use crate::protocol::Quorum;
+use crate::protocol::{Quorum, restart};
 use crate::telemetry::events;
 
 /// Once a quorum has answered, the other nodes get as much time again, and at least this long. Healthy nodes
 /// answer at about the same time.
 const LEAST: Duration = Duration::from_millis(5);
-/// How long a start waits for nodes if it does not need a quorum.
+/// How long a start waits for nodes if it needs no quorum, or if too few of those that have replied can grant.
 const WITHOUT_QUORUM: Duration = Duration::from_secs(2);
 /// How often an unreachable node is tried again.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// How long the other nodes may take to identify themselves when a latecomer is judged.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// Asks every node who it is. Returns when all have answered or failed once, or soon after a quorum has
-/// answered. If no quorum is needed, returns after two seconds at the latest.
+/// Asks every node who it is. Returns when all have answered or failed once, or soon after a quorum of
+/// admitted nodes has answered. If no quorum is needed, returns after two seconds at the latest.
 pub(super) async fn introductions(
     env: &dyn Env,
     nodes: &[Arc<dyn Node>],
@@ -42,7 +42,7 @@ pub(super) async fn introductions(
         |(index, node): (usize, &Arc<dyn Node>)| Arc::clone(node).probe().map(move |answer| (index, answer));
     let mut asked: FuturesUnordered<_> = nodes.iter().enumerate().map(ask).collect();
     let mut answers: Vec<_> = nodes.iter().map(|node| Err(not_yet(&**node))).collect();
-    let mut usable = 0;
+    let mut replied = Vec::new();
     let mut limit: BoxFuture<'static, ()> = match needs_no_quorum {
         true => env.sleep_until(started.saturating_add(WITHOUT_QUORUM)),
         false => pending().boxed(),
@@ -54,16 +54,27 @@ pub(super) async fn introductions(
             () = &mut limit => None,
         };
         let Some((index, answer)) = answered else { return answers };
-        usable += usize::from(answer.is_ok());
-        if answer.is_ok() && usable == quorum.size() {
+        if answer.is_ok() && restart::admitted_together(&replied) < quorum.size() {
+            replied.push(nodes[index].standing());
             let now = env.now();
-            let patience = now.saturating_since(started).max(LEAST);
-            limit = env.sleep_until(now.saturating_add(patience));
+            let as_long_again = now.saturating_since(started).max(LEAST);
+            if restart::admitted_together(&replied) >= quorum.size() {
+                limit = env.sleep_until(now.saturating_add(as_long_again));
+            } else if replied.len() == quorum.size() && !needs_no_quorum {
+                // The other nodes may complete a quorum, or know the settings that these have forgotten.
+                limit = env.sleep_until(now.saturating_add(as_long_again.max(WITHOUT_QUORUM)));
+            }
         }
         if let Some(known) = answers.get_mut(index) {
             *known = answer;
         }
     }
+}
+
+/// Whether the node is a replica, or refuses the login or the TLS handshake. That happens to single nodes during
+/// a failover or a change of credentials, so it must not stop a start while the others are enough.
+fn only_costs_a_vote(error: &NodeError) -> bool {
+    matches!(error.kind, NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls)
 }
 
 fn not_yet(node: &dyn Node) -> NodeError {
@@ -81,9 +92,21 @@ enum Verdict {
 }
 
 impl LocksBuilder {
+    /// Decides whether a start can continue without the nodes whose probes have failed.
+    pub(super) fn tolerate(&self, quorum: Quorum, failed: Vec<NodeError>) -> Result<(), BuildError> {
+        let lacks_quorum = quorum.blocked_by(failed.len()) && !self.start_without_quorum;
+        let lasting: Vec<_> = failed.iter().filter(|error| !error.kind.is_transient()).cloned().collect();
+        let are_outvoted = !self.strict && !lacks_quorum && !quorum.blocked_by(lasting.len());
+        if lasting.iter().any(|error| !(are_outvoted && only_costs_a_vote(error))) {
+            return Err(BuildError::Misconfigured { nodes: lasting });
+        }
+        if lacks_quorum { Err(BuildError::NoQuorum { quorum, nodes: failed }) } else { Ok(()) }
+    }
+
     /// Judges a late node as soon as it answers, and lets its votes count.
     pub(super) async fn await_latecomer(self, driver: Arc<Driver>, node: usize, settings: Settings) {
         tokio::select! {
+            biased;
             () = driver.latecomers.closed() => {}
             () = self.judge_until_fit(&driver, node, &settings) => {}
         }
@@ -99,6 +122,7 @@ impl LocksBuilder {
                 Verdict::Unfit(why) if said.as_ref() == Some(&why) => {}
                 Verdict::Unfit(why) => {
                     events::node_foreign(driver.nodes()[node].address(), &why);
+                    driver.latecomers.reject(node);
                     said = Some(why);
                 }
             }
@@ -113,7 +137,9 @@ impl LocksBuilder {
         // The limit matters: a lost answer must not keep the node out for ever.
         let own = match driver.survey(std::iter::once(node), ASK_EVERY).await.pop() {
             Some((_, Ok(identity))) => identity,
-            Some((_, Err(error))) if !error.kind.is_transient() => return Verdict::Unfit(error.detail),
+            Some((_, Err(error))) if !error.kind.is_transient() || only_costs_a_vote(&error) => {
+                return Verdict::Unfit(error.detail);
+            }
             _ => return Verdict::Away,
         };
         let _turn = driver.latecomers.turn().await;

@@ -157,7 +157,8 @@ impl Shard {
     /// The server's memory is not the expected one. It is judged again.
     pub(super) fn unmarked(&self, session: &Session, effect: Effect) -> NodeError {
         session.connection.control.ask(ControlRequest::SetUp);
-        let detail = "the server's memory is not the one that was judged; it is being judged anew".to_owned();
+        let detail =
+            "the server was restarted, flushed or initialised meanwhile; checking it again".to_owned();
         NodeError { node: Arc::clone(&self.node), kind: NodeErrorKind::NotReady, effect, detail }
     }
 

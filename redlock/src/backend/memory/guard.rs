@@ -127,6 +127,7 @@ impl MemoryNode {
                     micros(now) >= marker.until.saturating_add(after)
                 })
                 .map(|marker| Marker { charter, floor: Some(floor), provisional: true, ..marker }),
+            Mark::Init { .. } if marker.is_some_and(|marker| request.has_lost_to(&marker)) => None,
             Mark::Init { incarnation, floor } => {
                 let incarnation = marker.map_or(incarnation, |marker| marker.incarnation);
                 let floor = floor.max(table.memory.floor());

@@ -54,6 +54,7 @@ pub(crate) fn changed<'a>(
             let times = Ok((text.born, marker_text::PROVISIONAL));
             NewMarker { times, not_before, ..same(text, Some(floor)) }
         }),
+        Mark::Init { .. } if text.is_some_and(|text| request.has_lost_to(&text.marker)) => None,
         Mark::Init { incarnation, floor } => {
             let incarnation = text.map_or(incarnation, |text| text.marker.incarnation);
             let floor = floor.max(text.and_then(|text| text.marker.floor).unwrap_or(0));

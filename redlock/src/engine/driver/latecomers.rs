@@ -13,6 +13,8 @@ const _: () = assert!(Quorum::MAX_NODES <= 64);
 #[derive(Debug, Default)]
 pub(crate) struct Latecomers {
     nodes: AtomicU64,
+    /// Those that were found unfit. They are still checked, but nobody waits for them.
+    rejected: AtomicU64,
     closed: AtomicBool,
     /// One of them has granted something, or all is over.
     news: Notify,
@@ -36,6 +38,14 @@ impl Latecomers {
         self.nodes.fetch_and(!(1 << node), Ordering::SeqCst);
     }
 
+    pub(crate) fn reject(&self, node: usize) {
+        self.rejected.fetch_or(1 << node, Ordering::SeqCst);
+    }
+
+    pub(super) fn is_rejected(&self, node: usize) -> bool {
+        self.contains(node) && self.rejected.load(Ordering::SeqCst) & (1 << node) != 0
+    }
+
     pub(crate) fn contains(&self, node: usize) -> bool {
         self.nodes.load(Ordering::SeqCst) & (1 << node) != 0
     }
@@ -54,6 +64,7 @@ impl Latecomers {
     /// Waits until one has granted something, or for `pause`.
     pub(crate) async fn wait(&self, pause: impl Future<Output = ()>) {
         tokio::select! {
+            biased;
             () = self.news.notified() => {}
             () = pause => {}
         }

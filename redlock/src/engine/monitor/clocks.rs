@@ -107,6 +107,10 @@ impl NodeMonitor {
     ) -> Vec<(usize, MarkRequest)> {
         let request = |(node, moved): (usize, Moved)| {
             let MemoryStatus::Marked(marker) = seen[node].standing else { return None };
+            // A quarantine of this client would have the wrong length for the clients of that node.
+            if marker.charter.max_ttl != self.wanted.max_ttl {
+                return None;
+            }
             let mark = self.mark_for(driver, node, moved, marker.floor.is_some(), now)?;
             Some((node, MarkRequest::new(marker.charter, mark)))
         };

@@ -22,12 +22,13 @@ impl NodeMonitor {
     ) -> bool {
         let has_epochs = self.protections.node_set_epoch();
         let agreed = restart::agree(self.wanted, seen, has_epochs);
+        let steps = restart::steps(seen, agreed, has_epochs);
         let now = driver.env.now();
         let mut requests = Vec::new();
         let (mut odd, mut replaced) = (false, Vec::new());
         for (node, known) in driver.nodes().iter().enumerate() {
             let standing = seen[node].standing;
-            let step = restart::step(standing, agreed, has_epochs);
+            let step = steps[node];
             self.log_state(driver, node, known.address(), standing, step);
             odd |= !matches!(step, Step::Rest | Step::Confirm);
             if let Step::Foreign(ConfigMismatch::Replaced { theirs, .. }) = step {
@@ -45,7 +46,7 @@ impl NodeMonitor {
                     (charter, Mark::Quarantine { incarnation: new_incarnation(driver), lasts })
                 }
                 Step::Join(charter) => (charter, Mark::Join),
-                Step::Wait if self.is_endless(standing, known.clock(), now) => {
+                Step::Wait if agreed.marks.is_some() && self.is_endless(standing, known.clock(), now) => {
                     let lasts = self.quarantine;
                     (own, Mark::Quarantine { incarnation: new_incarnation(driver), lasts })
                 }

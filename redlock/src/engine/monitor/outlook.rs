@@ -28,7 +28,11 @@ impl NodeMonitor {
                 None if standing == MemoryStatus::Unknown => return None,
                 // Check whether a grant of this node would count.
                 None => {
-                    let grant = Ok(Reply::Granted(Grant::default()));
+                    let charter = match standing {
+                        MemoryStatus::Marked(marker) => Some(marker.charter),
+                        _ => None,
+                    };
+                    let grant = Ok(Reply::Granted(Grant::default().under(charter)));
                     ObstacleKind::Failed(self.weigh(index, &address, reading, now, &grant)?)
                 }
             };

@@ -90,7 +90,7 @@ fn a_latecomer_that_cannot_be_a_node_gives_none() {
 #[test]
 fn a_node_that_answers_with_the_others_is_judged_with_them() {
     let world = World::new(3);
-    world.links[2].set_for(Op::Probe, Fault::fail(NodeErrorKind::Denied, Effect::None));
+    world.links[2].set_for(Op::Probe, Fault::fail(NodeErrorKind::Unsupported, Effect::None));
     let error = world.sim.block_on(world.builder().build()).unwrap_err();
     assert!(matches!(&error, BuildError::Misconfigured { nodes } if nodes.len() == 1), "{error}");
 }
@@ -116,4 +116,18 @@ fn nobody_waits_for_a_latecomer_once_its_locks_are_gone() {
     let left = world.sim.tasks();
     world.sim.advance(Duration::from_secs(60));
     assert!(left <= 1 && world.sim.tasks() == left, "{left}");
+}
+
+#[test]
+fn a_minority_of_replicas_or_refused_logins_only_loses_its_votes() {
+    for kind in [NodeErrorKind::ReadOnly, NodeErrorKind::Denied, NodeErrorKind::Tls] {
+        let world = World::new(3);
+        world.links[2].set_for(Op::Probe, Fault::fail(kind, Effect::None));
+        let locks = world.build();
+        assert!(world.can_lock(&locks), "{kind:?}");
+        assert!(world.sim.block_on(world.builder().strict(true).build()).is_err(), "{kind:?}");
+        world.links[1].set(Fault::fail(kind, Effect::None));
+        assert!(world.sim.block_on(locks.lock("b").try_acquire()).is_err(), "{kind:?}");
+        assert!(world.sim.block_on(world.builder().build()).is_err(), "{kind:?}");
+    }
 }

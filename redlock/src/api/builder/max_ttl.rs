@@ -1,0 +1,44 @@
+//! Reads `maxExpiration` from the nodes, for clients that are not told it.
+
+use std::sync::Arc;
+
+use super::{BuildError, LocksBuilder};
+use crate::engine::settings::{DEFAULT_MAX_TTL, MaxTtlSource, Settings};
+use crate::id::Ttl;
+use crate::node::Node;
+use crate::protocol::restart;
+
+impl LocksBuilder {
+    /// Takes [`max_ttl`](LocksBuilder::max_ttl) from the nodes when it connects, or 30 s if none of those that
+    /// reply stores a value. The default TTL is lowered to it if necessary. This suits tools that are given only
+    /// a list of URLs; services should state the value. A later call of `max_ttl` undoes this one.
+    ///
+    /// The nodes forget the value if all of them restart, and the next such client then assumes 30 s. So a lock
+    /// with a longer TTL is valid, and is renewed, as if its TTL were 30 s. The nodes keep it for its whole TTL.
+    ///
+    /// [`init`](LocksBuilder::init) keeps a stored value above 30 s, and replaces a smaller one by 30 s.
+    pub fn max_ttl_from_nodes(mut self) -> Self {
+        self.max_ttl = None;
+        self.settings.max_ttl_source = MaxTtlSource::Nodes;
+        self
+    }
+
+    /// Completes the settings from the markers of nodes that were probed.
+    pub(super) fn agreed_settings(
+        &self,
+        settings: Settings,
+        nodes: &[Arc<dyn Node>],
+    ) -> Result<Settings, BuildError> {
+        let standings: Vec<_> = nodes.iter().map(|node| node.standing()).collect();
+        let stored = restart::stored_max_ttl(&standings).and_then(|max| Ttl::new(max).ok());
+        let max_ttl = match settings.max_ttl_source {
+            MaxTtlSource::Client => return Ok(settings),
+            MaxTtlSource::Nodes => stored.unwrap_or(DEFAULT_MAX_TTL),
+            MaxTtlSource::NodesIfLonger => stored.unwrap_or(DEFAULT_MAX_TTL).max(DEFAULT_MAX_TTL),
+        };
+        match self.ttl {
+            Some(ttl) if ttl > max_ttl.get() => Err(BuildError::TtlAboveMax { ttl, max: max_ttl.get() }),
+            _ => Ok(settings.with_max_ttl(max_ttl)),
+        }
+    }
+}
