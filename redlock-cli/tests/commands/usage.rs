@@ -68,11 +68,13 @@ fn help_and_version_are_0() {
 /// Two machines that are not configured must not both believe that they hold the lock.
 #[test]
 fn without_a_configuration_every_subcommand_refuses_with_78() {
-    for command in [&["run", "a", "true"][..], &["elect", "a", "true"], &["observe", "a"]] {
+    for command in
+        [&["run", "a", "true"][..], &["elect", "a", "true"], &["observe", "a"], &["status"], &["doctor"]]
+    {
         let ran = finish(redlock(command)).exits(78).reports("nothing is configured").reports("--local");
         ran.reports("REDLOCK_NODES").reports("--config");
     }
-    for command in [&["init", "--yes"][..], &["status"], &["doctor"], &["nodes", "status"]] {
+    for command in [&["init", "--yes"][..], &["nodes", "status"]] {
         finish(redlock(command)).exits(78).reports("no nodes: give --nodes").reports("REDLOCK_NODES");
     }
 }
