@@ -2,37 +2,12 @@
 
 use std::time::Duration;
 
-const EXPECTED: &str = "expected a duration such as 30s, 1m30s or 500ms, or a number of seconds";
+use redlock::config::parse_duration;
 
 /// Parses numbers with units, as the configuration file has them. A bare number is seconds.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
-    if text.chars().all(|c| c.is_ascii_digit() || c == '.')
-        && let Ok(seconds) = text.parse::<f64>()
-    {
-        return Duration::try_from_secs_f64(seconds).map_err(|_| EXPECTED.to_owned());
-    }
-    let mut rest = text;
-    let mut total = Duration::ZERO;
-    while !rest.is_empty() {
-        let unit_at = rest.find(|c: char| c.is_ascii_alphabetic()).ok_or(EXPECTED)?;
-        let (number, behind) = rest.split_at(unit_at);
-        let unit_end = behind.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(behind.len());
-        let (unit, next) = behind.split_at(unit_end);
-        let digits = number.chars().all(|c| c.is_ascii_digit() || c == '.');
-        let number: f64 = number.parse().ok().filter(|_| digits).ok_or(EXPECTED)?;
-        let seconds = match unit {
-            "ms" => number / 1_000.0,
-            "s" => number,
-            "m" => number * 60.0,
-            "h" => number * 3_600.0,
-            "d" => number * 86_400.0,
-            _ => return Err(format!("there is no unit {unit}; units are ms, s, m, h and d")),
-        };
-        let part = Duration::try_from_secs_f64(seconds).map_err(|_| EXPECTED)?;
-        total = total.checked_add(part).ok_or(EXPECTED)?;
-        rest = next;
-    }
-    if text.is_empty() { Err(EXPECTED.to_owned()) } else { Ok(total) }
+    let unit = if text.chars().all(|c| c.is_ascii_digit() || c == '.') { "s" } else { "" };
+    parse_duration(&format!("{text}{unit}")).map_err(|error| format!("{error}, or a number of seconds"))
 }
 
 /// Rounded up, so that a wait of this many seconds is long enough.
@@ -59,6 +34,10 @@ mod tests {
             ("1m30s", 90_000),
             ("1.5s", 1_500),
             ("500ms", 500),
+            ("500000us", 500),
+            ("500000µs", 500),
+            ("500000000ns", 500),
+            ("99999999999", 99_999_999_999_000),
             ("1d", 86_400_000),
         ] {
             assert_eq!(parse(text), Ok(Duration::from_millis(millis)), "{text}");

@@ -1,4 +1,4 @@
-//! Configuration from a TOML file or from environment variables.
+//! Configuration from a TOML file, from environment variables, or through serde.
 //!
 //! ```
 //! use std::path::Path;
@@ -22,6 +22,8 @@
 //! [choosing]: ../backend/file/index.html
 #![doc = include_str!("../docs/configuration.md")]
 
+#[cfg(feature = "serde")]
+mod deserialize;
 mod document;
 mod duration;
 mod environment;
@@ -40,6 +42,7 @@ mod timing;
 #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd"))]
 mod tls;
 mod unknown;
+mod value;
 #[cfg(feature = "zookeeper")]
 mod zookeeper;
 
@@ -47,8 +50,10 @@ use std::path::Path;
 
 pub use crate::api::error::config::{ConfigError, ConfigErrorKind};
 use document::{Document, Table};
+pub use duration::{InvalidDuration, parse_duration};
 pub use reader::Reader;
 use store::Backend;
+use value::Item;
 
 use crate::api::builder::NodeConfig;
 use crate::engine::settings::Settings;
@@ -60,6 +65,7 @@ use crate::engine::settings::Settings;
 pub struct Config {
     pub(crate) nodes: Vec<NodeConfig>,
     pub(crate) settings: Settings,
+    start_without_quorum: bool,
 }
 
 impl Config {
@@ -101,15 +107,19 @@ impl Config {
     }
 }
 
-/// Reads a parsed file. Relative paths in it start in `folder`.
-fn from_document(document: &Document<'_>, folder: &Path) -> Result<Config, ConfigError> {
-    let entries = document.parse()?;
-    let Some(lock) = Table::top(document, &entries, "lock")? else {
+/// Validates the value of `[lock]`. Relative paths in it start in `folder`.
+fn from_document(document: &Document<'_>, lock: Option<Item>, folder: &Path) -> Result<Config, ConfigError> {
+    let Some(lock) = lock else {
         let problem = format!("there is no table [lock]; expected one of {}", unknown::tables());
         return Err(document.error(ConfigErrorKind::NoBackend, problem));
     };
+    let lock = Table::lock(document, &lock)?;
     let (backend, table) = choose(&lock, tables(&lock)?)?;
-    Ok(Config { settings: timing::read(&table, backend)?, nodes: store::read(&table, backend, folder)? })
+    Ok(Config {
+        settings: timing::read(&table, backend)?,
+        nodes: store::read(&table, backend, folder)?,
+        start_without_quorum: table.get("startWithoutQuorum").map_or(Ok(false), |entry| entry.boolean())?,
+    })
 }
 
 /// The sub-tables of `[lock]`. Fails if one has an unknown key.
@@ -117,6 +127,7 @@ fn tables<'t>(lock: &'t Table<'_>) -> Result<Vec<(Backend, Table<'t>)>, ConfigEr
     let mut tables = Vec::new();
     for entry in lock.entries() {
         match Backend::from_name(entry.key) {
+            Some(_) if !entry.is_set() => {}
             Some(backend) => {
                 let table = entry.table()?;
                 unknown::refuse_keys(&table, backend)?;

@@ -1,22 +1,20 @@
-//! Tables and values of a TOML file, with the details for error messages: file, line, table and key.
+//! Tables and values of a configuration, with the details for error messages: file, line, table and key.
 //!
 //! The messages of the `toml` crate are not used, because they quote whole lines, which may contain a
 //! password.
 
-use std::ops::Range;
 use std::time::Duration;
 
-use toml::Spanned;
-use toml::de::{DeString, DeTable, DeValue};
+use toml::de::DeTable;
 
 use super::duration;
+use super::value::{Integer, Item, Lines, Value};
 use super::{ConfigError, ConfigErrorKind};
 use crate::backend::shared::spelling;
 
-/// The text of a file, with its name for error messages.
+/// The source of a configuration.
 pub(super) struct Document<'a> {
     pub(super) origin: &'a str,
-    pub(super) text: &'a str,
     /// The password for nodes that have none in the file.
     #[cfg_attr(
         not(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd")),
@@ -25,28 +23,46 @@ pub(super) struct Document<'a> {
     pub(super) password: Option<&'a str>,
 }
 
-impl<'a> Document<'a> {
-    pub(super) fn parse(&self) -> Result<DeTable<'a>, ConfigError> {
-        DeTable::parse(self.text).map(Spanned::into_inner).map_err(|error| {
-            let Some(span) = error.span() else {
-                return self.error(ConfigErrorKind::Syntax, format!("not valid TOML: {}", error.message()));
-            };
-            let line = self.text.get(span.start..).and_then(|rest| rest.lines().next()).unwrap_or_default();
-            let found: String = line.chars().take(span.len().max(1)).collect();
-            let cause = spelling::look_alike(&found).unwrap_or_else(|| error.message().to_owned());
-            self.error(ConfigErrorKind::Syntax, format!("not valid TOML: {cause}")).on_line(self.line(&span))
-        })
+impl Document<'_> {
+    /// Parses the text of a file, and returns the value of `[lock]` if there is one.
+    pub(super) fn parse_toml(&self, text: &str) -> Result<Option<Item>, ConfigError> {
+        let lines = Lines::of(text);
+        let entries = DeTable::parse(text).map_err(|error| {
+            let line = error.span().map(|span| lines.at(span.start));
+            let syntax = line.and_then(|line| text.lines().nth(line - 1)).map(without_strings_and_comment);
+            let cause = syntax.as_deref().and_then(spelling::look_alike);
+            let cause = cause.as_deref().unwrap_or(error.message());
+            self.error(ConfigErrorKind::Syntax, format!("not valid TOML: {cause}")).on_line(line)
+        })?;
+        Ok(entries.get_ref().get_key_value("lock").map(|(key, value)| Item {
+            value: Value::from_toml(value.get_ref(), &lines),
+            line: Some(lines.at(key.span().start)),
+        }))
     }
 
     pub(super) fn error(&self, kind: ConfigErrorKind, problem: impl Into<String>) -> ConfigError {
         ConfigError::new(kind, self.origin, problem)
     }
+}
 
-    /// The line on which a span begins, counted from 1.
-    fn line(&self, span: &Range<usize>) -> usize {
-        let before = self.text.as_bytes().get(..span.start).unwrap_or_default();
-        1 + before.iter().filter(|&&byte| byte == b'\n').count()
+/// Removes the parts of a TOML line in which any character is allowed.
+fn without_strings_and_comment(line: &str) -> String {
+    let mut syntax = String::new();
+    let mut quote = None;
+    let mut characters = line.chars();
+    while let Some(c) = characters.next() {
+        match (quote, c) {
+            (None, '#') => break,
+            (None, '"' | '\'') => quote = Some(c),
+            (None, _) => syntax.push(c),
+            (Some('"'), '\\') => _ = characters.next(),
+            (Some(open), _) if c == open => quote = None,
+            (Some(_), _) => {}
+        }
     }
+    // A string that is not closed may end with a typographic quotation mark.
+    syntax.extend(quote.and(line.trim_end_matches([' ', ',', ']']).chars().last()));
+    syntax
 }
 
 /// A table of the file.
@@ -54,25 +70,17 @@ pub(super) struct Table<'a> {
     document: &'a Document<'a>,
     /// The full name, for example `lock.redis`.
     name: String,
-    entries: &'a DeTable<'a>,
+    entries: &'a [(String, Item)],
 }
 
 impl<'a> Table<'a> {
-    /// The top-level table `key`, if it exists.
-    pub(super) fn top(
-        document: &'a Document<'a>,
-        entries: &'a DeTable<'a>,
-        key: &str,
-    ) -> Result<Option<Self>, ConfigError> {
-        match entries.get_key_value(key) {
-            Some((key, value)) => Entry::new(document, "", key, value).table().map(Some),
-            None => Ok(None),
-        }
+    /// The table `[lock]`.
+    pub(super) fn lock(document: &'a Document<'a>, item: &'a Item) -> Result<Self, ConfigError> {
+        Entry::new(document, "", "lock", item).table()
     }
 
     pub(super) fn get(&self, key: &str) -> Option<Entry<'_>> {
-        let (key, value) = self.entries.get_key_value(key)?;
-        Some(Entry::new(self.document, &self.name, key, value))
+        self.entries().find(|entry| entry.key == key && entry.is_set())
     }
 
     /// The password in the table. If there is none and `is_wanted`, the one from
@@ -120,27 +128,25 @@ pub(super) struct Entry<'a> {
     document: &'a Document<'a>,
     table: &'a str,
     pub(super) key: &'a str,
-    line: usize,
-    value: &'a DeValue<'a>,
+    line: Option<usize>,
+    value: &'a Value,
 }
 
 impl<'a> Entry<'a> {
-    fn new(
-        document: &'a Document<'a>,
-        table: &'a str,
-        key: &'a Spanned<DeString<'a>>,
-        value: &'a Spanned<DeValue<'a>>,
-    ) -> Self {
-        let line = document.line(&key.span());
-        Self { document, table, key: key.get_ref(), line, value: value.get_ref() }
+    fn new(document: &'a Document<'a>, table: &'a str, key: &'a str, item: &'a Item) -> Self {
+        Self { document, table, key, line: item.line, value: &item.value }
+    }
+
+    pub(super) fn is_set(&self) -> bool {
+        !matches!(self.value, Value::Null)
     }
 
     pub(super) fn is_table(&self) -> bool {
-        self.value.is_table()
+        matches!(self.value, Value::Table(_))
     }
 
     pub(super) fn table(&self) -> Result<Table<'a>, ConfigError> {
-        let entries = self.value.as_table().ok_or_else(|| self.wrong_type("a table"))?;
+        let Value::Table(entries) = self.value else { return Err(self.wrong_type("a table")) };
         let name = match self.table {
             "" => self.key.to_owned(),
             parent => format!("{parent}.{}", self.key),
@@ -149,45 +155,33 @@ impl<'a> Entry<'a> {
     }
 
     pub(super) fn text(&self) -> Result<&'a str, ConfigError> {
-        self.value.as_str().ok_or_else(|| self.wrong_type("a string"))
+        let Value::Text(text) = self.value else { return Err(self.wrong_type("a string")) };
+        Ok(text)
     }
 
     /// The strings of an array, each with its line.
     #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
-    pub(super) fn texts(&self) -> Result<Vec<(&'a str, usize)>, ConfigError> {
-        let array = self.value.as_array().ok_or_else(|| self.wrong_type("an array of strings"))?;
-        // Count lines from one element to the next, to read a long list only once.
-        let (mut counted, mut line) = (0, 1);
-        let text = |element: &'a Spanned<DeValue<'a>>| {
-            let start = element.span().start;
-            let between = self.document.text.as_bytes().get(counted..start).unwrap_or_default();
-            line += between.iter().filter(|&&byte| byte == b'\n').count();
-            counted = start;
-            let value = element.get_ref();
-            let text = value.as_str().ok_or_else(|| {
-                let found = article(value);
-                self.error(
-                    ConfigErrorKind::WrongType,
-                    format!("found {found} in the array, expected strings only"),
-                )
-                .on_line(line)
-            })?;
-            Ok((text, line))
+    pub(super) fn texts(&self) -> Result<Vec<(&'a str, Option<usize>)>, ConfigError> {
+        let Value::Array(array) = self.value else { return Err(self.wrong_type("an array of strings")) };
+        let text = |item: &'a Item| match &item.value {
+            Value::Text(text) => Ok((text.as_str(), item.line)),
+            other => {
+                let problem = format!("found {} in the array, expected strings only", other.type_name());
+                Err(self.error(ConfigErrorKind::WrongType, problem).on_line(item.line))
+            }
         };
         array.iter().map(text).collect()
     }
 
     pub(super) fn integer(&self) -> Result<i64, ConfigError> {
-        let integer = self.value.as_integer().ok_or_else(|| self.wrong_type("an integer"))?;
-        i64::from_str_radix(integer.as_str(), integer.radix())
-            .map_err(|_| self.invalid("expected an integer of 64 bits"))
+        let Value::Integer(integer) = self.value else { return Err(self.wrong_type("an integer")) };
+        integer.value.ok_or_else(|| self.invalid("expected an integer of 64 bits"))
     }
 
     /// A number, written as a float or an integer.
     pub(super) fn number(&self) -> Result<f64, ConfigError> {
         let text = match self.value {
-            DeValue::Float(float) => float.as_str(),
-            DeValue::Integer(integer) if integer.radix() == 10 => integer.as_str(),
+            Value::Float(written) | Value::Integer(Integer { written, .. }) => written,
             _ => return Err(self.wrong_type("a number such as 0.01")),
         };
         text.parse().map_err(|_| self.invalid("expected a number such as 0.01"))
@@ -195,7 +189,7 @@ impl<'a> Entry<'a> {
 
     pub(super) fn boolean(&self) -> Result<bool, ConfigError> {
         match self.value {
-            DeValue::Boolean(value) => Ok(*value),
+            Value::Boolean(value) => Ok(*value),
             _ => Err(self.wrong_type("true or false")),
         }
     }
@@ -203,10 +197,12 @@ impl<'a> Entry<'a> {
     /// A duration, written as a string with units or as an integer in nanoseconds.
     pub(super) fn duration(&self) -> Result<Duration, ConfigError> {
         match self.value {
-            DeValue::String(text) => {
-                duration::parse(text).ok_or_else(|| self.invalid(format!("expected {}", duration::EXPECTED)))
-            }
-            DeValue::Integer(_) => {
+            Value::Text(text) => match duration::parse_duration(text) {
+                Ok(duration) if duration <= Duration::from_nanos(u64::MAX) => Ok(duration),
+                Ok(_) => Err(self.invalid("expected at most 584 years")),
+                Err(error) => Err(self.invalid(error.to_string())),
+            },
+            Value::Integer(_) => {
                 let nanos = u64::try_from(self.integer()?).map_err(|_| {
                     self.invalid(format!("expected {}; a bare integer is nanoseconds", duration::EXPECTED))
                 })?;
@@ -217,32 +213,60 @@ impl<'a> Entry<'a> {
     }
 
     pub(super) fn wrong_type(&self, expected: &str) -> ConfigError {
-        let found = article(self.value);
+        let found = self.value.type_name();
         self.error(ConfigErrorKind::WrongType, format!("found {found}, expected {expected}"))
     }
 
-    /// An error that shows the value, so it must not be used for passwords. A string with `@` is hidden,
-    /// because it may be a URL under the wrong key.
+    /// An error that shows the value, so it must not be used for passwords. A string with `@` or `=` is
+    /// hidden, because it may be a URL or a connection string under the wrong key.
     pub(super) fn invalid(&self, problem: impl Into<String>) -> ConfigError {
         let error = self.error(ConfigErrorKind::InvalidValue, problem);
         match self.value {
-            DeValue::String(text) if text.contains('@') => error,
-            DeValue::String(text) => error.with_found(quoted(text)),
-            DeValue::Integer(integer) => error.with_found(integer.to_string()),
-            DeValue::Float(float) => error.with_found(float.to_string()),
+            Value::Text(text) if text.contains(['@', '=']) => error,
+            Value::Text(text) => error.with_found(quoted(text)),
+            Value::Float(written) | Value::Integer(Integer { written, .. }) => {
+                error.with_found(written.clone())
+            }
             _ => error,
         }
     }
 
     /// An error that does not show the value.
     pub(super) fn error(&self, kind: ConfigErrorKind, problem: impl Into<String>) -> ConfigError {
+        let mut problem = problem.into();
+        if let Some(cause) = self.look_alike(kind).filter(|cause| !problem.contains(cause)) {
+            problem = format!("{cause}; {problem}");
+        }
         let error = self.document.error(kind, problem).on_line(self.line).at_key(&shown_key(self.key));
         if self.table.is_empty() { error } else { error.in_table(self.table) }
+    }
+
+    /// Names a character that looks right but may have caused an error of this kind. Skips secrets.
+    fn look_alike(&self, kind: ConfigErrorKind) -> Option<String> {
+        let in_text = |value: &Value| match value {
+            Value::Text(text) if !text.contains(['@', '=']) => spelling::look_alike(text),
+            _ => None,
+        };
+        match (kind, self.value) {
+            (ConfigErrorKind::UnknownKey | ConfigErrorKind::UnknownBackend, _) => {
+                spelling::look_alike(self.key)
+            }
+            _ if self.key.to_lowercase().ends_with("password") => None,
+            (ConfigErrorKind::InvalidValue, Value::Array(items)) => {
+                items.iter().find_map(|item| in_text(&item.value))
+            }
+            (ConfigErrorKind::InvalidValue | ConfigErrorKind::File, value) => in_text(value),
+            _ => None,
+        }
     }
 }
 
 /// Formats a key as in TOML: without quotes if possible.
-fn shown_key(key: &str) -> String {
+pub(super) fn shown_key(key: &str) -> String {
+    // In YAML, `password:secret` without a space is one key.
+    if let Some(separator) = key.find([':', '=']) {
+        return format!("{}...", quoted(&key[..=separator]));
+    }
     let bare = (1..=LONGEST).contains(&key.len())
         && key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
     if bare { key.to_owned() } else { quoted(key) }
@@ -257,10 +281,4 @@ pub(super) fn quoted(text: &str) -> String {
         None => format!("{text:?}"),
         Some((cut, _)) => format!("{:?}...", &text[..cut]),
     }
-}
-
-fn article(value: &DeValue<'_>) -> String {
-    let name = value.type_str();
-    let article = if name.starts_with(['a', 'i']) { "an" } else { "a" };
-    format!("{article} {name}")
 }

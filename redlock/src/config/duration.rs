@@ -1,6 +1,8 @@
-//! Parses durations in a configuration file.
+//! Parses durations, for the configuration and the command line.
 
 use std::time::Duration;
+
+use crate::backend::shared::spelling;
 
 /// The accepted format, for error messages.
 pub(super) const EXPECTED: &str = "a duration such as \"3s\" or \"500ms\" (units ns, us, ms, s, m, h, d)";
@@ -23,19 +25,32 @@ const UNITS: [(&str, u128); 9] = [
 /// cause an overflow.
 const MOST_DECIMALS: usize = 14;
 
-/// Parses one or more decimal numbers, each with a unit: `3s`, `1.5h`, `1m30s`. Signs, spaces and numbers
-/// without a unit are not allowed. Fractions of a nanosecond are cut off, as in Go. `None` for any other
-/// text, and for more than 584 years.
-pub(super) fn parse(text: &str) -> Option<Duration> {
-    let mut nanos: u64 = 0;
+/// A text is not a duration.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}expected {EXPECTED}", .look_alike.as_ref().map(|cause| format!("{cause}; ")).unwrap_or_default())]
+pub struct InvalidDuration {
+    look_alike: Option<String>,
+}
+
+/// Parses a duration in the format of the configuration: one or more decimal numbers, each with a unit, such
+/// as `3s`, `1.5h` or `1m30s`. Fractions of a nanosecond are cut off, as in Go.
+///
+/// # Errors
+/// [`InvalidDuration`] for any other text, including signs, spaces and numbers without a unit.
+pub fn parse_duration(text: &str) -> Result<Duration, InvalidDuration> {
+    parse(text).ok_or_else(|| InvalidDuration { look_alike: spelling::look_alike(text) })
+}
+
+fn parse(text: &str) -> Option<Duration> {
+    const SECOND: u128 = 1_000_000_000;
+    let mut nanos: u128 = 0;
     let mut rest = text;
     loop {
         let (number, after) = split_number(rest)?;
         let (unit, after) = split_unit(after)?;
-        let part = u64::try_from(number.times(unit)?).ok()?;
-        nanos = nanos.checked_add(part)?;
+        nanos = nanos.checked_add(number.times(unit)?)?;
         if after.is_empty() {
-            return Some(Duration::from_nanos(nanos));
+            return Some(Duration::new((nanos / SECOND).try_into().ok()?, (nanos % SECOND).try_into().ok()?));
         }
         rest = after;
     }
@@ -142,9 +157,7 @@ mod tests {
             "3sec",
             "3w",
             "1,5s",
-            "18446744073709551616ns",
             "1000000000000000000000000000000000000000000000s",
-            "300000d",
         ] {
             assert_eq!(parse(text), None, "{text:?}");
         }
@@ -152,9 +165,8 @@ mod tests {
 
     #[test]
     fn the_longest_duration_is_the_largest_number_of_nanoseconds_that_fits() {
-        assert_eq!(parse("18446744073709551615ns"), Some(Duration::from_nanos(u64::MAX)));
-        assert_eq!(parse("213503d23h34m33.709551615s"), Some(Duration::from_nanos(u64::MAX)));
-        assert_eq!(parse("213503d23h34m33.709551616s"), None);
+        assert_eq!(parse("18446744073709551615.999999999s"), Some(Duration::MAX));
+        assert_eq!(parse("18446744073709551615.999999999s1ns"), None);
     }
 
     proptest! {

@@ -30,8 +30,8 @@ pub(super) fn load(
     let text = text.to_string_lossy();
     // A plain number is seconds, as on the command line.
     let unit = if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') { "s" } else { "" };
-    let max = duration::parse(&format!("{text}{unit}"))
-        .ok_or_else(|| error(MAX_EXPIRATION, format!("expected {}", duration::EXPECTED)))?;
+    let max = duration::parse_duration(&format!("{text}{unit}"))
+        .map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))?;
     config.with_max_ttl(max).map(Some).map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))
 }
 
@@ -72,7 +72,11 @@ fn load_nodes(
 
 /// Reads a list of nodes. `origin` names its source in error messages.
 pub(super) fn from_nodes(text: &str, origin: &str, password: Option<&str>) -> Result<Config, ConfigError> {
-    Ok(Config { nodes: nodes(text, origin, password)?, settings: timing::defaults(Backend::Redlock) })
+    Ok(Config {
+        nodes: nodes(text, origin, password)?,
+        settings: timing::defaults(Backend::Redlock),
+        start_without_quorum: false,
+    })
 }
 
 #[cfg(feature = "redis")]

@@ -60,7 +60,22 @@ impl Reader {
     pub fn toml_str(&self, text: &str, origin: &Path) -> Result<Config, ConfigError> {
         let folder = origin.parent().unwrap_or(Path::new(""));
         let origin = origin.display().to_string();
-        from_document(&Document { origin: &origin, text, password: self.password.as_deref() }, folder)
+        let document = self.document(&origin);
+        from_document(&document, document.parse_toml(text)?, folder)
+    }
+
+    /// As `Config::deserialize`. Call it in a function for `#[serde(deserialize_with = "...")]`.
+    ///
+    /// # Errors
+    /// The error of the format, which has the text of a [`ConfigError`] if a setting is invalid.
+    #[cfg(feature = "serde")]
+    pub fn deserialize<'de, D: serde::Deserializer<'de>>(&self, deserializer: D) -> Result<Config, D::Error> {
+        let lock = serde::Deserialize::deserialize(deserializer)?;
+        from_document(&self.document("settings"), Some(lock), Path::new("")).map_err(serde::de::Error::custom)
+    }
+
+    fn document<'a>(&'a self, origin: &'a str) -> Document<'a> {
+        Document { origin, password: self.password.as_deref() }
     }
 
     /// As [`Config::from_nodes`].
@@ -68,6 +83,10 @@ impl Reader {
     /// # Errors
     /// As [`Config::from_nodes`].
     pub fn nodes(&self, list: &str, origin: &str) -> Result<Config, ConfigError> {
+        // Splitting such a text into nodes would turn its password into a host name.
+        #[cfg(feature = "redis")]
+        crate::backend::redis::RedisConfig::refuse_foreign_format(list)
+            .map_err(|error| ConfigError::new(ConfigErrorKind::InvalidValue, origin, error.to_string()))?;
         environment::from_nodes(list, origin, self.password.as_deref())
     }
 

@@ -92,20 +92,22 @@ fn sentinel_login(table: &Table<'_>, has_master: bool) -> Result<Vec<(Setter, St
 }
 
 /// Reads `addrs` as separate servers. There must be at least one.
-fn addresses(entry: &Entry<'_>, texts: &[(&str, usize)]) -> Result<Vec<RedisConfig>, ConfigError> {
+fn addresses(entry: &Entry<'_>, texts: &[(&str, Option<usize>)]) -> Result<Vec<RedisConfig>, ConfigError> {
     if texts.is_empty() {
         return Err(entry.error(
             ConfigErrorKind::InvalidValue,
             "there are no addresses; expected one, such as [\"127.0.0.1:6379\"]",
         ));
     }
-    let address = |&(text, line): &(&str, usize)| {
-        let refused = |problem| entry.error(ConfigErrorKind::InvalidValue, problem).on_line(line);
+    let address = |&(text, line): &(&str, Option<usize>)| {
+        let refused = |problem: &str| entry.error(ConfigErrorKind::InvalidValue, problem).on_line(line);
+        RedisConfig::refuse_foreign_format(text)
+            .map_err(|error| refused(&format!("{error} in nodes of [lock.redlock]")))?;
         if text.contains("://") {
             let problem = "expected host:port; a URL belongs into [lock.redlock]: nodes = [\"redis://...\"]";
             return Err(refused(problem));
         }
-        nodes::parse_address(text).ok_or_else(|| refused(nodes::ADDRESS_EXPECTED))
+        RedisConfig::from_address(text).ok_or_else(|| refused(nodes::ADDRESS_EXPECTED))
     };
     texts.iter().map(address).collect()
 }

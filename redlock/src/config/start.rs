@@ -31,6 +31,7 @@ impl Config {
             }
         }
         let builder = LocksBuilder::with_settings(self.settings);
+        let builder = if self.start_without_quorum { builder.start_without_quorum() } else { builder };
         Ok(self.nodes.into_iter().fold(builder, LocksBuilder::with_node))
     }
 }

@@ -1,6 +1,8 @@
 //! Tests complete files and environments: their meaning, and the errors.
 
 mod accepted;
+#[cfg(feature = "serde")]
+mod deserialize;
 #[cfg(feature = "etcd")]
 mod etcd;
 #[cfg(feature = "file")]
@@ -8,6 +10,7 @@ mod file;
 mod leaks;
 #[cfg(feature = "memcached")]
 mod memcache;
+mod pasted;
 mod refused;
 #[cfg(feature = "zookeeper")]
 mod zookeeper;

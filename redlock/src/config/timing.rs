@@ -10,7 +10,7 @@ use crate::engine::settings::{MOST_HANDOFF, Settings};
 use crate::id::Ttl;
 
 /// The keys that every table has.
-pub(super) const KEYS: [&str; 13] = [
+pub(super) const KEYS: [&str; 14] = [
     "prefix",
     "expiration",
     "maxExpiration",
@@ -24,6 +24,7 @@ pub(super) const KEYS: [&str; 13] = [
     "fencing",
     "fencingRetention",
     "restartGuard",
+    "startWithoutQuorum",
 ];
 
 /// The settings for a table without keys.

@@ -45,6 +45,8 @@ pub(crate) enum NodeConfig {
 const SCHEMES: &[(&str, &str)] = &[
     ("redis", "redis"),
     ("rediss", "redis"),
+    ("valkey", "redis"),
+    ("valkeys", "redis"),
     ("memcached", "memcached"),
     ("memcacheds", "memcached"),
     ("etcd", "etcd"),
@@ -79,7 +81,9 @@ impl NodeConfig {
             #[cfg(feature = "file")]
             Some("file") => Self::File(Box::new(FileConfig::from_url(url)?)),
             #[cfg(feature = "redis")]
-            Some("redis") | None => Self::Redis(Box::new(RedisConfig::from_url(url)?)),
+            Some("redis") | None => Self::Redis(Box::new(
+                RedisConfig::from_address(url).map_or_else(|| RedisConfig::from_url(url), Ok)?,
+            )),
             Some(feature) => Self::NotBuilt(feature),
             #[cfg(not(feature = "redis"))]
             None => Self::NotBuilt("redis"),

@@ -71,8 +71,8 @@ impl ConfigError {
         }))
     }
 
-    pub(crate) fn on_line(mut self, line: usize) -> Self {
-        self.0.line = Some(line);
+    pub(crate) fn on_line(mut self, line: Option<usize>) -> Self {
+        self.0.line = line;
         self
     }
 

@@ -128,11 +128,12 @@ impl RedisConfig {
 
     /// Reads `redis://[user[:password]@]host[:port][/db]`, or `rediss://...` for TLS. `redis://:password@host` is the
     /// default user. Characters that have a meaning in URLs are percent-encoded in user and password. The host becomes
-    /// lower case.
+    /// lower case. `valkey://` and `valkeys://` mean the same.
     ///
     /// # Errors
     /// [`RedisConfigError`] says what is wrong with it; no error repeats any part of the URL that may be a secret.
     pub fn from_url(url: &str) -> Result<Self, RedisConfigError> {
+        Self::refuse_foreign_format(url)?;
         url::parse(url).map_err(|error| match spelling::mistake_in_url(url) {
             Some(reason) => RedisConfigError::Malformed { reason },
             None => error,
@@ -355,6 +356,14 @@ pub enum RedisConfigError {
     /// It names a Unix socket.
     #[error("Unix sockets are not supported; the server must listen on TCP: redis://host:port")]
     UnixSocket,
+    /// The text is an address in the format of another client.
+    #[error("this is {format}, not a URL; write {url}")]
+    ForeignFormat {
+        /// The name of that format.
+        format: &'static str,
+        /// The equivalent URL, with `PASSWORD` in place of the password.
+        url: String,
+    },
     /// There is no host.
     #[error(
         "the host of the Redis server is missing; expected redis://host:port, with an IPv6 host in brackets"
@@ -372,7 +381,10 @@ pub enum RedisConfigError {
         part: &'static str,
     },
     /// The URL goes on after the database.
-    #[error("a Redis URL has no {part}; percent-encode the character if it belongs to user or password")]
+    #[error(
+        "a Redis URL takes no {part}; remove it. Write rediss:// for TLS, and /2 for database 2. Certificates \
+         are always verified: name a private authority or a self-signed certificate in caFile"
+    )]
     Trailing {
         /// `query (?)` or `fragment (#)`.
         part: &'static str,

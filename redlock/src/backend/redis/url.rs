@@ -1,4 +1,6 @@
-//! `redis://` URLs.
+//! Parses `redis://` URLs and `host:port`.
+
+mod foreign;
 
 use super::config::{RedisConfig, RedisConfigError, TlsFiles};
 use crate::backend::shared::endpoint::{Endpoint, MISSING_HOST};
@@ -9,8 +11,8 @@ pub(super) fn parse(text: &str) -> Result<RedisConfig, RedisConfigError> {
     let malformed = |reason: &str| RedisConfigError::Malformed { reason: reason.to_owned() };
     let url = ServerUrl::parse(text).map_err(|error| malformed(&error.to_string()))?;
     let tls = match url.scheme.as_str() {
-        "redis" => None,
-        "rediss" => Some(TlsFiles::platform()),
+        "redis" | "valkey" => None,
+        "rediss" | "valkeys" => Some(TlsFiles::platform()),
         "unix" | "redis+unix" | "redis+socket" => return Err(RedisConfigError::UnixSocket),
         _ => return Err(RedisConfigError::Scheme),
     };
@@ -35,6 +37,14 @@ pub(super) fn parse(text: &str) -> Result<RedisConfig, RedisConfigError> {
         port: endpoint.port,
         ..RedisConfig::new(endpoint.host)
     })
+}
+
+impl RedisConfig {
+    /// Parses `host`, `host:port` or `[IPv6]:port`. `None` for anything else.
+    pub(crate) fn from_address(text: &str) -> Option<Self> {
+        let endpoint = Endpoint::parse(text.trim_matches(' '), RedisConfig::DEFAULT_PORT).ok()?;
+        Some(Self::new(endpoint.host).port(endpoint.port))
+    }
 }
 
 fn database(path: &str) -> Result<Option<u32>, RedisConfigError> {

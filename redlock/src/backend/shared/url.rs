@@ -18,7 +18,7 @@ pub(crate) struct ServerUrl<'a> {
 pub(crate) enum UrlError {
     #[error("it has a control character")]
     ControlCharacter,
-    #[error("relative URL without a base")]
+    #[error("the scheme is missing")]
     NoScheme,
 }
 

@@ -65,7 +65,8 @@ pub(in crate::config) fn parse<'a>(
 }
 
 fn with_password<'a>(url: &'a str, password: Option<&str>) -> Cow<'a, str> {
-    let parts = url.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?)));
+    let parts = url.split_once("://").filter(|(scheme, _)| !scheme.trim().contains(' '));
+    let parts = parts.and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?)));
     match (parts, password) {
         (Some((scheme, (user, rest))), Some(password)) if !user.is_empty() && !user.contains(':') => {
             let password = utf8_percent_encode(password, NON_ALPHANUMERIC);
@@ -86,6 +87,7 @@ pub(in crate::config) struct InvalidNodes {
 /// Reads a URL of any backend, or `host:port` of a Redis. Of the common settings, only the prefix applies to
 /// other backends.
 fn parse_node(text: &str, common: &RedisConfig) -> Result<NodeConfig, String> {
+    RedisConfig::refuse_foreign_format(text).map_err(|error| error.to_string())?;
     read_node(text, common).map_err(|problem| spelling::mistake_in_url(text).unwrap_or(problem))
 }
 
@@ -111,18 +113,9 @@ fn parse_redis(text: &str, common: &RedisConfig) -> Result<RedisConfig, String> 
         }
         node
     } else {
-        parse_address(text).ok_or_else(|| {
+        RedisConfig::from_address(text).ok_or_else(|| {
             format!("{ADDRESS_EXPECTED}, or a URL: redis://user:password@host:port/db, rediss:// for TLS")
         })?
     };
     Ok(node.completed_by(common))
-}
-
-/// Reads `host`, `host:port` or `[IPv6]:port`. `None` for anything else.
-pub(super) fn parse_address(text: &str) -> Option<RedisConfig> {
-    // These characters would give it another meaning as part of a URL.
-    if text.contains(['@', '/']) {
-        return None;
-    }
-    RedisConfig::from_url(&format!("redis://{text}")).ok()
 }
