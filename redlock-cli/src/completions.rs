@@ -1,12 +1,12 @@
 //! `redlock completions`: prints completion scripts for shells.
 
-use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::CommandFactory as _;
 use clap_complete::Shell;
 
 use crate::Cli;
+use crate::output;
 
 /// Print the completions of a shell
 #[derive(Debug, clap::Args)]
@@ -40,7 +40,6 @@ pub(crate) fn run(args: Args) -> ExitCode {
     };
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "redlock", &mut script);
-    // Errors of printing are ignored: a reader that has gone (`| head`) does not change the exit code.
-    let _ = io::stdout().write_all(&script);
+    output::print(String::from_utf8_lossy(&script));
     ExitCode::SUCCESS
 }

@@ -13,7 +13,6 @@ mod votes;
 mod without;
 mod worker;
 
-use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -21,6 +20,7 @@ use clap::builder::RangedU64ValueParser;
 use rustix::process::Signal;
 
 use crate::exit;
+use crate::output;
 use crate::supervise::Signals;
 use client::Workload;
 use clients::Clients;
@@ -125,8 +125,7 @@ impl Args {
             contest,
         };
         if self.json {
-            // Errors of printing are ignored: a reader that has gone (`| head`) does not change the exit code.
-            let _ = writeln!(io::stdout(), "{}", report.to_json());
+            output::line(report.to_json());
         } else {
             report.print(&mut screen);
         }

@@ -4,7 +4,7 @@ mod attempt;
 mod memory;
 mod text;
 
-use std::io::{self, Write as _};
+use std::io;
 use std::process::ExitCode;
 
 use redlock::Readiness;
@@ -12,6 +12,7 @@ use redlock::preflight::{Finding, FindingKind, Report, Severity};
 use serde_json::{Value, json};
 
 use crate::exit::{self, CliError};
+use crate::output;
 use crate::readiness;
 use crate::source::LockSource;
 use crate::terminal::{self, Colours};
@@ -20,7 +21,7 @@ use attempt::Attempt;
 /// Check the nodes, and say what is wrong and what to do
 ///
 /// It checks how each node is set up, and whether the nodes fit together. The worst findings come first, each with advice. The last line says whether
-/// a lock can be acquired now, or why not. Settings that this user may not read are reported as unknown. The command changes nothing, so you can
+/// a lock can be acquired now, or why not. Settings that this user may not read are reported as unknown. Without --try the command changes nothing, so you can
 /// run it at any time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -94,18 +95,18 @@ impl Args {
         let readiness = report.readiness();
         let verdict = verdict(&report, &readiness, self.fail_on.into());
         let attempt = if self.tries { Some(Attempt::make(builder).await) } else { None };
-        let mut out = io::stdout();
-        // Errors of printing are ignored: a reader that has gone (`| head`) does not change the exit code.
-        let _ = if self.json {
-            writeln!(out, "{:#}", to_json(&report, &readiness, verdict, attempt.as_ref()))
+        let out = io::stdout();
+        if self.json {
+            output::line(format_args!("{:#}", to_json(&report, &readiness, verdict, attempt.as_ref())));
         } else {
             let (colours, width) = (Colours::of(&out), terminal::width(&out));
             let report_text = text::report(&report, colours, width);
-            let summary = text::summary(&readiness, report.worst(), colours, width);
+            let has_failed = attempt.as_ref().and_then(Attempt::error).is_some();
+            let summary = text::summary(&readiness, report.worst(), has_failed, colours, width);
             let attempt =
                 attempt.as_ref().map(|attempt| terminal::wrap(&attempt.sentence(), width, "") + "\n");
-            write!(out, "{report_text}\n{summary}\n{}", attempt.unwrap_or_default())
-        };
+            output::print(format_args!("{report_text}\n{summary}\n{}", attempt.unwrap_or_default()));
+        }
         if let Some(error) = attempt.as_ref().and_then(Attempt::error) {
             return Ok(error.exit_code());
         }
@@ -143,7 +144,7 @@ fn to_json(report: &Report, readiness: &Readiness, verdict: Verdict, attempt: Op
         })
     };
     json!({
-        "ok": verdict == Verdict::Good,
+        "ok": verdict == Verdict::Good && attempt.and_then(Attempt::error).is_none(),
         "nodes": quorum.nodes(),
         "quorum": quorum.size(),
         "worst": report.worst().to_string(),

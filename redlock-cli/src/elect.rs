@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use redlock::{AcquireError, CampaignError, Election, Leadership, LockName, ReleaseError, Term};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::duration;
 use crate::exit::{self, CliError};
@@ -20,6 +20,8 @@ use crate::telemetry::TelemetryArgs;
 
 /// The pause before the next campaign. After a resignation it lets another candidate win.
 const PAUSE: Duration = Duration::from_secs(1);
+/// For how many such pauses in a row the nodes may refuse the settings of a candidate.
+const MAX_REFUSALS: u32 = 4;
 
 /// Run a command while this process is the leader
 ///
@@ -55,6 +57,12 @@ pub(crate) struct Args {
     /// The time between SIGTERM and SIGKILL when the command must stop [default: a quarter of the TTL]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
+    /// How much longer than the TTL others must wait if this leader dies or is cut off [default: that of the configuration, or 0]
+    ///
+    /// Requests that the command has already sent can finish in this time. A leader that resigns is replaced at once. The TTL
+    /// and the delay together must not exceed maxExpiration.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    takeover_delay: Option<Duration>,
     /// A text that is shown with the leader's name, such as the leader's address
     #[arg(long, value_name = "TEXT")]
     value: Option<String>,
@@ -115,6 +123,7 @@ impl Args {
         let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
         let margins = self.source.margins(&locks, self.grace)?;
         let election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
+        let election = self.takeover_delay.into_iter().fold(election, Election::takeover_delay);
         if let Some(file) = &self.health_file {
             health::write_regularly(file.clone(), election.clone()).map_err(|error| {
                 CliError::Misconfigured(format!("--health-file: {}: {error}", file.display()))
@@ -135,9 +144,15 @@ impl Args {
             if self.verbose {
                 keeper.say(format!("candidate {} waits to lead", election.candidate()));
             }
-            let next = match keeper.unless_interrupted(|| election.campaign()).await? {
+            let next = match keeper.unless_interrupted(|| campaign_unless_refused(election)).await?? {
                 Ok(leadership) => self.lead(leadership, margins, keeper).await?,
                 Err(error) if is_temporary(&error) => ControlFlow::Continue(()),
+                Err(CampaignError::Acquire(AcquireError::TtlAboveMax { ttl, max })) => {
+                    return Err(CliError::Misconfigured(format!(
+                        "the TTL and the takeover delay add up to {ttl:?}, which exceeds maxExpiration ({max:?}); \
+                         lower --ttl or --takeover-delay, or raise --max-ttl"
+                    )));
+                }
                 Err(CampaignError::Acquire(error)) => return Err(error.into()),
                 Err(error) => return Err(CliError::Misconfigured(error.to_string())),
             };
@@ -162,7 +177,7 @@ impl Args {
             }
         }
         if !margins.allow_start(leadership.remaining()) && leadership.verify().await.is_err() {
-            keeper.say("the leadership could not be renewed; the command was not started");
+            keeper.warn("the leadership could not be renewed; the command was not started");
             return Ok(ControlFlow::Continue(()));
         }
         if self.verbose {
@@ -188,6 +203,23 @@ impl Args {
                 ControlFlow::Break(exit::TRY_LATER.into())
             }
             (EndReason::Normal, _) => ControlFlow::Break(outcome.exit_code.into()),
+        }
+    }
+}
+
+/// Campaigns, and gives up if the nodes keep refusing the settings of this candidate. A short conflict is normal while an
+/// operator changes the nodes.
+async fn campaign_unless_refused(election: &Election) -> Result<Result<Leadership, CampaignError>, CliError> {
+    let mut campaign = std::pin::pin!(election.campaign());
+    let mut refusals = 0;
+    loop {
+        if let Ok(result) = timeout(PAUSE, &mut campaign).await {
+            return Ok(result);
+        }
+        match election.why_cannot_win() {
+            None => refusals = 0,
+            Some(_) if refusals < MAX_REFUSALS => refusals += 1,
+            Some(why) => return Err(CliError::Misconfigured(format!("this candidate cannot win: {why}"))),
         }
     }
 }

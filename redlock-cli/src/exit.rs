@@ -2,11 +2,14 @@
 
 use std::fmt;
 use std::future::Future;
-use std::io;
+use std::io::{self, Write as _};
 use std::process::ExitCode;
 
+use redlock::node::NodeError;
 use redlock::{AcquireError, BuildError};
+use tracing::Level;
 
+use crate::output;
 use crate::telemetry::log;
 use crate::terminal;
 
@@ -28,28 +31,40 @@ pub(crate) fn print_clap(error: &clap::Error) -> ExitCode {
     let text = error.to_string();
     let escaped = terminal::escape(&text);
     if escaped == text {
-        // Clap colours its text. Nobody is left to be told if printing fails.
-        let _ = error.print();
+        // Clap colours its text.
+        output::check(error.print());
     } else {
         // The error repeats control characters that were typed.
-        eprint!("{escaped}");
+        let _ = write!(io::stderr(), "{escaped}");
     }
     if error.use_stderr() { USAGE.into() } else { ExitCode::SUCCESS }
 }
 
-/// Tells the user something, in the log if there is one. Control characters are escaped: names, paths and servers may contain some.
+/// Tells the user what happens.
 pub(crate) fn say(text: impl fmt::Display) {
+    tell(Level::INFO, text);
+}
+
+/// Tells the user of a problem.
+pub(crate) fn warn(text: impl fmt::Display) {
+    tell(Level::WARN, text);
+}
+
+/// Writes to the log if there is one. Control characters are escaped: names, paths and servers may contain some.
+fn tell(level: Level, text: impl fmt::Display) {
     let text = terminal::escape(&text.to_string());
-    if log::is_on() {
-        tracing::info!(target: "redlock::command", "{text}");
-    } else {
-        eprintln!("redlock: {text}");
+    match level {
+        // A failure of stderr cannot be reported, and must not cause a panic.
+        _ if !log::is_on() => drop(writeln!(io::stderr(), "redlock: {text}")),
+        Level::ERROR => tracing::error!(target: "redlock::command", "{text}"),
+        Level::WARN => tracing::warn!(target: "redlock::command", "{text}"),
+        _ => tracing::info!(target: "redlock::command", "{text}"),
     }
 }
 
 /// Says why the command has failed.
 pub(crate) fn failure(error: impl fmt::Display) -> ExitCode {
-    say(error);
+    tell(Level::ERROR, error);
     ExitCode::FAILURE
 }
 
@@ -106,6 +121,14 @@ impl From<AcquireError> for CliError {
 }
 
 impl CliError {
+    /// The error for a query that these nodes have made fail.
+    pub(crate) fn of_nodes(nodes: &[NodeError], message: String) -> Self {
+        match nodes.iter().all(|node| node.kind.is_transient()) {
+            true => Self::Unavailable(message),
+            false => Self::Misconfigured(message),
+        }
+    }
+
     pub(crate) fn message(&self) -> &str {
         match self {
             Self::Unavailable(message)
@@ -129,7 +152,7 @@ impl CliError {
     /// Prints the message and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         if !matches!(self, Self::Interrupted(_)) {
-            say(self.message());
+            tell(Level::ERROR, self.message());
         }
         self.exit_code()
     }

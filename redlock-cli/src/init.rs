@@ -9,6 +9,7 @@ use redlock::node::{Durability, MemoryStatus, Node, NodeError};
 
 use crate::exit::{self, CliError};
 use crate::nodes::{confirm, listing};
+use crate::output;
 use crate::source::Source;
 
 /// Let new nodes grant locks at once: you confirm that nobody holds one
@@ -51,7 +52,7 @@ impl Args {
         let nodes = builder.look().await?;
         check_guarded(&nodes)?;
         check_reached(&nodes).await?;
-        println!("To be admitted at once, as one fleet:");
+        output::line("To be admitted at once, as one fleet:");
         listing::print(&nodes);
         // No client has used new nodes.
         let used: Vec<_> =
@@ -61,7 +62,7 @@ impl Args {
         confirm(self.yes, "No client holds a lock on these nodes?", refused)?;
         drop(used);
         let locks = builder.init().await?;
-        println!("Admitted:");
+        output::line("Admitted:");
         listing::print(locks.nodes());
         Ok(ExitCode::SUCCESS)
     }
@@ -79,7 +80,10 @@ fn report_held_locks(lists: Vec<Result<Vec<LockName>, NodeError>>) {
         }
     }
     if !unknown.is_empty() {
-        println!("Locks could not be listed on {}; some may be held there.", unknown.join(", "));
+        output::line(format_args!(
+            "Locks could not be listed on {}; some may be held there.",
+            unknown.join(", ")
+        ));
     }
     let names = held.iter().take(MAX_NAMED).map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let found = match held.len() {

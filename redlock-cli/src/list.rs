@@ -1,12 +1,13 @@
 //! `redlock list`: shows all locks that somebody holds.
 
-use std::io::Write as _;
 use std::process::ExitCode;
 
-use redlock::{LockName, LockView};
+use redlock::LockView;
 use serde_json::json;
 
 use crate::exit::{self, CliError};
+use crate::output;
+use crate::permits::readable_name;
 use crate::source::LockSource;
 use crate::status;
 use crate::status::table::{align, readable};
@@ -27,7 +28,7 @@ Examples:
   redlock list
   redlock list --json | jq -r '.locks[].name'
 
-Exit codes: 0 all locks are listed, 64 usage, 69 too few nodes have listed theirs, 78 the configuration is wrong or missing, or a \
+Exit codes: 0 all locks are listed, 64 usage, 69 the list may be incomplete (what was found is printed), 78 the configuration is wrong or missing, or a \
 store cannot list its locks")]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -44,44 +45,38 @@ pub(crate) fn run(args: Args) -> ExitCode {
 
 impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
-        let locks = self.source.builder()?.start_without_quorum().build().await?;
-        let held = locks.list().await.map_err(|error| {
-            let message = error.to_string();
-            match error.nodes.iter().any(|node| !node.kind.is_transient()) {
-                true => CliError::Misconfigured(message),
-                false => CliError::Unavailable(message),
-            }
-        })?;
-        let text = if self.json {
-            format!("{:#}\n", json!({ "locks": held.iter().map(status::json::summary).collect::<Vec<_>>() }))
-        } else {
-            table(&held)
-        };
-        // A reader that has gone (`| head`) does not change the exit code.
-        let _ = std::io::stdout().write_all(text.as_bytes());
-        Ok(ExitCode::SUCCESS)
+        let listed = self.source.builder()?.inspector().await?.list().await;
+        let found = listed.as_ref().unwrap_or_else(|error| &error.found);
+        if self.json {
+            let locks: Vec<_> = found.iter().map(status::json::summary).collect();
+            output::line(format_args!("{:#}", json!({ "complete": listed.is_ok(), "locks": locks })));
+        } else if !found.is_empty() {
+            output::print(table(found));
+        } else if listed.is_ok() {
+            output::line("No lock is held.");
+        }
+        match listed {
+            Ok(_) => Ok(ExitCode::SUCCESS),
+            Err(error) => Err(CliError::of_nodes(&error.nodes, error.to_string())),
+        }
     }
 }
 
-fn table(held: &[LockView]) -> String {
-    if held.is_empty() {
-        return "No lock is held.\n".to_owned();
-    }
+fn table(locks: &[LockView]) -> String {
     let heading = ["LOCK", "FOR", "LEFT", "HOLDER"].map(str::to_owned).to_vec();
-    let rows = held.iter().filter_map(|lock| {
-        let holding = lock.holder()?;
-        let holder = holding.holder.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string);
-        Some(vec![
-            readable_name(&lock.name),
-            holding.held_for.map(readable).unwrap_or_default(),
-            holding.remaining.map_or_else(|| "no end".to_owned(), readable),
-            if holding.is_revoked { format!("revoked by {holder}") } else { holder },
-        ])
-    });
-    align(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    align(&std::iter::once(heading).chain(locks.iter().map(row)).collect::<Vec<_>>())
 }
 
-/// A permit is shown as its semaphore and its slot.
-fn readable_name(name: &LockName) -> String {
-    name.permit().map_or_else(|| name.to_string(), |(semaphore, slot)| format!("{semaphore} (slot {slot})"))
+fn row(lock: &LockView) -> Vec<String> {
+    let name = readable_name(&lock.name);
+    let Some(holding) = lock.holder() else {
+        return [&name, "-", "-", "unknown, somebody may hold it"].map(str::to_owned).to_vec();
+    };
+    let holder = holding.who().unwrap_or_else(|| "-".to_owned());
+    vec![
+        name,
+        holding.held_for.map(readable).unwrap_or_default(),
+        holding.remaining.map_or_else(|| "no end".to_owned(), readable),
+        if holding.is_revoked { format!("revoked by {holder}") } else { holder },
+    ]
 }

@@ -18,6 +18,8 @@ mod list;
 mod man;
 mod nodes;
 mod observe;
+mod output;
+mod permits;
 mod readiness;
 mod revoke;
 mod run;
@@ -68,7 +70,7 @@ enum Command {
 fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
-        Err(error) => return exit::print_clap(&error),
+        Err(error) => return output::finish(exit::print_clap(&error)),
     };
     let code = match cli.command {
         Command::Run(args) => run::run(&args),
@@ -89,6 +91,7 @@ fn main() -> ExitCode {
         Command::Completions(args) => completions::run(args),
         Command::Man(args) => man::run(args),
     };
+    let code = output::finish(code);
     telemetry::log::flush();
     code
 }

@@ -4,7 +4,7 @@ mod codes;
 mod json;
 mod page;
 
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, str};
@@ -13,6 +13,7 @@ use clap::{Command, CommandFactory as _};
 
 use crate::Cli;
 use crate::exit::{self, CliError};
+use crate::output;
 
 /// Print a manual page, or write all of them
 ///
@@ -53,8 +54,7 @@ impl Args {
             }
             (None, None) => page::of_redlock(&redlock),
         };
-        // Errors of printing are ignored: a reader that has gone (`| head`) does not change the exit code.
-        let _ = io::stdout().write_all(page?.as_bytes());
+        output::print(page?);
         Ok(ExitCode::SUCCESS)
     }
 }

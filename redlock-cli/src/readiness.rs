@@ -11,10 +11,12 @@ pub(crate) fn sentence(readiness: &Readiness) -> String {
         return format!("Locks can be acquired: {readiness}.");
     }
     let advice = match readiness.ready_in() {
-        _ if readiness.is_new() => " Before the first use `redlock init` spares the first client that wait.",
+        _ if readiness.is_new() => "",
         Some(_) => " This ends by itself.",
-        None if readiness.needs_people() => " Waiting does not help: change what these nodes say.",
-        None => " Put these nodes right; clients that wait go on by themselves then.",
+        None if readiness.needs_people() => {
+            " Waiting does not help: correct the settings of the nodes or of the client."
+        }
+        None => " Waiting clients continue when this is fixed.",
     };
     format!("No lock can be acquired now: {readiness}.{advice}")
 }

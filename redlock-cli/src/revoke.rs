@@ -1,19 +1,23 @@
 //! `redlock revoke`: tells the holder of a lock to stop.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::process::ExitCode;
 
-use redlock::{LockName, RevokeError};
+use redlock::{BuildError, LockName, Locks, RevokeError};
+use tokio::task::JoinSet;
 
+use crate::duration::whole_seconds;
 use crate::exit::{self, CliError};
 use crate::source::LockSource;
+use crate::{output, permits};
 
 /// Tell the holder of a lock to stop, and wait until the lock has ended
 ///
 /// For a holder that hangs, on a machine that nobody can log in to. It loses the lock at its next renewal: `redlock run` then ends its command,
 /// and a program that uses the library is told so. Nobody else gets the lock before the time that the holder was promised has passed, so this
-/// takes up to a TTL.
+/// takes up to a TTL. If more than a minute and more than three times --ttl is left, the holder is told, but the command does not wait.
 ///
 /// A holder that is dead renews nothing anyway: its lock ends by itself, and no earlier by this. A holder with version 0.1 of redlock cannot
 /// renew the lock any more, and stops when it ends.
@@ -26,7 +30,8 @@ Examples:
   redlock revoke --slot 2 import
 
 Exit codes: 0 the lock was revoked and has ended, or nobody held it, 1 its holder uses another library, which cannot be told, 64 usage, \
-69 not revoked: too few nodes can be reached, 78 the configuration is wrong or missing, or a store cannot revoke (ZooKeeper)")]
+69 too few nodes can revoke the lock or confirm its end, 75 it was revoked but has not ended yet, \
+78 the configuration is wrong or missing, or a store cannot revoke (ZooKeeper)")]
 pub(crate) struct Args {
     #[command(flatten)]
     source: LockSource,
@@ -48,17 +53,44 @@ impl Args {
         let usage = |error: redlock::InvalidName| CliError::Usage(error.to_string());
         let name = LockName::new(self.name.as_bytes()).map_err(usage)?;
         let name = self.slot.map_or(Ok(name.clone()), |slot| name.with_slot(slot)).map_err(usage)?;
-        let locks = self.source.builder()?.start_without_quorum().build().await?;
+        let builder = self.source.builder()?;
+        let locks = match builder.clone().build().await {
+            // Fewer nodes than a quorum may be enough to stop a holder.
+            Err(BuildError::NoQuorum { .. }) => builder.start_without_quorum().build().await?,
+            built => built?,
+        };
         if let Some(holding) = locks.look(&name).await.ok().and_then(|view| view.holder()) {
-            exit::say(format_args!("{name} is {holding}; telling it to stop"));
+            exit::say(format_args!("{} is {holding}; telling it to stop", permits::readable_name(&name)));
         }
         match locks.revoke(&name).await {
-            Ok(Some(_)) => println!("revoked: the lock has ended"),
-            Ok(None) => println!("nobody holds the lock"),
+            Ok(Some(_)) => output::line("revoked: the lock has ended"),
+            Ok(None) => {
+                refuse_semaphore(&locks, &name).await?;
+                output::line("nobody holds the lock");
+            }
+            Err(error @ RevokeError::TooLong { remaining, .. }) => {
+                exit::warn(format_args!(
+                    "{error}; to wait for its end, add --ttl {}",
+                    whole_seconds(remaining)
+                ));
+                return Ok(exit::TRY_LATER.into());
+            }
             Err(error) => return Err(of(error)),
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// An error if permits of a semaphore with this name are in use: the user means one of those.
+async fn refuse_semaphore(locks: &Locks, name: &LockName) -> Result<(), CliError> {
+    let looks: JoinSet<_> = permits::names(name).map(|permit| locks.look(permit)).collect();
+    let in_use = looks.join_all().await.into_iter().flatten().filter(permits::is_in_use);
+    let slots: BTreeSet<u32> = in_use.filter_map(|view| Some(view.name.permit()?.1)).collect();
+    if slots.is_empty() {
+        return Ok(());
+    }
+    let options = slots.iter().map(|slot| format!("--slot {slot}")).collect::<Vec<_>>().join(" or ");
+    Err(CliError::Usage(format!("nothing was revoked: {name} is a semaphore in use; add {options}")))
 }
 
 fn of(error: RevokeError) -> CliError {
@@ -66,7 +98,9 @@ fn of(error: RevokeError) -> CliError {
     match error {
         RevokeError::InvalidName(_) => CliError::Usage(message),
         RevokeError::Unsupported { .. } => CliError::Misconfigured(message),
-        RevokeError::TooFewNodes { .. } => CliError::Unavailable(message),
+        RevokeError::TooFewNodes { nodes, .. } | RevokeError::Unconfirmed { nodes, .. } => {
+            CliError::of_nodes(&nodes, message)
+        }
         _ => CliError::Other(message),
     }
 }

@@ -296,7 +296,7 @@ impl Args {
         Ok(match (outcome.reason, released) {
             // Another holder may have had the lock while the command still ran.
             (EndReason::Normal, Err(error @ ReleaseError::NotHeld { .. })) => {
-                exit::say(error);
+                exit::warn(error);
                 exit::TRY_LATER.into()
             }
             (EndReason::LockLost(_), _) => exit::TRY_LATER.into(),

@@ -4,13 +4,14 @@ pub(crate) mod json;
 pub(crate) mod table;
 
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::process::ExitCode;
 
-use redlock::{LockName, LockView};
+use redlock::{LockName, Occupancy};
 
 use crate::exit::{self, CliError};
+use crate::output;
+use crate::permits;
 use crate::source::LockSource;
 use crate::terminal;
 
@@ -28,12 +29,13 @@ Examples:
   redlock status invoice:42 nightly
   redlock status --json invoice:42
 
-Exit codes: 0 a quorum of nodes has answered, 64 usage, 69 no quorum has answered (what is known is printed), \
+Exit codes: 0 a quorum of nodes has answered, 64 usage, 69 no quorum has answered or the holder of a NAME is unknown \
+(what is known is printed), \
 78 the configuration is wrong or missing")]
 pub(crate) struct Args {
     #[command(flatten)]
     source: LockSource,
-    /// The locks to look at
+    /// The locks, semaphores or elections to look at
     #[arg(value_name = "NAME")]
     names: Vec<OsString>,
     /// Print one JSON object, which `redlock man status` describes
@@ -51,13 +53,18 @@ impl Args {
         let names = self.names.iter().map(|name| LockName::new(name.as_bytes()));
         let names: Vec<_> =
             names.collect::<Result<_, _>>().map_err(|error| CliError::Usage(error.to_string()))?;
-        let view = self.source.builder()?.view(&names).await?;
-        let mut out = std::io::stdout();
-        let text = if self.json { json::render(&view) } else { table::render(&view, terminal::width(&out)) };
-        // Errors of printing are ignored: a reader that has gone (`| head`) does not change the exit code.
-        let _ = out.write_all(text.as_bytes());
-        if view.has_quorum() && view.locks.iter().all(LockView::is_known) {
-            return Ok(ExitCode::SUCCESS);
+        let all: Vec<_> = names.iter().cloned().chain(names.iter().flat_map(permits::names)).collect();
+        let mut view = self.source.builder()?.view(&all).await?;
+        let slots = view.locks.split_off(names.len());
+        view.locks.extend(slots.into_iter().filter(permits::is_in_use));
+        let width = terminal::width(&std::io::stdout());
+        output::print(if self.json { json::render(&view) } else { table::render(&view, width) });
+        if view.has_quorum() {
+            let Some(lock) = view.locks.iter().find(|lock| lock.occupancy() == Occupancy::Unknown) else {
+                return Ok(ExitCode::SUCCESS);
+            };
+            let name = permits::readable_name(&lock.name);
+            return Err(CliError::Unavailable(format!("the nodes cannot tell whether {name} is held")));
         }
         Err(CliError::Unavailable(format!(
             "no quorum: {} of {} nodes reached, {} are needed",

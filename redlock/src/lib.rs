@@ -336,9 +336,10 @@ pub use api::election::{
 pub use api::error::{AcquireError, RunError};
 pub use api::groups::{GroupsError, LockGroups, LockSource};
 pub use api::guard::{Held, LockGuard};
+pub use api::inspector::Inspector;
 pub use api::lock::{Lock, Several};
 pub use api::locks::{Locks, ShutdownReport};
-pub use api::look::{FleetView, Holding, ListError, LockView, NodeState, NodeView};
+pub use api::look::{FleetView, Holding, ListError, LockView, NodeState, NodeView, Occupancy};
 pub use api::node_set::{NodeChange, NodeSetChange, NodeSetError, Progress};
 pub use api::process_default::{close_default, default_locks, lock, set_default};
 pub use api::revoke::RevokeError;

@@ -16,6 +16,7 @@ mod examination;
 pub(crate) mod fence;
 mod finding;
 mod mark;
+mod page;
 
 use std::fmt;
 use std::future::Future;
@@ -39,6 +40,7 @@ pub(crate) use examination::is_this_machine;
 pub use fence::{Fence, Raise};
 pub use finding::{Finding, FindingKind, Persistence, Severity};
 pub use mark::{Mark, MarkRequest};
+pub use page::NamePage;
 
 /// Takes the answer to a request: see [`Node::submit`].
 pub type ReplyTo<T> = Box<dyn FnOnce(Result<T, NodeError>) + Send + 'static>;
@@ -136,6 +138,13 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// unsupported. Changes nothing.
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
         unsupported(self.address(), "this kind of node cannot list its locks")
+    }
+
+    /// As [`list`](Node::list), for a store that needs many requests for it. Each page has its own timeout.
+    /// Optional: by default the whole list is one page.
+    fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
+        let names = self.list();
+        Box::pin(async move { Ok(NamePage::new(names.await?, None)) })
     }
 
     /// Returns who has the name, and for how long. Changes nothing.

@@ -6,6 +6,7 @@ use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
 use super::view::{View, fit};
+use crate::output;
 use crate::terminal::{Colours, is_dumb, size};
 
 pub(super) use crate::terminal::Tone;
@@ -67,7 +68,7 @@ impl Screen {
     }
 
     pub(super) fn line(&mut self, text: impl fmt::Display) {
-        let _ = writeln!(self.out, "{text}");
+        output::check(writeln!(self.out, "{text}"));
     }
 
     pub(super) fn paint(&self, tone: Tone, text: impl fmt::Display) -> String {

@@ -46,14 +46,21 @@ fn tone(word: &str) -> Option<Tone> {
 pub(super) fn summary(
     readiness: &Readiness,
     worst: Severity,
+    attempt_failed: bool,
     colours: Colours,
     width: Option<usize>,
 ) -> String {
     let (tone, text) = match worst {
+        Severity::Error if readiness.start_error.is_some() || readiness.is_new() => {
+            (Tone::Bad, "Not fit for locks: see the errors.".to_owned())
+        }
         _ if !readiness.is_ready() && !readiness.is_new() => (Tone::Bad, readiness::sentence(readiness)),
-        Severity::Error => (Tone::Bad, "Not fit for locks: see the errors.".to_owned()),
         Severity::Warning if readiness.is_new() => {
             (Tone::Warning, "Ready for `redlock init`; see the warnings.".to_owned())
+        }
+        _ if attempt_failed => (Tone::Bad, "The nodes look ready, but the trial lock has failed.".to_owned()),
+        Severity::Error => {
+            (Tone::Bad, "Locks can be acquired, but not every node can be used: see the errors.".to_owned())
         }
         Severity::Warning => (Tone::Warning, "Locks work; see the warnings.".to_owned()),
         Severity::Unknown => {

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 
 use crate::atomic_file;
 use crate::exit;
+use crate::output;
 
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// Much longer than the interval, because a machine may be busy.
@@ -42,6 +43,7 @@ fn write(file: &Path, health: Health) -> io::Result<()> {
         Health::Leading { .. } => "leading",
         _ if health.is_ok() => "well",
         Health::Overdue { .. } => "overdue",
+        Health::CannotWin => "refused",
         _ => "wedged",
     };
     atomic_file::replace(file, format!("{until} {state}\n").as_bytes())
@@ -53,7 +55,7 @@ pub(super) fn probe(file: &Path) -> ExitCode {
     let text = File::open(file).and_then(|file| io::read_to_string(file.take(4_096)));
     match check(text, Instant::now()) {
         Ok(state) => {
-            println!("{state}");
+            output::line(state);
             ExitCode::SUCCESS
         }
         Err(why) => exit::failure(format!("{}: {why}", file.display())),
@@ -73,6 +75,7 @@ fn check(text: io::Result<String>, now: Instant) -> Result<String, String> {
     }
     match state {
         "standby" | "leading" | "well" => Ok(state.to_owned()),
+        "refused" => Err("the nodes refuse the login or the settings of the candidate".to_owned()),
         "overdue" => Err("the leadership was lost, and the command has not ended".to_owned()),
         _ => Err("the leadership is not renewed any more".to_owned()),
     }
@@ -88,7 +91,9 @@ mod tests {
         let checked = |text: &str| check(Ok(text.to_owned()), at(100));
         assert_eq!(checked("101 leading\n"), Ok("leading".to_owned()));
         assert_eq!(checked("101 standby\n"), Ok("standby".to_owned()));
-        for bad in ["100 leading\n", "101 overdue\n", "101 wedged\n", "", "leading", "x leading"] {
+        for bad in
+            ["100 leading\n", "101 overdue\n", "101 wedged\n", "101 refused\n", "", "leading", "x leading"]
+        {
             assert!(checked(bad).is_err(), "{bad:?}");
         }
         assert!(check(Err(io::ErrorKind::NotFound.into()), at(0)).is_err());

@@ -9,7 +9,7 @@ fn keys(subcommand: &str) -> Vec<&'static (&'static str, &'static str)> {
         // It shows locks as `status` does, but not node by node.
         "list" => {
             let is_shown = |key: &str| key.starts_with("locks[].") && !key.starts_with("locks[].nodes");
-            return STATUS.iter().filter(|(key, _)| is_shown(key)).collect();
+            return STATUS.iter().filter(|(key, _)| is_shown(key)).chain(LIST).collect();
         }
         "doctor" => DOCTOR,
         "observe" => OBSERVE,
@@ -61,8 +61,11 @@ const STATUS: &[(&str, &str)] = &[
     ("locks[].slot", "the permit's slot"),
     (
         "locks[].state",
-        "held, revoked (others are kept out until the holder's validity has ended), free, undecided (no quorum agrees) or unknown (no quorum answers)",
+        "held, revoked (others are kept out until the holder's validity has ended), free, undecided (not held, but no quorum would grant it) or unknown (somebody may hold it)",
     ),
+    ("locks[].leader.candidate", "the name of the leader, if this is the lock of an election"),
+    ("locks[].leader.epoch", "its fencing token"),
+    ("locks[].leader.value", "the text of --value"),
     ("locks[].holder.host", "the holder's machine; all of holder is what the holder says about itself"),
     ("locks[].holder.pid", "its process id"),
     ("locks[].holder.since_ms", "when it acquired the lock, in milliseconds since 1970"),
@@ -82,6 +85,9 @@ const STATUS: &[(&str, &str)] = &[
     ("locks[].nodes[].holder.text", "what it says of itself"),
     ("locks[].nodes[].error", "why the node does not answer"),
 ];
+
+const LIST: &[(&str, &str)] =
+    &[("complete", "false if locks may be missing, or if the state of one is unknown")];
 
 const DOCTOR: &[(&str, &str)] = &[
     ("ok", "whether the exit code is 0"),
@@ -105,14 +111,18 @@ const DOCTOR: &[(&str, &str)] = &[
 ];
 
 const OBSERVE: &[(&str, &str)] = &[
-    ("event", "leader, no_leader or disconnected; one object a line"),
+    ("event", "leader, no_leader or disconnected (the leader is not known); one object a line"),
     ("at_ms", "when it was seen, in milliseconds since 1970"),
     ("candidate", "the name of the leader; this and the next keys are only there for the event leader"),
     ("epoch", "its fencing token"),
-    ("value", "the text of --value, or null"),
+    ("value", "the text of --value; empty without one"),
     ("host", "its machine"),
     ("pid", "its process"),
     ("since_ms", "when it began to lead, in milliseconds since 1970"),
+    (
+        "quorum_replied",
+        "only for the event disconnected: whether a quorum has replied, but cannot rule out a leader",
+    ),
     ("error", "only for the event disconnected: why the leader is not known"),
 ];
 

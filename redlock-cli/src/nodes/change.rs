@@ -9,6 +9,7 @@ use redlock::{LocksBuilder, NodeChange, NodeSetChange, Progress};
 use super::{confirm, listing};
 use crate::duration::whole_seconds;
 use crate::exit::{self, CliError};
+use crate::output;
 use crate::source::Source;
 
 /// Add a server
@@ -127,17 +128,21 @@ impl Options {
         listing::print(change.nodes());
         match progress {
             Progress::NotBegun | Progress::Opening => {
-                println!("Node set {number} is to be made from node set {before}. Clients go on meanwhile.");
+                output::line(format_args!(
+                    "Node set {number} is to be made from node set {before}. Clients go on meanwhile."
+                ));
                 confirm(self.yes, "Open the nodes to clients of it?", "give --yes to begin")?;
                 let takes = change.time_to_open().await?;
                 if !takes.is_zero() {
-                    println!(
+                    output::line(format_args!(
                         "Clients of node set {number} need the new node, which grants nothing at first. Waiting for {} s ...",
                         whole_seconds(takes)
-                    );
+                    ));
                 }
                 change.open().await?;
-                println!("Opened: clients of node sets {before} and {number} work side by side.");
+                output::line(format_args!(
+                    "Opened: clients of node sets {before} and {number} work side by side."
+                ));
                 print_new_configuration(&change);
                 Ok(Achieved::Opened)
             }
@@ -150,20 +155,22 @@ impl Options {
                     confirm(self.yes, &question, &advice)?;
                 }
                 for node in unreached_removed_nodes(&change) {
-                    println!("{node} cannot be reached: it must never come back with its data.");
+                    output::line(format_args!(
+                        "{node} cannot be reached: it must never come back with its data."
+                    ));
                 }
-                println!(
+                output::line(format_args!(
                     "Clients of node set {before} are shut out. Waiting for {} s, until all that they held has ended ...",
                     whole_seconds(change.wait())
-                );
+                ));
                 change.finish().await?;
-                println!("Node set {number} is in force.");
+                output::line(format_args!("Node set {number} is in force."));
                 Ok(Achieved::Finished)
             }
             Progress::Done => {
                 // This updates nodes that were away before.
                 change.finish().await?;
-                println!("Node set {number} is in force.");
+                output::line(format_args!("Node set {number} is in force."));
                 Ok(Achieved::Finished)
             }
             _ => Err(CliError::Other("the nodes are in a state that this version does not know".to_owned())),
@@ -181,8 +188,8 @@ fn unreached_removed_nodes(change: &NodeSetChange) -> impl Iterator<Item = &str>
 /// Prints what clients must have in their configuration.
 fn print_new_configuration(change: &NodeSetChange) {
     let list: Vec<String> = change.new_nodes().map(|node| format!("    {:?},", node.address())).collect();
-    println!("Restart the clients, one after the other, with this list (user and password as before):");
-    println!("  nodeSet = {}", change.number());
-    println!("  nodes = [\n{}\n  ]", list.join("\n"));
-    println!("Then run this command again.");
+    output::line("Restart the clients, one after the other, with this list (user and password as before):");
+    output::line(format_args!("  nodeSet = {}", change.number()));
+    output::line(format_args!("  nodes = [\n{}\n  ]", list.join("\n")));
+    output::line("Then run this command again.");
 }

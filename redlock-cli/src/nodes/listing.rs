@@ -6,12 +6,17 @@ use redlock::Instant;
 use redlock::node::{ClockReading, MemoryStatus, Node, NodeSetConfig, Stage};
 
 use crate::duration::whole_seconds;
+use crate::output;
 
 /// Prints a line for each node.
 pub(crate) fn print(nodes: &[Arc<dyn Node>]) {
     let width = nodes.iter().map(|node| node.address().len()).max().unwrap_or(0);
     for node in nodes {
-        println!("  {:width$}  {}", node.address(), describe(node.standing(), node.clock()));
+        output::line(format_args!(
+            "  {:width$}  {}",
+            node.address(),
+            describe(node.standing(), node.clock())
+        ));
     }
 }
 
@@ -56,7 +61,8 @@ fn describe_fleet(charter: NodeSetConfig) -> String {
         }
         (_, Stage::Closed) => format!("node set {epoch}, not settled yet, "),
     };
-    format!("fleet {fleet:016x} ({set}{nodes} nodes, maxExpiration {max_ttl:?})")
+    let s = if nodes == 1 { "" } else { "s" };
+    format!("fleet {fleet:016x} ({set}{nodes} node{s}, maxExpiration {max_ttl:?})")
 }
 
 #[cfg(test)]

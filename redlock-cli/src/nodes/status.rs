@@ -6,6 +6,7 @@ use redlock::node::{MemoryStatus, NodeSetConfig, Stage};
 
 use super::listing;
 use crate::exit::CliError;
+use crate::output;
 use crate::source::Source;
 
 /// Show which list of nodes is in force, and how far a change has come
@@ -24,10 +25,12 @@ impl Args {
             _ => None,
         });
         let charters: Vec<NodeSetConfig> = charters.collect();
-        if nodes.iter().all(|node| node.standing() == MemoryStatus::Unknown) {
-            return Err(CliError::Unavailable("no node can be reached".to_owned()));
+        let reached = nodes.iter().filter(|node| node.standing() != MemoryStatus::Unknown).count();
+        if reached <= nodes.len() / 2 {
+            let why = format!("the node set in force is unknown: {reached} of {} nodes reached", nodes.len());
+            return Err(CliError::Unavailable(why));
         }
-        println!("{}", summary(&charters));
+        output::line(summary(&charters));
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -40,7 +43,8 @@ fn summary(charters: &[NodeSetConfig]) -> String {
         Stage::Settled => 2,
     };
     let Some(latest) = charters.iter().max_by_key(|charter| (charter.epoch, rank(charter.stage))) else {
-        return "No client has used these nodes yet.".to_owned();
+        return "No node set is stored: these nodes are new, were restarted, or have no restart guard."
+            .to_owned();
     };
     let NodeSetConfig { epoch, nodes, quorum, stage, .. } = *latest;
     let alike = charters.iter().filter(|charter| **charter == *latest).count();
@@ -49,6 +53,9 @@ fn summary(charters: &[NodeSetConfig]) -> String {
         Stage::Open { .. } => format!(
             "Node set {epoch} ({nodes} nodes) is being made: clients of node sets {before} and {epoch} work. Restart all clients \
              with node set {epoch}; then run the command that began the change again."
+        ),
+        Stage::Settled if alike < quorum as usize && charters.len() == alike => format!(
+            "Node set {epoch} ({nodes} nodes) is the latest one found, but only {alike} of its nodes can confirm it."
         ),
         // Without a quorum the new set is not in force yet.
         _ if alike < quorum as usize || stage == Stage::Closed => format!(
@@ -71,7 +78,8 @@ mod tests {
         let five = NodeSetConfig::new(1, 0, 5, 3, Duration::from_secs(30));
         let open = four.at(Stage::Open { nodes: 5, quorum: 3 });
         for (charters, expected) in [
-            (&[][..], "No client"),
+            (&[][..], "No node set"),
+            (&[five; 2], "only 2 of its nodes can confirm it"),
             (&[five; 5], "Node set 0 (5 nodes) is in force"),
             (&[five, open, open, open, open], "clients of node sets 0 and 1 work"),
             (&[five, four.at(Stage::Closed), four.at(Stage::Closed)], "node set 0 are being shut out"),

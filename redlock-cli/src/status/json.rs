@@ -76,7 +76,7 @@ pub(crate) fn summary(lock: &LockView) -> Value {
     let state = match &holding {
         Some(holding) if holding.is_revoked => "revoked",
         Some(_) => "held",
-        None if !lock.is_known() => "unknown",
+        None if !lock.is_held_by_nobody() => "unknown",
         None if lock.is_free() => "free",
         None => "undecided",
     };
@@ -88,6 +88,11 @@ pub(crate) fn summary(lock: &LockView) -> Value {
         "semaphore": permit.as_ref().map(|(semaphore, _)| semaphore.to_string()),
         "slot": permit.map(|(_, slot)| slot),
         "state": state,
+        "leader": lock.leader().map(|leader| json!({
+            "candidate": leader.candidate.as_str(),
+            "epoch": leader.epoch.get(),
+            "value": leader.value,
+        })),
         "holder": holding.as_ref().and_then(|holding| holding.holder.as_ref()).map(holder),
         "held_for_ms": holding.as_ref().and_then(|holding| holding.held_for).map(millis),
         "remaining_ms": holding.as_ref().and_then(|holding| holding.remaining).map(millis),

@@ -7,6 +7,7 @@ use redlock::node::{Inspection, MemoryStatus, OwnerId};
 use redlock::{FleetView, Holder, LockView, NodeState, Readable};
 
 use crate::duration::whole_seconds;
+use crate::permits::readable_name;
 use crate::readiness;
 use crate::terminal::wrap;
 
@@ -37,7 +38,7 @@ pub(super) fn render(view: &FleetView, width: Option<usize>) -> String {
     }
     for lock in &view.locks {
         text += "\n";
-        text += &lock_section(lock);
+        text += &lock_section(lock, &view.locks);
     }
     text
 }
@@ -81,9 +82,9 @@ fn state(node: &NodeState) -> String {
     }
     match (node.standing, node.quarantined_for) {
         (_, Some(left)) => format!("quarantined for {} s", whole_seconds(left)),
-        (MemoryStatus::Marked(_), None) => "admitted".to_owned(),
+        (MemoryStatus::Marked(_), None) => "ready".to_owned(),
         (MemoryStatus::Unmarked(None), _) => "new".to_owned(),
-        (MemoryStatus::Unmarked(Some(_)), _) => "new memory".to_owned(),
+        (MemoryStatus::Unmarked(Some(_)), _) => "restarted or flushed".to_owned(),
         (MemoryStatus::Unguarded, _) => "no restart guard".to_owned(),
         _ => "not known".to_owned(),
     }
@@ -93,14 +94,15 @@ fn state(node: &NodeState) -> String {
 fn clock_difference(ahead: i64) -> String {
     let millis = ahead as f64 / 1_000.0;
     match ahead.unsigned_abs() {
-        0..10_000 => format!("{millis:+.1} ms"),
+        0..50 => "0.0 ms".to_owned(),
+        50..10_000 => format!("{millis:+.1} ms"),
         10_000..10_000_000 => format!("{millis:+.0} ms"),
         _ => format!("{:+.0} s", millis / 1_000.0),
     }
 }
 
-fn lock_section(lock: &LockView) -> String {
-    let mut text = verdict(lock);
+fn lock_section(lock: &LockView, all: &[LockView]) -> String {
+    let mut text = verdict(lock, all);
     let winner = winner(lock);
     let mut rows = vec![["NODE", "VOTE", "LEFT", "TOKEN", "HOLDER"].map(str::to_owned).to_vec()];
     for node in &lock.nodes {
@@ -116,32 +118,40 @@ fn lock_section(lock: &LockView) -> String {
     text
 }
 
-fn verdict(lock: &LockView) -> String {
-    let (nodes, name) = (lock.quorum.nodes(), &lock.name);
-    let answered = lock.nodes.iter().filter(|node| node.answer.is_ok()).count();
+fn verdict(lock: &LockView, all: &[LockView]) -> String {
+    let (nodes, name) = (lock.quorum.nodes(), readable_name(&lock.name));
     if let Some(holding) = lock.holder() {
         if holding.is_revoked {
             return format!("{name}: {holding}\n");
         }
-        let holder = holding.holder.as_ref().map(ToString::to_string);
+        let holder = holding.who();
         let holder = holder.as_deref().unwrap_or("somebody who does not say who");
         let held_for = holding.held_for.map(|held_for| format!("for {}", readable(held_for)));
         let left = holding
             .remaining
             .map_or_else(|| "without an end".to_owned(), |left| format!("{} left", readable(left)));
-        let nodes = format!("on {} of {nodes} nodes", holding.votes);
-        let token = holding.token.map(|token| format!("fencing token up to {token}"));
+        let nodes = if nodes == 1 {
+            "on the only node".to_owned()
+        } else {
+            format!("on {} of {nodes} nodes", holding.votes)
+        };
+        let token = holding.token.map(|token| format!("next fencing token above {token}"));
         let figures: Vec<String> = held_for.into_iter().chain([left, nodes]).chain(token).collect();
         return format!("{name}: held by {holder}\n  {}\n", figures.join(", "));
     }
-    if !lock.is_known() {
-        return format!(
-            "{name}: not known, since {answered} of {nodes} nodes answered and {} are needed\n",
-            lock.quorum.size()
-        );
+    if !lock.is_held_by_nobody() {
+        let doubts: String = lock.doubts().iter().map(|doubt| format!("  {doubt}\n")).collect();
+        return format!("{name}: unknown, somebody may hold it\n{doubts}");
     }
     if lock.is_free() {
-        return format!("{name}: free\n");
+        let is_its_permit = |other: &&LockView| other.name.permit().is_some_and(|(of, _)| of == lock.name);
+        return match all.iter().filter(is_its_permit).count() {
+            0 => format!("{name}: free\n"),
+            1 => format!("{name}: a semaphore with 1 permit in use; the lock of this name is free\n"),
+            count => {
+                format!("{name}: a semaphore with {count} permits in use; the lock of this name is free\n")
+            }
+        };
     }
     let held = lock.nodes.iter().filter(|node| matches!(&node.answer, Ok(answer) if answer.held)).count();
     match held {
@@ -224,7 +234,10 @@ mod tests {
 
     #[test]
     fn clock_differences_have_a_fitting_unit() {
-        assert_eq!([300, -12_345, 3_600_000_000].map(clock_difference), ["+0.3 ms", "-12 ms", "+3600 s"]);
+        assert_eq!(
+            [-20, 300, -12_345, 3_600_000_000].map(clock_difference),
+            ["0.0 ms", "+0.3 ms", "-12 ms", "+3600 s"]
+        );
     }
 
     #[test]

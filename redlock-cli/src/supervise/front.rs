@@ -106,6 +106,7 @@ impl Front {
                 Some(ToFront::Until(until)) => self.until = Some(until),
                 Some(ToFront::Free) => self.until = None,
                 Some(ToFront::Say(text)) => exit::say(text),
+                Some(ToFront::Warn(text)) => exit::warn(text),
                 Some(ToFront::Stopped(number)) => self.stop(number),
                 None => {}
             }
@@ -175,7 +176,7 @@ impl Front {
         // One overdue check proves nothing: a report may be on its way.
         if self.overdue_checks > 1 {
             if !self.is_lost {
-                exit::say("the process that renews the lock does not run; everything is killed");
+                exit::warn("the process that renews the lock does not run; everything is killed");
             }
             self.is_lost = true;
             descendants::signal_all(Signal::KILL, None);
@@ -189,7 +190,7 @@ impl Front {
         self.is_lost |= code.is_none() && self.until.is_some();
         if self.is_lost {
             kill_orphans();
-            exit::say("the process that held the lock was killed, and the command with it");
+            exit::warn("the process that held the lock was killed, and the command with it");
             return exit::TRY_LATER.into();
         }
         // Ctrl-C reaches the whole group, and so the keeper until it has a group of its own.

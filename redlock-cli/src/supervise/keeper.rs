@@ -122,6 +122,11 @@ impl Keeper {
         self.send(&ToFront::Say(text.into()));
     }
 
+    /// As `say`, for a problem.
+    pub(crate) fn warn(&mut self, text: impl Into<String>) {
+        self.send(&ToFront::Warn(text.into()));
+    }
+
     pub(super) fn send(&mut self, message: &ToFront) {
         self.channel.send(&message.to_string());
     }

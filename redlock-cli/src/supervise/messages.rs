@@ -26,6 +26,8 @@ pub(super) enum ToFront {
     Stopped(i32),
     /// Print this. The keeper does not print it itself, since a pipe that nobody reads would block it.
     Say(String),
+    /// As `Say`, for a problem.
+    Warn(String),
 }
 
 impl fmt::Display for ToKeeper {
@@ -44,6 +46,7 @@ impl fmt::Display for ToFront {
             Self::Until(at) => write!(f, "until {}", at.as_nanos()),
             Self::Free => f.write_str("free"),
             Self::Stopped(number) => write!(f, "stopped {number}"),
+            Self::Warn(text) => write!(f, "warn {}", text.replace('\n', " ")),
             Self::Say(text) => write!(f, "say {}", text.replace('\n', " ")),
         }
     }
@@ -65,6 +68,7 @@ impl ToFront {
         match line.split_once(' ') {
             Some(("until", nanos)) => nanos.parse().ok().map(|nanos| Self::Until(Instant::from_nanos(nanos))),
             Some(("stopped", number)) => number.parse().ok().map(Self::Stopped),
+            Some(("warn", text)) => Some(Self::Warn(text.to_owned())),
             Some(("say", text)) => Some(Self::Say(text.to_owned())),
             None if line == "free" => Some(Self::Free),
             _ => None,
@@ -85,6 +89,7 @@ mod tests {
             ToFront::Until(Instant::from_nanos(u64::MAX)),
             ToFront::Free,
             ToFront::Stopped(20),
+            ToFront::Warn("lost".to_owned()),
             ToFront::Say("two words".to_owned()),
         ] {
             assert_eq!(ToFront::parse(&message.to_string()), Some(message));

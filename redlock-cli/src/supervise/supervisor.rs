@@ -194,7 +194,7 @@ impl<L: Lease> Supervisor<'_, L> {
                 // Other systems than Linux do not tell which processes are left, if any.
                 if !left.is_empty() || !cfg!(target_os = "linux") {
                     let left = if left.is_empty() { "something".to_owned() } else { left.join(", ") };
-                    self.keeper.say(format!(
+                    self.keeper.warn(format!(
                         "the command has ended, and left running: {left}. That is ended now, since it may rely on the lock; \
                          `redlock run --close` leaves it alone"
                     ));
@@ -223,7 +223,7 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Ends the command while the lock is still valid, because it cannot be renewed.
     fn terminate_command(&mut self) {
         self.terminate_within(EndReason::LockLost(None), self.margins.grace);
-        self.keeper.say("the lock could not be renewed; the command is ended before it is lost");
+        self.keeper.warn("the lock could not be renewed; the command is ended before it is lost");
     }
 
     /// Ends the command because somebody has revoked the lock. Others get it only when its validity has ended.
@@ -231,7 +231,7 @@ impl<L: Lease> Supervisor<'_, L> {
         let end = self.lease.valid_until().saturating_sub(self.margins.kill);
         let left = end.saturating_since(Instant::now()).min(self.margins.grace);
         self.terminate_within(EndReason::LockLost(Some(LostReason::Revoked)), left);
-        self.keeper.say("somebody has revoked the lock; the command is ended");
+        self.keeper.warn("somebody has revoked the lock; the command is ended");
     }
 
     fn terminate_within(&mut self, reason: EndReason, grace: Duration) {
@@ -270,7 +270,7 @@ impl<L: Lease> Supervisor<'_, L> {
         if self.phase != Phase::Killed {
             self.phase = Phase::Killed;
             if let EndReason::LockLost(Some(reason)) = reason {
-                self.keeper.say(format!("the lock was lost: {reason}; the command was killed"));
+                self.keeper.warn(format!("the lock was lost: {reason}; the command was killed"));
             }
         }
         if !refused.is_empty() && self.unkillable.is_empty() {
@@ -329,7 +329,7 @@ impl<L: Lease> Supervisor<'_, L> {
             self.reason = EndReason::LockLost(Some(reason));
         }
         if self.is_given_up {
-            self.keeper.say(format!(
+            self.keeper.warn(format!(
                 "it belongs to another user, may not be killed, and runs on without the lock: {}. Let that user take the lock: \
                  `sudo redlock run NAME COMMAND` instead of `redlock run NAME sudo COMMAND`",
                 self.unkillable.join(", ")

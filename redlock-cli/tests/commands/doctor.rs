@@ -131,7 +131,7 @@ fn a_node_that_forgot_is_a_warning_and_a_majority_of_them_means_that_locks_do_no
     const USELESS: &str = "\nNo lock can be acquired now: 2 of 3 nodes are needed, 1 can grant: ";
     flush(0);
     flush(1);
-    fleet.examine(&["--fail-on", "error"]).exits(1).prints(USELESS).prints("are new or were flushed");
+    fleet.examine(&["--fail-on", "error"]).exits(1).prints(USELESS).prints("are new or flushed");
     quarantine();
     fleet.examine(&["--fail-on", "error"]).exits(1).prints(USELESS).prints("are in quarantine for another ");
     let result = fleet.examine(&["--json"]).exits(1).json();

@@ -43,7 +43,7 @@ fn every_key_is_in_the_manual() {
         server.command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap();
     }
     let locks = Locks::builder().nodes(fleet.urls()).build_blocking().unwrap();
-    let _guard = locks.lock("a").acquire().unwrap();
+    let _guard = locks.election("a").campaign().unwrap();
     for command in [
         &["status", "--json", "a", "b"][..],
         &["list", "--json"],

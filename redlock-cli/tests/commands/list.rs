@@ -35,7 +35,7 @@ fn all_locks_that_are_held_are_shown_with_their_holders() {
     assert_eq!((&shown["semaphore"], &shown["slot"]), (&"import".into(), &permit.slot().into()));
 
     fleet.iter().take(2).for_each(|server| server.kill());
-    list(&[]).exits(69).reports("1 nodes have listed theirs, and 2 are needed");
+    list(&[]).exits(69).reports("it needs the locks of 2 nodes, and has those of 1");
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod list;
 mod man;
 mod nodes;
 mod processes;
+mod queries;
 mod revoke;
 mod run;
 mod source;

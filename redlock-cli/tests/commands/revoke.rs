@@ -47,7 +47,7 @@ fn what_was_not_revoked_is_said_to_be_so() {
     fleet.iter().take(2).for_each(|server| server.kill());
     finish(on(&fleet, &["revoke", "a"]))
         .exits(69)
-        .reports("a was not revoked: 0 nodes were reached, and 2 are needed");
+        .reports("a was not revoked: 2 of the nodes must take part, and too few can");
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     finish(redlock(["revoke", "--nodes", &ensemble.url(), "a"])).exits(78).reports("cannot revoke locks");
 }

@@ -32,12 +32,12 @@ fn five_servers_of_which_one_is_killed_show_who_holds_a_lock() {
         .prints("Nodes: 4 of 5 reached, 3 needed\nLocks can be acquired: 4 of 5 nodes can grant, and 3 are needed.\n")
         .prints("invoice:42: held by ")
         .prints(&format!(" pid {pid} (nightly\\nrun)\n  for "))
-        .prints(" s left, on 4 of 5 nodes, fencing token up to ")
+        .prints(" s left, on 4 of 5 nodes, next fencing token above ")
         .prints("nobody's: free\n");
     let of_dead: Vec<&str> = ran.stdout.lines().filter(|line| line.contains(&dead)).collect();
     assert!(of_dead[0].ends_with("not reached") && of_dead[1].contains("connection refused"), "{of_dead:?}");
     assert!(of_dead.len() == 4 && of_dead[2..].iter().all(|line| line.ends_with("no answer")), "{of_dead:?}");
-    assert_eq!(ran.stdout.matches("  admitted  ").count(), 4, "{ran}");
+    assert_eq!(ran.stdout.matches("  ready  ").count(), 4, "{ran}");
 
     let view = status(&fleet, &["--json", "invoice:42", "nobody's"]).exits(0).json();
     assert_eq!((&view["reached"], &view["quorum"]["needed"]), (&4.into(), &3.into()));
@@ -68,7 +68,7 @@ fn without_a_quorum_it_shows_what_is_known_and_ends_with_69() {
     let fleet = fleet(3);
     fleet.iter().take(2).for_each(|server| server.kill());
     let ran = status(&fleet, &["a"]).exits(69).reports("no quorum: 1 of 3 nodes reached, 2 are needed");
-    ran.prints("a: not known, since 1 of 3 nodes answered and 2 are needed");
+    ran.prints("a: unknown, somebody may hold it");
     assert_eq!(status(&fleet, &["--json", "a"]).exits(69).json()["locks"][0]["state"], "unknown");
     status(&fleet, &[]).exits(69);
 }
@@ -79,7 +79,7 @@ fn new_nodes_and_their_quarantine_are_shown_and_a_look_changes_nothing() {
     status(&fleet, &[]).exits(0).prints("  new");
     assert!(fleet.all_keys().unwrap().iter().all(Vec::is_empty));
     drop(client(&fleet).build_blocking().unwrap());
-    let ran = status(&fleet, &["a"]).exits(0).prints("a: held by nobody, and too few nodes may grant it now");
+    let ran = status(&fleet, &["a"]).exits(69).prints("a: unknown, somebody may hold it");
     let ran = ran.prints("No lock can be acquired now: 2 of 3 nodes are needed, 0 can grant: ");
     ran.prints(" in quarantine for another ").prints("  quarantined for ");
     let view = status(&fleet, &["--json"]).json();
@@ -153,6 +153,6 @@ fn other_stores_are_shown_as_well() {
         let locks = Locks::builder().nodes([&url]).init_blocking().unwrap();
         let _guard = locks.lock("a").description("the only one").acquire().unwrap();
         let ran = finish(redlock(["status", "--nodes", &url, "a"])).exits(0);
-        ran.prints("(the only one)\n  for ").prints(" on 1 of 1 nodes");
+        ran.prints("(the only one)\n  for ").prints(" on the only node");
     }
 }

@@ -453,12 +453,11 @@ impl LocksBuilder {
 
     /// Checks the settings, and connects.
     async fn connect(&self, wanted: WaitFor) -> Result<(Arc<Driver>, Settings), BuildError> {
-        let mut settings = self.checked_settings()?;
+        let settings = self.checked_settings()?;
         let quorum = self.quorum_of(self.nodes.len())?;
         let env = self.environment()?;
         let nodes = self.start_nodes(&env, &settings)?;
         refuse_duplicates(&nodes)?;
-        settings.steps = nodes.iter().map(|node| node.abilities().steps).max().unwrap_or(1).max(1);
         let answers = match wanted {
             WaitFor::All => join_all(nodes.iter().map(|node| Arc::clone(node).probe())).await,
             WaitFor::Quorum => start::introductions(&*env, &nodes, quorum, self.start_without_quorum).await,
@@ -476,7 +475,9 @@ impl LocksBuilder {
             if !findings.is_empty() {
                 return Err(BuildError::Preflight { findings });
             }
-            report.log_warnings();
+            if !settings.only_looks {
+                report.log_warnings();
+            }
         }
         let monitor = self.guard(quorum, &settings, &env, &nodes).map(Arc::new);
         let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, monitor);

@@ -28,12 +28,17 @@ pub use office::Overrun;
 pub use term::{LeadershipState, StopReason, Term};
 pub use view::{Disconnected, Leader};
 
+pub(crate) use record::describe_candidate;
+
 use office::{ElectionState, OnOverrun};
 use record::CandidateText;
 use standing::{Candidacy, Eligibility};
 
 /// About how often an observer looks at the nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Nodes that refuse a candidate do so within this time, a new connection included.
+const REFUSED_WITHIN: Duration = Duration::from_secs(5);
 
 /// When a winner publishes on the nodes that it leads, with its epoch. This takes a round trip and does not
 /// make the leadership safer.
@@ -247,7 +252,33 @@ impl Election {
     /// Nodes that are down do not make it unhealthy, because restarting this program does not bring them
     /// back. See [`Health`].
     pub fn health(&self) -> Health {
-        self.shared.health(self.locks.env().now())
+        match self.shared.health(self.locks.env().now()) {
+            Health::Standby if self.why_cannot_win().is_some() => Health::CannotWin,
+            health => health,
+        }
+    }
+
+    /// Why this candidate cannot win until somebody acts: too many nodes refuse its login or have other settings, or
+    /// its own settings are invalid. Contacts no node.
+    ///
+    /// [`run`](Election::run) continues to campaign while nodes refuse it. This becomes `None` when they accept it again.
+    pub fn why_cannot_win(&self) -> Option<String> {
+        let refusal = self.shared.refusal().clone();
+        refusal.or_else(|| self.locks.settings_conflict().map(|readiness| readiness.to_string()))
+    }
+
+    /// Acquires the lock. A refused campaign fails at once, so one that waits shows that an earlier refusal is over.
+    async fn acquire(&self) -> Result<LockGuard, AcquireError> {
+        let mut acquiring = std::pin::pin!(self.lock.acquire());
+        if self.shared.refusal().is_some() {
+            let env = self.locks.env();
+            tokio::select! {
+                biased;
+                result = &mut acquiring => return result,
+                () = env.sleep_until(env.now().saturating_add(REFUSED_WITHIN)) => *self.shared.refusal() = None,
+            }
+        }
+        acquiring.await
     }
 
     /// Waits until this candidate leads. There is no time limit unless
@@ -281,7 +312,7 @@ impl Election {
             let guard = tokio::select! {
                 biased;
                 _ = self.eligibility.until_not_eligible() => continue,
-                guard = self.lock.acquire() => guard,
+                guard = self.acquire() => guard,
             };
             let guard = guard.map_err(|error| self.failed(error))?;
             if let Some(leadership) = Box::pin(self.begin_leadership(guard, announcement)).await? {
@@ -312,7 +343,10 @@ impl Election {
         }
         match self.lock.try_acquire().await.map_err(|error| self.failed(error))? {
             Some(guard) => Box::pin(self.begin_leadership(guard, Announcement::First)).await,
-            None => Ok(None),
+            None => {
+                *self.shared.refusal() = None;
+                Ok(None)
+            }
         }
     }
 
@@ -325,8 +359,9 @@ impl Election {
         let held = guard.held();
         let Some(epoch) = guard.fencing_token() else {
             self.shared.meters.failed(CampaignFailure::Invalid);
-            return Err(CampaignError::NoFencing);
+            return Err(self.note_refusal(CampaignError::NoFencing));
         };
+        *self.shared.refusal() = None;
         let ttl = guard.ttl().get();
         let term = Term {
             held,
@@ -364,7 +399,13 @@ impl Election {
             AcquireError::Unavailable { .. } => CampaignFailure::Unavailable,
             _ => CampaignFailure::Invalid,
         });
-        error.into()
+        self.note_refusal(error.into())
+    }
+
+    /// Keeps a lasting error for [`health`](Election::health).
+    fn note_refusal(&self, error: CampaignError) -> CampaignError {
+        *self.shared.refusal() = error.needs_people().then(|| format!("{error:#}"));
+        error
     }
 }
 

@@ -15,7 +15,7 @@ use crate::api::revoke::{self, RevokeError};
 use crate::api::semaphore::Semaphore;
 use crate::engine::core::Core;
 use crate::engine::driver::Driver;
-use crate::engine::readiness::Readiness;
+use crate::engine::readiness::{Obstacle, Readiness};
 use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::id::{InvalidName, LockName};
@@ -126,6 +126,14 @@ impl Locks {
         async move { locks.preflight().await.readiness() }
     }
 
+    /// The nodes whose settings differ from those of this client, if they leave no quorum. Contacts no node.
+    pub(crate) fn settings_conflict(&self) -> Option<Readiness> {
+        let driver = &self.core.driver;
+        let foreign = driver.monitor.as_ref()?.foreign(driver.nodes());
+        Some(Readiness::new(driver.quorum, foreign.iter().map(Obstacle::failed)))
+            .filter(|found| !found.is_ready())
+    }
+
     /// Who holds a lock. Asks every node once, and changes nothing.
     ///
     /// Returns as soon as no further answer could change [`LockView::holder`] or [`LockView::is_free`], at
@@ -155,7 +163,7 @@ impl Locks {
     /// Cancel safe: a dropped future leaves nothing behind.
     ///
     /// # Errors
-    /// [`ListError`] if so few nodes can list their locks that some could be missing.
+    /// [`ListError`] if a lock could be missing, or if its holder is unknown. The error has what was found.
     pub fn list(&self) -> impl Future<Output = Result<Vec<LockView>, ListError>> + Send + use<> {
         let core = Arc::clone(&self.core);
         async move { look::list(&core.driver, core.settings.node_timeout(core.settings.ttl)).await }
@@ -173,7 +181,7 @@ impl Locks {
     /// Cancel safe: after a dropped future the holder may or may not lose the lock.
     ///
     /// # Errors
-    /// [`RevokeError`] if the lock was not revoked.
+    /// [`RevokeError`] if the lock was not revoked, or if the nodes have not confirmed its end.
     pub fn revoke<N: AsRef<[u8]>>(
         &self,
         name: N,

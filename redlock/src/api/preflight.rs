@@ -10,12 +10,13 @@ mod report;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{Either, join_all, select};
+use futures::future::join_all;
 
+use crate::engine::driver::reply_within;
 use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::id::Ttl;
-use crate::node::{Examination, Identity, Node, NodeError, NodeErrorKind};
+use crate::node::{Examination, Identity, Node, NodeError, NodeFuture};
 use crate::protocol::{DriftFactor, Quorum};
 
 pub use crate::node::{Finding, FindingKind, Persistence, Severity};
@@ -80,14 +81,7 @@ pub(crate) async fn run_on_probed(
 async fn in_time<T>(
     env: &Arc<dyn Env>,
     node: &Arc<dyn Node>,
-    answer: impl Future<Output = Result<T, NodeError>> + Unpin,
+    request: NodeFuture<T>,
 ) -> Result<T, NodeError> {
-    let timer = env.sleep_until(env.now().saturating_add(LIMIT));
-    match select(answer, timer).await {
-        Either::Left((answer, _)) => answer,
-        Either::Right(_) => {
-            let detail = format!("no answer within {LIMIT:?}");
-            Err(NodeError::without_effect(&node.address().into(), NodeErrorKind::Timeout, detail))
-        }
-    }
+    reply_within(&**env, &node.address().into(), LIMIT, request).await
 }

@@ -3,133 +3,204 @@
 //! The owner token on the nodes is replaced by its tombstone. The holder finds the tombstone with its next renewal, and
 //! others find a lock that is taken until the holder's validity has ended (docs/protocol.md, "Revoking").
 
-use std::sync::Arc;
+mod error;
+
 use std::time::Duration;
 
-use crate::api::look::{Holding, in_one_line, look_at_all};
 use crate::engine::core::Core;
 use crate::engine::holder::HolderInfo;
+use crate::engine::look::{Holding, LockView, NodeView, look_at_all, look_with_retries};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
-use crate::id::{Instant, InvalidName, LockName, Ttl};
-use crate::node::{NodeError, OwnerId, RefusalReason, Reply, RevokeRequest};
+use crate::id::{Incarnation, Instant, LockName, OwnerToken, Ttl};
+use crate::node::{Description, Effect, MemoryStatus, NodeError, OwnerId, Reply, RevokeRequest};
 
-/// A lock was not revoked. Its holder may go on.
-#[derive(Debug, Clone, thiserror::Error)]
-#[non_exhaustive]
-pub enum RevokeError {
-    /// The name cannot be used.
-    #[error(transparent)]
-    InvalidName(#[from] InvalidName),
-    /// A kind of node cannot revoke locks.
-    #[error("{node} cannot revoke locks; stop the process of the holder instead")]
-    Unsupported {
-        /// The address of the node.
-        node: Arc<str>,
-    },
-    /// The holder uses another library, and would not notice.
-    #[error(
-        "{name} is held by a client of another library, which cannot be told to stop; its lock ends when it stops renewing it"
-    )]
-    Foreign {
-        /// The lock.
-        name: LockName,
-    },
-    /// Too few nodes were reached to keep the holder from renewing its lock.
-    #[error(
-        "{name} was not revoked: {reached} nodes were reached, and {needed} are needed ({})",
-        in_one_line(nodes)
-    )]
-    TooFewNodes {
-        /// The lock.
-        name: LockName,
-        /// How many nodes have taken the lock from its holder.
-        reached: usize,
-        /// How many must.
-        needed: usize,
-        /// Why the others have not.
-        nodes: Vec<NodeError>,
-    },
-}
+pub use error::RevokeError;
 
-/// How often nodes are tried before the answer is that too few were reached.
-const TRIES: usize = 5;
-/// The shortest and the longest time after which tombstones are renewed: a node that is restarted forgets its own.
-const AGAIN: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// How many looks without progress end a revocation.
+const MAX_STALLS: usize = 8;
+/// How many looks must show the end. The nodes are not read at one instant, so one look can miss a late renewal.
+const CONFIRMATIONS: usize = 2;
+/// The range of the pause between two looks.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// A wait is refused if it is longer than this, and longer than three TTLs.
+const LONG_WAIT: Duration = Duration::from_secs(60);
 
-/// Returns who held the lock, once its validity has ended. `None`: nobody held it, or its holder released it in time.
+/// Returns who held the lock, once its validity has ended. `None`: nobody held it, and nothing was written.
 pub(crate) async fn revoke(core: &Core, name: LockName) -> Result<Option<Holding>, RevokeError> {
     let (driver, settings) = (&core.driver, &core.settings);
     if let Some(node) = driver.nodes().iter().find(|node| !node.can_revoke()) {
         return Err(RevokeError::Unsupported { node: node.address().into() });
     }
-    let needed = driver.quorum.blocking();
-    let patience = settings.node_timeout(settings.ttl);
-    let mut view = look_at_all(driver, name.clone(), patience).await;
-    let Some(seen) = view.likely_owner() else {
-        let nodes = view.nodes.iter().filter_map(|node| node.answer.as_ref().err().cloned()).collect();
-        return match view.is_held_by_nobody() {
-            true => Ok(None),
-            false => Err(RevokeError::TooFewNodes { name, reached: 0, needed, nodes }),
+    let (needed, timeout) = (driver.quorum.blocking(), settings.node_timeout(settings.ttl));
+    let view = look_with_retries(driver, name.clone(), timeout).await;
+    if view.is_held_by_nobody() {
+        return Ok(None);
+    }
+    // Write only if the nodes that have replied can stop this owner, and confirm its end.
+    let can_be_stopped = |&owner: &OwnerId| {
+        let takes_part = |node: &&NodeView| {
+            node.has_lease_of(owner)
+                || (!node.forgot && node.answer.as_ref().is_ok_and(|answer| !answer.held))
         };
+        view.nodes.iter().filter(takes_part).count() >= needed
     };
-    let Some(owner) = seen.token() else { return Err(RevokeError::Foreign { name }) };
-    let (tombstone, holding) = (OwnerId::from(&owner.tombstone()), view.holder());
-    let description = HolderInfo::new(core.by.clone(), None).now(&*driver.env).description();
-    let mut run = Run { until: None, tries: 0 };
-    loop {
-        let now = driver.env.now();
-        let left = run.until.map_or_else(
-            || view.kept_for(seen).max(view.kept_for(tombstone)).unwrap_or_default(),
-            |until| until.saturating_since(now),
-        );
-        // A foreign client may have taken away the end of the key.
-        let left = left.clamp(Ttl::MIN, settings.max_ttl.get());
-        let mut request = RevokeRequest::new(
-            name.clone(),
-            owner,
-            Ttl::new(left).unwrap_or(settings.max_ttl),
-            now.saturating_add(patience),
-        );
-        request.retention = settings.fencing.unwrap_or(DEFAULT_FENCING_RETENTION);
-        request.description.clone_from(&description);
-        let answers = driver.revoke(&request, patience).await;
-        let reached = answers.iter().filter(|(_, answer)| matches!(answer, Ok(Reply::Granted(_)))).count();
-        view = look_at_all(driver, name.clone(), patience).await;
-        let now = driver.env.now();
-        if reached >= needed {
-            let left = view.kept_for(tombstone).unwrap_or_default();
-            run.until.get_or_insert(now.saturating_add(left));
-        } else if run.until.is_none() {
-            let is_anothers = |answer: &Result<Reply, NodeError>| matches!(answer, Ok(Reply::Refused(refusal)) if refusal.reason == RefusalReason::Held);
-            let others = answers.iter().filter(|(_, answer)| is_anothers(answer)).count();
-            if others >= needed {
-                return Ok(None);
+    let Some(owner) = view.likely_owner().filter(can_be_stopped) else {
+        return Err(RevokeError::TooFewNodes { name, reached: 0, needed, nodes: view.doubts() });
+    };
+    let Some(token) = owner.token() else { return Err(RevokeError::Foreign { name }) };
+    let holding = view.holder().unwrap_or_else(|| Holding::of(&view, owner));
+    let revocation = Revocation {
+        core,
+        token,
+        timeout,
+        description: HolderInfo::new(core.by.clone(), None).now(&*driver.env).description(),
+        expires: driver.env.now(),
+        had_key: vec![None; view.nodes.len()],
+        effect: Effect::None,
+    };
+    revocation.run(view).await.map(|()| Some(holding))
+}
+
+/// The revocation of one owner.
+struct Revocation<'a> {
+    core: &'a Core,
+    token: OwnerToken,
+    timeout: Duration,
+    description: Option<Description>,
+    /// The latest expiry of the owner's key that was seen. Tombstones last until then.
+    expires: Instant,
+    /// For each node, the memory in which the owner's key was seen. Such a memory has not lost it, even in quarantine.
+    had_key: Vec<Option<Incarnation>>,
+    /// Whether a tombstone may have been written.
+    effect: Effect,
+}
+
+impl Revocation<'_> {
+    /// Writes tombstones and looks at the nodes in turn, until their replies show the end. Time alone never does.
+    async fn run(mut self, mut view: LockView) -> Result<(), RevokeError> {
+        let driver = &self.core.driver;
+        let max_wait = LONG_WAIT.max(self.core.settings.ttl.get().saturating_mul(3));
+        let deadline = driver.env.now().saturating_add(max_wait.saturating_mul(2));
+        let (mut stalls, mut confirmations) = (0, 0);
+        loop {
+            self.note_keys(&view);
+            if self.has_ended(&view) {
+                confirmations += 1;
+                if confirmations == CONFIRMATIONS {
+                    return Ok(());
+                }
+            } else if let Some(remaining) = self.blocked_for(&view).filter(|left| *left > max_wait) {
+                return Err(RevokeError::TooLong { name: view.name, remaining });
+            } else {
+                if view.nodes.iter().any(|node| self.has_key(node)) {
+                    confirmations = 0;
+                }
+                let is_waiting = self.is_waiting(&view) && driver.env.now() < deadline;
+                let failures = self.write_tombstones(&view).await;
+                stalls += usize::from(!is_waiting);
+                if stalls == MAX_STALLS {
+                    return Err(self.failure(view, failures));
+                }
+                let now = driver.env.now();
+                let left = self.blocked_for(&view).unwrap_or(self.expires.saturating_since(now));
+                let pause = if is_waiting { (left / 3).clamp(MIN_PAUSE, MAX_PAUSE) } else { MIN_PAUSE };
+                driver.env.sleep_until(now.saturating_add(pause)).await;
             }
-            run.tries += 1;
-            if run.tries >= TRIES {
-                let nodes = answers.into_iter().filter_map(|(_, answer)| answer.err()).collect();
-                return Err(RevokeError::TooFewNodes { name, reached, needed, nodes });
+            view = look_at_all(driver, view.name, self.timeout).await;
+        }
+    }
+
+    fn has_key(&self, node: &NodeView) -> bool {
+        node.has_lease_of((&self.token).into()) && !self.has_tombstone(node)
+    }
+
+    fn has_tombstone(&self, node: &NodeView) -> bool {
+        node.owner() == Some((&self.token.tombstone()).into())
+    }
+
+    fn note_keys(&mut self, view: &LockView) {
+        let (now, max_ttl) = (self.core.driver.env.now(), self.core.settings.max_ttl.get());
+        for (index, node) in view.nodes.iter().enumerate() {
+            if self.has_key(node) {
+                // The first look may have seen only the tombstones of an earlier revocation.
+                self.token = node.owner().and_then(|owner| owner.token()).unwrap_or(self.token);
+                self.had_key[index] = incarnation(node);
+                // A foreign client may have removed the expiry of the key.
+                let left = remaining(node).unwrap_or(max_ttl).min(max_ttl);
+                self.expires = self.expires.max(now.saturating_add(left));
             }
         }
-        let left = run.until.map_or(Duration::ZERO, |until| until.saturating_since(now));
-        driver
-            .env
-            .sleep_until(now.saturating_add(left.min((left / 3).clamp(AGAIN.0, AGAIN.1)).max(AGAIN.0)))
-            .await;
-        if run.until.is_some_and(|until| driver.env.now() >= until) {
-            view = look_at_all(driver, name.clone(), patience).await;
-            // Nodes that were restarted may have let it renew its lock after all.
-            if !view.is_held_by(seen) || seen == tombstone {
-                return Ok(holding);
+    }
+
+    /// Whether the owner cannot be valid any more, and nothing of it keeps others out.
+    fn has_ended(&self, view: &LockView) -> bool {
+        let is_clear =
+            |node: &NodeView| node.answer.is_ok() && !self.has_key(node) && !self.has_tombstone(node);
+        let confirming = view.nodes.iter().zip(&self.had_key).filter(|&(node, &had_key)| {
+            is_clear(node) && (!node.forgot || (had_key.is_some() && had_key == incarnation(node)))
+        });
+        let granting = view.nodes.iter().filter(|node| is_clear(node) && node.may_grant());
+        view.quorum.blocked_by(confirming.count())
+            && (granting.count() >= view.quorum.size()
+                || view.nodes.iter().all(|node| is_clear(node) || node.answer.is_err()))
+    }
+
+    /// How long so many nodes keep the tombstone that nobody gets a quorum.
+    fn blocked_for(&self, view: &LockView) -> Option<Duration> {
+        let tombstones = view.nodes.iter().filter(|node| self.has_tombstone(node));
+        let mut left: Vec<Duration> = tombstones.filter_map(remaining).collect();
+        left.sort_unstable();
+        left.into_iter().nth_back(view.quorum.blocking() - 1)
+    }
+
+    /// Whether only time must pass: the owner has no quorum, and tombstones have yet to expire.
+    fn is_waiting(&self, view: &LockView) -> bool {
+        let may_be_unseen = self.effect == Effect::Unknown && self.core.driver.env.now() < self.expires;
+        view.nodes.iter().filter(|node| self.has_key(node)).count() < view.quorum.size()
+            && (may_be_unseen || view.nodes.iter().any(|node| self.has_tombstone(node)))
+    }
+
+    /// Writes the tombstone where it is missing, and returns the failures. A tombstone that was seen is left alone:
+    /// stores that count in seconds would prolong it with each write.
+    async fn write_tombstones(&mut self, view: &LockView) -> Vec<NodeError> {
+        let (driver, settings) = (&self.core.driver, &self.core.settings);
+        let now = driver.env.now();
+        let left = self.expires.saturating_since(now);
+        let needs_one = |node: &NodeView| self.has_key(node) || (node.owner().is_none() && left >= MIN_PAUSE);
+        let nodes = (0..view.nodes.len()).filter(|&node| needs_one(&view.nodes[node])).collect();
+        let ttl = Ttl::new(left.max(Ttl::MIN)).unwrap_or(settings.max_ttl);
+        let mut request =
+            RevokeRequest::new(view.name.clone(), self.token, ttl, now.saturating_add(self.timeout));
+        request.retention = settings.fencing.unwrap_or(DEFAULT_FENCING_RETENTION);
+        request.description.clone_from(&self.description);
+        let mut failures = Vec::new();
+        for (_, reply) in driver.revoke(nodes, &request, self.timeout).await {
+            if matches!(reply, Ok(Reply::Granted(_)) | Err(NodeError { effect: Effect::Unknown, .. })) {
+                self.effect = Effect::Unknown;
             }
-            run = Run { until: None, tries: 0 };
+            failures.extend(reply.err());
+        }
+        failures
+    }
+
+    fn failure(&self, view: LockView, failures: Vec<NodeError>) -> RevokeError {
+        let nodes = if failures.is_empty() { view.doubts() } else { failures };
+        let (name, needed) = (view.name, view.quorum.blocking());
+        match self.effect {
+            Effect::None => RevokeError::TooFewNodes { name, reached: 0, needed, nodes },
+            Effect::Unknown => RevokeError::Unconfirmed { name, nodes },
         }
     }
 }
 
-/// How far a revocation has come.
-struct Run {
-    /// When the validity of the holder ends. It cannot be renewed any more.
-    until: Option<Instant>,
-    tries: usize,
+fn remaining(node: &NodeView) -> Option<Duration> {
+    node.answer.as_ref().ok()?.remaining
+}
+
+fn incarnation(node: &NodeView) -> Option<Incarnation> {
+    match node.standing {
+        MemoryStatus::Marked(marker) => Some(marker.incarnation),
+        _ => None,
+    }
 }

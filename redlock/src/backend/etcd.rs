@@ -41,7 +41,8 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Inspection,
-    LateRequests, Node, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    LateRequests, NamePage, Node, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
+    Watch,
 };
 use crate::protections::Protections;
 
@@ -224,8 +225,12 @@ impl Node for EtcdNode {
     }
 
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
-        let until = self.core.env.now().saturating_add(LOOK_LIMIT);
-        self.run(None, until, Core::list)
+        Box::pin(async move { self.list_pages().await?.into_all().await })
+    }
+
+    fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
+        let from = keys::listed(&self.core.prefix);
+        self.page(from)
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

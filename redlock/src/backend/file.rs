@@ -239,6 +239,9 @@ impl FileNode {
 
     /// The stored record, and the present time.
     async fn look(self: &Arc<Self>, name: &LockName) -> Result<(Record, Instant), NodeError> {
+        if self.opening.is_unused().await.map_err(|failure| failure.to_error(&self.address))? {
+            return Ok((Record::default(), self.env.now()));
+        }
         self.perform(self.key(name), None, |node, place, key| {
             Ok(match place.take(key, || node.env.now())? {
                 Found::Busy => Step::Again,
@@ -287,7 +290,8 @@ impl FileNode {
     /// A watch on the file of `name`; `None` if there is none.
     #[cfg(target_os = "linux")]
     async fn ticket(&self, name: &LockName) -> Result<Option<notify::Ticket>, NodeError> {
-        let place = self.opening.place().await.map_err(|failure| failure.to_error(&self.address))?;
+        let place = self.opening.for_query().await.map_err(|failure| failure.to_error(&self.address))?;
+        let Some(place) = place else { return Ok(None) };
         let path = place.path(&self.key(name));
         let mut notifier = lock(&self.notifier);
         let running = match notifier.take() {
@@ -322,7 +326,9 @@ impl Node for FileNode {
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
             let failed = |failure: Failure| failure.to_error(&self.address);
-            let place = self.opening.place().await.map_err(failed)?;
+            let Some(place) = self.opening.for_query().await.map_err(failed)? else {
+                return Ok(Identity::default());
+            };
             let ceiling = place.read_mark().map_err(failed)?;
             Ok(Identity {
                 instance: Some(format!("directory {}", place.instance)),
@@ -385,6 +391,9 @@ impl Node for FileNode {
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
         Box::pin(async move {
             let failed = |failure: Failure| failure.to_error(&self.address);
+            if self.opening.is_unused().await.map_err(failed)? {
+                return Ok(Vec::new());
+            }
             let place = self.opening.place().await.map_err(failed)?;
             let texts = place.key_texts().map_err(failed)?;
             Ok(texts.iter().filter_map(|text| name::name_of(&self.prefix, text)).collect())
@@ -412,8 +421,9 @@ impl Node for FileNode {
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
-            let place = self.opening.place().await.map_err(|failure| failure.to_error(&self.address))?;
-            Ok(Examination::new(vec![place.lifetime()]))
+            let failed = |failure: Failure| failure.to_error(&self.address);
+            self.opening.for_query().await.map_err(failed)?;
+            Ok(Examination::new(vec![self.opening.root().lifetime().map_err(failed)?]))
         })
     }
 

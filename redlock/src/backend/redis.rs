@@ -58,7 +58,7 @@ use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl, millis_up};
 use crate::node::clock::NodeClock;
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Effect, Examination, ExtendRequest, Grant, Identity,
-    Incarnation, Inspection, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
+    Incarnation, Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind, NodeFuture,
     NodeRequest, Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
@@ -460,11 +460,11 @@ impl Node for RedisNode {
 
     /// Needs the right `+scan`.
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
-        Box::pin(async move {
-            let session = self.session()?;
-            let names = list::names(&self.shared.config, &session.connection).await;
-            names.map_err(|failure| failure.to_error(&self.address))
-        })
+        Box::pin(async move { self.list_pages().await?.into_all().await })
+    }
+
+    fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
+        list::first_page(self)
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

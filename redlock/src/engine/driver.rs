@@ -24,6 +24,7 @@ use crate::telemetry::Meters;
 
 use connecting::Outages;
 use latecomers::Latecomers;
+pub(crate) use survey::reply_within;
 pub(crate) use watching::Watching;
 
 #[derive(Debug)]

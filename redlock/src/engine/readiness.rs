@@ -26,6 +26,12 @@ pub struct Readiness {
     pub quorum: Quorum,
     /// The nodes that would not grant now.
     pub obstacles: Vec<Obstacle>,
+    /// The nodes that had not replied when the others decided the round. They may or may not grant.
+    pub pending: Vec<Arc<str>>,
+    /// Why a new client with these settings would refuse to start, whatever the nodes would grant. Only
+    /// [`LocksBuilder::view`](crate::LocksBuilder::view) and [`LocksBuilder::preflight`](crate::LocksBuilder::preflight)
+    /// check that.
+    pub start_error: Option<String>,
 }
 
 /// A node that would not grant now. `Display` formats it as a sentence without a full stop.
@@ -74,26 +80,36 @@ impl Readiness {
         if quorum.blocked_by(others) {
             obstacles.retain(|obstacle| !obstacle.is_clock());
         }
-        Self { quorum, obstacles }
+        Self { quorum, obstacles, pending: Vec::new(), start_error: None }
     }
 
     /// Whether a quorum would grant.
     pub fn is_ready(&self) -> bool {
-        !self.quorum.blocked_by(self.obstacles.len())
+        !self.is_blocked() && self.start_error.is_none()
     }
 
-    /// How many nodes would grant.
+    fn is_blocked(&self) -> bool {
+        self.quorum.blocked_by(self.obstacles.len())
+    }
+
+    /// How many nodes are known to grant.
     pub fn granting(&self) -> usize {
+        self.unhindered().saturating_sub(self.pending.len())
+    }
+
+    /// How many nodes have no known obstacle.
+    fn unhindered(&self) -> usize {
         self.quorum.nodes().saturating_sub(self.obstacles.len())
     }
 
     /// The longest time until a quorum would grant, if nothing changes except that quarantines end. Zero if
     /// it would grant now. `None` if the end of quarantines is not enough.
     pub fn ready_in(&self) -> Option<Duration> {
-        let missing = self.quorum.size().saturating_sub(self.granting());
+        let missing = self.quorum.size().saturating_sub(self.unhindered());
         let mut waits: Vec<Duration> = self.obstacles.iter().filter_map(|one| self.wait_for(one)).collect();
         waits.sort_unstable();
         match missing {
+            _ if self.start_error.is_some() => None,
             0 => Some(Duration::ZERO),
             _ => waits.get(missing - 1).copied(),
         }
@@ -104,14 +120,15 @@ impl Readiness {
         // The rule by which nodes are admitted: this many others must report how far tokens have come, if so
         // many can exist.
         let silent = self.obstacles.iter().filter(|one| matches!(one.kind, ObstacleKind::Failed(_))).count();
-        let (say, needed) = (self.granting(), self.quorum.blocking());
+        let (say, needed) = (self.unhindered(), self.quorum.blocking());
         if say < needed && say + silent >= needed { alone } else { Some(left) }
     }
 
     /// Whether somebody must change a setting or a key before a quorum can grant, so that waiting does not
     /// help.
     pub fn needs_people(&self) -> bool {
-        self.quorum.blocked_by(self.obstacles.iter().filter(|one| one.needs_people()).count())
+        self.start_error.is_some()
+            || self.quorum.blocked_by(self.obstacles.iter().filter(|one| one.needs_people()).count())
     }
 
     /// Whether these nodes are all unused, as far as they answer, and a quorum of them does. A client only
@@ -122,7 +139,7 @@ impl Readiness {
         };
         let new = count(|kind| matches!(kind, ObstacleKind::Unmarked { forgot: false }));
         let silent = count(|kind| matches!(kind, ObstacleKind::Failed(_)));
-        new >= self.quorum.size() && new + silent == self.quorum.nodes()
+        self.start_error.is_none() && new >= self.quorum.size() && new + silent == self.quorum.nodes()
     }
 }
 

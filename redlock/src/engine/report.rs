@@ -119,11 +119,27 @@ impl NodeReport {
 pub(crate) fn readiness_of(reports: &[NodeReport]) -> Option<Readiness> {
     let quorum = reports.first()?.quorum;
     let readiness = Readiness::new(quorum, reports.iter().filter_map(NodeReport::obstacle));
-    Some(readiness).filter(|readiness| !readiness.is_ready())
+    let pending = reports.iter().filter(|report| report.vote == NodeVote::Pending);
+    let pending = pending.map(|report| Arc::clone(&report.node)).collect();
+    Some(Readiness { pending, ..readiness }).filter(|readiness| !readiness.is_ready())
 }
 
 /// Whether the nodes that did answer leave a quorum possible, so that a lack of time may be the only problem.
 pub(crate) fn had_no_time(reports: &[NodeReport]) -> bool {
     let others: Vec<NodeReport> = reports.iter().filter(|node| !node.is_silent()).cloned().collect();
     readiness_of(&others).is_none()
+}
+
+#[test]
+fn a_node_that_has_not_replied_does_not_count_as_granting() {
+    let quarantined = NodeVote::Refused(Refusal::new(RefusalReason::Quarantined, None));
+    let quorum = Quorum::majority(3).unwrap();
+    let reports = [("a", quarantined.clone()), ("b", quarantined), ("c", NodeVote::Pending)]
+        .map(|(node, vote)| NodeReport { node: node.into(), vote, quorum, quarantine: None });
+    let readiness = readiness_of(&reports).unwrap();
+    assert_eq!((readiness.granting(), readiness.pending.len()), (0, 1));
+    assert!(
+        readiness.to_string().starts_with("2 of 3 nodes are needed, 2 cannot grant: a and b "),
+        "{readiness}"
+    );
 }

@@ -25,7 +25,7 @@ fn one_leads_at_a_time_and_the_next_one_follows_when_the_command_has_ended() {
     let mut second = start(sandbox.redlock("elect", &["a", "sh", "-c", lead]));
     assert!(!sandbox.is_free("a"), "the leadership is the lock of that name");
     let status =
-        finish(sandbox.redlock("status", &["a"])).prints(&format!(" epoch {first_epoch} rev 0 for sh: )"));
+        finish(sandbox.redlock("status", &["a"])).prints(&format!("(sh, leader with epoch {first_epoch})"));
     assert!(!status.stdout.contains("read go"), "arguments may be secrets: {status}");
     first.close_stdin();
     first.finish().exits(3);
@@ -100,4 +100,57 @@ fn every_change_of_the_leader_is_observed() {
     leader.close_stdin();
     leader.finish().exits(3);
     assert_eq!(observer.line(), "no leader");
+}
+
+#[test]
+fn observe_once_prints_the_leader_and_tells_by_its_exit_code_whether_there_is_one() {
+    let sandbox = Sandbox::new();
+    let once = || finish(sandbox.redlock("observe", &["--once", "--json", "a"]));
+    assert_eq!(once().exits(1).json()["event"], "no_leader");
+    let mut leader = sandbox.redlock("elect", &[&["--value", "http://here"], LEAD].concat());
+    let mut leader = start(leader.stdin(Stdio::piped()));
+    let epoch = epoch(&leader.line());
+    assert_eq!(once().exits(0).json()["value"], "http://here");
+    finish(sandbox.redlock("list", &[]))
+        .prints(&format!("(sh, leader with epoch {epoch}, value http://here)"));
+    let status = finish(sandbox.redlock("status", &["--json", "a"])).json();
+    assert_eq!(status["locks"][0]["leader"]["value"], "http://here");
+}
+
+#[test]
+fn an_observer_ends_when_its_reader_has_gone() {
+    let sandbox = Sandbox::new();
+    let mut observer = sandbox.redlock("observe", &["a"]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut first_line = [0; "no leader\n".len()];
+    std::io::Read::read_exact(&mut observer.stdout.take().unwrap(), &mut first_line).unwrap();
+    until("it has ended", || observer.try_wait().unwrap().is_some());
+    assert!(observer.wait().unwrap().success());
+}
+
+#[test]
+fn a_takeover_delay_makes_the_nodes_keep_the_leadership_beyond_its_ttl() {
+    let sandbox = Sandbox::new();
+    let elect = |delay| {
+        sandbox.redlock(
+            "elect",
+            &[&["--ttl", "10", "--max-ttl", "30", "--takeover-delay", delay], LEAD].concat(),
+        )
+    };
+    finish(elect("21")).exits(78).reports("add up to 31s");
+    let mut leader = start(elect("20").stdin(Stdio::piped()));
+    leader.line();
+    let status = finish(sandbox.redlock("status", &["--json", "a"])).json();
+    assert!(status["locks"][0]["remaining_ms"].as_u64().unwrap() > 15_000, "{status:#}");
+}
+
+#[test]
+fn a_candidate_ends_with_an_error_when_the_nodes_get_other_settings() {
+    let fleet = fleet(3);
+    let mut leader =
+        start(on(&fleet, &[&["elect", "--log", "text", "--ttl", "5"], LEAD].concat()).stdin(Stdio::piped()));
+    leader.line();
+    finish(on(&fleet, &["init", "--yes", "--max-ttl", "60"])).exits(0);
+    until("it has ended", || !is_alive(leader.pid()));
+    let ended = leader.finish().exits(78).reports("WARN redlock::command: the lock ");
+    ended.reports("ERROR redlock::command: this candidate cannot win: ").reports("maxExpiration");
 }

@@ -3,9 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use futures::future::join_all;
 
-use super::{BuildError, LocksBuilder, refuse_duplicates};
+use super::{BuildError, LocksBuilder, Source, WaitFor, refuse_duplicates, start};
+use crate::api::inspector::Inspector;
+use crate::api::locks::Locks;
 use crate::api::look::{self, FleetView, NodeState};
 use crate::api::preflight::{self, Criteria, Finding, FindingKind, Report};
 use crate::engine::driver::Driver;
@@ -16,7 +19,57 @@ use crate::id::LockName;
 use crate::node::Node;
 use crate::protocol::Quorum;
 
+/// How long a node may take to reply to [`LocksBuilder::view`], unless the node timeout is longer.
+const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
+/// How many names it inspects side by side.
+const MAX_LOOKS: usize = 256;
+
 impl LocksBuilder {
+    /// Connects a client that only reads. It refuses the same settings and nodes as [`build`](LocksBuilder::build),
+    /// but needs no quorum: without one, its queries report that the result is unknown.
+    ///
+    /// Cancel safe: a dropped future leaves no connection and no thread.
+    ///
+    /// # Errors
+    /// [`BuildError`] says which setting or node is wrong.
+    pub async fn inspector(&self) -> Result<Inspector, BuildError> {
+        let (quorum, env) = (self.quorum_of(self.nodes.len())?, self.environment()?);
+        let nodes = self.start_nodes(&env, &self.read_only_settings()?)?;
+        // Slow nodes get as much time to connect as in a start that needs a quorum.
+        start::introductions(&*env, &nodes, quorum, false).await;
+        let settings = self.check_start(&env, &nodes).await?;
+        // Only the monitor writes markers.
+        let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, None);
+        Ok(Inspector(Locks::start(driver, settings)))
+    }
+
+    fn read_only_settings(&self) -> Result<Settings, BuildError> {
+        // With `trust_aof` the client would renew the markers of trusted nodes.
+        Ok(Settings { trust_aof: false, only_looks: true, ..self.checked_settings()? })
+    }
+
+    /// Runs the checks of [`build`](LocksBuilder::build) on nodes that are started, and writes nothing.
+    async fn check_start(&self, env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>]) -> Result<Settings, BuildError> {
+        let started = nodes.iter().cloned().map(Source::Ready).collect();
+        let mut client =
+            Self { nodes: started, env: Some(Arc::clone(env)), ..self.clone() }.start_without_quorum();
+        client.settings.only_looks = true;
+        let (driver, settings) = Box::pin(client.connect(WaitFor::Quorum)).await?;
+        match driver.monitor.as_ref().map(|monitor| monitor.foreign(nodes)) {
+            Some(nodes) if !nodes.is_empty() => Err(BuildError::Misconfigured { nodes }),
+            _ => Ok(settings),
+        }
+    }
+
+    /// Adds why a client would not start, unless the report already shows that waiting does not bring a lock.
+    async fn with_start_error(&self, report: Report, env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>]) -> Report {
+        let readiness = report.readiness();
+        if readiness.ready_in().is_none() && !readiness.is_new() {
+            return report;
+        }
+        report.with_start_error(self.check_start(env, nodes).await.err().map(|error| error.to_string()))
+    }
+
     /// Connects to the nodes and returns them unchanged, to examine them before [`init`](LocksBuilder::init).
     /// Only the settings of this builder are checked. [`Node::standing`] says what is known of a node's
     /// memory, and [`Node::probe`] why a node cannot be reached.
@@ -26,8 +79,7 @@ impl LocksBuilder {
     /// # Errors
     /// [`BuildError`] says which setting is wrong.
     pub async fn look(&self) -> Result<Vec<Arc<dyn Node>>, BuildError> {
-        // With `trust_aof` the client would renew the markers of trusted nodes.
-        let settings = Settings { trust_aof: false, only_looks: true, ..self.checked_settings()? };
+        let settings = self.read_only_settings()?;
         Quorum::majority(self.nodes.len())?;
         let nodes = self.start_nodes(&self.environment()?, &settings)?;
         refuse_duplicates(&nodes)?;
@@ -56,7 +108,7 @@ impl LocksBuilder {
             }
             report = report.hindered_by(monitor.obstacles(nodes, env.now()));
         }
-        Ok(report)
+        Ok(self.with_start_error(report, &env, nodes).await)
     }
 
     /// Connects, and shows the state of all nodes and of these locks on them, for people and reports. Unlike
@@ -69,9 +121,7 @@ impl LocksBuilder {
     /// # Errors
     /// [`BuildError`] says which setting is wrong.
     pub async fn view(&self, names: &[LockName]) -> Result<FleetView, BuildError> {
-        const PATIENCE: Duration = Duration::from_secs(2);
-        // With `trust_aof` the client would renew the markers of trusted nodes.
-        let settings = Settings { trust_aof: false, only_looks: true, ..self.checked_settings()? };
+        let settings = self.read_only_settings()?;
         let quorum = self.quorum_of(self.nodes.len())?;
         let env = self.environment()?;
         let nodes = self.start_nodes(&env, &settings)?;
@@ -80,13 +130,16 @@ impl LocksBuilder {
         let settings = self.agreed_settings(settings, &nodes)?;
         let guard = self.guard(quorum, &settings, &env, &nodes);
         let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, None);
-        let locks = names.iter().map(|name| look::look_at_all(&driver, name.clone(), PATIENCE));
-        let locks = join_all(locks).await;
+        let timeout = settings.node_timeout(settings.ttl).max(VIEW_TIMEOUT);
+        let locks =
+            futures::stream::iter(names.to_vec()).map(|name| look::look_at_all(&driver, name, timeout));
+        let locks = locks.buffered(MAX_LOOKS).collect().await;
         let criteria = Criteria::new(quorum, &settings);
         let report =
             preflight::run_on_probed(&driver.env, driver.nodes(), identities.clone(), criteria).await;
         let known = guard.iter().flat_map(|guard| guard.obstacles(driver.nodes(), driver.env.now()));
-        let readiness = report.hindered_by(known.collect()).readiness();
+        let report = report.hindered_by(known.collect());
+        let readiness = self.with_start_error(report, &driver.env, driver.nodes()).await.readiness();
         let nodes = driver.nodes().iter().zip(identities);
         let nodes = nodes.map(|(node, identity)| NodeState::of(&**node, identity, &*driver.env)).collect();
         Ok(FleetView { quorum, node_set: settings.node_set, nodes, locks, readiness })

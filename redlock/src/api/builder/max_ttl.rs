@@ -23,12 +23,14 @@ impl LocksBuilder {
         self
     }
 
-    /// Completes the settings from the markers of nodes that were probed.
+    /// Completes the settings from the kinds and the markers of nodes that were probed.
     pub(super) fn agreed_settings(
         &self,
         settings: Settings,
         nodes: &[Arc<dyn Node>],
     ) -> Result<Settings, BuildError> {
+        let steps = nodes.iter().map(|node| node.abilities().steps).max().unwrap_or(1).max(1);
+        let settings = Settings { steps, ..settings };
         let standings: Vec<_> = nodes.iter().map(|node| node.standing()).collect();
         let stored = restart::stored_max_ttl(&standings).and_then(|max| Ttl::new(max).ok());
         let max_ttl = match settings.max_ttl_source {

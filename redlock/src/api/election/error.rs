@@ -74,6 +74,17 @@ impl CampaignError {
         }
     }
 
+    /// Whether no campaign can succeed until somebody changes a password or a setting.
+    pub(super) fn needs_people(&self) -> bool {
+        match self {
+            Self::Retired | Self::Acquire(AcquireError::ShutDown) => false,
+            Self::Acquire(error) if self.is_passing() => {
+                error.readiness().is_some_and(|readiness| readiness.needs_people())
+            }
+            Self::Acquire(_) | Self::NoFencing => true,
+        }
+    }
+
     /// Whether another campaign can succeed without a change in this program.
     pub(super) fn is_passing(&self) -> bool {
         matches!(

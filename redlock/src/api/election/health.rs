@@ -7,7 +7,7 @@ use crate::{Held, Instant, LockState};
 /// The health of a candidate, from [`Election::health`](crate::Election::health).
 ///
 /// It is made for a liveness probe, which restarts the process: [`is_ok`](Health::is_ok) is false only if a
-/// restart helps. A standby is healthy. So is a leader that cannot reach its nodes while its validity lasts,
+/// restart can help. A standby is healthy. So is a leader that cannot reach its nodes while its validity lasts,
 /// because it stops by itself. Do not use it as a readiness probe.
 ///
 /// Let the probe fail several times, about a second apart, before it restarts the process. At the very end of
@@ -33,6 +33,9 @@ pub enum Health {
         /// How much of the validity is left.
         remaining: Duration,
     },
+    /// Unhealthy: the candidate cannot win until somebody changes a password or a setting.
+    /// [`Election::why_cannot_win`](crate::Election::why_cannot_win) has the reason.
+    CannotWin,
 }
 
 impl Health {

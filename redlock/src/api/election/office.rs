@@ -42,11 +42,17 @@ pub(crate) struct ElectionState {
     pub(super) meters: ElectionMeters,
     /// The leadership whose [`Leadership`](crate::Leadership) exists.
     current: Mutex<Option<Held>>,
+    /// The error of the latest campaign, if it lasts until somebody changes a setting.
+    refusal: Mutex<Option<String>>,
 }
 
 impl ElectionState {
     pub(super) fn new(meters: ElectionMeters) -> Arc<Self> {
-        Arc::new(Self { meters, current: Mutex::new(None) })
+        Arc::new(Self { meters, current: Mutex::new(None), refusal: Mutex::new(None) })
+    }
+
+    pub(super) fn refusal(&self) -> MutexGuard<'_, Option<String>> {
+        self.refusal.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn current(&self) -> MutexGuard<'_, Option<Held>> {

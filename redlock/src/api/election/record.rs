@@ -47,6 +47,25 @@ pub(super) fn of_winner(candidate: &Candidate, description: &CandidateText) -> S
     format!("wins {candidate}{description}")
 }
 
+/// The stored text of a leader or winner in words. `None` for any other text.
+pub(crate) fn describe_candidate(text: &str) -> Option<String> {
+    let (description, role) = match Record::parse(text) {
+        Some(Record { epoch, description, value, .. }) => {
+            let value = if value.is_empty() { value } else { format!(", value {value}") };
+            (description, format!("leader with epoch {}{value}", epoch.get()))
+        }
+        None => {
+            let rest = text.strip_prefix("wins ")?;
+            let (candidate, description) = rest.split_once(" for ").unwrap_or((rest, ""));
+            if candidate.contains(' ') || !candidate.contains(':') {
+                return None;
+            }
+            (CandidateText::new(description), "just elected".to_owned())
+        }
+    };
+    Some(if description.0.is_empty() { role } else { format!("{}, {role}", description.0) })
+}
+
 impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { candidate, epoch, revision, description, value } = self;

@@ -49,10 +49,23 @@ struct Failures<'a>(&'a LockView);
 
 impl fmt::Display for Failures<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for error in self.0.nodes.iter().filter_map(|node| node.answer.as_ref().err()) {
+        if self.0.nodes.iter().any(|node| node.owner().is_some_and(|owner| owner.is_tombstone())) {
+            return f.write_str("; the leader was revoked, and may not have stopped yet");
+        }
+        for error in self.0.doubts() {
             write!(f, "; {error}")?;
         }
         Ok(())
+    }
+}
+
+impl LockView {
+    /// The leader, if this is the lock of an election and its [holder](LockView::holder) has announced itself.
+    pub fn leader(&self) -> Option<Leader> {
+        match LeaderStatus::of(self) {
+            LeaderStatus::Leader { leader, .. } => Some(*leader),
+            _ => None,
+        }
     }
 }
 
@@ -67,7 +80,7 @@ pub(super) enum LeaderStatus {
     Winner(OwnerId),
     /// No owner can have a majority.
     Nobody,
-    /// Too few nodes answered.
+    /// Somebody may lead: too few nodes can tell, or the leader is being revoked.
     Unclear,
 }
 
@@ -77,6 +90,8 @@ impl LeaderStatus {
         let of = |owner: OwnerId| answers().filter(move |answer| answer.owner == Some(owner));
         let mut owners = answers().filter_map(|answer| answer.owner);
         match owners.find(|&owner| of(owner).count() >= view.quorum.size()) {
+            // A revoked leader may not have noticed it yet.
+            Some(owner) if owner.is_tombstone() => Self::Unclear,
             Some(owner) => Self::led_by(owner, of(owner)),
             None if view.is_held_by_nobody() => Self::Nobody,
             None => Self::Unclear,

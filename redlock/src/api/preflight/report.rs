@@ -19,12 +19,14 @@ pub struct Report {
     findings: Vec<Finding>,
     /// What else keeps nodes from granting, such as quarantines.
     obstacles: Vec<Obstacle>,
+    /// Why a new client would refuse to start.
+    start_error: Option<String>,
 }
 
 impl Report {
     pub(super) fn new(quorum: Quorum, looked: &[NodeAnswer], findings: Vec<Finding>) -> Self {
         let nodes = looked.iter().map(|looked| Arc::clone(&looked.address)).collect();
-        Self { quorum, nodes, findings, obstacles: Vec::new() }
+        Self { quorum, nodes, findings, obstacles: Vec::new(), start_error: None }
     }
 
     /// Adds a finding from elsewhere, about one of these nodes or all of them together.
@@ -34,6 +36,10 @@ impl Report {
 
     pub(crate) fn hindered_by(self, obstacles: Vec<Obstacle>) -> Self {
         Self { obstacles, ..self }
+    }
+
+    pub(crate) fn with_start_error(self, start_error: Option<String>) -> Self {
+        Self { start_error, ..self }
     }
 
     /// Keeps only the findings about this node.
@@ -46,7 +52,8 @@ impl Report {
     /// nodes and their clocks.
     pub fn readiness(&self) -> Readiness {
         let found = self.findings.iter().filter_map(Obstacle::found);
-        Readiness::new(self.quorum, found.chain(self.obstacles.iter().cloned()))
+        let readiness = Readiness::new(self.quorum, found.chain(self.obstacles.iter().cloned()));
+        Readiness { start_error: self.start_error.clone(), ..readiness }
     }
 
     /// How many nodes were checked, and how many must grant.

@@ -275,10 +275,15 @@ impl Core {
 
     /// The least remaining time of a lease. `None`: the lease is gone, or nobody can tell.
     pub(super) async fn remaining(&self, lease: i64, until: Instant) -> Option<Duration> {
+        self.time_to_live(lease, until).await.ok()?
+    }
+
+    /// As `remaining`, for callers that must tell a lease that is gone (`None`) from a failed request.
+    pub(super) async fn time_to_live(&self, lease: i64, until: Instant) -> Result<Option<Duration>> {
         let request =
             move |client: Client| async move { client.lease_client().time_to_live(lease, None).await };
-        let answer = self.ensemble.call(until, request).await.ok()?;
-        u64::try_from(answer.ttl()).ok().map(Duration::from_secs)
+        let answer = self.ensemble.call(until, request).await.map_err(Failure::harmless)?;
+        Ok(u64::try_from(answer.ttl()).ok().map(Duration::from_secs))
     }
 
     pub(super) fn was_held(&self, name: &LockName) -> bool {

@@ -6,33 +6,44 @@ use etcd_client::{Client, GetOptions};
 
 use super::core::Core;
 use super::failure::{Failure, Result};
-use super::keys;
+use super::{EtcdNode, LOOK_LIMIT, keys};
 use crate::id::{Instant, LockName};
+use crate::node::{NamePage, NodeFuture};
 
 /// How many keys one answer may have. An answer has a limited size.
 const STEP: i64 = 2_000;
 
+impl EtcdNode {
+    /// The page that begins with this key. Its timeout begins when it is requested.
+    pub(super) fn page(self: Arc<Self>, from: Vec<u8>) -> NodeFuture<NamePage> {
+        Box::pin(async move {
+            let until = self.core.env.now().saturating_add(LOOK_LIMIT);
+            let (names, next) =
+                Arc::clone(&self).run(None, until, |core, until| core.names(from, until)).await?;
+            Ok(NamePage::new(names, next.map(|from| self.page(from))))
+        })
+    }
+}
+
 impl Core {
-    pub(super) async fn list(self: Arc<Self>, until: Instant) -> Result<Vec<LockName>> {
-        let mut from = keys::listed(&self.prefix);
-        let mut end = from.clone();
+    /// The names of one page, and the first key of the next one.
+    async fn names(
+        self: Arc<Self>,
+        from: Vec<u8>,
+        until: Instant,
+    ) -> Result<(Vec<LockName>, Option<Vec<u8>>)> {
+        let mut end = keys::listed(&self.prefix);
         // The lead ends with a colon, so this is the key behind all that begin with it.
         if let Some(last) = end.last_mut() {
             *last += 1;
         }
-        let mut names = Vec::new();
-        loop {
-            let request = |client: Client| {
-                let options = GetOptions::new().with_range(end.clone()).with_limit(STEP).with_keys_only();
-                let from = from.clone();
-                async move { client.kv_client().get(from, Some(options)).await }
-            };
-            let answer = self.ensemble.call(until, request).await.map_err(Failure::harmless)?;
-            names.extend(answer.kvs().iter().filter_map(|key| keys::name_of(&self.prefix, key.key())));
-            match answer.kvs().last().filter(|_| answer.more()) {
-                Some(last) => from = [last.key(), b"\0"].concat(),
-                None => return Ok(names),
-            }
-        }
+        let request = |client: Client| {
+            let options = GetOptions::new().with_range(end.clone()).with_limit(STEP).with_keys_only();
+            let from = from.clone();
+            async move { client.kv_client().get(from, Some(options)).await }
+        };
+        let answer = self.ensemble.call(until, request).await.map_err(Failure::harmless)?;
+        let names = answer.kvs().iter().filter_map(|key| keys::name_of(&self.prefix, key.key())).collect();
+        Ok((names, answer.kvs().last().filter(|_| answer.more()).map(|last| [last.key(), b"\0"].concat())))
     }
 }

@@ -126,7 +126,7 @@ impl Core {
                 None | Some(0) => Duration::ZERO,
                 // It comes in whole seconds, rounded down.
                 Some(lease) => {
-                    self.remaining(lease, until).await.unwrap_or_default() + Duration::from_secs(1)
+                    self.time_to_live(lease, until).await?.unwrap_or_default() + Duration::from_secs(1)
                 }
             };
             let mut made = request.grant(left.max(request.ttl)).await?;
@@ -145,7 +145,7 @@ impl Core {
         let NameState { lock, counter, said, .. } = self.look(&keys, until).await?;
         let remaining = match lock.as_ref().map(|lock| lock.lease) {
             None | Some(0) => None,
-            Some(lease) => self.remaining(lease, until).await,
+            Some(lease) => Some(self.time_to_live(lease, until).await?.unwrap_or_default()),
         };
         let look =
             Inspection::new(lock.is_some(), remaining).with_counter(counter.map(|counter| counter.value));

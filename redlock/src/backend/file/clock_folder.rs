@@ -12,9 +12,17 @@ use super::machine::{FOLDER, Machine};
 use crate::backend::shared::failure::Failure;
 use crate::node::NodeErrorKind;
 
-/// Finds the folder of this clock, which need not exist yet. Folders of other clocks are removed if no
-/// process uses them, and are an error otherwise. The caller must have locked the whole directory.
-pub(super) fn find(root: &Path, machine: &Machine, file_system: FileSystem) -> Result<PathBuf> {
+/// The folders of a directory of locks.
+pub(super) struct Folders {
+    /// The folder of this clock, which need not exist yet.
+    pub(super) own: PathBuf,
+    /// Folders of other clocks that no process uses.
+    pub(super) abandoned: Vec<PathBuf>,
+}
+
+/// Finds the folder of this clock. A folder of another clock is an error if a process uses it. The caller must have
+/// locked the whole directory.
+pub(super) fn find(root: &Path, machine: &Machine, file_system: FileSystem) -> Result<Folders> {
     let own = root.join(machine.folder());
     let (mut used, mut unused) = (Vec::new(), Vec::new());
     for entry in fs::read_dir(root).map_err(cannot_io("read", root))? {
@@ -32,10 +40,8 @@ pub(super) fn find(root: &Path, machine: &Machine, file_system: FileSystem) -> R
         [only] if is_ours(only) => only.clone(),
         [other, ..] => return Err(foreign(root, other)),
     };
-    for path in unused.iter().filter(|path| **path != found) {
-        fs::remove_dir_all(path).map_err(cannot_io("remove", path))?;
-    }
-    Ok(found)
+    unused.retain(|path| *path != found);
+    Ok(Folders { own: found, abandoned: unused })
 }
 
 /// Whether a process has the locks in this folder open.

@@ -27,7 +27,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use super::clock_folder;
+use super::clock_folder::{self, Folders};
 use super::failure::{Result, cannot, cannot_io, damaged};
 use super::file_system::FileSystem;
 use super::machine::Machine;
@@ -46,6 +46,27 @@ pub(super) const LEAD: u64 = 60_000_000;
 pub(super) struct Root {
     pub(super) path: PathBuf,
     pub(super) may_be_created: bool,
+}
+
+impl Root {
+    /// How long the directory lasts, for preflight.
+    pub(super) fn lifetime(&self) -> Result<FindingKind> {
+        let path = self.path.canonicalize().map_err(cannot_io("open", &self.path))?;
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        let directory = open(&path, flags, Mode::empty()).map_err(cannot("open", &path))?;
+        let user = stat(path.join("lock")).or_else(|_| fstat(&directory)).map_or(0, |found| found.st_uid);
+        // As sd_booted(3) tells it.
+        let has_logind = Path::new("/run/systemd/system").is_dir();
+        Ok(FileSystem::of(&directory, &path)?.lifetime(&path, user, has_logind))
+    }
+}
+
+/// Why a directory is opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Access {
+    /// For queries. Nothing is created, changed or removed.
+    Read,
+    Write,
 }
 
 /// An open directory.
@@ -70,13 +91,17 @@ pub(super) struct OpenDirectory {
     alive: File,
     /// This lock keeps systemd-tmpfiles from removing old files.
     _directory: OwnedFd,
-    file_system: FileSystem,
 }
 
 impl OpenDirectory {
     /// Opens the directory, or creates it if that is allowed. Makes sure that nobody uses it with another
-    /// clock. This may block for long.
-    pub(super) fn open(root: &Root, machine: Option<&Machine>, wall: u64) -> Result<Self> {
+    /// clock. This may block for long. `None` only for [`Access::Read`]: no lock was taken here with this clock.
+    pub(super) fn open(
+        root: &Root,
+        machine: Option<&Machine>,
+        wall: u64,
+        access: Access,
+    ) -> Result<Option<Self>> {
         let Root { path: root, may_be_created } = root;
         let machine = match machine {
             Some(machine) => machine.clone(),
@@ -105,8 +130,26 @@ impl OpenDirectory {
         // A failure does not matter: the lock only guards against tidying up.
         let _ = flock(&directory, FlockOperation::NonBlockingLockShared);
 
+        let exists = |path: PathBuf| path.try_exists().map_err(cannot_io("look at", &path));
+        if access == Access::Read && !exists(root.join("lock"))? {
+            // A client could not begin to use the directory without this permission.
+            rustix::fs::access(root, rustix::fs::Access::WRITE_OK).map_err(cannot("write", root))?;
+            return Ok(None);
+        }
         let _lock = lock_whole(root, mode)?;
-        let folder = clock_folder::find(root, &machine, file_system)?;
+        let Folders { own: folder, abandoned } = clock_folder::find(root, &machine, file_system)?;
+        match access {
+            // The floor is written last.
+            Access::Read if !exists(folder.join("floor"))? || !exists(folder.join("locks"))? => {
+                return Ok(None);
+            }
+            Access::Read => {}
+            Access::Write => {
+                abandoned
+                    .iter()
+                    .try_for_each(|path| fs::remove_dir_all(path).map_err(cannot_io("remove", path)))?;
+            }
+        }
         make_folder(&folder, mode)?;
         make_folder(&folder.join("new"), mode)?;
         let is_empty = make_folder(&folder.join("locks"), mode)?;
@@ -138,11 +181,12 @@ impl OpenDirectory {
             sweep: Mutex::new(None),
             alive,
             _directory: directory,
-            file_system,
         };
-        place.clear_new();
-        place.raise_mark(wall)?;
-        Ok(place)
+        if access == Access::Write {
+            place.clear_new();
+            place.raise_mark(wall)?;
+        }
+        Ok(Some(place))
     }
 
     /// Whether others find these locks. The directory may have been removed, replaced or moved away.
@@ -154,14 +198,6 @@ impl OpenDirectory {
             _ => false,
         };
         !is_gone && fstat(&self.locks).is_ok_and(|locks| locks.st_nlink > 0)
-    }
-
-    /// How long the directory lasts, for preflight.
-    pub(super) fn lifetime(&self) -> FindingKind {
-        let path = self.root.canonicalize().unwrap_or_else(|_| self.root.clone());
-        let user = fstat(&self.alive).map_or(0, |alive| alive.st_uid);
-        // As sd_booted(3) tells it.
-        self.file_system.lifetime(&path, user, Path::new("/run/systemd/system").is_dir())
     }
 
     pub(super) fn mark(&self) -> u64 {

@@ -2,12 +2,13 @@
 
 use std::sync::{Arc, Mutex};
 
+use rustix::io::Errno;
 use tokio::sync::oneshot;
 
 use super::LEAD;
 use super::carry::carried;
-use super::directory::{OpenDirectory, Root};
-use super::failure::Result;
+use super::directory::{Access, OpenDirectory, Root};
+use super::failure::{Result, cannot};
 use super::machine::Machine;
 use crate::backend::shared::failure::Failure;
 use crate::backend::shared::lock;
@@ -41,21 +42,43 @@ impl LazyDirectory {
     /// Returns the open directory. All who find it closed wait for one attempt to open it. After a failure
     /// the next caller tries again.
     pub(super) async fn place(self: &Arc<Self>) -> Result<Arc<OpenDirectory>> {
-        if let Some(place) = self.opened() {
-            return Ok(place);
-        }
-        let opening = Arc::clone(self);
-        carried(&*self.env, async move { opening.open().await }).await.unwrap_or_else(|| Err(ended()))
+        self.open_for(Access::Write).await?.ok_or_else(|| cannot("use", &self.root.path)(Errno::NOENT))
     }
 
-    async fn open(&self) -> Result<Arc<OpenDirectory>> {
+    /// As `place`, for a query. A node that only reads does not set the directory up, and gets `None` if it is unused.
+    pub(super) async fn for_query(self: &Arc<Self>) -> Result<Option<Arc<OpenDirectory>>> {
+        self.open_for(if self.root.may_be_created { Access::Write } else { Access::Read }).await
+    }
+
+    /// Whether a node that only reads finds no directory, or an unused one. Neither has any locks.
+    pub(super) async fn is_unused(self: &Arc<Self>) -> Result<bool> {
+        if self.root.may_be_created {
+            return Ok(false);
+        }
+        Ok(matches!(self.root.path.try_exists(), Ok(false)) || self.for_query().await?.is_none())
+    }
+
+    pub(super) fn root(&self) -> &Root {
+        &self.root
+    }
+
+    async fn open_for(self: &Arc<Self>, access: Access) -> Result<Option<Arc<OpenDirectory>>> {
+        if let Some(place) = self.opened() {
+            return Ok(Some(place));
+        }
+        let opening = Arc::clone(self);
+        carried(&*self.env, async move { opening.open(access).await }).await.unwrap_or_else(|| Err(ended()))
+    }
+
+    async fn open(&self, access: Access) -> Result<Option<Arc<OpenDirectory>>> {
         let _work = self.work.lock().await;
         if let Some(place) = self.opened() {
-            return Ok(place);
+            return Ok(Some(place));
         }
         let (root, machine, wall) = (self.root.clone(), self.machine.clone(), self.env.wall_micros());
-        let place = Arc::new(self.run(move || OpenDirectory::open(&root, machine.as_ref(), wall)).await?);
-        *lock(&self.place) = Some(Arc::clone(&place));
+        let place =
+            self.run(move || OpenDirectory::open(&root, machine.as_ref(), wall, access)).await?.map(Arc::new);
+        lock(&self.place).clone_from(&place);
         Ok(place)
     }
 
@@ -71,7 +94,7 @@ impl LazyDirectory {
 
     /// Reserves more counters in the background before the present ones are used up.
     pub(super) fn reserve_ahead(&self, place: &Arc<OpenDirectory>, wall: u64) {
-        if wall.saturating_add(LEAD / 4) < place.mark() {
+        if !self.root.may_be_created || wall.saturating_add(LEAD / 4) < place.mark() {
             return;
         }
         let Ok(work) = Arc::clone(&self.work).try_lock_owned() else { return };

@@ -194,9 +194,16 @@ impl Shard {
     pub(super) async fn inspect(self: Arc<Self>, name: LockName) -> Result<Inspection, NodeError> {
         let nobody = OwnerToken::from_bytes([0; OwnerToken::BYTES]);
         let mut vote = Vote::new(self, &name, nobody)?;
-        let answered = vote.run(Pipeline::default().get(&vote.main).get(&vote.auxiliary)).await?;
-        let [main, counter] = answered.answers.as_slice() else { return Err(vote.unexpected()) };
-        let (main, counter) = (vote.item(main)?, vote.item(counter)?);
+        let (counter, Look { main, is_marked, .. }) =
+            vote.look(Pipeline::default().get(&vote.auxiliary)).await?;
+        if !is_marked {
+            // This also has the marker read again. A missing item proves nothing after a flush.
+            let changed = vote.shard.unmarked(&vote.session, Effect::None);
+            if main.is_none() && vote.session.marker.marker().is_some() {
+                return Err(changed);
+            }
+        }
+        let counter = vote.item(&counter.ok_or_else(|| vote.unexpected())?)?;
         let counter = Counter::read(counter.as_ref()).map_err(|()| vote.no_counter())?;
         let look = Inspection::new(main.is_some(), main.as_ref().and_then(remaining))
             .with_counter(Some(counter.value).filter(|&value| value > 0));

@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use fred::util::redis_keyslot;
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
 use tokio::sync::Notify;
 
 use super::config::{RedisConfig, RedisConfigError};
@@ -23,8 +23,8 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Examination, ExtendRequest, FindingKind, Identity, Inspection,
-    Node, NodeError, NodeErrorKind, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
-    Watch,
+    NamePage, Node, NodeError, NodeErrorKind, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply,
+    RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 use map::{Map, View};
@@ -126,6 +126,16 @@ impl RedisClusterNode {
             )),
             View::Unknown(failure) => Err(failure.to_error(&self.address)),
         }
+    }
+
+    /// Joins the lists of the masters. `requests` has the next request of each master that is not finished.
+    fn next_page(self: Arc<Self>, mut requests: Vec<NodeFuture<NamePage>>) -> NodeFuture<NamePage> {
+        Box::pin(async move {
+            let Some(request) = requests.pop() else { return Ok(NamePage::new(Vec::new(), None)) };
+            let page = request.await.map_err(|error| self.failed(error))?;
+            requests.extend(page.next);
+            Ok(NamePage::new(page.names, Some(self.next_page(requests))))
+        })
     }
 
     fn master(&self, map: &Map, slot: u16) -> Result<Arc<RedisNode>, NodeError> {
@@ -243,10 +253,14 @@ impl Node for RedisClusterNode {
     }
 
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
+        Box::pin(async move { self.list_pages().await?.into_all().await })
+    }
+
+    fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
         Box::pin(async move {
-            let map = self.map()?;
-            let lists = try_join_all(map.masters().iter().map(|master| Arc::clone(master).list())).await;
-            Ok(lists.map_err(|error| self.failed(error))?.concat())
+            let masters =
+                self.map()?.masters().iter().map(|master| Arc::clone(master).list_pages()).collect();
+            self.next_page(masters).await
         })
     }
 

@@ -1,47 +1,68 @@
 //! Finds the locks of a server, for [`Node::list`](crate::node::Node::list).
 
+use std::sync::Arc;
+
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 
 use super::config::RedisConfig;
 use super::connection::Connection;
 use super::failure::not_redis;
-use super::{acl, keys};
+use super::link::Session;
+use super::{RedisNode, acl, keys};
 use crate::backend::shared::failure::Failure;
 use crate::id::LockName;
-use crate::node::NodeErrorKind;
+use crate::node::{NamePage, NodeErrorKind, NodeFuture};
 
 /// How many keys the server looks at in one step. It does nothing else meanwhile.
 const STEP: i64 = 1_000;
 
-/// The names whose keys are there. With an empty prefix every key could be that of a lock, so only names with a
-/// fencing counter are found.
-pub(super) async fn names(config: &RedisConfig, connection: &Connection) -> Result<Vec<LockName>, Failure> {
+pub(super) fn first_page(node: Arc<RedisNode>) -> NodeFuture<NamePage> {
+    Box::pin(async move {
+        let session = node.session()?;
+        page(node, session, Value::from("0")).await
+    })
+}
+
+/// All pages use one session, because a cursor means nothing to another server process.
+fn page(node: Arc<RedisNode>, session: Arc<Session>, cursor: Value) -> NodeFuture<NamePage> {
+    Box::pin(async move {
+        let scanned = scan(&node.shared.config, &session.connection, cursor).await;
+        let (names, next) = scanned.map_err(|failure| failure.to_error(&node.address))?;
+        // SCAN does not show a flush. A probe returns no ceiling if the marker has changed.
+        if next.is_none() && session.marker.stored().is_some() && node.look(&session).await?.ceiling.is_none()
+        {
+            return Err(node.unmarked());
+        }
+        Ok(NamePage::new(names, next.map(|cursor| page(node, session, cursor))))
+    })
+}
+
+/// The names of one step, and the next cursor. With an empty prefix every key could be that of a lock, so only names
+/// with a fencing counter are found.
+async fn scan(
+    config: &RedisConfig,
+    connection: &Connection,
+    cursor: Value,
+) -> Result<(Vec<LockName>, Option<Value>), Failure> {
     let has_prefix = !config.prefix.is_empty();
     let pattern = if has_prefix { acl::main_keys(&config.prefix) } else { acl::auxiliary_keys() };
     let name_of = |key: &[u8]| {
         let main = if has_prefix { key } else { keys::main_of(key)? };
         keys::name_of(&config.prefix, main)
     };
-    let (mut names, mut cursor) = (Vec::new(), Value::from("0"));
-    loop {
-        let arguments = vec![
-            cursor,
-            "MATCH".into(),
-            (&*pattern).into(),
-            "COUNT".into(),
-            STEP.into(),
-            "TYPE".into(),
-            "string".into(),
-        ];
-        let answer = connection.command("SCAN", arguments).await.map_err(with_right)?;
-        let (next, keys) = step(&answer).ok_or_else(|| not_redis("its answer to SCAN makes no sense"))?;
-        names.extend(keys.filter_map(name_of));
-        if next == b"0" {
-            return Ok(names);
-        }
-        cursor = Value::from(next);
-    }
+    let arguments = vec![
+        cursor,
+        "MATCH".into(),
+        (&*pattern).into(),
+        "COUNT".into(),
+        STEP.into(),
+        "TYPE".into(),
+        "string".into(),
+    ];
+    let answer = connection.command("SCAN", arguments).await.map_err(with_right)?;
+    let (next, keys) = step(&answer).ok_or_else(|| not_redis("its answer to SCAN makes no sense"))?;
+    Ok((keys.filter_map(name_of).collect(), (next != b"0").then(|| Value::from(next))))
 }
 
 /// The next cursor, and the keys that were found.

@@ -1,5 +1,6 @@
-//! Asks nodes about themselves and about names, and changes their markers: what is no round.
+//! Asks nodes about themselves and about names, and changes their markers: all requests outside of rounds.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,56 +8,78 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
 use super::{Answered, Driver};
+use crate::env::Env;
 use crate::id::LockName;
 use crate::node::{
     Identity, Inspection, MarkRequest, NodeError, NodeErrorKind, NodeFuture, Reply, RevokeRequest,
 };
-use crate::protocol::NodeSet;
+
+/// How often the timeout of one request begins again because the caller was not running.
+const MAX_RESTARTS: usize = 2;
+/// Bounds the list of a server whose cursor never ends. A billion keys of Redis fit.
+const MAX_PAGES: usize = 1_000_000;
 
 impl Driver {
     /// Asks these nodes who they are.
     pub(crate) async fn survey(
         &self,
         nodes: impl IntoIterator<Item = usize>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Vec<Answered<Identity>> {
         let probes = nodes.into_iter().map(|index| (index, Arc::clone(&self.nodes[index]).probe()));
-        self.ask_each(probes, patience).await
+        self.ask_each(probes, timeout).await
     }
 
     /// Looks at a name on every node, until `is_enough` of what has been answered; the answers are in no order.
     pub(crate) async fn inspect(
         &self,
         name: &LockName,
-        patience: Duration,
+        timeout: Duration,
         is_enough: impl Fn(&[Answered<Inspection>]) -> bool,
     ) -> Vec<Answered<Inspection>> {
         let looks = self.nodes.iter().map(|node| Arc::clone(node).inspect(name.clone())).enumerate();
-        self.ask_until(looks, patience, is_enough).await
+        self.ask_until(looks, timeout, is_enough).await
     }
 
-    /// Asks every node for the names that somebody may have there.
-    pub(crate) async fn list(&self, patience: Duration) -> Vec<Answered<Vec<LockName>>> {
-        let lists = self.nodes.iter().map(|node| Arc::clone(node).list()).enumerate();
-        self.ask_each(lists, patience).await
+    /// Asks a node for the names that somebody may have there. The timeout applies to each page.
+    pub(crate) async fn list(&self, node: usize, timeout: Duration) -> Result<BTreeSet<LockName>, NodeError> {
+        if self.was_left_by_fork() {
+            return Err(self.left_with_parent(node));
+        }
+        let address = &self.addresses[node];
+        let (mut names, mut request) = (BTreeSet::new(), Arc::clone(&self.nodes[node]).list_pages());
+        for _ in 0..MAX_PAGES {
+            let page = reply_within(&*self.env, address, timeout, request).await?;
+            names.extend(page.names);
+            let Some(next) = page.next else { return Ok(names) };
+            request = next;
+        }
+        let detail = format!("its list has not ended after {MAX_PAGES} pages");
+        Err(NodeError::without_effect(address, NodeErrorKind::Protocol, detail))
     }
 
-    /// Has every node revoke an owner.
-    pub(crate) async fn revoke(&self, request: &RevokeRequest, patience: Duration) -> Vec<Answered<Reply>> {
-        let calls = self.nodes.iter().map(|node| Arc::clone(node).revoke(request.clone())).enumerate();
-        self.ask_each(calls, patience).await
+    /// Asks these nodes to revoke an owner.
+    pub(crate) async fn revoke(
+        &self,
+        nodes: Vec<usize>,
+        request: &RevokeRequest,
+        timeout: Duration,
+    ) -> Vec<Answered<Reply>> {
+        let calls =
+            nodes.into_iter().map(|node| (node, Arc::clone(&self.nodes[node]).revoke(request.clone())));
+        self.ask_each(calls, timeout).await
     }
 
     /// Changes markers, each with its own request; returns why those were not changed that were not.
     pub(crate) async fn mark(
         &self,
         requests: impl IntoIterator<Item = (usize, MarkRequest)>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Vec<NodeError> {
         let marks = requests
             .into_iter()
             .map(|(index, request)| (index, Arc::clone(&self.nodes[index]).mark(request)));
-        self.ask_each(marks, patience).await.into_iter().filter_map(|(_, answer)| answer.err()).collect()
+        self.ask_each(marks, timeout).await.into_iter().filter_map(|(_, answer)| answer.err()).collect()
     }
 
     /// Why a forked child cannot ask this node.
@@ -69,44 +92,59 @@ impl Driver {
     async fn ask_each<T>(
         &self,
         calls: impl Iterator<Item = (usize, NodeFuture<T>)>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Vec<Answered<T>> {
-        self.ask_until(calls, patience, |_| false).await
+        self.ask_until(calls, timeout, |_| false).await
     }
 
     async fn ask_until<T>(
         &self,
         calls: impl Iterator<Item = (usize, NodeFuture<T>)>,
-        patience: Duration,
+        timeout: Duration,
         is_enough: impl Fn(&[Answered<T>]) -> bool,
     ) -> Vec<Answered<T>> {
         if self.was_left_by_fork() {
             return calls.map(|(node, _)| (node, Err(self.left_with_parent(node)))).collect();
         }
-        let limit = self.env.sleep_until(self.env.now().saturating_add(patience));
-        let mut silent = NodeSet::default();
-        let asked = calls.map(|(node, call)| {
-            silent.insert(node);
-            async move { (node, call.await) }
-        });
-        let mut requests: FuturesUnordered<_> = asked.collect();
-        let mut requests = std::pin::pin!(requests.by_ref().take_until(limit));
+        let ask = |(node, call): (usize, NodeFuture<T>)| async move {
+            (node, reply_within(&*self.env, &self.addresses[node], timeout, call).await)
+        };
+        let mut requests: FuturesUnordered<_> = calls.map(ask).collect();
         let mut answers = Vec::new();
         while let Some(answer) = requests.next().await {
-            silent.remove(answer.0);
             answers.push(answer);
             if is_enough(&answers) {
-                return answers;
+                break;
             }
-        }
-        let detail = format!("no answer within {patience:.1?}");
-        for node in (0..self.nodes.len()).filter(|&node| silent.contains(node)) {
-            let address = &self.addresses[node];
-            answers.push((
-                node,
-                Err(NodeError::with_unknown_effect(address, NodeErrorKind::Timeout, detail.clone())),
-            ));
         }
         answers
     }
+}
+
+/// Waits for the reply to one request. The timeout begins with the first poll, which sends the request.
+///
+/// A reply that has arrived beats the timer. If the caller was blocked or the process stood still, the timeout begins
+/// again: the reply may still be in the socket, or the next step of the request may not have been sent.
+pub(crate) async fn reply_within<T>(
+    env: &dyn Env,
+    address: &Arc<str>,
+    timeout: Duration,
+    request: NodeFuture<T>,
+) -> Result<T, NodeError> {
+    // A task that has used up Tokio's budget would otherwise see the timer, but not the reply.
+    let mut request = tokio::task::unconstrained(request);
+    for _ in 0..=MAX_RESTARTS {
+        let deadline = env.now().saturating_add(timeout);
+        tokio::select! {
+            biased;
+            reply = &mut request => return reply,
+            () = env.sleep_until(deadline) => {}
+        }
+        let was_blocked = env.now().saturating_since(deadline) > timeout / 10;
+        if !was_blocked {
+            break;
+        }
+    }
+    let detail = format!("no answer within {timeout:.1?}");
+    Err(NodeError::with_unknown_effect(address, NodeErrorKind::Timeout, detail))
 }

@@ -26,7 +26,10 @@ fn of<const N: usize>(nodes: usize, obstacles: [Obstacle; N]) -> Readiness {
 fn it_says_how_many_nodes_are_needed_and_which_stand_in_the_way() {
     let shown = |readiness: Readiness| readiness.to_string();
     assert_eq!(quarantined(2, 12).to_string(), "10.0.0.2 is in quarantine for another 12 s");
-    assert_eq!(shown(of(1, [quarantined(2, 12)])), "10.0.0.2 is in quarantine for another 12 s");
+    assert_eq!(
+        shown(of(1, [quarantined(2, 12)])),
+        "10.0.0.2 is in quarantine for another 12 s; if this server is new, `redlock init` ends the wait"
+    );
     assert_eq!(
         shown(of(5, [refuses(3), refuses(4), refuses(5)])),
         "3 of 5 nodes are needed, 2 answer: 10.0.0.3, 10.0.0.4 and 10.0.0.5 refuse connections"

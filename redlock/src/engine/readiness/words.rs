@@ -11,9 +11,17 @@ impl fmt::Display for Readiness {
         let (nodes, size, granting) = (self.quorum.nodes(), self.quorum.size(), self.granting());
         if self.is_ready() {
             let s = if size == 1 { "is" } else { "are" };
-            return write!(f, "{granting} of {nodes} nodes can grant, and {size} {s} needed");
+            return match nodes {
+                1 => f.write_str("the only node can grant"),
+                _ => write!(f, "{granting} of {nodes} nodes can grant, and {size} {s} needed"),
+            };
         }
-        if nodes > 1 {
+        if let Some(error) = &self.start_error {
+            return write!(f, "clients refuse to start: {error}");
+        }
+        if !self.pending.is_empty() {
+            write!(f, "{size} of {nodes} nodes are needed, {} cannot grant: ", self.obstacles.len())?;
+        } else if nodes > 1 {
             let is_silent = |one: &Obstacle| {
                 matches!(&one.kind, ObstacleKind::Failed(error) if matches!(
                     error.kind,
@@ -41,9 +49,19 @@ impl fmt::Display for Readiness {
         }
         match self.ready_in() {
             // With a single group, a quarantine has already said how long it takes.
-            Some(left) if groups.len() > 1 => write!(f, "; locks can be had again in {}", WholeSeconds(left)),
-            _ => Ok(()),
+            Some(left) if groups.len() > 1 => {
+                write!(f, "; locks can be had again in {}", WholeSeconds(left))?
+            }
+            _ => {}
         }
+        let is_fresh = |one: &Obstacle| {
+            matches!(one.kind, ObstacleKind::Quarantined { .. } | ObstacleKind::Unmarked { forgot: false })
+        };
+        if granting == 0 && self.obstacles.iter().all(is_fresh) {
+            let servers = if nodes == 1 { "this server is" } else { "these servers are" };
+            write!(f, "; if {servers} new, `redlock init` ends the wait")?;
+        }
+        Ok(())
     }
 }
 
@@ -76,13 +94,9 @@ impl fmt::Display for Words<'_> {
                 write!(f, " {is} in quarantine for another {}", WholeSeconds(*left))
             }
             ObstacleKind::Unmarked { forgot } => {
-                let what = match (forgot, are_many) {
-                    (true, false) => "has lost its memory: its quarantine begins",
-                    (true, true) => "have lost their memory: their quarantines begin",
-                    (false, false) => "is new or was flushed: its quarantine begins",
-                    (false, true) => "are new or were flushed: their quarantines begin",
-                };
-                write!(f, " {what} with the next client")
+                let was = if are_many { "were" } else { "was" };
+                let what = if *forgot { format!("{was} restarted") } else { format!("{is} new") };
+                write!(f, " {what} or flushed, so the first client must wait for maxExpiration")
             }
         }
     }

@@ -1,0 +1,175 @@
+//! Rules that all queries share: unknown is never "free", readers write nothing, and they agree with `run`.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisFleet};
+use redlock::{Locks, LocksBuilder, Occupancy};
+
+use crate::support::{Sandbox, finish, fleet, on, redlock};
+
+const READERS: [&[&str]; 5] =
+    [&["status", "a"], &["list"], &["observe", "--once", "a"], &["nodes", "status"], &["doctor"]];
+
+fn client(urls: Vec<String>) -> LocksBuilder {
+    // The timeout is for busy machines.
+    Locks::builder().nodes(urls).node_timeout(Duration::from_secs(5))
+}
+
+fn allow_scan(fleet: &RedisFleet) {
+    for server in fleet {
+        server.command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap();
+    }
+}
+
+#[test]
+fn nodes_that_have_lost_their_data_do_not_prove_that_a_lock_is_free() {
+    let fleet = fleet(3);
+    allow_scan(&fleet);
+    for server in fleet.iter().take(2) {
+        server.command(&["FLUSHALL"]).unwrap();
+    }
+    finish(on(&fleet, &["status", "a"])).exits(69).prints("a: unknown, somebody may hold it");
+    assert_eq!(finish(on(&fleet, &["list"])).exits(69).reports("restarted or flushed").stdout, "");
+    assert_eq!(finish(on(&fleet, &["list", "--json"])).exits(69).json()["complete"], false);
+    finish(on(&fleet, &["observe", "--once", "a"])).exits(69).prints("unknown: ");
+    finish(on(&fleet, &["revoke", "a"])).exits(69).reports("restarted or flushed");
+}
+
+#[tokio::test]
+async fn a_connected_reader_notices_a_flush_with_its_next_query() {
+    let (redis, memcached) = (RedisFleet::start(1).unwrap(), MemcachedServer::start().unwrap());
+    allow_scan(&redis);
+    let mut readers = Vec::new();
+    for urls in [redis.urls(), vec![memcached.url()]] {
+        finish(redlock(["init", "--yes", "--nodes", &urls[0]])).exits(0);
+        let reader = client(urls).inspector().await.unwrap();
+        assert_eq!(reader.look("a").await.unwrap().occupancy(), Occupancy::Vacant);
+        readers.push(reader);
+    }
+    let lister = client(redis.urls()).inspector().await.unwrap();
+    assert!(lister.list().await.unwrap().is_empty());
+    redis.server(0).command(&["FLUSHALL"]).unwrap();
+    memcached.talk("flush_all\r\n", "OK\r\n").unwrap();
+    assert_eq!(lister.list().await.unwrap_err().listed, 0);
+    for reader in readers {
+        assert_eq!(reader.look("a").await.unwrap().occupancy(), Occupancy::Unknown, "{reader:?}");
+    }
+}
+
+#[test]
+fn readers_write_nothing_to_new_redis_servers() {
+    let fleet = RedisFleet::start(3).unwrap();
+    allow_scan(&fleet);
+    for reader in READERS {
+        let ran = finish(on(&fleet, reader));
+        assert!(matches!(ran.code, Some(0 | 1 | 69)), "{ran}");
+        assert!(fleet.all_keys().unwrap().iter().all(Vec::is_empty), "{reader:?}");
+    }
+}
+
+fn contents(path: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
+    let below = fs::read_dir(path).into_iter().flatten().flat_map(|entry| contents(&entry.unwrap().path()));
+    below.chain([(path.to_owned(), fs::read(path).ok())]).collect()
+}
+
+#[test]
+fn readers_leave_a_missing_an_empty_and_a_used_directory_unchanged() {
+    let sandbox = Sandbox::new();
+    let assert_unchanged = || {
+        let before = contents(&sandbox.path(""));
+        for reader in READERS {
+            finish(redlock(reader).env("REDLOCK_NODES", sandbox.nodes()));
+            assert_eq!(contents(&sandbox.path("")), before, "{reader:?}");
+        }
+        finish(sandbox.redlock("list", &[])).exits(0).prints("No lock is held.");
+    };
+    assert_unchanged();
+    fs::create_dir(sandbox.path("locks")).unwrap();
+    assert_unchanged();
+    assert!(sandbox.is_free("a"));
+    assert_unchanged();
+}
+
+#[test]
+fn status_does_not_promise_locks_where_run_refuses_to_start() {
+    let fleet = fleet(3);
+    for server in &fleet {
+        server.command(&["CONFIG", "SET", "maxmemory", "100mb"]).unwrap();
+        server.command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).unwrap();
+    }
+    finish(on(&fleet, &["run", "a", "true"])).exits(78);
+    finish(on(&fleet, &["status"])).prints("No lock can be acquired now: clients refuse to start: ");
+    assert_eq!(finish(on(&fleet, &["doctor", "--json"])).json()["readiness"]["ready"], false);
+}
+
+#[test]
+fn a_semaphore_in_use_is_found_by_its_name() {
+    let sandbox = Sandbox::new();
+    let locks = client(vec![sandbox.nodes()]).build_blocking().unwrap();
+    let permit = locks.semaphore("import", 3).acquire().unwrap();
+    let slot = permit.slot();
+    finish(sandbox.redlock("status", &["import"]))
+        .exits(0)
+        .prints("import: a semaphore with 1 permit in use")
+        .prints(&format!("import (slot {slot}): held by "));
+    finish(sandbox.redlock("revoke", &["import"])).exits(64).reports(&format!("add --slot {slot}"));
+}
+
+#[test]
+fn a_revoked_name_can_be_acquired_at_once_on_every_store() {
+    let (redis, memcached) = (RedisFleet::start(3).unwrap(), MemcachedServer::start().unwrap());
+    let (etcd, sandbox) = (EtcdEnsemble::start(1).unwrap(), Sandbox::new());
+    std::thread::scope(|scope| {
+        for urls in [redis.urls(), vec![memcached.url()], vec![etcd.url()], vec![sandbox.nodes()]] {
+            scope.spawn(move || {
+                let holder = client(urls.clone()).init_blocking().unwrap();
+                let operator = client(urls).build_blocking().unwrap();
+                let guard = holder.lock("a").ttl(Duration::from_secs(5)).acquire().unwrap();
+                assert!(operator.revoke("a").unwrap().is_some() && !guard.is_valid(), "{operator:?}");
+                assert!(operator.lock("a").try_acquire().unwrap().is_some(), "{operator:?}");
+            });
+        }
+    });
+}
+
+#[test]
+fn a_list_may_take_longer_than_the_timeout_of_one_page() {
+    let fleet = fleet(1);
+    allow_scan(&fleet);
+    let fill = "for i = 1, 50000 do redis.call('SET', 'other:' .. i, '') end";
+    fleet.server(0).command(&["EVAL", fill, "0"]).unwrap();
+    let locks = client(fleet.urls()).build_blocking().unwrap();
+    let _guard = locks.lock("a").acquire().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let reader = runtime.block_on(client(fleet.urls()).inspector()).unwrap();
+    // The next page is requested only when the list is polled, so fifty pages take more than ten seconds.
+    let mut list = Box::pin(reader.list());
+    let slowly = std::future::poll_fn(|context| {
+        std::thread::sleep(Duration::from_millis(250));
+        list.as_mut().poll(context)
+    });
+    assert_eq!(runtime.block_on(slowly).unwrap().len(), 1);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn output_that_cannot_be_written_is_a_failure() {
+    let fleet = fleet(1);
+    allow_scan(&fleet);
+    let full = || File::options().write(true).open("/dev/full").unwrap();
+    let others = [
+        &["observe", "a"][..],
+        &["revoke", "a"],
+        &["init", "--yes"],
+        &["man"],
+        &["completions", "bash"],
+        &["--help"],
+    ];
+    for command in READERS.into_iter().chain(others) {
+        finish(on(&fleet, command).stdout(full())).exits(1).reports("cannot write the output: No space left");
+    }
+    finish(redlock(["status"]).stderr(full())).exits(78);
+}

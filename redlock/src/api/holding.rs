@@ -1,0 +1,70 @@
+//! Describes the holder of a lock for people.
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::api::election::describe_candidate;
+use crate::engine::holder::Holder;
+use crate::engine::look::Holding;
+
+impl Holding {
+    /// The holder in words, such as `web-3 pid 812 (nightly run)`. A leader is shown with its epoch and value.
+    /// `None` if the holder has left no description.
+    pub fn who(&self) -> Option<String> {
+        let holder = self.holder.as_ref()?;
+        let text = describe_candidate(&holder.text).unwrap_or_else(|| holder.text.clone());
+        Some(Holder { text, ..holder.clone() }.to_string())
+    }
+}
+
+impl fmt::Display for Holding {
+    /// For example `held by web-3 pid 812 for 4.2 s, 2.1 s left`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_revoked {
+            f.write_str("revoked")?;
+            if let Some(holder) = &self.holder {
+                write!(f, " by {holder}")?;
+            }
+            if let Some(ago) = self.held_for {
+                write!(f, " {} ago", Seconds(ago))?;
+            }
+            return write!(f, ", free in {}", Seconds(self.remaining.unwrap_or_default()));
+        }
+        match self.who() {
+            Some(holder) => write!(f, "held by {holder}")?,
+            None if self.is_own => f.write_str("held by this process")?,
+            None => f.write_str("held by somebody who does not say who")?,
+        }
+        if let Some(held_for) = self.held_for {
+            write!(f, " for {}", Seconds(held_for))?;
+        }
+        match self.remaining {
+            Some(remaining) => write!(f, ", {} left", Seconds(remaining)),
+            None => f.write_str(", without an end"),
+        }
+    }
+}
+
+/// Formats a duration for people: `4.2 s`, `3 min 5 s`, `2 h 10 min`, `5 d 3 h`.
+pub(crate) struct Seconds(pub(crate) Duration);
+
+impl fmt::Display for Seconds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = self.0.as_secs();
+        match seconds {
+            0..60 => write!(f, "{:.1} s", self.0.as_millis() as f64 / 1_000.0),
+            60..3_600 => write!(f, "{} min {} s", seconds / 60, seconds % 60),
+            3_600..86_400 => write!(f, "{} h {} min", seconds / 3_600, seconds / 60 % 60),
+            _ => write!(f, "{} d {} h", seconds / 86_400, seconds / 3_600 % 24),
+        }
+    }
+}
+
+#[test]
+fn times_are_for_people() {
+    let shown = |millis| Seconds(Duration::from_millis(millis)).to_string();
+    assert_eq!(
+        [2_140, 185_000, 7_800_000, 442_800_000].map(shown),
+        ["2.1 s", "3 min 5 s", "2 h 10 min", "5 d 3 h"]
+    );
+}

@@ -1,0 +1,44 @@
+//! A client that only reads.
+
+use crate::{InvalidName, Leader, LeaderError, ListError, LockView, Locks, Observer};
+
+/// A client for dashboards and scripts, from [`LocksBuilder::inspector`](crate::LocksBuilder::inspector).
+///
+/// It has the queries of [`Locks`], and takes no locks. Unlike `Locks` it never begins or ends the quarantine of a
+/// node, so wrong settings do no harm. Clones are cheap. All methods are cancel safe.
+#[derive(Debug, Clone)]
+pub struct Inspector(pub(crate) Locks);
+
+impl Inspector {
+    /// As [`Locks::look`].
+    ///
+    /// # Errors
+    /// [`InvalidName`] for a name that no lock can have.
+    pub async fn look(&self, name: impl AsRef<[u8]>) -> Result<LockView, InvalidName> {
+        self.0.look(name).await
+    }
+
+    /// As [`Locks::list`].
+    ///
+    /// # Errors
+    /// [`ListError`] if the list may be incomplete.
+    pub async fn list(&self) -> Result<Vec<LockView>, ListError> {
+        self.0.list().await
+    }
+
+    /// As [`Election::leader`](crate::Election::leader).
+    ///
+    /// # Errors
+    /// [`LeaderError`] if the leader is unknown.
+    pub async fn leader(&self, election: impl AsRef<[u8]>) -> Result<Option<Leader>, LeaderError> {
+        self.0.election(election).leader().await
+    }
+
+    /// As [`Election::observe`](crate::Election::observe).
+    ///
+    /// # Errors
+    /// [`InvalidName`] for a name that no lock can have.
+    pub fn observe(&self, election: impl AsRef<[u8]>) -> Result<Observer, InvalidName> {
+        self.0.election(election).observe()
+    }
+}

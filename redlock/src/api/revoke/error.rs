@@ -1,0 +1,68 @@
+//! Errors of a revocation.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::api::holding::Seconds;
+use crate::engine::look::in_one_line;
+use crate::id::{InvalidName, LockName};
+use crate::node::NodeError;
+
+/// The end of a lock was not confirmed. Its holder may still be acting.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum RevokeError {
+    /// The name cannot be used.
+    #[error(transparent)]
+    InvalidName(#[from] InvalidName),
+    /// A kind of node cannot revoke locks.
+    #[error("{node} cannot revoke locks; stop the process of the holder instead")]
+    Unsupported {
+        /// The address of the node.
+        node: Arc<str>,
+    },
+    /// The holder uses another library, and would not notice.
+    #[error(
+        "{name} is held by a client of another library, which cannot be told to stop; its lock ends when it stops renewing it"
+    )]
+    Foreign {
+        /// The lock.
+        name: LockName,
+    },
+    /// Too few nodes can tell who holds the lock, or can keep the holder from renewing it. Nothing was changed.
+    #[error("{name} was not revoked: {needed} of the nodes must take part, and too few can{}", causes(nodes))]
+    TooFewNodes {
+        /// The lock.
+        name: LockName,
+        /// How many nodes have taken the lock from its holder.
+        reached: usize,
+        /// How many must.
+        needed: usize,
+        /// Why the others have not.
+        nodes: Vec<NodeError>,
+    },
+    /// The holder may have been told to stop, but too few nodes confirm that its lock has ended.
+    #[error(
+        "the holder of {name} may have been told to stop, but too few nodes confirm that the lock has ended{}; revoke it again",
+        causes(nodes)
+    )]
+    Unconfirmed {
+        /// The lock.
+        name: LockName,
+        /// Why nodes do not confirm it.
+        nodes: Vec<NodeError>,
+    },
+    /// The lock was revoked, but ends too late to wait for: after more than a minute, and after more than three times
+    /// the [TTL](crate::LocksBuilder::ttl) of this client.
+    #[error("{name} was revoked, but stays taken for another {}: it has a long TTL or a minimum hold time, which a revocation never shortens", Seconds(*remaining))]
+    TooLong {
+        /// The lock.
+        name: LockName,
+        /// How long the nodes keep others out.
+        remaining: Duration,
+    },
+}
+
+fn causes(nodes: &[NodeError]) -> String {
+    if nodes.is_empty() { String::new() } else { format!(" ({})", in_one_line(nodes)) }
+}

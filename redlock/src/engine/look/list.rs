@@ -1,0 +1,96 @@
+//! Lists all locks that are held.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+
+use super::{
+    LockView, Occupancy, RETRY_PAUSES, forgetful, in_one_line, look_with_retries, may_have_forgotten,
+};
+use crate::engine::driver::Driver;
+use crate::id::LockName;
+use crate::node::{NodeError, NodeErrorKind};
+
+/// How long a node may take for one page of its names.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How many names are inspected side by side.
+const MAX_LOOKS: usize = 64;
+
+/// The list of locks may be incomplete: too few nodes have listed their locks, or a lock's holder is unknown.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub struct ListError {
+    /// How many nodes have listed their locks. Nodes that have lost their data do not count.
+    pub listed: usize,
+    /// How many are needed: so many that each lock that is held is on one of them.
+    pub needed: usize,
+    /// The nodes that are the cause, with the reasons.
+    pub nodes: Vec<NodeError>,
+    /// The locks that were found, sorted by name. Each is [held or unknown](LockView::occupancy).
+    pub found: Vec<LockView>,
+}
+
+impl fmt::Display for ListError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { listed, needed, nodes, found } = self;
+        f.write_str("the list may be incomplete: ")?;
+        let unknown: Vec<_> = unknown(found).collect();
+        match unknown.as_slice() {
+            _ if listed < needed => {
+                let s = if *needed == 1 { "" } else { "s" };
+                write!(f, "it needs the locks of {needed} node{s}, and has those of {listed}")?;
+            }
+            [one] => write!(f, "{} may be held", one.name)?,
+            several => write!(f, "{} more locks may be held", several.len())?,
+        }
+        if nodes.is_empty() { Ok(()) } else { write!(f, " ({})", in_one_line(nodes)) }
+    }
+}
+
+fn unknown(views: &[LockView]) -> impl Iterator<Item = &LockView> {
+    views.iter().filter(|view| view.occupancy() == Occupancy::Unknown)
+}
+
+/// All locks that somebody holds.
+pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockView>, ListError> {
+    let needed = driver.quorum.blocking();
+    let (mut names, mut listed, mut nodes) = (BTreeSet::new(), 0, Vec::new());
+    let asked = driver.env.now();
+    let ask = |node| async move { (node, names_of(driver, node).await) };
+    let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
+    while listed < needed
+        && let Some((node, reply)) = lists.next().await
+    {
+        let node = &*driver.nodes()[node];
+        match &reply {
+            Ok(_) if may_have_forgotten(node, asked) => nodes.push(forgetful(&node.address().into())),
+            Ok(_) => listed += 1,
+            Err(error) => nodes.push(error.clone()),
+        }
+        names.extend(reply.into_iter().flatten());
+    }
+    drop(lists);
+    let looks = futures::stream::iter(names).map(|name| look_with_retries(driver, name, timeout));
+    let looks = looks.buffered(MAX_LOOKS).filter(|view| std::future::ready(!view.is_held_by_nobody()));
+    let found: Vec<LockView> = looks.collect().await;
+    if listed >= needed {
+        let Some(doubts) = unknown(&found).next().map(LockView::doubts) else { return Ok(found) };
+        nodes = doubts;
+    }
+    Err(ListError { listed, needed, nodes, found })
+}
+
+/// The names of one node. A node whose marker has just changed is asked again.
+async fn names_of(driver: &Driver, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
+    for pause in RETRY_PAUSES {
+        match driver.list(node, PAGE_TIMEOUT).await {
+            Err(error) if error.kind == NodeErrorKind::NotReady => {}
+            reply => return reply,
+        }
+        driver.env.sleep_until(driver.env.now().saturating_add(pause)).await;
+    }
+    driver.list(node, PAGE_TIMEOUT).await
+}

@@ -1,0 +1,101 @@
+
+use super::*;
+use crate::id::{FencingToken, OwnerToken};
+use crate::node::Description;
+
+fn view(answers: Vec<Result<Inspection, NodeError>>) -> LockView {
+    let quorum = Quorum::majority(answers.len()).unwrap();
+    let node =
+        |answer| NodeView { address: "n".into(), standing: MemoryStatus::Unguarded, answer, forgot: false };
+    let nodes = answers.into_iter().map(node).collect();
+    LockView { name: LockName::new("x").unwrap(), quorum, nodes, at: 10_000 }
+}
+
+fn held(by: &[u8], left: u64, counter: u64) -> Result<Inspection, NodeError> {
+    let said = Description::new("web-3 812 5800");
+    let left = Some(Duration::from_millis(left));
+    Ok(Inspection::new(true, left).with_counter(Some(counter)).of_owner(OwnerId::of_stored(by), Some(said)))
+}
+
+fn free() -> Result<Inspection, NodeError> {
+    Ok(Inspection::new(false, None))
+}
+
+fn silent() -> Result<Inspection, NodeError> {
+    Err(NodeError::without_effect(&"n".into(), NodeErrorKind::Unreachable, "gone"))
+}
+
+#[test]
+fn who_has_a_quorum_holds_it_for_as_long_as_a_quorum_keeps_it() {
+    let view = view(vec![
+        held(b"a", 9_000, 7),
+        held(b"b", 9_500, 9),
+        held(b"a", 2_100, 7),
+        held(b"a", 8_000, 6),
+        silent(),
+    ]);
+    let holding = view.holder().unwrap();
+    assert_eq!(holding.to_string(), "held by web-3 pid 812 for 4.2 s, 2.1 s left");
+    assert_eq!((holding.votes, holding.token.map(FencingToken::get)), (3, Some(6)));
+    assert!(view.is_known() && !view.is_free());
+}
+
+#[test]
+fn without_a_quorum_nobody_holds_it_and_it_may_be_free_or_unknown() {
+    let split = view(vec![held(b"a", 1, 1), held(b"b", 1, 1), free()]);
+    assert!(split.holder().is_none() && split.is_known() && !split.is_free());
+    let unknown = view(vec![held(b"a", 1, 1), silent(), silent()]);
+    assert!(unknown.holder().is_none() && !unknown.is_known() && !unknown.is_free());
+    let mut open = view(vec![held(b"a", 1, 1), free(), free()]);
+    assert!(open.holder().is_none() && open.is_free());
+    open.nodes[2].standing = MemoryStatus::Unmarked(None);
+    assert!(!open.is_free(), "a node without a memory grants nothing");
+}
+
+#[test]
+fn a_look_is_over_when_no_further_answer_could_change_what_it_says() {
+    let not_yet = silent;
+    let settled = |answers: Vec<_>, more| view(answers).is_settled(more);
+    let (a, b) = (|| held(b"a", 1, 1), || held(b"b", 1, 1));
+    assert!(settled(vec![a(), b(), a(), a(), not_yet()], 1), "it has a majority");
+    assert!(settled(vec![free(), free(), free(), not_yet(), not_yet()], 2), "nobody can have one");
+    assert!(!settled(vec![a(), a(), free(), free(), not_yet()], 1), "the last node may be the third");
+    assert!(!settled(vec![a(), b(), free(), free(), not_yet()], 1), "it may be free, or not");
+    assert!(settled(vec![a(), a(), b(), b(), free()], 0) && settled(vec![a(), b(), a(), b(), b()], 0));
+    assert!(settled(vec![a(), b(), held(b"c", 1, 1), free(), not_yet()], 1), "one each, and one free");
+    let mut forgetful = view(vec![free(), free(), free(), not_yet(), not_yet()]);
+    forgetful.nodes[0].standing = MemoryStatus::Unmarked(None);
+    forgetful.nodes[0].forgot = true;
+    assert!(!forgetful.is_held_by_nobody() && !forgetful.is_settled(2), "what it forgot may be given back");
+    forgetful.nodes[3].answer = free();
+    assert!(forgetful.is_held_by_nobody() && forgetful.is_settled(1));
+}
+
+#[test]
+fn locks_whose_owner_is_not_told_are_nobodys() {
+    let anonymous = || Ok(Inspection::new(true, None));
+    assert!(view(vec![anonymous(), anonymous(), anonymous()]).holder().is_none());
+}
+
+#[test]
+fn a_revoked_lock_says_who_has_revoked_it_and_when_it_is_free() {
+    let tombstone = OwnerToken::from_bytes([1; 20]).tombstone().to_hex();
+    let of_tombstone = || held(tombstone.as_bytes(), 2_100, 7);
+    let view = view(vec![of_tombstone(), of_tombstone(), held(b"a", 9_000, 7)]);
+    let holding = view.holder().unwrap();
+    assert!(holding.is_revoked);
+    assert_eq!(holding.to_string(), "revoked by web-3 pid 812 4.2 s ago, free in 2.1 s");
+}
+
+#[test]
+fn a_silent_node_that_could_complete_a_quorum_makes_the_result_unknown() {
+    assert_eq!(view(vec![silent(), held(b"a", 1, 1), free()]).occupancy(), Occupancy::Unknown);
+    assert_eq!(view(vec![silent(), free(), free()]).occupancy(), Occupancy::Vacant);
+}
+
+#[test]
+fn a_half_revoked_lock_is_not_vacant() {
+    let owner = OwnerToken::from_bytes([1; 20]);
+    let [key, tombstone] = [owner, owner.tombstone()].map(|token| held(token.to_hex().as_bytes(), 1, 1));
+    assert_eq!(view(vec![key, tombstone, free()]).occupancy(), Occupancy::Unknown);
+}
