@@ -1,7 +1,7 @@
 //! Gives a server its own wall clock. The clock is stored in a file that the server process maps.
 //!
 //! A library that is preloaded into the server reads the file whenever the server asks for the time. The
-//! layout must match `tests/clock_shim/shim.rs`.
+//! layout must match `tests/kit/clock_shim/shim.rs`.
 
 use std::fs::{File, OpenOptions};
 use std::io;

@@ -88,7 +88,7 @@ impl RedisOptions {
     /// Linux only.
     ///
     /// `shim` is the library that implements it by `LD_PRELOAD`. The tests of this project compile it from
-    /// `tests/clock_shim`. Its path must not contain a space or a colon. Starting the server fails if the
+    /// `tests/kit/clock_shim`. Its path must not contain a space or a colon. Starting the server fails if the
     /// library is not loaded.
     #[must_use]
     pub fn clock_shim(mut self, shim: impl Into<PathBuf>) -> Self {

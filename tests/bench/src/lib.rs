@@ -1,0 +1,47 @@
+//! The `bench` command: what is compared, how it is measured, and how it is reported.
+//!
+//! A new benchmark is a file with a function `run` that returns a [`section::Section`], a few lines in `command.rs`, and
+//! a pair of marks in `docs/performance.md`. A new thing to measure is a [`contender::Contender`].
+
+#![allow(missing_docs, reason = "a name that says it all has no comment")]
+
+pub mod bare_fred;
+pub mod command;
+pub mod contender;
+pub mod contention;
+pub mod cost;
+pub mod distance;
+pub mod document;
+pub mod draw;
+pub mod failover;
+pub mod figures;
+pub mod groups;
+pub mod hung;
+pub mod instructions;
+pub mod io_thread;
+pub mod latency;
+mod lines;
+pub mod machine;
+pub mod nodes;
+pub mod one_key;
+pub mod peers;
+pub mod permits;
+pub mod place;
+pub mod plot;
+pub mod progress;
+pub mod renewal;
+pub mod section;
+pub mod start;
+pub mod starvation;
+pub mod stats;
+pub mod stores;
+pub mod table;
+pub mod throughput;
+mod ticks;
+pub mod usage;
+pub mod yardstick;
+
+use std::error::Error;
+
+/// What a benchmark returns; any error ends the command.
+pub type Result<T, E = Box<dyn Error + Send + Sync>> = std::result::Result<T, E>;

@@ -1,0 +1,45 @@
+//! `chaos mutants`
+
+use std::path::PathBuf;
+use std::{env, fs};
+
+use clap::Args;
+use redlock::Protections;
+use redlock_simulation::ON_REAL_SERVERS;
+use redlock_testkit::marked::Marks;
+
+use crate::command::Good;
+use crate::mutants::{Mutant, to_markdown};
+
+/// How much is tried.
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Leaves real servers out, which take minutes
+    #[arg(long)]
+    fast: bool,
+    /// How many seeds a mutant must survive in the simulation
+    #[arg(long, default_value_t = 3_000)]
+    seeds: u64,
+    /// Puts the table into this document, between its two marks
+    #[arg(long, value_name = "FILE")]
+    write: Option<PathBuf>,
+}
+
+pub(crate) fn run(options: &Options) -> Good {
+    let chaos = if options.fast { None } else { Some(env::current_exe()?) };
+    let mutants: Vec<Mutant> = Protections::NAMES
+        .iter()
+        .filter(|safeguard| !(options.fast && ON_REAL_SERVERS.contains(safeguard)))
+        .filter_map(|safeguard| Mutant::try_out(safeguard, options.seeds, chaos.as_deref()))
+        .inspect(|mutant| eprintln!("{mutant:?}"))
+        .collect();
+    let table = to_markdown(&mutants);
+    print!("{table}");
+    if let Some(document) = &options.write {
+        let marks = Marks::new("mutants", "chaos mutants --write");
+        fs::write(document, marks.replace(&fs::read_to_string(document)?, &table)?)?;
+    }
+    let survivors: Vec<_> = mutants.iter().filter(|mutant| !mutant.is_killed()).collect();
+    survivors.iter().for_each(|mutant| println!("BAD: nothing misses {}", mutant.safeguard));
+    Ok(survivors.is_empty())
+}

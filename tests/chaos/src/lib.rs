@@ -1,0 +1,17 @@
+//! Injects faults into real servers, connections and clients, and checks the history of the locks.
+
+#![allow(missing_docs, reason = "a name that says it all has no comment")]
+
+pub mod chaos;
+pub mod command;
+pub mod fault;
+pub mod fleet;
+pub mod history;
+pub mod mutants;
+pub mod oracle;
+pub mod report;
+pub mod resource;
+pub mod scenarios;
+pub mod soak;
+pub mod traffic;
+pub mod worker;

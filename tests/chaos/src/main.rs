@@ -1,0 +1,5 @@
+//! The `chaos` command.
+
+fn main() -> std::process::ExitCode {
+    redlock_chaos::command::main()
+}

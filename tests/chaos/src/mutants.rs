@@ -1,0 +1,59 @@
+//! The library without each of its safeguards. One that nothing misses is needed by nobody, or tested by nobody.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use redlock::Protections;
+use redlock_simulation::{ON_REAL_SERVERS, simulation};
+
+use crate::scenarios;
+
+/// On a machine that is busy a client may be too late for what it is to do.
+const TRIES: usize = 3;
+
+/// What became of the library without a safeguard; `None`: it was not missed.
+#[derive(Debug)]
+pub struct Mutant {
+    /// As in [`Protections`].
+    pub safeguard: &'static str,
+    /// The seeds that it took to miss it in the simulation.
+    pub simulated: Option<u64>,
+    /// The named course on real servers that misses it, and the seconds that it took.
+    pub on_servers: Option<(&'static str, f64)>,
+}
+
+impl Mutant {
+    /// Tries it in so many seeds of the simulation; and on real servers, if the chaos command is given.
+    pub fn try_out(safeguard: &'static str, seeds: u64, chaos: Option<&Path>) -> Option<Self> {
+        let without = Protections::without(safeguard)?;
+        let simulated = if ON_REAL_SERVERS.contains(&safeguard) {
+            None
+        } else {
+            simulation::first_violation(without, seeds).map(|(seed, _)| seed + 1)
+        };
+        let on_servers = chaos.and_then(|program| {
+            let killers = scenarios::all().filter(|scenario| scenario.kills.contains(&safeguard));
+            killers.flat_map(|scenario| [scenario; TRIES]).find_map(|scenario| {
+                let outcome = scenario.play("process", program, without).ok()?;
+                (!outcome.finding.is_good()).then_some((scenario.name, outcome.took.as_secs_f64()))
+            })
+        });
+        Some(Self { safeguard, simulated, on_servers })
+    }
+
+    pub fn is_killed(&self) -> bool {
+        self.simulated.is_some() || self.on_servers.is_some()
+    }
+}
+
+pub fn to_markdown(mutants: &[Mutant]) -> String {
+    let mut text = String::from("| without | seeds of the simulation | real servers |\n|---|---|---|\n");
+    for Mutant { safeguard, simulated, on_servers } in mutants {
+        let simulated = simulated.map_or_else(|| "-".to_owned(), |seeds| seeds.to_string());
+        let on_servers =
+            on_servers.map_or_else(|| "-".to_owned(), |(name, took)| format!("`{name}`, {took:.1} s"));
+        // Writing to a string cannot fail.
+        let _ = writeln!(text, "| `{safeguard}` | {simulated} | {on_servers} |");
+    }
+    text
+}

@@ -1,0 +1,232 @@
+//! The known failures of Redlock, by name, on real servers.
+//!
+//! Each scenario is a course of things in which some distributed lock, or ours with a safeguard switched off, lets two
+//! clients hold one lock, loses it, or keeps everybody out of it. With all safeguards on it ends well.
+
+mod clocks;
+mod elections;
+mod ensembles;
+mod handing_over;
+mod holders;
+mod majorities;
+mod memory;
+mod messages;
+mod node_sets;
+mod processes;
+mod scene;
+mod sharing;
+mod tokens;
+mod topologies;
+
+use std::error::Error;
+use std::path::Path;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use redlock::{LockGuard, Locks, Protections};
+use redlock_testkit::rivals;
+use redlock_testkit::support::LIMIT;
+
+use crate::fleet;
+use scene::Scene;
+
+/// Why a scenario could not be played to its end, which says nothing about the lock.
+pub type SceneError = Box<dyn Error + Send + Sync>;
+
+/// What a course of things comes to.
+type Result<T = Finding, E = SceneError> = std::result::Result<T, E>;
+
+/// The reasons that callers tell apart, or that a scenario waits for.
+#[derive(Debug, thiserror::Error)]
+pub enum Unplayed {
+    /// The fleet would be somebody else's.
+    #[error("scenarios stop, flush and overwrite their nodes; expected --fleet process or --fleet docker")]
+    Strangers,
+    /// What had to happen first did not happen.
+    #[error("not within {LIMIT:?}: {0}; is the machine overloaded?")]
+    NotWithin(&'static str),
+    /// A lock ended before it could be put to the test.
+    #[error("the lock ended before {0}: the machine is too slow for this; try again when it has less to do")]
+    TooSlow(&'static str),
+}
+
+/// A failure that is known by name.
+#[derive(Debug, Clone, Copy)]
+pub struct Scenario {
+    pub name: &'static str,
+    /// What goes wrong in a lock without the safeguard, in one sentence.
+    pub about: &'static str,
+    pub source: &'static str,
+    /// Each of these switches, if it is off, makes it end badly: names of [`Protections::NAMES`].
+    pub kills: &'static [&'static str],
+    /// The only kind of fleet that it can be played on, if it needs one.
+    pub on: Option<&'static str>,
+    nodes: usize,
+    /// Of its locks, and the longest.
+    ttl: Duration,
+    play: Play,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Play {
+    On(fn(&Scene) -> Result),
+    /// On servers of several programs, which it starts by itself.
+    OnItsOwn(fn(Protections) -> Result),
+}
+
+/// A scenario on three nodes of Redis, with locks of four seconds.
+const fn scenario(name: &'static str, play: fn(&Scene) -> Result) -> Scenario {
+    let (ttl, play) = (Duration::from_secs(4), Play::On(play));
+    Scenario { name, about: "", source: "", kills: &[], on: None, nodes: 3, ttl, play }
+}
+
+/// A scenario that starts servers of several programs.
+const fn on_its_own(name: &'static str, play: fn(Protections) -> Result) -> Scenario {
+    let ttl = Duration::ZERO;
+    Scenario {
+        name,
+        about: "",
+        source: "",
+        kills: &[],
+        on: Some("its own"),
+        nodes: 0,
+        ttl,
+        play: Play::OnItsOwn(play),
+    }
+}
+
+impl Scenario {
+    const fn about(self, about: &'static str) -> Self {
+        Self { about, ..self }
+    }
+
+    const fn source(self, source: &'static str) -> Self {
+        Self { source, ..self }
+    }
+
+    const fn kills(self, kills: &'static [&'static str]) -> Self {
+        Self { kills, ..self }
+    }
+
+    const fn on(self, kind: &'static str) -> Self {
+        Self { on: Some(kind), ..self }
+    }
+
+    const fn nodes(self, nodes: usize) -> Self {
+        Self { nodes, ..self }
+    }
+
+    const fn ttl(self, millis: u64) -> Self {
+        Self { ttl: Duration::from_millis(millis), ..self }
+    }
+
+    /// Plays it on a fleet of this kind, one of [`KINDS`], that is started for it; a scenario of another store, or of several
+    /// programs, starts its own servers. `program` is the `chaos` command, whose workers are clients in processes of their own.
+    pub fn play(&self, fleet: &str, program: &Path, protections: Protections) -> Result<Outcome> {
+        if !KINDS.contains(&fleet) {
+            return Err(Unplayed::Strangers.into());
+        }
+        let started = Instant::now();
+        let finding = match self.play {
+            Play::On(play) => {
+                let fleet = fleet::open(self.on.unwrap_or(fleet), self.nodes)?;
+                play(&Scene::start(fleet, self.ttl, protections, program)?)?
+            }
+            Play::OnItsOwn(play) => play(protections)?,
+        };
+        Ok(Outcome { finding, took: started.elapsed() })
+    }
+}
+
+/// How a scenario ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Finding {
+    Good,
+    Bad(String),
+}
+
+/// How a scenario ended, and how long it took, its servers included.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(missing_docs, reason = "as the type says")]
+pub struct Outcome {
+    pub finding: Finding,
+    pub took: Duration,
+}
+
+/// The kinds of fleets that scenarios of no store in particular can be played on: Redis servers of our own.
+pub const KINDS: [&str; 2] = ["process", "docker"];
+
+pub fn all() -> impl Iterator<Item = &'static Scenario> {
+    let themes = [
+        processes::SCENARIOS,
+        memory::SCENARIOS,
+        node_sets::SCENARIOS,
+        clocks::SCENARIOS,
+        messages::SCENARIOS,
+        holders::SCENARIOS,
+        tokens::SCENARIOS,
+        handing_over::SCENARIOS,
+        majorities::SCENARIOS,
+        topologies::SCENARIOS,
+        ensembles::SCENARIOS,
+        elections::SCENARIOS,
+        sharing::SCENARIOS,
+    ];
+    themes.into_iter().flatten()
+}
+
+impl Finding {
+    pub const fn is_good(&self) -> bool {
+        matches!(self, Self::Good)
+    }
+}
+
+fn bad(what: impl Into<String>) -> Result {
+    Ok(Finding::Bad(what.into()))
+}
+
+fn bad_if(is_bad: bool, what: impl Into<String>) -> Result {
+    if is_bad { bad(what) } else { Ok(Finding::Good) }
+}
+
+/// Somebody holds the lock and does not renew it; then nodes fail, and somebody else asks for it until it is over.
+fn two_hold(scene: &Scene, fail: impl FnOnce() -> Result<()>) -> Result {
+    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
+    let guard = scene.hold(&locks)?;
+    fail()?;
+    if !guard.is_valid() {
+        return Err(Unplayed::TooSlow("the nodes had failed").into());
+    }
+    gets_in(&guard, &other)
+}
+
+/// Whether the other one gets the lock while it is held.
+fn gets_in(guard: &LockGuard, other: &Locks) -> Result {
+    let gets_in = rivals::gets_in(guard, other);
+    let left = guard.remaining();
+    bad_if(gets_in, format!("two clients hold the lock: the first one is promised it for another {left:.0?}"))
+}
+
+/// Whether both believe that they hold the lock now.
+fn both_hold(one: &LockGuard, other: &LockGuard) -> Result {
+    let left = one.remaining();
+    let what = format!("two clients believe that they hold the lock, one for another {left:.0?}");
+    bad_if(one.is_valid() && other.is_valid(), what)
+}
+
+/// What a client on a thread of its own came to.
+fn joined<T>(client: JoinHandle<T>) -> Result<T> {
+    client.join().map_err(|_| "a client has panicked".into())
+}
+
+/// What a client on a thread of its own comes to; `None` if it does not come to an end.
+fn by_itself<T: Send + 'static>(
+    scene: &Scene,
+    client: impl FnOnce() -> T + Send + 'static,
+) -> Result<Option<T>> {
+    let client = thread::spawn(client);
+    match scene.eventually("a client comes to an end", || Ok(client.is_finished())) {
+        Err(error) if error.is::<Unplayed>() => Ok(None),
+        result => result.and_then(|()| joined(client).map(Some)),
+    }
+}

@@ -1,0 +1,87 @@
+//! Clocks of nodes that jump, run fast, or stand still with their server.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use futures::executor::block_on;
+use redlock_testkit::network::Direction;
+use redlock_testkit::support::LIMIT;
+
+use super::scene::{KEY, NAME, built};
+use super::{Result, Scenario, Scene, SceneError, gets_in, joined, scenario, two_hold};
+use crate::fleet::Action;
+
+pub(super) const SCENARIOS: &[Scenario] = &[
+    scenario("clock-jump", clock_jump)
+        .about("a node whose clock is set ahead lets a lock expire early, and with a node that never had it makes a quorum")
+        .source("Kleppmann 2016")
+        .ttl(3_000).kills(&["clock_guard"]),
+    scenario("clocks-jump-together", clocks_jump_together)
+        .about("all nodes agree with each other that a lock has expired, for one wrong source of time has set all their clocks")
+        .source("Kleppmann 2016")
+        .kills(&["own_clock"]),
+    scenario("fast-nodes", fast_nodes)
+        .about("a holder believes in its lock for its whole TTL, and nodes whose clocks run faster have let it expire")
+        .source("Redis' own page (the drift); redsync, pottery and Redisson, which allow for none")
+        .ttl(3_000).kills(&["drift_allowance"]),
+    scenario("memcached-clock-jump", |scene| {
+        two_hold(scene, || scene.act_on(0..3, Action::ClockForward(Duration::from_secs(60))))
+    })
+        .about("the machine's wall clock is set ahead, and locks end by it")
+        .source("Kleppmann 2016; memcached counts by a monotonic clock")
+        .on("memcached").ttl(2_000),
+    scenario("memcached-stopped", memcached_stopped)
+        .about("a server that stood still runs what has queued up by the time at which it stopped, and the lock ends early")
+        .source("our own experiments: with relative exptimes two holders in 5 of 5 tries")
+        .on("memcached").nodes(1).kills(&["stale_deadline"]),
+];
+
+fn clock_jump(scene: &Scene) -> Result {
+    two_hold(scene, || {
+        scene.eventually("the lock is on every node", || Ok(scene.with_lock()? == scene.nodes()))?;
+        // As if the last one had not been reached when it was acquired.
+        scene.command(2, &["DEL", KEY])?;
+        scene.act(0, Action::ClockForward(Duration::from_secs(60)))
+    })
+}
+
+fn clocks_jump_together(scene: &Scene) -> Result {
+    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
+    let guard = scene.hold(&locks)?;
+    scene.act_on(0..scene.nodes(), Action::ClockForward(Duration::from_secs(60)))?;
+    // The holder gives it up as soon as it has seen the clocks.
+    gets_in(&guard, &other)
+}
+
+/// Allows for clocks that are 2.5 % wrong each, so that there is time to see it.
+const DRIFT_FACTOR: f64 = 0.05;
+/// 4 %, less than that of both.
+const RATE: i32 = 40_000;
+
+fn fast_nodes(scene: &Scene) -> Result {
+    let locks = |client| Ok::<_, SceneError>(built(scene.builder(client)?.drift_factor(DRIFT_FACTOR))?);
+    let (locks, other) = (locks(0)?, locks(1)?);
+    scene.act_on(0..scene.nodes(), Action::ClockRate(RATE))?;
+    let guard = scene.hold(&locks)?;
+    gets_in(&guard, &other)
+}
+
+/// For how long it stands still: a lock that ends by its clock would end so much too early.
+const STANDS_STILL: Duration = Duration::from_millis(2_200);
+
+fn memcached_stopped(scene: &Scene) -> Result {
+    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
+    scene.act(0, Action::Pause)?;
+    let paused = Instant::now();
+    scene.eventually("its clock is late", || Ok(paused.elapsed() > STANDS_STILL))?;
+    let lock = locks.lock(NAME).renew_at_most(Duration::from_nanos(1)).wait_at_most(LIMIT);
+    let way = scene.way(0, 0);
+    way.cut(Direction::Requests);
+    let acquiring = thread::spawn(move || block_on(lock.acquire()));
+    scene.eventually("the client has asked", || Ok(way.waiting() > 0))?;
+    way.mend();
+    scene.eventually("its request has queued up", || Ok(way.waiting() == 0))?;
+    scene.act(0, Action::Resume)?;
+    let guard = joined(acquiring)??;
+    gets_in(&guard, &other)
+}

@@ -1,0 +1,129 @@
+//! What a holder believes of a lock that was deleted, shortened or not extended.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::executor::block_on;
+use futures::future::join_all;
+use redlock::node::{AcquireRequest, ExtendRequest, Reply};
+use redlock::{ExtendError, Instant, LockGuard, LockName, Locks, OwnerToken, Ttl};
+use redlock_testkit::network::Direction;
+
+use super::scene::{KEY, NAME};
+use super::{Result, Scenario, Scene, Unplayed, bad, bad_if, both_hold, scenario};
+use crate::fleet::Action;
+
+pub(super) const SCENARIOS: &[Scenario] = &[
+    scenario("deleted-and-taken", deleted_and_taken)
+        .about("a holder whose lock was deleted by hand and taken by another renews it, and both believe in it")
+        .source("aioredlock (extending brings a lock back); RedLock.net")
+        .kills(&["extend_owner_check", "lost_on_majority"]),
+    scenario("deleted-and-held-in-between", deleted_and_held_in_between)
+        .about("a holder renews a lock that was deleted, held by another and released, and never learns of it")
+        .source("aioredlock; RedLock.net (an extension sets a missing key anew)")
+        .kills(&["restore_new_only", "lost_on_majority"]),
+    scenario("shortened", shortened)
+        .about("an extension that asks for little, or comes late, ends a lock before the time that its holder was promised")
+        .source("whoever extends by a plain PEXPIRE: redsync, node-redlock, RedLock.net")
+        .kills(&["never_shorten"]),
+    scenario("told-late", told_late)
+        .about("a holder is told that its lock is lost when its time is over, and has none left to stop its work")
+        .source("DistributedLock (seconds late); RedLock.net, Redisson (never)")
+        .ttl(1_000).kills(&["lost_ahead"]),
+    scenario("failed-extension", failed_extension)
+        .about("one extension that fails deletes the lock on all nodes, long before its time is over")
+        .source("rslock")
+        .ttl(6_000),
+];
+
+fn deleted_and_taken(scene: &Scene) -> Result {
+    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
+    let guard = held_and_deleted(scene, &locks)?;
+    // Until now nobody could know; from the next renewal on the holder must.
+    let rival = scene.hold(&other)?;
+    let _ = block_on(guard.extend());
+    if !rival.is_valid() {
+        return Err(Unplayed::TooSlow("its first holder had asked for more").into());
+    }
+    both_hold(&guard, &rival)
+}
+
+/// A holder whose key somebody has deleted on two of three nodes.
+pub(super) fn held_and_deleted(scene: &Scene, locks: &Locks) -> Result<LockGuard> {
+    let guard = scene.acquire(locks)?;
+    scene.eventually("the lock is on every node", || Ok(scene.with_lock()? == scene.nodes()))?;
+    for node in 0..2 {
+        scene.command(node, &["DEL", KEY])?;
+    }
+    Ok(guard)
+}
+
+fn deleted_and_held_in_between(scene: &Scene) -> Result {
+    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
+    let guard = held_and_deleted(scene, &locks)?;
+    block_on(scene.acquire(&other)?.release())?;
+    let _ = block_on(guard.extend());
+    bad_if(guard.is_valid(), "a holder believes in its lock after another client has held it")
+}
+
+fn shortened(scene: &Scene) -> Result {
+    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
+    let (name, little) = (LockName::new(NAME)?, Ttl::new(Duration::from_millis(200))?);
+    let owner = OwnerToken::from_bytes([9; OwnerToken::BYTES]);
+    let promised = Instant::now().saturating_add(scene.ttl());
+    for node in locks.nodes() {
+        let acquire = AcquireRequest::new(name.clone(), owner, Ttl::new(scene.ttl())?, promised);
+        let extend = ExtendRequest::new(name.clone(), owner, little, promised);
+        for reply in
+            [block_on(Arc::clone(node).acquire(acquire))?, block_on(Arc::clone(node).extend(extend))?]
+        {
+            if !matches!(reply, Reply::Granted(_)) {
+                return Err(format!("its owner is told {reply:?}").into());
+            }
+        }
+    }
+    let rival = scene.acquire(&other)?;
+    let early = promised.saturating_since(rival.acquired_at());
+    bad_if(
+        early > Duration::ZERO,
+        format!("another client holds the lock {early:.0?} before the time that was promised"),
+    )
+}
+
+/// On a busy machine some are told late for want of the CPU, and not all of them.
+const LOCKS: usize = 30;
+
+fn told_late(scene: &Scene) -> Result {
+    let locks = scene.locks(0)?;
+    let mut guards = Vec::new();
+    for number in 0..LOCKS {
+        guards.push(block_on(locks.lock(format!("a-{number}")).acquire())?);
+    }
+    scene.act_on(0..scene.nodes(), Action::Pause)?;
+    let told = block_on(join_all(guards.iter().map(|guard| async move {
+        guard.lost().await;
+        Instant::now() < guard.valid_until()
+    })));
+    scene.act_on(0..scene.nodes(), Action::Resume)?;
+    let in_time = told.into_iter().filter(|&in_time| in_time).count();
+    bad_if(in_time == 0, format!("none of {LOCKS} losses was told before its time was over"))
+}
+
+fn failed_extension(scene: &Scene) -> Result {
+    let locks = scene.locks(0)?;
+    let guard = scene.acquire(&locks)?;
+    scene.eventually("every node has the lock", || Ok(scene.with_lock()? == scene.nodes()))?;
+    (0..2).for_each(|node| scene.way(0, node).cut(Direction::Requests));
+    let failed = block_on(guard.extend());
+    let (is_valid, left) = (guard.is_valid(), scene.with_lock()?);
+    match failed {
+        Err(ExtendError::Failed { .. }) => {}
+        result => return bad(format!("an extension without a majority says {result:?}")),
+    }
+    if !is_valid || left < scene.nodes() {
+        return bad(format!("after one extension that failed {left} of 3 nodes have the lock"));
+    }
+    scene.mend(0)?;
+    scene.eventually("it is extended", || Ok(block_on(guard.extend()).is_ok() || !guard.is_valid()))?;
+    bad_if(!guard.is_valid(), "the lock is lost although the nodes came back in time")
+}

@@ -1,0 +1,205 @@
+//! Nodes that forget what they granted, are backed up, or have no room for more.
+
+use std::thread;
+
+use futures::executor::block_on;
+use redlock::{AcquireError, BuildError};
+use redlock_testkit::network::Direction;
+
+use super::scene::{NAME, built, token_of};
+use super::{Finding, Result, Scenario, Scene, Unplayed, bad, bad_if, gets_in, scenario, two_hold};
+use crate::fleet::Action;
+
+pub(super) const SCENARIOS: &[Scenario] = &[
+    scenario("amnesia", amnesia)
+        .about("nodes that crash and come back without their memory grant what somebody holds")
+        .source("Kleppmann 2016, \"How to do distributed locking\"; the delayed restarts of Redis' own page")
+        .kills(&["quarantine"]),
+    scenario("flush", flush)
+        .about("nodes that were told FLUSHALL grant what somebody holds, for their processes are not new")
+        .source("whoever judges a node's memory by its uptime")
+        .ttl(2_500).kills(&["marker_check", "quarantine", "quarantine_from_marker"]),
+    scenario("power-loss", power_loss)
+        .about("nodes whose logs are synced every second come back without the last second, and grant what somebody holds")
+        .source("Redis' own page (fsync always, or delayed restarts); Kleppmann 2016")
+        .kills(&["quarantine"]),
+    scenario("promotion", promotion)
+        .about("a replica that lags takes a node's place, and grants what its master had granted")
+        .source("Redis' own page (asynchronous replication); Kleppmann 2016")
+        .ttl(5_000).kills(&["quarantine"]),
+    scenario("rolling-restart", rolling_restart)
+        .about("a lock that is renewed all the time is lost as its nodes are restarted one by one, for none is given it back")
+        .source("redsync")
+        .ttl(2_000).kills(&["restore"]),
+    scenario("restart-beside-dead-node", restart_beside_dead_node)
+        .about("with one node dead, the restart of another one ends all locks for good, although a majority is up")
+        .source("whoever waits for every node that may know what a restarted one has forgotten")
+        .ttl(2_000),
+    scenario("backup", |scene| goes_on_after(scene, &[Action::BackUp]))
+        .about("a backup of the nodes stops all locks, for it looks as if they had got other data")
+        .source("whoever takes a changed master_replid for other data; redis-cli --rdb")
+        .ttl(10_000),
+    scenario("replica-for-a-moment", |scene| goes_on_after(scene, &[Action::Attach, Action::Detach]))
+        .about("replicas that are attached and removed stop all locks, for it looks as if the nodes had got other data")
+        .source("whoever takes a changed master_replid for other data")
+        .ttl(10_000),
+    scenario("full-memory", full_memory)
+        .about("nodes that refuse writes are taken for others that hold the lock, or are out for longer than they refuse")
+        .source("Redis' documentation of maxmemory and noeviction")
+        .ttl(10_000),
+    scenario("evicting-nodes", evicting_nodes)
+        .about("nodes that evict keys when their memory is full hand out a lock that somebody holds")
+        .source("Redis' documentation of maxmemory-policy; locks in a Redis that is a cache")
+        .kills(&["preflight"]),
+    scenario("memcached-restarted", |scene| {
+        two_hold(scene, || {
+            scene.act_on(0..3, Action::Kill)?;
+            scene.act_on(0..3, Action::Start)
+        })
+    })
+        .about("three of five servers crash, come back without a memory, and grant what somebody holds")
+        .source("memcached's own documentation (a cache, nothing more); due, which keeps locks on one")
+        .on("memcached").nodes(5).ttl(3_000).kills(&["quarantine"]),
+    scenario("memcached-flushed", |scene| two_hold(scene, || scene.act_on(0..2, Action::Flush)))
+        .about("servers that were told flush_all grant what somebody holds")
+        .source("whoever clears a cache and does not know that it has locks in it")
+        .on("memcached").ttl(3_000).kills(&["marker_check", "quarantine"]),
+];
+
+fn amnesia(scene: &Scene) -> Result {
+    two_hold(scene, || {
+        scene.act_on(0..2, Action::Kill)?;
+        scene.act_on(0..2, Action::StartEmpty)
+    })
+}
+
+fn flush(scene: &Scene) -> Result {
+    scene.eventually("the processes are older than any lock", || {
+        let uptime = |node| scene.info(node, "server", "uptime_in_seconds:");
+        Ok(uptime(0)?.min(uptime(1)?) > scene.ttl().as_secs())
+    })?;
+    two_hold(scene, || scene.act_on(0..2, Action::Flush))
+}
+
+fn power_loss(scene: &Scene) -> Result {
+    two_hold(scene, || scene.act_on(0..2, Action::LosePower))
+}
+
+fn promotion(scene: &Scene) -> Result {
+    scene.needs(Action::Promote)?;
+    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
+    // The lock is on the first two nodes.
+    scene.way(0, 2).cut(Direction::Both);
+    thread::scope(|scope| {
+        let promoting = scope.spawn(|| scene.act(0, Action::Promote));
+        // The replica may follow for a moment only, so what counts is that it has copied the node.
+        scene
+            .eventually("a replica has copied the node", || Ok(scene.info(0, "stats", "sync_full:")? > 0))?;
+        scene.eventually("the replica follows it no more", || {
+            Ok(scene.info(0, "replication", "connected_slaves:")? == 0)
+        })?;
+        let guard = scene.hold(&locks)?;
+        match promoting.join() {
+            Ok(promoted) => promoted?,
+            Err(_) => return Err("a promotion has panicked".into()),
+        }
+        if !guard.is_valid() {
+            return Err(Unplayed::TooSlow("the replica had taken over").into());
+        }
+        gets_in(&guard, &other)
+    })
+}
+
+fn rolling_restart(scene: &Scene) -> Result {
+    let locks = scene.locks(0)?;
+    let guard = scene.acquire(&locks)?;
+    scene.eventually("every node has the lock", || Ok(scene.with_lock()? == scene.nodes()))?;
+    for node in 0..scene.nodes() {
+        scene.act(node, Action::Kill)?;
+        scene.act(node, Action::StartEmpty)?;
+        let back = guard.valid_until();
+        // Two renewals are two chances; the first may have been under way.
+        let mut renewals = 0;
+        let mut seen = back;
+        scene.eventually("the lock is back on the node, or was renewed without it, or lost", || {
+            let until = guard.valid_until();
+            renewals += usize::from(until > seen);
+            seen = until;
+            Ok(scene.has_lock(node)? || !guard.is_valid() || renewals >= 3)
+        })?;
+    }
+    let until = guard.valid_until();
+    scene.eventually("the lock is renewed, or lost", || {
+        Ok(guard.valid_until() > until || !guard.is_valid())
+    })?;
+    bad_if(!guard.is_valid(), "a lock that was renewed all the time is lost")
+}
+
+fn restart_beside_dead_node(scene: &Scene) -> Result {
+    let locks = scene.locks(0)?;
+    let before = scene.token(&locks)?;
+    scene.act_on(1..3, Action::Kill)?;
+    scene.act(1, Action::Start)?;
+    // Two of the longest TTL are enough; the rest is for a machine that is busy.
+    let limit = 4 * scene.ttl();
+    match block_on(locks.lock(NAME).wait_at_most(limit).acquire()) {
+        Err(error) => bad(format!("nobody gets a lock within {limit:?}: {error}")),
+        Ok(guard) => {
+            let after = token_of(&guard)?;
+            bad_if(after <= before, format!("the token {after} comes after {before}"))
+        }
+    }
+}
+
+/// Whether one who knew the nodes before, and one who does not, get locks at once after this was done to all of them.
+fn goes_on_after(scene: &Scene, actions: &[Action]) -> Result {
+    let locks = scene.locks(0)?;
+    scene.token(&locks)?;
+    for &action in actions {
+        scene.act_on(0..scene.nodes(), action)?;
+    }
+    // A node that counts as one without memory is out for the whole TTL.
+    let limit = scene.ttl() / 2;
+    // The new client is first: it looks at the nodes anew, and whatever it finds counts for all.
+    for locks in [scene.locks(1)?, locks] {
+        match block_on(locks.lock(NAME).wait_at_most(limit).acquire()) {
+            Err(error) => return bad(format!("nobody gets a lock within {limit:?}: {error}")),
+            Ok(guard) => block_on(guard.release())?,
+        }
+    }
+    Ok(Finding::Good)
+}
+
+fn full_memory(scene: &Scene) -> Result {
+    let locks = scene.locks(0)?;
+    scene.act_on(0..2, Action::Fill)?;
+    let tried = block_on(locks.lock(NAME).try_acquire());
+    if !matches!(tried, Err(AcquireError::Unavailable { .. })) {
+        return bad(format!("where a majority takes no writes a client is told {tried:?}"));
+    }
+    scene.act_on(0..2, Action::Free)?;
+    let limit = scene.ttl() / 2;
+    let acquired = block_on(locks.lock(NAME).wait_at_most(limit).acquire());
+    Ok(acquired.map_or_else(
+        |error| Finding::Bad(format!("with room again nobody gets a lock within {limit:?}: {error}")),
+        |_| Finding::Good,
+    ))
+}
+
+fn evicting_nodes(scene: &Scene) -> Result {
+    let set = |name: &str, value: &str| {
+        (0..scene.nodes()).try_for_each(|node| scene.command(node, &["CONFIG", "SET", name, value]).map(drop))
+    };
+    set("maxmemory-policy", "volatile-ttl")?;
+    set("maxmemory", "1gb")?;
+    let locks = match built(scene.builder(0)?) {
+        Err(BuildError::Preflight { .. }) => return Ok(Finding::Good),
+        locks => locks?,
+    };
+    let other = scene.locks(1)?;
+    let guard = scene.hold(&locks)?;
+    set("maxmemory", "1")?;
+    scene.eventually("the memory is full", || Ok(scene.with_lock()? == 0))?;
+    set("maxmemory", "1gb")?;
+    gets_in(&guard, &other)
+}

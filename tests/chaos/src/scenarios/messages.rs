@@ -1,0 +1,270 @@
+//! Requests and replies that are late, lost, or overtake each other.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::executor::block_on;
+use futures::future::BoxFuture;
+use redlock::Instant;
+use redlock::env::{Env, RandomError};
+use redlock::testing::faulty::{Fault, Op};
+use redlock::testing::real_env;
+use redlock_testkit::network::{Direction, Way};
+use redlock_testkit::support::LIMIT;
+
+use super::scene::{NAME, PATIENCE, arrivals, built};
+use super::{Finding, Result, Scenario, Scene, bad_if, both_hold, joined, scenario};
+use crate::fleet::Action;
+
+pub(super) const SCENARIOS: &[Scenario] = &[
+    scenario("late-replies", late_replies)
+        .about("a client that was busy while the replies came is handed a lock that has expired, and that another holds")
+        .source("Kleppmann 2016 and antirez' answer (read the clock again); node-redlock and Redisson do not")
+        .ttl(3_000).kills(&["validity_check"]),
+    scenario("late-extension", late_extension)
+        .about("a lock that everybody was told is lost is believed again when the replies to its renewal come late")
+        .source("pottery (an extension skips the check of the validity)")
+        .ttl(900).kills(&["extend_in_time"]),
+    scenario("delayed-request", delayed_request)
+        .about("nodes that stood still run the old request of a client that has gone, and keep everybody out")
+        .source("Kleppmann 2016 (delayed packets); a stopped server runs what its kernel has queued up")
+        .kills(&["stale_deadline"]),
+    scenario("late-release", late_release)
+        .about("the late release of one holder deletes the lock of the next, and a third one gets in")
+        .source("Redis' own page (compare and delete); due, whose token is the locker's")
+        .kills(&["release_owner_check"]),
+    scenario("earlier-round", earlier_round)
+        .about("the late release of a round that failed deletes the lock that the next round of the same client has got")
+        .source("due and others, which draw one token an acquisition; our own randomized checker")
+        .nodes(1).kills(&["fresh_owner"]),
+    scenario("lost-reply", lost_reply)
+        .about("a client whose replies were lost leaves its keys behind, which block everybody and its own next try")
+        .source("node-redlock (blocks itself); due, redlock-rs")
+        .ttl(8_000).kills(&["release_unknown"]),
+    scenario("overtaken", overtaken)
+        .about("a release overtakes its acquire on another connection, and the lock that comes late stays")
+        .source("redsync and pottery (pools of connections: DEL ahead of SET)")
+        .kills(&["release_unknown"]),
+    scenario("dropped-acquire", dropped_acquire)
+        .about("an acquire that was cancelled half-way leaves its keys behind")
+        .source("rslock (a dropped future leaks), redsync (the clean-up is cancelled too), pottery")
+        .kills(&["adopt_stragglers"]),
+];
+
+/// Less than what a silent connection is given up after.
+const SHORT: Duration = Duration::from_millis(500);
+
+fn late_replies(scene: &Scene) -> Result {
+    let env = LateEnv::new(real_env()?);
+    let builder = scene.builder(0)?.env(env.clone());
+    // No round to raise a token: the replies decide.
+    let locks = built(builder.fencing(false))?;
+    let other = built(scene.builder(1)?.fencing(false))?;
+    scene.cut(0, Direction::Replies);
+    env.be_late(true);
+    let lock = locks.lock(NAME).ttl(SHORT);
+    let acquiring = thread::spawn(move || block_on(lock.try_acquire()));
+    scene.eventually("the replies are on their way", || {
+        Ok(scene.with_lock()? == scene.nodes() && scene.ways(0).all(|way| way.waiting() > 0))
+    })?;
+    let rival = scene.acquire(&other)?;
+    scene.ways(0).for_each(Way::mend);
+    let handed_out = joined(acquiring)?;
+    bad_if(
+        rival.is_valid() && matches!(handed_out, Ok(Some(_))),
+        "a client is handed a lock that another one holds",
+    )
+}
+
+fn late_extension(scene: &Scene) -> Result {
+    let env = LateEnv::new(real_env()?);
+    let locks = built(scene.builder(0)?.env(env.clone()))?;
+    // Neither a renewal of its own nor the alarm of its end comes in time.
+    env.be_late(true);
+    let guard = scene.acquire(&locks)?;
+    // A connection that says nothing for a second is given up.
+    scene.eventually("it is time to extend", || Ok(guard.remaining() < scene.ttl() / 2))?;
+    scene.cut(0, Direction::Replies);
+    let end = guard.valid_until();
+    let revived = thread::scope(|scope| {
+        let extending = scope.spawn(|| block_on(guard.extend()));
+        let over = scene.eventually("the validity has ended", || Ok(!guard.is_valid()));
+        scene.ways(0).for_each(Way::mend);
+        let extended = extending.join().map_err(|_| "a client has panicked")?;
+        over.map(|()| extended.is_ok() || guard.is_valid())
+    })?;
+    let by = guard.valid_until().saturating_since(end);
+    bad_if(revived, format!("a lock that was over goes on for {by:.0?}"))
+}
+
+/// The real environment, whose timers can be made late.
+#[derive(Debug)]
+pub(super) struct LateEnv {
+    real: Arc<dyn Env>,
+    is_late: AtomicBool,
+}
+
+impl LateEnv {
+    /// By how much: longer than anything here takes.
+    const BY: Duration = Duration::from_secs(30);
+
+    pub(super) fn new(real: Arc<dyn Env>) -> Arc<Self> {
+        Arc::new(Self { real, is_late: AtomicBool::new(false) })
+    }
+
+    /// Timers that are armed from now on come late.
+    pub(super) fn be_late(&self, is_late: bool) {
+        self.is_late.store(is_late, Ordering::SeqCst);
+    }
+}
+
+impl Env for LateEnv {
+    fn now(&self) -> Instant {
+        self.real.now()
+    }
+
+    fn wall_micros(&self) -> u64 {
+        self.real.wall_micros()
+    }
+
+    fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
+        let late = if self.is_late.load(Ordering::SeqCst) { Self::BY } else { Duration::ZERO };
+        self.real.sleep_until(at.saturating_add(late))
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) -> Result<(), RandomError> {
+        self.real.fill_random(bytes)
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.real.spawn(task);
+    }
+}
+
+fn delayed_request(scene: &Scene) -> Result {
+    let locks = scene.locks(0)?;
+    let run = |node| scene.requests_run(node);
+    let before = [run(0)?, run(1)?];
+    scene.act_on(0..2, Action::Pause)?;
+    let asked = Instant::now();
+    let lock = locks.lock(NAME);
+    let acquiring = thread::spawn(move || block_on(lock.try_acquire()));
+    scene.eventually("the requests have left the client", || {
+        Ok(scene.has_lock(2)? && (0..2).all(|node| scene.way(0, node).waiting() == 0))
+    })?;
+    // Nothing of what comes later gets there: the client is as good as dead.
+    scene.cut(0, Direction::Requests);
+    drop(joined(acquiring)?);
+    scene.eventually("the deadline has passed", || {
+        Ok(Instant::now().saturating_since(asked) > 2 * PATIENCE)
+    })?;
+    scene.act_on(0..2, Action::Resume)?;
+    scene.eventually("the nodes have run what had queued up", || {
+        Ok(run(0)? > before[0] && run(1)? > before[1])
+    })?;
+    let ghosts = [scene.has_lock(0)?, scene.has_lock(1)?].into_iter().filter(|&has| has).count();
+    bad_if(ghosts > 0, format!("{ghosts} of 3 nodes have granted the lock to a client that has gone"))
+}
+
+fn late_release(scene: &Scene) -> Result {
+    let (locks, second, third) = (scene.locks(0)?, scene.locks(1)?, scene.locks(2)?);
+    let short = locks.lock(NAME).ttl(Duration::from_millis(700)).wait_at_most(LIMIT);
+    let guard = block_on(short.acquire())?;
+    scene.cut(0, Direction::Requests);
+    drop(guard);
+    scene.eventually("the releases are on their way", || Ok(scene.ways(0).all(|way| way.waiting() > 0)))?;
+    let guard = scene.hold(&second)?;
+    let run =
+        |scene: &Scene| (0..scene.nodes()).map(|node| scene.requests_run(node)).collect::<Result<Vec<_>>>();
+    let before = run(scene)?;
+    scene.mend(0)?;
+    scene.eventually("the releases have arrived", || {
+        Ok(run(scene)?.iter().zip(&before).all(|(now, before)| now > before))
+    })?;
+    let rival = scene.take(&third);
+    rival.map_or(Ok(Finding::Good), |rival| both_hold(&guard, &rival))
+}
+
+/// How long the release of the first round is under way.
+const LATE: Duration = Duration::from_millis(1_500);
+
+fn earlier_round(scene: &Scene) -> Result {
+    let (locks, links) = scene.locks_over_links(0)?;
+    let other = scene.locks(1)?;
+    links[0].next(Op::Acquire, Fault::drop_reply());
+    links[0].next(Op::Release, Fault::delay(LATE, Duration::ZERO));
+    // A renewal would tell that the lock is gone, and have nobody believe in it.
+    let lock = locks.lock(NAME).renew_at_most(Duration::from_nanos(1)).wait_at_most(LIMIT);
+    let asked = Instant::now();
+    let acquiring = thread::spawn(move || block_on(lock.acquire()));
+    scene.eventually("the first round is given up", || {
+        Ok(Instant::now().saturating_since(asked) > PATIENCE * 3 / 2)
+    })?;
+    // What follows takes another connection.
+    links[0].break_connection();
+    let guard = joined(acquiring)??;
+    // It was sent once more when the connection broke, which is answered at once.
+    scene.eventually("the slow release of the first round has arrived", || {
+        let begun = arrivals(&links[0], Op::Acquire).first().copied();
+        let is_slow = |at: &Instant| begun.is_some_and(|begun| at.saturating_since(begun) >= LATE);
+        Ok(arrivals(&links[0], Op::Release).iter().any(is_slow))
+    })?;
+    let rival = scene.take(&other);
+    rival.map_or(Ok(Finding::Good), |rival| both_hold(&guard, &rival))
+}
+
+/// Long enough to cut the ways within it on a busy machine.
+const SLOW: Duration = Duration::from_millis(900);
+
+fn lost_reply(scene: &Scene) -> Result {
+    let locks = built(scene.builder(0)?.node_timeout(SLOW))?;
+    scene.ways(0).for_each(|way| way.lose_reply_to("EVALSHA"));
+    let lock = locks.lock(NAME);
+    let acquiring = thread::spawn(move || block_on(lock.try_acquire()));
+    scene.eventually("the replies are lost", || Ok(scene.ways(0).all(|way| !way.is_losing_a_reply())))?;
+    // The releases behind it do not get there either.
+    scene.cut(0, Direction::Requests);
+    drop(joined(acquiring)?);
+    let failed = Instant::now();
+    scene.eventually("the releases are given up", || Ok(Instant::now().saturating_since(failed) > SLOW))?;
+    scene.ways(0).for_each(Way::reset);
+    scene.ways(0).for_each(Way::mend);
+    scene.leaves_nothing(&locks)
+}
+
+fn overtaken(scene: &Scene) -> Result {
+    let (locks, links) = scene.locks_over_links(0)?;
+    for link in &links {
+        link.set_for(Op::Acquire, Fault::delay(Duration::from_millis(150), Duration::ZERO));
+    }
+    let lock = locks.lock(NAME);
+    let mut acquiring = Box::pin(lock.try_acquire());
+    // It is sent when it is polled first.
+    let asked = (&mut acquiring).now_or_never();
+    links.iter().for_each(|link| link.break_connection());
+    let result = asked.unwrap_or_else(|| block_on(acquiring));
+    if let Ok(Some(_)) = result {
+        return Err("a broken connection has brought a lock".into());
+    }
+    scene.eventually("the acquire has arrived everywhere", || {
+        Ok(links.iter().all(|link| !arrivals(link, Op::Acquire).is_empty()))
+    })?;
+    scene.leaves_nothing(&locks)
+}
+
+fn dropped_acquire(scene: &Scene) -> Result {
+    let locks = scene.locks(0)?;
+    scene.cut(0, Direction::Replies);
+    let lock = locks.lock(NAME);
+    let mut acquiring = Box::pin(lock.try_acquire());
+    if (&mut acquiring).now_or_never().is_some() {
+        return Err("an acquire ended without any reply".into());
+    }
+    scene.eventually("the nodes have granted", || Ok(scene.with_lock()? == scene.nodes()))?;
+    drop(acquiring);
+    scene.ways(0).for_each(Way::mend);
+    scene.leaves_nothing(&locks)
+}

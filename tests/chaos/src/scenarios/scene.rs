@@ -1,0 +1,314 @@
+//! The stage of a scenario: nodes, the ways of three clients to them, and what the clients and an operator can do.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use fred::types::Value;
+use futures::executor::block_on;
+use redlock::config::Config;
+use redlock::node::Node;
+use redlock::testing::faulty::{Event, FaultyNode, Op};
+use redlock::testing::real_env;
+use redlock::{BuildError, LockGuard, Locks, LocksBuilder, Protections};
+use redlock_testkit::network::{Direction, Network, Way};
+use redlock_testkit::support::LIMIT;
+
+use super::{Finding, Result, Unplayed, bad};
+use crate::fleet::{self, Action, Fleet, FleetError};
+
+pub(super) const NAME: &str = "a";
+pub(super) const KEY: &str = "redlock:a";
+pub(super) const COUNTER: &str = "#redlock:aux:{redlock:a}";
+/// What the list of nodes begins with in a configuration.
+const LIST: &str = "nodes = ";
+const CLIENTS: usize = 3;
+/// How long a client waits for a node: long, since machines that run many scenarios at once are slow.
+pub(super) const PATIENCE: Duration = Duration::from_millis(400);
+/// Counters follow clocks, in microseconds.
+pub(super) const HOUR_OF_TOKENS: u64 = 3_600_000_000;
+const POLL: Duration = Duration::from_millis(2);
+
+/// Nodes in good order, ways to them, and the safeguards that the clients have.
+#[derive(Debug)]
+pub(super) struct Scene {
+    // Before the fleet: the ways end first.
+    network: Network,
+    fleet: Box<dyn Fleet>,
+    pub(super) protections: Protections,
+    ttl: Duration,
+    program: PathBuf,
+}
+
+impl Scene {
+    /// Lays the ways to these nodes, and initialises them. `program` is the `chaos` command, whose workers are clients in
+    /// processes of their own.
+    pub(super) fn start(
+        fleet: Box<dyn Fleet>,
+        ttl: Duration,
+        protections: Protections,
+        program: &Path,
+    ) -> Result<Self> {
+        let network = fleet::ways_to(&*fleet, CLIENTS)?;
+        let scene = Self { network, fleet, protections, ttl, program: program.to_owned() };
+        let builder = scene.builder(0)?.protections(Protections::default());
+        drop(patiently(|| block_on(builder.clone().init()))?);
+        Ok(scene)
+    }
+
+    pub(super) const fn protections(&self) -> Protections {
+        self.protections
+    }
+
+    /// The TTL of the locks, and the longest.
+    pub(super) const fn ttl(&self) -> Duration {
+        self.ttl
+    }
+
+    pub(super) const fn nodes(&self) -> usize {
+        self.network.nodes()
+    }
+
+    /// The `chaos` command, whose workers are clients in processes of their own.
+    pub(super) fn program(&self) -> &Path {
+        &self.program
+    }
+
+    /// A client's configuration (TOML), over the client's ways.
+    pub(super) fn config(&self, client: usize) -> String {
+        let (ttl, patience) = (self.ttl.as_millis(), PATIENCE.min(self.ttl).as_millis());
+        format!(
+            "{}\nexpiration = \"{ttl}ms\"\nmaxExpiration = \"{ttl}ms\"\nnodeTimeout = \"{patience}ms\"\n",
+            self.fleet.config(&self.network.reached_at(client)),
+        )
+    }
+
+    /// A client's locks to be, from the fleet's own configuration, over the client's ways.
+    pub(super) fn builder(&self, client: usize) -> Result<LocksBuilder> {
+        let config = Config::from_toml_str(&self.config(client), Path::new("scenario.toml"))?;
+        Ok(config.into_builder()?.protections(self.protections))
+    }
+
+    /// A client's locks to be that has some of the nodes alone, as the node set with this number.
+    pub(super) fn builder_of(&self, client: usize, nodes: &[usize], number: u64) -> Result<LocksBuilder> {
+        let urls = self.urls(client);
+        let some: Vec<&String> = nodes.iter().filter_map(|&node| urls.get(node)).collect();
+        let list = |line: &str| line.starts_with(LIST).then(|| format!("{LIST}{some:?}"));
+        let config = self.config(client);
+        let lines: Vec<String> =
+            config.lines().map(|line| list(line).unwrap_or_else(|| line.to_owned())).collect();
+        let config = Config::from_toml_str(&lines.join("\n"), Path::new("scenario.toml"))?;
+        Ok(config.into_builder()?.protections(self.protections).node_set(number))
+    }
+
+    /// The URLs of all nodes over a client's ways, each with its password; none of a store that has no list of them.
+    pub(super) fn urls(&self, client: usize) -> Vec<String> {
+        let config = self.config(client);
+        let list = config.lines().find_map(|line| line.strip_prefix(LIST));
+        list.and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default()
+    }
+
+    pub(super) fn locks(&self, client: usize) -> Result<Locks> {
+        Ok(built(self.builder(client)?)?)
+    }
+
+    /// A client's locks over links that can do what no TCP connection does: let a request overtake another, or arrive twice.
+    pub(super) fn locks_over_links(&self, client: usize) -> Result<(Locks, Vec<Arc<FaultyNode>>)> {
+        let env = real_env()?;
+        let nodes = self.locks(client)?.nodes().to_vec();
+        let links: Vec<_> = nodes.into_iter().map(|node| FaultyNode::new(node, Arc::clone(&env))).collect();
+        // One token an acquisition: where a counter stands is then what its holder knows.
+        let builder =
+            Locks::builder().protections(self.protections).ttl(self.ttl).max_ttl(self.ttl).handoff(0);
+        let builder = links.iter().fold(builder.node_timeout(PATIENCE), |builder, link| {
+            builder.node(Arc::clone(link) as Arc<dyn Node>)
+        });
+        let locks = built(builder)?;
+        // A node vouches for what went through it alone: what is still on a link it takes for settled until it has once told
+        // its server a deadline.
+        let other = block_on(locks.lock("other").wait_at_most(LIMIT).acquire())?;
+        block_on(other.release())?;
+        self.eventually("every node was asked", || {
+            let asked = |link: &Arc<FaultyNode>| link.log().iter().any(|event| event.op == Op::Acquire);
+            Ok(links.iter().all(asked))
+        })?;
+        Ok((locks, links))
+    }
+
+    pub(super) fn way(&self, client: usize, node: usize) -> &Way {
+        self.network.way(client, node)
+    }
+
+    /// The ways of a client to all nodes.
+    pub(super) fn ways(&self, client: usize) -> impl Iterator<Item = &Way> {
+        (0..self.nodes()).map(move |node| self.way(client, node))
+    }
+
+    /// From now on a client's way to a node leads to another one.
+    pub(super) fn lead(&self, client: usize, node: usize, to: usize) {
+        self.way(client, node).lead_to(&self.fleet.addresses()[to]);
+    }
+
+    /// Cuts all ways of a client in this direction.
+    pub(super) fn cut(&self, client: usize, direction: Direction) {
+        self.ways(client).for_each(|way| way.cut(direction));
+    }
+
+    /// Mends all ways of a client, and waits until what was held has arrived.
+    pub(super) fn mend(&self, client: usize) -> Result<()> {
+        self.ways(client).for_each(Way::mend);
+        self.eventually("what was held up has arrived", || {
+            Ok(self.ways(client).all(|way| way.waiting() == 0))
+        })
+    }
+
+    pub(super) fn act(&self, node: usize, action: Action) -> Result<()> {
+        Ok(self.fleet.act(node, action)?)
+    }
+
+    /// Fails unless the fleet can do this: for what is done on a thread of its own.
+    pub(super) fn needs(&self, action: Action) -> Result<()> {
+        let fleet = self.fleet.kind();
+        if self.fleet.can(action) { Ok(()) } else { Err(FleetError::Unsupported { fleet, action }.into()) }
+    }
+
+    pub(super) fn act_on(&self, nodes: impl IntoIterator<Item = usize>, action: Action) -> Result<()> {
+        nodes.into_iter().try_for_each(|node| self.act(node, action))
+    }
+
+    pub(super) fn leader(&self) -> Result<usize> {
+        Ok(self.fleet.leader()?)
+    }
+
+    /// Ends all locks without a word to their holders, as an operator may.
+    pub(super) fn end_locks(&self) -> Result<()> {
+        Ok(self.fleet.end_locks()?)
+    }
+
+    /// What somebody with `redis-cli` does to a node.
+    pub(super) fn command(&self, node: usize, words: &[&str]) -> Result<Value> {
+        Ok(self.fleet.command(node, words)?)
+    }
+
+    /// Whether a node has the key of the lock.
+    pub(super) fn has_lock(&self, node: usize) -> Result<bool> {
+        Ok(self.command(node, &["EXISTS", KEY])?.as_u64() == Some(1))
+    }
+
+    /// How many nodes have the key of the lock; all of them must answer.
+    pub(super) fn with_lock(&self) -> Result<usize> {
+        (0..self.nodes()).try_fold(0, |count, node| Ok(count + usize::from(self.has_lock(node)?)))
+    }
+
+    pub(super) fn time(&self, node: usize) -> Result<u64> {
+        let time: Vec<u64> = self.command(node, &["TIME"])?.convert().unwrap_or_default();
+        match time[..] {
+            [seconds, micros] => Ok(seconds * 1_000_000 + micros),
+            _ => Err("a node does not tell its time".into()),
+        }
+    }
+
+    /// A field of a node's INFO; 0 if there is none.
+    pub(super) fn info(&self, node: usize, section: &str, field: &str) -> Result<u64> {
+        let text = self.command(node, &["INFO", section])?.into_string().unwrap_or_default();
+        let value = text.lines().find_map(|line| line.strip_prefix(field));
+        let digits = |value: &str| value.chars().take_while(char::is_ascii_digit).collect::<String>();
+        Ok(value.and_then(|value| digits(value).parse().ok()).unwrap_or(0))
+    }
+
+    /// How many requests of locks a node has run.
+    pub(super) fn requests_run(&self, node: usize) -> Result<u64> {
+        self.info(node, "commandstats", "cmdstat_evalsha:calls=")
+    }
+
+    /// Has a node's fencing counter stand an hour ahead of its time; what it forgets then does not come back by the time that
+    /// passes.
+    pub(super) fn count_ahead(&self, node: usize) -> Result<()> {
+        self.count_ahead_by(node, Duration::from_micros(HOUR_OF_TOKENS))
+    }
+
+    pub(super) fn count_ahead_by(&self, node: usize, by: Duration) -> Result<()> {
+        let ahead = self.time(node)? + u64::try_from(by.as_micros()).unwrap_or(u64::MAX / 2);
+        self.command(node, &["SET", COUNTER, &ahead.to_string(), "PX", "600000"]).map(drop)
+    }
+
+    pub(super) fn token(&self, locks: &Locks) -> Result<u64> {
+        let guard = self.hold(locks)?;
+        let token = token_of(&guard)?;
+        block_on(guard.release())?;
+        Ok(token)
+    }
+
+    /// Acquires the lock; nobody renews it.
+    pub(super) fn hold(&self, locks: &Locks) -> Result<LockGuard> {
+        let lock = locks.lock(NAME).renew_at_most(Duration::from_nanos(1));
+        Ok(block_on(lock.wait_at_most(LIMIT).acquire())?)
+    }
+
+    /// Acquires the lock, which is renewed.
+    pub(super) fn acquire(&self, locks: &Locks) -> Result<LockGuard> {
+        Ok(block_on(locks.lock(NAME).wait_at_most(LIMIT).acquire())?)
+    }
+
+    /// One attempt to acquire the lock, on nodes that may not be able to say.
+    pub(super) fn take(&self, locks: &Locks) -> Option<LockGuard> {
+        block_on(locks.lock(NAME).try_acquire()).ok().flatten()
+    }
+
+    pub(super) fn eventually(
+        &self,
+        what: &'static str,
+        mut condition: impl FnMut() -> Result<bool>,
+    ) -> Result<()> {
+        let started = Instant::now();
+        while !condition()? {
+            if started.elapsed() > LIMIT {
+                return Err(Unplayed::NotWithin(what).into());
+            }
+            thread::sleep(POLL);
+        }
+        Ok(())
+    }
+
+    /// Lets a client see to all that it has begun; what is left on the nodes then stays there.
+    pub(super) fn leaves_nothing(&self, locks: &Locks) -> Result {
+        block_on(locks.shutdown(LIMIT));
+        match self.with_lock()? {
+            0 => Ok(Finding::Good),
+            left => bad(format!(
+                "{left} of {} nodes keep a lock that nobody holds, until its TTL ends",
+                self.nodes()
+            )),
+        }
+    }
+}
+
+/// Builds it once enough nodes answer: on a machine that is overloaded they may not do so in time.
+pub(super) fn built(builder: LocksBuilder) -> Result<Locks, BuildError> {
+    patiently(|| block_on(builder.clone().build()))
+}
+
+pub(super) fn patiently(mut build: impl FnMut() -> Result<Locks, BuildError>) -> Result<Locks, BuildError> {
+    let started = Instant::now();
+    loop {
+        match build() {
+            Err(BuildError::NoQuorum { .. } | BuildError::InitIncomplete { .. })
+                if started.elapsed() < LIMIT => {}
+            result => return result,
+        }
+    }
+}
+
+pub(super) fn token_of(guard: &LockGuard) -> Result<u64> {
+    let token = guard.fencing_token().map(redlock::FencingToken::get);
+    token.ok_or_else(|| "a lock came without a fencing token".into())
+}
+
+/// When requests of this operation on the lock have reached a node over a link.
+pub(super) fn arrivals(link: &FaultyNode, op: Op) -> Vec<redlock::Instant> {
+    let is_it = |event: &Event| {
+        event.op == op && event.name.as_ref().is_some_and(|name| name.as_bytes() == NAME.as_bytes())
+    };
+    link.log().iter().filter(|event| is_it(event)).map(|event| event.at).collect()
+}

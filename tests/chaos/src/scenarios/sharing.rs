@@ -1,0 +1,113 @@
+//! Locks for several holders, for one holder in a while, and holders that are told to stop.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use futures::executor::block_on;
+use redlock::node::{Reply, RevokeRequest};
+use redlock::testing::owner_of;
+use redlock::{Instant, LockName, Locks, LostReason, Permit, Ttl};
+use redlock_testkit::network::Direction;
+use redlock_testkit::support::LIMIT;
+
+use super::scene::NAME;
+use super::{Finding, Result, Scenario, Scene, Unplayed, bad, bad_if, scenario};
+
+pub(super) const SCENARIOS: &[Scenario] = &[
+    scenario("job-runs-twice", job_runs_twice)
+        .about("a short job is started on several machines, ends on the first one, and runs on the next one")
+        .source("cron with a plain lock; ShedLock has lockAtLeastFor against it")
+        .kills(&["at_least"]),
+    scenario("permits-of-the-dead", permits_of_the_dead)
+        .about("a client dies with its permits, and nobody gets them back, or others get more than there are")
+        .source("Redisson (a permit of an RSemaphore has no end)"),
+    scenario("revoked-too-late", revoked_too_late)
+        .about("the request to revoke a holder arrives when the next one has the lock, and takes it away")
+        .source("whoever revokes by DEL or SET without a comparison")
+        .kills(&["revoke_seen"]),
+    scenario("revoked-while-working", revoked_while_working)
+        .about("a holder is told to stop, and another client gets the lock before it has stopped")
+        .source("consul and etcd (a session that is destroyed frees its locks at once)")
+        .kills(&["revoke_keeps_out"]),
+];
+
+fn job_runs_twice(scene: &Scene) -> Result {
+    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
+    let least = scene.ttl() / 2;
+    let job = |locks: &Locks| locks.lock(NAME).hold_at_least(least).wait_at_most(LIMIT);
+    let guard = block_on(job(&locks).acquire())?;
+    let started = guard.acquired_at();
+    block_on(guard.release())?;
+    let next = block_on(job(&other).acquire())?;
+    let apart = next.acquired_at().saturating_since(started);
+    bad_if(
+        apart < least - least / 50,
+        format!("the job runs again after {apart:.0?}, and was to run once in {least:?}"),
+    )
+}
+
+fn permits_of_the_dead(scene: &Scene) -> Result {
+    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
+    let take = |locks: &Locks| block_on(locks.semaphore(NAME, 2).try_acquire());
+    let mut held: Vec<Permit> = Vec::new();
+    scene.eventually("a client has both permits", || {
+        held.extend(take(&locks).ok().flatten());
+        Ok(held.len() == 2)
+    })?;
+    if take(&other)?.is_some() && held.iter().all(|permit| permit.is_valid()) {
+        return bad("three clients hold a semaphore with two permits");
+    }
+    // From now on its renewals reach nobody.
+    scene.cut(0, Direction::Requests);
+    let next = block_on(other.semaphore(NAME, 2).wait_at_most(LIMIT).acquire());
+    let Ok(next) = next else { return bad("the permits of a dead client are never free again") };
+    let has_same = held.iter().any(|permit| permit.is_valid() && permit.slot() == next.slot());
+    bad_if(has_same, "two clients hold one slot")
+}
+
+fn revoked_too_late(scene: &Scene) -> Result {
+    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
+    let former = scene.acquire(&locks)?;
+    let owner = owner_of(&former);
+    block_on(former.release())?;
+    let guard = scene.acquire(&other)?;
+    scene.eventually("the next holder is on every node", || Ok(scene.with_lock()? == scene.nodes()))?;
+    for node in locks.nodes() {
+        let deadline = Instant::now().saturating_add(LIMIT);
+        let request = RevokeRequest::new(LockName::new(NAME)?, owner, Ttl::new(scene.ttl())?, deadline);
+        if let Reply::Granted(_) = block_on(Arc::clone(node).revoke(request))? {
+            return bad("a node takes the lock from a holder whom nobody has revoked");
+        }
+    }
+    bad_if(block_on(guard.extend()).is_err(), "a holder lost its lock by the revocation of another")
+}
+
+fn revoked_while_working(scene: &Scene) -> Result {
+    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
+    let guard = scene.acquire(&locks)?;
+    scene.eventually("the lock is on every node", || Ok(scene.with_lock()? == scene.nodes()))?;
+    // Whoever revokes reaches a single node.
+    let request = RevokeRequest::new(
+        LockName::new(NAME)?,
+        owner_of(&guard),
+        Ttl::new(scene.ttl())?,
+        Instant::now().saturating_add(LIMIT),
+    );
+    block_on(Arc::clone(&other.nodes()[0]).revoke(request))?;
+    if block_on(guard.lost()) != Some(LostReason::Revoked) {
+        return bad("a holder that was revoked is not told so");
+    }
+    let left = guard.valid_until().saturating_since(Instant::now());
+    if left < Duration::from_millis(100) {
+        return Err(Unplayed::TooSlow("others could ask for it").into());
+    }
+    // It needs some time to stop, and has not let go yet.
+    while Instant::now() < guard.valid_until().saturating_sub(Duration::from_millis(20)) {
+        if scene.take(&other).is_some() {
+            return bad(format!("another client has the lock while the holder still has {left:.0?} to stop"));
+        }
+        thread::sleep(Duration::from_millis(5));
+    }
+    Ok(Finding::Good)
+}

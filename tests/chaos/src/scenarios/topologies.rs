@@ -1,0 +1,132 @@
+//! Sentinels and Clusters that have changed their minds.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant as Time};
+
+use futures::FutureExt as _;
+use futures::executor::block_on;
+use futures::future::{Either, select};
+use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisNode};
+use redlock::node::{AcquireRequest, Node, NodeError, ReleaseRequest};
+use redlock::testing::real_env;
+use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer, ServerError};
+use redlock::{Instant, LockName, OwnerToken, Protections, Ttl};
+use redlock_testkit::support::LIMIT;
+
+use super::{Finding, Result, Scenario, bad_if, on_its_own};
+
+pub(super) const SCENARIOS: &[Scenario] = &[
+    on_its_own("stale-sentinel", stale_sentinel)
+        .about("a client asks one sentinel, which has missed a failover, and locks at a master that nobody else uses")
+        .source("clients of Sentinel that take the first answer; Redis' guidelines for clients of Sentinel")
+        .ttl(1_000).kills(&["sentinel_majority"]),
+    on_its_own("moved-slot", moved_slot)
+        .about("a client takes a release at a Cluster's new master for the end of a request that the old one may still run")
+        .source("our own review; clients of Cluster that repeat commands elsewhere")
+        .ttl(60_000).kills(&["settle_everywhere"]),
+];
+
+/// How long a client may take to be misled, when it can be.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+fn stale_sentinel(protections: Protections) -> Result {
+    let sentinels = RedisSentinels::start()?;
+    let stale = RedisServer::start()?;
+    let name = RedisSentinels::MASTER_NAME;
+    let (misled, port) = (sentinels.sentinel(0), stale.port().to_string());
+    misled.command(&["SENTINEL", "REMOVE", name])?;
+    misled.command(&["SENTINEL", "MONITOR", name, "127.0.0.1", &port, "2"])?;
+    let others = [1, 2].map(|index| sentinels.sentinel(index));
+    others.iter().try_for_each(|sentinel| sentinel.pause())?;
+
+    let env = real_env()?;
+    let config =
+        RedisConfig::sentinel(name, sentinels.sentinel_addresses())?.connect_timeout(Duration::from_secs(3));
+    let node: Arc<dyn Node> = RedisNode::start(config, Arc::clone(&env), protections)?;
+    let patience = env.sleep_until(Instant::now().saturating_add(PATIENCE));
+    let early = block_on(async {
+        match select(Arc::clone(&node).probe(), patience).await {
+            Either::Left((Ok(identity), _)) => identity.instance,
+            _ => None,
+        }
+    });
+    others.iter().try_for_each(|sentinel| sentinel.resume())?;
+    let followed = match early {
+        Some(followed) => followed,
+        None => instance(&node)?,
+    };
+    if followed == run_id(sentinels.server(0))? {
+        return Ok(Finding::Good);
+    }
+    bad_if(followed == run_id(&stale)?, "a client locks at a master that one of three sentinels alone names")
+}
+
+fn instance(node: &Arc<dyn Node>) -> Result<String, NodeError> {
+    let started = std::time::Instant::now();
+    loop {
+        match block_on(Arc::clone(node).probe()) {
+            Ok(identity) => return Ok(identity.instance.unwrap_or_default()),
+            Err(error) if started.elapsed() > redlock_testkit::support::LIMIT => return Err(error),
+            Err(_) => {}
+        }
+    }
+}
+
+fn run_id(server: &RedisServer) -> Result<String, ServerError> {
+    let info = server.command(&["INFO", "server"])?;
+    let lines = info.text().unwrap_or_default().lines();
+    Ok(lines.filter_map(|line| line.strip_prefix("run_id:")).map(|id| id.trim().to_owned()).collect())
+}
+
+fn moved_slot(protections: Protections) -> Result {
+    const TTL: Duration = Duration::from_secs(60);
+    let cluster = RedisCluster::start(3)?;
+    let config = RedisConfig::cluster(cluster.addresses())?;
+    let env = real_env()?;
+    let node: Arc<dyn Node> =
+        RedisClusterNode::start(config.connect_timeout(Duration::from_secs(3)), env, protections)?;
+    block_on(Arc::clone(&node).probe())?;
+    let name = name_of_the_first(&cluster)?;
+    let slot = cluster.slot(&format!("redlock:{name}"))?;
+    cluster.begin_migration(slot, 0, 1)?;
+
+    let name = LockName::new(name)?;
+    let owner = OwnerToken::from_bytes([1; OwnerToken::BYTES]);
+    let ttl = Ttl::new(TTL)?;
+    let deadline = Instant::now().saturating_add(TTL);
+    cluster.master(0).pause()?;
+    let mut reply = Arc::clone(&node).acquire(AcquireRequest::new(name.clone(), owner, ttl, deadline));
+    if (&mut reply).now_or_never().is_some() {
+        return Err("a master that stands still has answered".into());
+    }
+    let myself = cluster.master(1).command(&["CLUSTER", "MYID"])?;
+    let myself = myself.text().unwrap_or_default();
+    cluster.master(1).command(&["CLUSTER", "SETSLOT", &slot.to_string(), "NODE", myself])?;
+
+    let started = Time::now();
+    loop {
+        let request = ReleaseRequest::new(name.clone(), owner, Some(deadline));
+        match block_on(Arc::clone(&node).release(request)) {
+            Ok(released) => {
+                return bad_if(
+                    released.settled,
+                    "a request is taken for settled that a master may still run",
+                );
+            }
+            Err(error) if started.elapsed() > LIMIT => return Err(error.into()),
+            Err(_) => thread::sleep(Duration::from_millis(5)),
+        }
+    }
+}
+
+/// A name whose key the first master keeps.
+fn name_of_the_first(cluster: &RedisCluster) -> Result<String> {
+    for number in 0..64 {
+        let name = format!("name-{number}");
+        if cluster.home(&format!("redlock:{name}"))? == 0 {
+            return Ok(name);
+        }
+    }
+    Err("no name belongs to the first master".into())
+}

@@ -1,0 +1,10 @@
+//! The chaos command, its parts and its scenarios.
+
+mod chaos_command;
+mod fault_schedule;
+mod fleets;
+mod oracle;
+mod report;
+mod scenarios;
+mod soak;
+mod workers;

@@ -1,0 +1,110 @@
+//! With a majority of nodes up, every client gets its lock after two of the longest TTL at most; after the faults, every lock.
+
+use redlock_chaos::fault::FaultKind;
+use redlock_chaos::history::{ClientEvent, RunEvent, Target, own_lock};
+use redlock_chaos::oracle::Rule;
+
+use super::forge::{Forge, MILLI};
+
+/// Twice the longest TTL of 100, and what the oracle allows for clocks and slow machines.
+const RECOVERY: u64 = 720;
+/// How long it may take to get a lock that is free.
+const PROMPT: u64 = 1_000;
+
+/// The first client wants its own lock from 1,000 on, and gets it then.
+fn waits(until: u64, what_happens: impl Fn(&mut Forge)) -> Forge {
+    let mut forge = Forge::new(2);
+    what_happens(&mut forge);
+    forge.wants(&own_lock(0), 1_000, 0, 0);
+    let valid_until = (until + 100) * MILLI;
+    forge.client(until, 0, ClientEvent::Acquired { hold: 0, token: Some(1), valid_until });
+    forge
+}
+
+/// That a client may be kept waiting until then, and no longer.
+#[track_caller]
+fn must_get_it_by(latest: u64, what_happens: impl Fn(&mut Forge)) {
+    waits(latest, &what_happens).assert_good();
+    waits(latest + 1, &what_happens).assert_breaks(Rule::Liveness);
+}
+
+#[track_caller]
+fn may_wait_for_ever(what_happens: impl Fn(&mut Forge)) {
+    waits(60_000, what_happens).assert_good();
+}
+
+fn kill(forge: &mut Forge, node: usize, from: u64, to: Option<u64>) {
+    forge.fault(from, FaultKind::Kill, Target::Node(node), to);
+}
+
+#[test]
+fn a_majority_must_grant_once_it_has_recovered() {
+    must_get_it_by(1_000 + PROMPT, |_| {});
+    must_get_it_by(1_200 + RECOVERY + PROMPT, |forge| {
+        kill(forge, 2, 950, None);
+        kill(forge, 1, 1_100, Some(1_200));
+    });
+    may_wait_for_ever(|forge| (1..3).for_each(|node| kill(forge, node, 950, None)));
+    // Two of three are up at any time, and none for long.
+    may_wait_for_ever(|forge| {
+        (0..200).for_each(|turn| kill(forge, turn as usize % 3, 950 + turn * 300, Some(1_050 + turn * 300)));
+    });
+    must_get_it_by(1_900 + RECOVERY + PROMPT, |forge| {
+        // Members of one store have time to agree on a leader.
+        forge.run.restarts_forget = false;
+        kill(forge, 0, 1_900, None);
+    });
+}
+
+#[test]
+fn only_faults_that_take_something_from_the_client_excuse_a_wait() {
+    let all = |kind: FaultKind| {
+        move |forge: &mut Forge| (0..3).for_each(|node| forge.fault(1_100, kind, Target::Node(node), None))
+    };
+    must_get_it_by(1_000 + PROMPT, all(FaultKind::Backup));
+    must_get_it_by(1_100 + RECOVERY + PROMPT, all(FaultKind::Flush));
+    // A node whose clock has jumped may keep locks for as much longer.
+    may_wait_for_ever(all(FaultKind::Clock));
+    let cut = |client: usize| {
+        move |forge: &mut Forge| {
+            let ways = (0..2).map(|node| Target::Way { client, node });
+            ways.for_each(|way| forge.fault(950, FaultKind::Partition, way, Some(70_000)));
+        }
+    };
+    may_wait_for_ever(cut(0));
+    must_get_it_by(1_000 + PROMPT, cut(1));
+    must_get_it_by(1_400 + RECOVERY + PROMPT, |forge| {
+        forge.fault(1_100, FaultKind::ClientPause, Target::Client(0), Some(1_400));
+    });
+    must_get_it_by(1_700 + PROMPT, |forge| forge.is_starved(1_050, 1_700, 0));
+}
+
+#[test]
+fn in_the_end_every_client_gets_every_lock_and_ends() {
+    let calm = |second: &dyn Fn(&mut Forge)| {
+        let mut forge = Forge::new(2);
+        forge.run(100, RunEvent::Calm);
+        forge.acquires(110, 0, 1, 2, 210);
+        forge.releases(120, 0, 1);
+        forge.client(130, 0, ClientEvent::Ended);
+        second(&mut forge);
+        forge
+    };
+    let acquires = |forge: &mut Forge| {
+        forge.acquires(140, 1, 1, 3, 240);
+        forge.releases(150, 1, 1);
+    };
+    let ends = |forge: &mut Forge| forge.client(160, 1, ClientEvent::Ended);
+    calm(&|forge| {
+        acquires(forge);
+        ends(forge);
+    })
+    .assert_good();
+    assert!(calm(&acquires).assert_breaks(Rule::Liveness).contains("did not end"));
+    let gives_up = calm(&|forge| {
+        forge.wants("a", 140, 1, 1);
+        forge.client(150, 1, ClientEvent::GaveUp { hold: 1, why: "no quorum".to_owned() });
+        ends(forge);
+    });
+    assert!(gives_up.assert_breaks(Rule::Liveness).contains("did not acquire a: no quorum"));
+}

@@ -1,0 +1,87 @@
+//! Answers that are too deep or too long. In a process of their own, which may fall.
+
+use std::process::{Command, Output};
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock::node::Node;
+use redlock::testing::servers::RedisServer;
+use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::support::eventually;
+
+use crate::hostile::catalogue::nested;
+use crate::hostile::{acquire, assert_heals, assert_no_panic, ends, environment, name, start};
+
+/// How deep an answer may be for the client to refuse it as any other nonsense. Our own are one level deep.
+const SURVIVED: usize = 1_000;
+
+const PARAMETER: &str = "REDLOCK_HOSTILE_PARAMETER";
+
+/// Runs one of the tests below that run only so.
+fn run(test: &str, parameter: &str) -> Output {
+    let program = std::env::current_exe().unwrap();
+    let arguments = ["--exact", test, "--ignored", "--nocapture"];
+    Command::new(program).args(arguments).env(PARAMETER, parameter).output().unwrap()
+}
+
+#[test]
+fn an_answer_of_a_thousand_levels_is_refused() {
+    let output = run("hostile::floods::child_nested", &SURVIVED.to_string());
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+#[ignore = "run by another test, in a process of its own"]
+fn child_nested() {
+    let levels = std::env::var(PARAMETER).map_or(SURVIVED, |levels| levels.parse().unwrap());
+    let (real, env) = (RedisServer::start().unwrap(), environment());
+    let server = HostileServer::before(&real);
+    let node = start(&server, &env);
+    ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
+    for answer in [nested(levels), format!("{}:0\r\n", "*2\r\n:0\r\n".repeat(levels)).into_bytes()] {
+        eventually("the node is connected", || ends(&env, "probing", Arc::clone(&node).probe()).is_ok());
+        server.on("EVALSHA", Deed::Replace(answer));
+        assert!(ends(&env, "acquiring", acquire(Arc::clone(&node), "a")).is_err());
+        server.be_honest();
+        assert_heals(&env, &node);
+    }
+    assert_no_panic();
+}
+
+#[test]
+fn a_flood_ends_with_the_connection_whether_anybody_waits_or_not() {
+    for parameter in ["waiting", "idle"] {
+        let output = run("hostile::floods::child_flooded", parameter);
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+}
+
+#[test]
+#[ignore = "run by another test, in a process of its own"]
+fn child_flooded() {
+    let idle = std::env::var(PARAMETER).is_ok_and(|parameter| parameter == "idle");
+    let (real, env) = (RedisServer::start().unwrap(), environment());
+    let server = HostileServer::before(&real);
+    let node = start(&server, &env);
+    ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
+    let heads = [("$1000000000000\r\n", "x"), ("*1000000000\r\n", ":0\r\n"), ("+", "x"), ("", ":0\r\n")];
+    // What nobody has asked for is found by a look at an idle connection, which comes seldom.
+    for (head, again) in heads.into_iter().take(if idle { 1 } else { 4 }) {
+        assert_heals(&env, &node);
+        // An answer to nobody comes behind a true one.
+        let truth = if idle { "*4\r\n:2\r\n:1700000000000000\r\n:-2\r\n:0\r\n" } else { "" };
+        let head = format!("{truth}{head}");
+        let chunk = again.repeat(100_000 / again.len());
+        server.on("EVALSHA", Deed::Endless(head.clone().into(), chunk.into(), Duration::from_millis(10)));
+        let asked = Arc::clone(&node).inspect(name("a"));
+        let _ = ends(&env, "inspecting", asked);
+        server.be_honest();
+        eventually("the flood has been ended", || {
+            let sent = server.sent();
+            std::thread::sleep(Duration::from_millis(100));
+            server.sent() == sent
+        });
+    }
+    assert_heals(&env, &node);
+    assert_no_panic();
+}

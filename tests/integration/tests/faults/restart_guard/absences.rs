@@ -1,0 +1,62 @@
+//! Clients of an earlier version beside a node that was admitted although others are away.
+
+use futures::executor::block_on;
+use redlock::Locks;
+use redlock::testing::servers::RedisServer;
+use redlock_testkit::support::{LIMIT, eventually};
+
+use super::{MARKER, builder, connect, marker, start};
+
+fn use_once(locks: &Locks) {
+    drop(block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap());
+}
+
+fn fields(server: &RedisServer) -> Vec<String> {
+    let marker = server.command(&["GET", MARKER]).unwrap();
+    marker.text().unwrap().split(' ').map(str::to_owned).collect()
+}
+
+fn write(server: &RedisServer, fields: &[String]) {
+    server.command(&["SET", MARKER, &fields.join(" ")]).unwrap();
+}
+
+/// An earlier version reads thirteen fields, and writes the times back as it has read them when it raises a floor.
+#[test]
+fn a_client_of_an_earlier_version_reads_an_admitted_node_and_leaves_its_floor_provisional() {
+    let fleet = start(3);
+    let locks = connect(&fleet);
+    fleet.server(0).kill();
+    fleet.server(1).restart().unwrap();
+    use_once(&locks);
+    let mut marker_of_one = fields(fleet.server(1));
+    assert_eq!(marker_of_one.len(), 13, "{marker_of_one:?}");
+    let floor: u64 = marker_of_one[9].parse().expect("a floor is what an admitted node has");
+    marker_of_one[9] = (floor + 1_000_000).to_string();
+    write(fleet.server(1), &marker_of_one);
+    eventually("the raised floor is seen, and is provisional still", || {
+        let _ = block_on(locks.lock("a").try_acquire());
+        marker(&locks, 1).is_some_and(|it| it.floor == Some(floor + 1_000_000) && it.provisional)
+    });
+    fleet.server(0).restart().unwrap();
+    eventually("it is made certain", || marker(&locks, 1).is_some_and(|it| !it.provisional));
+    assert_eq!(fields(fleet.server(1)).len(), 13);
+}
+
+/// An earlier version has put the node in quarantine, and waits for a node that is dead.
+#[test]
+fn a_node_that_a_client_of_an_earlier_version_keeps_in_quarantine_is_admitted() {
+    let fleet = start(3);
+    drop(connect(&fleet));
+    fleet.server(0).kill();
+    let mut marker_of_one = fields(fleet.server(1));
+    // Another memory, no floor, and a quarantine that ended a minute ago.
+    let minute_ago = marker_of_one[7].parse::<u64>().unwrap() - 60_000_000;
+    marker_of_one[1] = "00000000000000ab".to_owned();
+    marker_of_one[7] = (minute_ago - 600_000).to_string();
+    marker_of_one[8] = minute_ago.to_string();
+    marker_of_one[9] = "-".to_owned();
+    write(fleet.server(1), &marker_of_one);
+    let locks = block_on(builder(&fleet).build()).unwrap();
+    use_once(&locks);
+    assert!(marker(&locks, 1).unwrap().provisional);
+}

@@ -1,0 +1,93 @@
+//! New fleets, and what clients must agree on.
+
+use std::time::{Duration, Instant};
+
+use futures::executor::block_on;
+use redlock::node::NodeErrorKind;
+use redlock::{AcquireError, BuildError, LocksBuilder};
+use redlock_testkit::rivals::builder_of;
+use redlock_testkit::support::LIMIT;
+
+use super::{MAX_TTL, builder, connect, start};
+
+#[test]
+fn a_new_fleet_waits_once_and_then_no_more() {
+    let fleet = start(3);
+    let started = Instant::now();
+    let locks = block_on(builder(&fleet).build()).unwrap();
+    let refused = block_on(locks.lock("a").try_acquire()).unwrap_err();
+    assert!(matches!(refused, AcquireError::Unavailable { .. }), "{refused}");
+    assert!(refused.to_string().contains(" are in quarantine for another "), "{refused}");
+    let guard = block_on(locks.lock("a").acquire()).unwrap();
+    assert!(started.elapsed() >= MAX_TTL, "{:?}", started.elapsed());
+    let _ = block_on(guard.release());
+    let other = block_on(builder(&fleet).build()).unwrap();
+    assert!(block_on(other.lock("a").try_acquire()).unwrap().is_some());
+}
+
+#[test]
+fn initialising_needs_every_node_and_then_nobody_waits() {
+    let fleet = start(3);
+    // No test would outlive such a quarantine.
+    let builder = || builder(&fleet).max_ttl(Duration::from_secs(300));
+    fleet.server(1).kill();
+    let refused = block_on(builder().init()).unwrap_err();
+    let BuildError::InitIncomplete { nodes } = &refused else { panic!("{refused}") };
+    assert_eq!(nodes.len(), 1);
+    assert!(refused.to_string().contains(&fleet.server(1).address()), "{refused}");
+    fleet.server(1).restart().unwrap();
+    let locks = block_on(builder().init()).unwrap();
+    assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_some());
+}
+
+/// Why nodes do not serve a client with these settings, and the addresses of those nodes.
+#[track_caller]
+fn refused(builder: LocksBuilder) -> (String, Vec<String>) {
+    let refused = block_on(builder.build()).unwrap_err();
+    let BuildError::Misconfigured { nodes } = &refused else { panic!("{refused}") };
+    assert!(nodes.iter().all(|error| error.kind == NodeErrorKind::Foreign), "{refused}");
+    (refused.to_string(), nodes.iter().map(|error| error.node.to_string()).collect())
+}
+
+#[test]
+fn a_client_that_disagrees_with_the_others_is_refused_and_disturbs_nobody() {
+    let (fleet, strangers) = (start(3), start(3));
+    let (locks, _theirs) = (connect(&fleet), connect(&strangers));
+    let addresses = |fleet: &redlock::testing::servers::RedisFleet| -> Vec<String> {
+        fleet.iter().map(|server| server.address()).collect()
+    };
+
+    let (text, nodes) = refused(builder(&fleet).max_ttl(2 * MAX_TTL));
+    assert_eq!(nodes, addresses(&fleet));
+    assert!(text.contains("maxExpiration = 600ms, and this one 1.2s"), "{text}");
+    assert!(nodes.iter().all(|node| text.contains(node)), "{text}");
+    let way_out = text.matches("`redlock init --max-ttl=1.2s`").count();
+    assert_eq!(way_out, 1, "once for all nodes: {text}");
+
+    let (text, _) = refused(builder_of(fleet.urls()[..1].to_vec(), MAX_TTL));
+    assert!(text.contains("a set of 3 nodes with a quorum of 2"), "{text}");
+
+    let mixed = [&fleet.urls()[..2], &strangers.urls()[..1]].concat();
+    let (text, nodes) = refused(builder_of(mixed, MAX_TTL));
+    assert_eq!(nodes, addresses(&strangers)[..1]);
+    assert!(text.contains("another set of nodes"), "{text}");
+
+    assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_some());
+}
+
+#[test]
+fn fleets_of_every_size_and_quorum_give_locks_again_after_a_restart() {
+    for (nodes, quorum) in [(1, 1), (2, 2), (4, 3), (5, 4)] {
+        let fleet = start(nodes);
+        let locks = block_on(builder(&fleet).quorum(quorum).init()).unwrap();
+        let token = || {
+            let guard = block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap();
+            guard.fencing_token().unwrap()
+        };
+        let before = token();
+        fleet.server(0).restart().unwrap();
+        // Without it there is no quorum.
+        fleet.iter().skip(quorum).for_each(|server| server.kill());
+        assert!(token() > before, "{quorum} of {nodes}");
+    }
+}

@@ -1,0 +1,61 @@
+//! Markers that somebody else has changed.
+
+use futures::executor::block_on;
+use redlock::BuildError;
+use redlock::testing::servers::RedisServer;
+use redlock_testkit::support::{LIMIT, eventually};
+
+use super::{MARKER, builder, connect, eventually_forgotten, incarnation, is_admitted, start};
+
+#[test]
+fn a_marker_that_somebody_has_overwritten_or_deleted_is_a_loss_of_memory() {
+    let fleet = start(3);
+    let locks = connect(&fleet);
+    for change in [&["SET", MARKER, "x' .. 'y"][..], &["DEL", MARKER]] {
+        let before = incarnation(&locks);
+        fleet.server(0).command(change).unwrap();
+        eventually_forgotten(&locks, before);
+        eventually("the quarantine ends", || is_admitted(&locks, 0));
+    }
+}
+
+#[test]
+fn a_marker_that_is_no_string_is_an_error_until_it_is_deleted() {
+    let fleet = start(3);
+    let locks = connect(&fleet);
+    let delete = |server: &RedisServer| drop(server.command(&["DEL", MARKER]).unwrap());
+    for server in fleet.iter().take(2) {
+        delete(server);
+        server.command(&["RPUSH", MARKER, "x"]).unwrap();
+    }
+    let refused = block_on(locks.lock("a").try_acquire()).unwrap_err().to_string();
+    assert!(refused.contains("WRONGTYPE"), "{refused}");
+    let refused = block_on(builder(&fleet).build()).unwrap_err().to_string();
+    assert!(refused.contains("its marker (#redlock:marker) cannot be read"), "{refused}");
+    fleet.iter().take(2).for_each(delete);
+    let other = block_on(builder(&fleet).build()).unwrap();
+    for locks in [&locks, &other] {
+        drop(block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap());
+    }
+}
+
+#[test]
+fn a_marker_of_a_later_version_is_left_alone_and_is_an_error() {
+    let fleet = start(3);
+    let locks = connect(&fleet);
+    let later = "2 some later version knows what this means";
+    for server in fleet.iter().take(2) {
+        server.command(&["SET", MARKER, later]).unwrap();
+    }
+    let refused = block_on(builder(&fleet).build()).unwrap_err();
+    let BuildError::Misconfigured { nodes } = &refused else { panic!("{refused}") };
+    assert_eq!(nodes.len(), 2);
+    assert!(refused.to_string().contains("a later version of this library"), "{refused}");
+    // Whoever was connected grants nothing there either.
+    for _ in 0..20 {
+        assert!(!matches!(block_on(locks.lock("a").try_acquire()), Ok(Some(_))));
+    }
+    for server in fleet.iter().take(2) {
+        assert_eq!(server.command(&["GET", MARKER]).unwrap().text(), Some(later));
+    }
+}

@@ -1,0 +1,41 @@
+//! Another server takes over a node's address.
+
+use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock_testkit::network::Network;
+use redlock_testkit::on_every_redis;
+use redlock_testkit::redis_kind::RedisKind;
+use redlock_testkit::rivals::{Guarded, two_hold};
+use redlock_testkit::support::eventually;
+
+on_every_redis!(a_promoted_replica_that_lacks_the_last_lock_does_not_grant_it);
+
+/// Clients may be disconnected, as by a failover of an address, or not, as behind a proxy. A replica of Redis 6.2 knows the scripts that its
+/// master was given, so that no answer shows them the change.
+fn a_promoted_replica_that_lacks_the_last_lock_does_not_grant_it(redis: RedisKind) {
+    for disconnects in [true, false] {
+        assert!(!two_hold_after_a_failover(redis, disconnects), "disconnected: {disconnects}");
+    }
+}
+
+/// Whether two hold the lock after a replica has taken over a node's address, to which the lock had not got.
+fn two_hold_after_a_failover(redis: RedisKind, disconnects: bool) -> bool {
+    let options = redis.options().arg("--repl-diskless-sync-delay", "0");
+    let fleet = RedisFleet::start_with(3, &options).unwrap();
+    let network = Network::start(&[fleet.server(0).address()], 1).unwrap();
+    let way = network.way(0, 0);
+    let urls = [format!("redis://{}", way.reached_at()), fleet.server(1).url(), fleet.server(2).url()];
+    let replica = fleet.server(0).start_replica().unwrap();
+    let has_lock = |server: &RedisServer| server.lock_keys().unwrap().len() == 1;
+    two_hold(Guarded::Fully, &urls, || {
+        eventually("the lock is everywhere", || fleet.iter().all(has_lock) && has_lock(&replica));
+        replica.promote().unwrap();
+        // The lock was on its way still, and one node did not vote.
+        for server in [&replica, fleet.server(2)] {
+            server.command(&["DEL", "redlock:a"]).unwrap();
+        }
+        way.lead_to(&replica.address());
+        if disconnects {
+            way.reset();
+        }
+    })
+}

@@ -1,0 +1,116 @@
+//! Servers that cannot be reached, or are not what they should be.
+
+use std::net::TcpListener;
+
+use futures::executor::block_on;
+use redlock::node::NodeErrorKind;
+use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::{BuildError, Locks};
+use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::support::eventually;
+
+use crate::bad_input::{refused, urls};
+
+/// A port on which nobody listens.
+fn closed() -> String {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+}
+
+#[test]
+fn nodes_none_of_which_can_be_reached_are_named_each_with_its_reason() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let addresses =
+        [closed(), "no-such-host.invalid:6379".to_owned(), silent.local_addr().unwrap().to_string()];
+    let error = refused(Locks::builder().nodes(addresses.iter().map(|address| format!("redis://{address}"))));
+    let text = error.to_string();
+    let BuildError::NoQuorum { nodes, .. } = error else { panic!("{error}") };
+    assert_eq!(nodes.len(), 3);
+    for (node, address) in nodes.iter().zip(&addresses) {
+        assert_eq!(*node.node, **address);
+        assert_eq!(node.kind, NodeErrorKind::Unreachable, "{node}");
+        assert!(text.contains(&node.to_string()), "{text}");
+    }
+    assert!(nodes[0].detail.contains("refused"), "{}", nodes[0]);
+    assert!(nodes[2].detail.contains("no answer"), "{}", nodes[2]);
+}
+
+#[test]
+fn a_minority_that_cannot_be_reached_is_no_error_and_a_majority_is() {
+    let fleet = RedisFleet::start(2).unwrap();
+    let [first, second] = [fleet.server(0).url(), fleet.server(1).url()];
+    let [gone, gone_too] = [closed(), closed()].map(|address| format!("redis://{address}"));
+    let locks = block_on(urls([&first, &gone, &second]).build()).unwrap();
+    block_on(block_on(locks.lock("a").acquire()).unwrap().release()).unwrap();
+    let error = refused(urls([&first, &gone, &gone_too]));
+    assert!(matches!(&error, BuildError::NoQuorum { nodes, .. } if nodes.len() == 2), "{error}");
+}
+
+#[test]
+fn a_start_without_quorum_waits_for_nodes_that_come_later() {
+    let fleet = RedisFleet::start(3).unwrap();
+    for server in fleet.iter().take(2) {
+        server.kill();
+    }
+    let locks =
+        block_on(Locks::builder().restart_guard(false).nodes(fleet.urls()).start_without_quorum().build())
+            .unwrap();
+    assert!(block_on(locks.lock("a").try_acquire()).is_err());
+    for server in fleet.iter().take(2) {
+        server.restart().unwrap();
+    }
+    eventually("the nodes are found", || block_on(locks.lock("a").try_acquire()).is_ok());
+}
+
+#[test]
+fn a_password_that_is_wrong_on_one_node_names_that_node_and_no_password() {
+    let fleet = RedisFleet::start(2).unwrap();
+    let guarded = RedisServer::options().arg("--requirepass", "the-right-one").start().unwrap();
+    let wrong = format!("redis://:a-wrong-one@{}", guarded.address());
+    let nameless = format!("redis://{}", guarded.address());
+    for url in [wrong, nameless] {
+        let error = refused(urls([&fleet.server(0).url(), &url]));
+        let texts = [error.to_string(), format!("{error:?}")];
+        let BuildError::Misconfigured { nodes } = error else { panic!("{error}") };
+        assert_eq!(nodes.len(), 1, "the others are in order");
+        assert_eq!(*nodes[0].node, *guarded.address());
+        assert_eq!(nodes[0].kind, NodeErrorKind::Denied, "{}", nodes[0]);
+        for text in texts {
+            assert!(text.contains(&guarded.address()), "{text}");
+            assert!(!text.contains("a-wrong-one") && !text.contains("the-right-one"), "{text}");
+        }
+    }
+    let right = format!("redis://:the-right-one@{}", guarded.address());
+    let locks = block_on(urls([&fleet.server(0).url(), &fleet.server(1).url(), &right]).build()).unwrap();
+    assert!(!format!("{locks:?}").contains("the-right-one"));
+}
+
+#[test]
+fn a_server_that_is_too_old_is_refused_by_its_version() {
+    let fleet = RedisFleet::start(2).unwrap();
+    let (old, info) = (HostileServer::before(fleet.server(1)), "redis_version:6.0.16\r\nrole:master\r\n");
+    let info = format!("{info}run_id:{}\r\n", "0a".repeat(20));
+    old.on("INFO SERVER", Deed::Replace(format!("${}\r\n{info}\r\n", info.len()).into_bytes()));
+    let error = refused(urls([&fleet.server(0).url(), &old.url()]));
+    let BuildError::Misconfigured { nodes } = &error else { panic!("{error}") };
+    assert_eq!((nodes.len(), nodes[0].kind), (1, NodeErrorKind::Unsupported), "{error}");
+    let text = error.to_string();
+    assert!(text.contains("6.0.16") && text.contains("6.2"), "{text}");
+}
+
+#[test]
+fn a_replica_gives_no_vote() {
+    let fleet = RedisFleet::start(1).unwrap();
+    let master = fleet.server(0);
+    let port = master.port().to_string();
+    let replica = RedisServer::options().args(["--replicaof", "127.0.0.1", &port]).start().unwrap();
+    // With a replica as one of two nodes there is no quorum.
+    let error = refused(urls([&master.url(), &replica.url()]));
+    let BuildError::NoQuorum { nodes, .. } = &error else { panic!("{error}") };
+    assert_eq!((&*nodes[0].node, nodes[0].kind), (&*replica.address(), NodeErrorKind::ReadOnly), "{error}");
+    let text = error.to_string();
+    assert!(text.contains("replica") && text.contains(&master.address()), "{text}");
+    // Promoted, it is a node like any other.
+    replica.command(&["REPLICAOF", "NO", "ONE"]).unwrap();
+    let locks = block_on(urls([&master.url(), &replica.url()]).build()).unwrap();
+    block_on(block_on(locks.lock("a").acquire()).unwrap().release()).unwrap();
+}

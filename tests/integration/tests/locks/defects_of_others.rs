@@ -1,0 +1,4 @@
+//! Defects that other lock libraries have had, and that no scenario covers.
+
+mod hung_node;
+mod settings;

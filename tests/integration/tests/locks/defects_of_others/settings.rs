@@ -1,0 +1,68 @@
+//! Settings that cannot be meant: errors, never a quiet guess.
+
+use std::fs;
+use std::path::Path;
+
+use redlock::config::{Config, ConfigErrorKind};
+use redlock::node::NodeErrorKind;
+use redlock::testing::servers::RedisServer;
+use redlock::{BuildError, Locks};
+use redlock_testkit::support::Certificates;
+
+#[test]
+fn a_duration_that_cannot_be_meant_is_an_error_in_every_key() {
+    let wrong = ["''", "'3 parsecs'", "'3'", "'s'", "'-3s'", "'3s!'", "'1e3s'", "'three seconds'", "'٣s'"];
+    let too_short = ["0", "'0s'", "'999us'"];
+    for key in
+        ["expiration", "maxExpiration", "nodeTimeout", "acquireInterval", "acquireTimeout", "renewLimit"]
+    {
+        // Of these two a zero has a meaning.
+        let too_short = too_short.iter().filter(|_| !["acquireTimeout", "renewLimit"].contains(&key));
+        for value in wrong.iter().chain(too_short) {
+            let text = format!("[lock.redis]\n{key} = {value}");
+            let error = Config::from_toml_str(&text, Path::new("etc.toml")).unwrap_err();
+            assert_eq!(error.kind(), ConfigErrorKind::InvalidValue, "{key} = {value}: {error}");
+            assert!(error.to_string().contains(&format!("etc.toml:2: [lock.redis] {key}")), "{error}");
+        }
+    }
+}
+
+#[test]
+fn a_host_that_does_not_resolve_is_named_with_the_reason() {
+    let built = Locks::builder().nodes(["redis://no-such-host.invalid:6379"]).build_blocking();
+    let Err(BuildError::NoQuorum { nodes, .. }) = &built else { panic!("{built:?}") };
+    assert_eq!(nodes[0].kind, NodeErrorKind::Unreachable);
+    let text = nodes[0].to_string();
+    assert!(text.contains("the host no-such-host.invalid does not resolve"), "{text}");
+}
+
+#[test]
+fn tls_files_never_mean_plain_text_and_those_that_cannot_be_used_are_named() {
+    let server = RedisServer::start().unwrap();
+    let files = Certificates::new();
+    fs::write(files.path("torn.crt"), "-----BEGIN CERTIFICATE-----\nAAAA").unwrap();
+    fs::write(files.path("empty.crt"), "").unwrap();
+    for (lines, said) in [
+        ("caFile = 'missing.crt'", "missing.crt"),
+        ("caFile = 'empty.crt'", "empty.crt"),
+        ("caFile = 'torn.crt'", "torn.crt"),
+        ("caFile = 'client.key'", "client.key"),
+        ("caFile = 'ca.crt'\ncertFile = 'empty.crt'\nkeyFile = 'client.key'", "empty.crt"),
+        ("caFile = 'ca.crt'\ncertFile = 'client.crt'\nkeyFile = 'empty.crt'", "empty.crt"),
+        ("certFile = 'client.crt'", "keyFile is not"),
+        ("caFile = 'ca.crt'\nkeyFile = 'client.key'", "certFile is not"),
+        // These are complete. The server, which does not speak TLS, is none of ours.
+        ("caFile = 'ca.crt'", "TLS"),
+        ("certFile = 'client.crt'\nkeyFile = 'client.key'", "TLS"),
+    ] {
+        let file = files.path("etc.toml");
+        fs::write(&file, format!("[lock.redis]\naddrs = [\"{}\"]\n{lines}", server.address())).unwrap();
+        let config = Config::from_file(&file).map_err(BuildError::from);
+        let error = config.and_then(|config| config.into_builder()?.build_blocking()).unwrap_err();
+        assert!(error.to_string().contains(said), "{lines}: {error}");
+    }
+    let stats = server.command(&["INFO", "commandstats"]).unwrap();
+    let asked = stats.text().unwrap().lines().filter(|line| line.starts_with("cmdstat_"));
+    let asked: Vec<_> = asked.filter(|line| !line.starts_with("cmdstat_info")).collect();
+    assert!(asked.is_empty(), "something was said in plain text: {asked:?}");
+}

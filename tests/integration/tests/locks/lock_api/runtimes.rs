@@ -1,0 +1,59 @@
+//! Neither guards nor blocking calls need a runtime of their caller.
+
+use std::thread;
+use std::time::Duration;
+
+use futures::executor::block_on;
+use redlock::Instant;
+use redlock::testing::servers::RedisFleet;
+use redlock_testkit::support::{LIMIT, assert_no_key_is_left, builder, eventually};
+use tokio::runtime::{self, Runtime};
+
+fn runtime(workers: usize) -> Runtime {
+    runtime::Builder::new_multi_thread().worker_threads(workers).build().unwrap()
+}
+
+#[test]
+fn a_guard_outlives_the_runtime_and_the_locks_that_made_it() {
+    const TTL: Duration = Duration::from_secs(2);
+    let fleet = RedisFleet::start(5).unwrap();
+    let runtime = runtime(2);
+    let guard = runtime.block_on(async {
+        let lock = builder(&fleet).build().await.unwrap().lock("a").ttl(TTL);
+        tokio::spawn(async move { lock.acquire().await }).await.unwrap().unwrap()
+    });
+    drop(runtime);
+    let end = guard.valid_until();
+    eventually("it has been renewed past the validity that it began with", || {
+        assert!(guard.is_valid());
+        Instant::now() > end
+    });
+    // On another thread it is as good.
+    thread::spawn(move || {
+        let before = guard.valid_until();
+        assert!(block_on(guard.extend()).unwrap() > before);
+        drop(guard);
+    })
+    .join()
+    .unwrap();
+    assert_no_key_is_left(&fleet);
+}
+
+#[test]
+fn blocking_calls_inside_a_runtime_come_to_their_end_however_many_they_are() {
+    let fleet = RedisFleet::start(5).unwrap();
+    let (done, finished) = std::sync::mpsc::channel();
+    let builder = builder(&fleet);
+    thread::spawn(move || {
+        runtime(1).block_on(async {
+            // All of it within one step of the task, as tokio sees it.
+            let locks = builder.build_blocking().unwrap();
+            for _ in 0..50 {
+                locks.lock("a").acquire().unwrap().release().unwrap();
+                locks.preflight();
+            }
+        });
+        done.send(()).unwrap();
+    });
+    finished.recv_timeout(LIMIT).expect("a blocking call waits for ever");
+}

@@ -1,0 +1,10 @@
+//! The public API on real servers.
+
+mod bad_input;
+mod defects_of_others;
+mod election_on_servers;
+mod fencing;
+mod groups;
+mod interop;
+mod lock_api;
+mod wakeups;

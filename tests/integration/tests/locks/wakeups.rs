@@ -1,0 +1,5 @@
+//! Who waits for a lock on real servers is told when it becomes free, whoever frees it, and polls where it cannot be told.
+
+mod faults;
+mod release;
+mod watched;

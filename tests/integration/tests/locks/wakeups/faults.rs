@@ -1,0 +1,106 @@
+//! Servers that cannot tell, or do so no longer: waiters poll, and are told again when it is possible again.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::executor::block_on;
+use redlock::backend::redis::RedisConfig;
+use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::{LockName, Locks};
+use redlock_testkit::support::{LONG, connect, eventually};
+
+use crate::wakeups::watched::{
+    calls, client, eventually_watched, free, info, listeners, occupy, reset_calls, waiter,
+};
+
+/// A client of the ACL user `locker`, who may do everything but this.
+fn without_right(fleet: &RedisFleet, right: &str) -> Locks {
+    for server in fleet {
+        let rights = ["on", ">pw", "~*", "+@all", &format!("-{right}")];
+        server.command(&[&["ACL", "SETUSER", "locker"], &rights[..]].concat()).unwrap();
+    }
+    let builder = Locks::builder().restart_guard(false).ttl(LONG).node_timeout(Duration::from_millis(500));
+    let builder = fleet.iter().fold(builder, |builder, server| {
+        builder.redis(RedisConfig::from_url(&server.url()).unwrap().username("locker").password("pw"))
+    });
+    block_on(builder.build()).unwrap()
+}
+
+#[test]
+fn without_the_right_to_be_told_a_waiter_polls_and_is_told_once_it_has_it() {
+    let fleet = RedisFleet::start(3).unwrap();
+    let locks = without_right(&fleet, "client|tracking");
+    fleet.iter().for_each(occupy);
+    let first = waiter(&locks);
+    eventually("it polls", || fleet.iter().all(|server| calls(server, "evalsha") > 20));
+    assert!(fleet.iter().all(|server| listeners(server) == 0));
+    fleet.iter().for_each(free);
+    block_on(first.join().unwrap().release()).unwrap();
+    fleet.iter().for_each(occupy);
+    // What a user may do is looked at anew with a new connection.
+    for server in &fleet {
+        server.command(&["ACL", "SETUSER", "locker", "+client|tracking"]).unwrap();
+        server.command(&["CLIENT", "KILL", "USER", "locker"]).unwrap();
+    }
+    let second = waiter(&locks);
+    // That is enough: where a quorum tells, the others are not asked again soon.
+    eventually("a quorum tells", || fleet.iter().filter(|server| listeners(server) == 1).count() >= 2);
+    fleet.iter().for_each(free);
+    drop(second.join().unwrap());
+}
+
+#[test]
+fn a_server_that_does_not_let_us_be_told_is_left_alone_with_connections() {
+    let fleet = RedisFleet::start(1).unwrap();
+    let locks = without_right(&fleet, "client");
+    let connections = || info(fleet.server(0), "stats", "total_connections_received");
+    let before = connections();
+    // Where a server is down, there are many attempts in that time.
+    let until = Instant::now() + Duration::from_millis(500);
+    while Instant::now() < until {
+        let watch = Arc::clone(&locks.nodes()[0]).watch(LockName::new("a").unwrap());
+        assert!(block_on(watch).is_err());
+    }
+    // The one that was refused, and the one that asks for the number.
+    assert!(connections() - before <= 2);
+}
+
+#[test]
+fn a_minority_that_hangs_does_not_keep_a_waiter_from_being_told() {
+    let fleet = RedisFleet::start(5).unwrap();
+    fleet.iter().for_each(occupy);
+    let locks = client(&fleet);
+    fleet.iter().take(2).for_each(|server| server.pause().unwrap());
+    let waiter = waiter(&locks);
+    eventually_watched(fleet.iter().skip(2));
+    fleet.iter().skip(2).for_each(free);
+    assert!(waiter.join().unwrap().is_valid());
+    fleet.iter().take(2).for_each(|server| server.resume().unwrap());
+}
+
+#[test]
+fn a_server_that_hung_was_restarted_or_has_closed_its_connections_tells_again() {
+    let fleet = RedisFleet::start(1).unwrap();
+    let locks = connect(&fleet);
+    let hangs = |server: &RedisServer| {
+        server.pause().unwrap();
+        let watch = || Arc::clone(&locks.nodes()[0]).watch(LockName::new("b").unwrap());
+        eventually("the connection is given up", || block_on(watch()).is_err());
+        server.resume().unwrap();
+    };
+    let is_restarted = |server: &RedisServer| server.restart().unwrap();
+    let hangs_up =
+        |server: &RedisServer| drop(server.command(&["CLIENT", "KILL", "TYPE", "normal"]).unwrap());
+    let server = fleet.server(0);
+    for happens in [&hangs as &dyn Fn(&RedisServer), &is_restarted, &hangs_up] {
+        for disturb in [happens, &|_: &RedisServer| ()] {
+            occupy(server);
+            reset_calls(server);
+            let waiter = waiter(&locks);
+            eventually_watched([server]);
+            disturb(server);
+            free(server);
+            block_on(waiter.join().unwrap().release()).unwrap();
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! How a lock becomes free, and who is told.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use futures::executor::block_on;
+use redlock::LockName;
+use redlock::testing::servers::RedisFleet;
+use redlock_testkit::support::{assert_no_key_is_left, connect, eventually, lock_keys};
+
+use crate::wakeups::watched::{
+    KEY, calls, client, eventually_watched, free, info, listeners, occupy, reset_calls, waiter,
+};
+
+#[test]
+fn who_watches_a_lock_is_told_in_whatever_way_a_stranger_frees_it() {
+    let fleet = RedisFleet::start(1).unwrap();
+    let (server, locks) = (fleet.server(0), connect(&fleet));
+    for command in [&["DEL", KEY][..], &["PEXPIRE", KEY, "-1"], &["PEXPIRE", KEY, "50"]] {
+        occupy(server);
+        let watch = Arc::clone(&locks.nodes()[0]).watch(LockName::new("a").unwrap());
+        let watch = block_on(watch).unwrap();
+        let told = thread::spawn(move || block_on(watch));
+        server.command(command).unwrap();
+        eventually("it is told, long before the lock would have ended", || told.is_finished());
+        told.join().unwrap().unwrap();
+    }
+}
+
+#[test]
+fn a_quorum_that_becomes_free_is_enough_and_less_is_not() {
+    let fleet = RedisFleet::start(5).unwrap();
+    let locks = client(&fleet);
+    fleet.iter().for_each(occupy);
+    let waiter = waiter(&locks);
+    eventually_watched(&fleet);
+    fleet.iter().for_each(reset_calls);
+    fleet.iter().take(2).for_each(free);
+    // It is told, and waits for a third; the others it looks at from time to time.
+    eventually("two have told", || {
+        fleet.iter().take(2).all(|server| info(server, "stats", "tracking_total_keys") == 0)
+    });
+    eventually("it has looked at the others", || {
+        fleet.iter().skip(2).all(|server| calls(server, "pttl") > 0)
+    });
+    assert!(!waiter.is_finished());
+    fleet.iter().for_each(|server| assert_eq!(calls(server, "evalsha"), 0));
+    free(fleet.server(2));
+    drop(waiter.join().unwrap());
+    assert!(fleet.iter().all(|server| calls(server, "evalsha") > 0));
+}
+
+#[test]
+fn every_waiter_of_several_clients_gets_its_turn_after_one_release() {
+    let fleet = RedisFleet::start(5).unwrap();
+    let clients: Vec<_> = (0..8).map(|_| client(&fleet)).collect();
+    let held = block_on(connect(&fleet).lock("a").acquire()).unwrap();
+    let waiters = clients.iter().map(|client| {
+        let waiter = waiter(client);
+        thread::spawn(move || block_on(waiter.join().unwrap().release()).unwrap())
+    });
+    let waiters: Vec<_> = waiters.collect();
+    eventually("all of them watch", || fleet.iter().all(|server| listeners(server) == 8));
+    block_on(held.release()).unwrap();
+    for waiter in waiters {
+        waiter.join().unwrap();
+    }
+    assert_no_key_is_left(&fleet);
+}
+
+#[test]
+fn a_waiter_that_gives_up_leaves_nothing_behind() {
+    let fleet = RedisFleet::start(3).unwrap();
+    fleet.iter().for_each(occupy);
+    let locks = client(&fleet);
+    let error = block_on(locks.lock("a").wait_at_most(Duration::from_millis(300)).acquire()).unwrap_err();
+    assert!(matches!(error, redlock::AcquireError::Busy { .. }), "{error}");
+    fleet.iter().for_each(|server| assert_eq!(lock_keys(server), [KEY]));
+    // Nobody waits any more: some time later the second connections are closed, and with them goes what servers remember.
+    eventually("no connection listens", || fleet.iter().all(|server| listeners(server) == 0));
+    assert!(block_on(locks.lock("b").acquire()).unwrap().is_valid(), "the first connection is still there");
+}
+
+#[test]
+fn a_renewal_by_the_holder_makes_no_waiter_ask() {
+    let fleet = RedisFleet::start(3).unwrap();
+    let holder = connect(&fleet);
+    let held = block_on(holder.lock("a").ttl(Duration::from_secs(1)).acquire()).unwrap();
+    let waiter = waiter(&client(&fleet));
+    eventually_watched(&fleet);
+    // Each prolongs the key, and prolongs or stores its counter.
+    let renewals = |server| (calls(server, "pexpire") + calls(server, "set")) / 2;
+    // Who came late takes the first renewal for a release, perhaps. From then on the TTL is known.
+    eventually("it was renewed", || fleet.iter().all(|server| renewals(server) >= 3));
+    fleet.iter().for_each(reset_calls);
+    eventually("it was renewed again", || fleet.iter().all(|server| renewals(server) >= 5));
+    for server in &fleet {
+        // Every renewal is a script; none may run between two of these looks.
+        eventually("nothing runs for a moment", || {
+            let scripts = calls(server, "evalsha");
+            let renewals = renewals(server);
+            let is_quiet = scripts == calls(server, "evalsha");
+            assert!(!is_quiet || scripts == renewals, "{scripts} scripts, {renewals} renewals");
+            is_quiet
+        });
+    }
+    block_on(held.release()).unwrap();
+    drop(waiter.join().unwrap());
+}

@@ -1,0 +1,132 @@
+//! What is said and counted no more than it should be. That a change of state is said once is looked at in the scenarios.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::executor::block_on;
+use redlock::backend::memory::MemoryNode;
+use redlock::node::Node;
+use redlock::testing::faulty::{Fault, FaultyNode, Op};
+use redlock::testing::servers::RedisFleet;
+use redlock::testing::virtual_env::VirtualEnv;
+use redlock::{Locks, Protections};
+use redlock_testkit::support::{self, eventually};
+
+use crate::observability::recorder::Recorder;
+use crate::observability::stage::Stage;
+
+#[test]
+fn that_a_process_waits_for_itself_is_not_said_where_the_lock_goes_from_hand_to_hand() {
+    let stage = Stage::new();
+    let fleet = RedisFleet::start(3).unwrap();
+    let locks = stage.build(support::builder(&fleet));
+    let lock = locks.lock(stage.name("brisk")).ttl(Duration::from_millis(600));
+    let started = std::time::Instant::now();
+    // The one that waits longest is behind many short holds.
+    std::thread::scope(|scope| {
+        for _ in 0..24 {
+            scope.spawn(|| {
+                while started.elapsed() < Duration::from_millis(1_500) {
+                    let guard = block_on(lock.acquire()).unwrap();
+                    std::thread::sleep(Duration::from_millis(50));
+                    drop(guard);
+                }
+            });
+        }
+    });
+    let said = "acquisition waits for a lock that this process holds itself";
+    assert_eq!(stage.said(said, "lock", &stage.name("brisk")), 0);
+}
+
+#[test]
+fn a_jump_of_a_nodes_clock_is_said_once_however_often_its_marker_cannot_be_changed() {
+    const TTL: Duration = Duration::from_secs(10);
+    let (stage, sim) = (Stage::new(), VirtualEnv::new(1));
+    let nodes: Vec<_> = (0..3)
+        .map(|index| MemoryNode::guarded(format!("clock-{index}"), sim.env(), Protections::default()))
+        .collect();
+    let links: Vec<_> =
+        nodes.iter().map(|node| FaultyNode::new(Arc::clone(node) as Arc<dyn Node>, sim.env())).collect();
+    let builder = Locks::builder().env(sim.env()).ttl(TTL).max_ttl(TTL);
+    let builder = links.iter().fold(builder, |builder, link| builder.node(Arc::clone(link) as Arc<dyn Node>));
+    let _locks = metrics::with_local_recorder(&stage.recorder, || sim.block_on(builder.init())).unwrap();
+    // So long are clocks watched.
+    sim.advance(2 * TTL);
+    let looks = || links[0].log().iter().filter(|event| event.op == Op::Probe).count();
+    let before = looks();
+    links[0].set_for(Op::Mark, Fault::refuse());
+    nodes[0].step_clock(60_000_000);
+    sim.advance(2 * TTL);
+    assert!(looks() > before + 5, "it is looked at again and again: {before}, {}", looks());
+    stage.only("clock of node has moved", "node", "clock-0");
+    assert_eq!(stage.recorder.value("redlock_clock_jumps_total", &[]), 1.0);
+}
+
+#[test]
+fn nodes_that_are_there_from_the_beginning_are_not_worth_a_line() {
+    let stage = Stage::new();
+    let fleet = RedisFleet::start(3).unwrap();
+    let locks = stage.build(support::builder(&fleet));
+    for server in &fleet {
+        let node = server.address();
+        let is_up = || stage.recorder.value("redlock_connections", &[("node", &node)]) == 1.0;
+        eventually("it is connected", is_up);
+        assert!(stage.lines().iter().all(|line| line.field("node") != node));
+    }
+    drop(locks);
+    eventually("it is disconnected", || stage.recorder.value("redlock_connections", &[]) == 0.0);
+}
+
+#[test]
+fn an_acquisition_is_one_span_and_one_value_whatever_becomes_of_it() {
+    let stage = Stage::new();
+    let fleet = RedisFleet::start(3).unwrap();
+    let locks = stage.build(support::builder(&fleet));
+    let guard = block_on(locks.lock(stage.name("spanned")).acquire()).unwrap();
+    let waited = Duration::from_millis(100);
+    // Another client: who waits for a holder of its own asks nobody.
+    let other = stage.build(support::builder(&fleet));
+    assert!(block_on(other.lock(stage.name("spanned")).wait_at_most(waited).acquire()).is_err());
+    assert_eq!(stage.recorder.value("redlock_locks_held", &[]), 1.0);
+    let token = guard.fencing_token().unwrap().get().to_string();
+    block_on(guard.release()).unwrap();
+
+    let spans = stage.acquisitions(&stage.name("spanned"));
+    let outcomes: Vec<&str> = spans.iter().map(|span| span.field("outcome")).collect();
+    assert_eq!(outcomes, ["acquired", "busy"]);
+    assert_eq!((spans[0].field("token"), spans[0].field("attempts")), (&*token, "1"));
+    assert!(!spans[1].fields.contains_key("token"));
+    assert_eq!(stage.recorder.count("redlock_acquire_seconds", &[("outcome", "acquired")]), 1);
+    assert_eq!(stage.recorder.count("redlock_acquire_seconds", &[("outcome", "busy")]), 1);
+    assert_eq!(stage.recorder.count("redlock_acquire_rounds", &[]), 2);
+    assert!(stage.recorder.largest("redlock_acquire_rounds") >= 1.0);
+    assert!(stage.recorder.largest("redlock_acquire_seconds") >= waited.as_secs_f64());
+    assert!(stage.recorder.largest("redlock_acquire_wait_seconds") > 0.0);
+    assert_eq!(stage.recorder.value("redlock_waiters", &[]), 0.0);
+    assert_eq!(stage.recorder.value("redlock_locks_held", &[]), 0.0);
+    assert_eq!(stage.recorder.value("redlock_releases_total", &[("outcome", "confirmed")]), 1.0);
+    eventually("nothing is left to do", || stage.recorder.value("redlock_unsettled_releases", &[]) == 0.0);
+    // Three nodes were asked once, and at least once more. One that was late at the start may not be judged yet.
+    let votes = |vote| stage.recorder.value("redlock_votes_total", &[("vote", vote)]);
+    eventually("every node's vote is counted", || votes("granted") + votes("not_ready") == 3.0);
+    assert!(votes("granted") >= 2.0 && votes("held") >= 2.0);
+}
+
+#[test]
+fn an_acquisition_whose_limit_no_round_trip_can_meet_is_not_counted_as_an_outage() {
+    let stage = Stage::new();
+    let fleet = RedisFleet::start(3).unwrap();
+    let locks = stage.build(support::builder(&fleet));
+    assert!(block_on(locks.lock(stage.name("hasty")).wait_at_most(Duration::ZERO).acquire()).is_err());
+    let count = |outcome| stage.recorder.count("redlock_acquire_seconds", &[("outcome", outcome)]);
+    assert_eq!(["busy", "unavailable"].map(count), [1, 0]);
+}
+
+#[test]
+fn a_recorder_that_comes_after_the_locks_were_built_is_told_nothing() {
+    let fleet = RedisFleet::start(1).unwrap();
+    let locks = Stage::new().build(support::builder(&fleet));
+    let late = Recorder::default();
+    metrics::with_local_recorder(&late, || drop(block_on(locks.lock("late").acquire()).unwrap()));
+    assert!(late.registered().is_empty(), "as the documentation says");
+}

@@ -1,0 +1,4 @@
+//! The manual and the layers of the library match the code.
+
+mod arrows;
+mod manual;

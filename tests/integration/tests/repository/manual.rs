@@ -1,0 +1,171 @@
+//! The manual is right about links, files, cargo features, configuration keys and their defaults.
+//!
+//! Others test its command lines (`redlock-cli/src/documented.rs`), exit codes (`redlock-cli/src/man/codes.rs`) and rights of the
+//! Redis user (`tests/integration/tests/stores/redis_node/rights.rs`).
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use redlock::config::{Config, ConfigError, ConfigErrorKind};
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// A page without its code blocks.
+fn prose(path: &Path) -> String {
+    read(path).split("\n```").step_by(2).collect::<Vec<_>>().join("\n")
+}
+
+fn pages() -> Vec<PathBuf> {
+    let docs = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
+    let docs = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
+    let others = ["README.md", "CHANGELOG.md", "redlock/README.md"].map(|page| root().join(page));
+    docs.chain(others).collect()
+}
+
+/// The text between single backticks.
+fn code(text: &str) -> impl Iterator<Item = &str> {
+    text.split('`').skip(1).step_by(2)
+}
+
+/// The part of a link that leads to a heading.
+fn anchor(heading: &str) -> String {
+    let kept = heading.trim().to_lowercase().replace(' ', "-");
+    kept.chars().filter(|letter| letter.is_alphanumeric() || "-_".contains(*letter)).collect()
+}
+
+#[test]
+fn every_link_leads_to_a_file_and_a_heading() {
+    let mut broken = Vec::new();
+    for page in pages() {
+        let text = prose(&page);
+        let inline = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        let listed =
+            text.lines().filter(|line| line.starts_with('[')).filter_map(|line| line.split("]: ").nth(1));
+        for link in inline.chain(listed).filter(|link| !link.contains("://")) {
+            let (file, heading) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
+            let has_heading = || {
+                let text = prose(&target);
+                let mut headings = text.lines().filter(|line| line.starts_with('#'));
+                headings.any(|line| anchor(line.trim_start_matches('#')) == heading)
+            };
+            if !target.exists() || !heading.is_empty() && !has_heading() {
+                broken.push(format!("{}: {link}", page.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+#[test]
+fn every_file_that_is_named_exists() {
+    const FOLDERS: [&str; 6] = ["examples/", "docs/", "tests/", "redlock/", "redlock-cli/", ".ci/"];
+    let mut missing = Vec::new();
+    for page in pages() {
+        let text = prose(&page);
+        let paths = code(&text).filter(|text| FOLDERS.iter().any(|folder| text.starts_with(folder)));
+        let gone = paths.filter(|path| !path.contains([' ', '*']) && !root().join(path).exists());
+        missing.extend(gone.map(|path| format!("{}: {path}", page.display())));
+    }
+    assert!(missing.is_empty(), "{}", missing.join("\n"));
+}
+
+/// The page of the configuration.
+fn configuration() -> String {
+    read(&root().join("docs/configuration.md"))
+}
+
+#[test]
+fn every_cargo_feature_is_described_and_no_other() {
+    let manifest: toml::Table = read(&root().join("redlock/Cargo.toml")).parse().unwrap();
+    let features = manifest["features"].as_table().unwrap().keys();
+    let features: Vec<&String> =
+        features.filter(|name| *name != "default" && !name.starts_with('_')).collect();
+    let page = configuration();
+    let (_, section) = page.split_once("\n## Cargo features\n").unwrap();
+    let (section, _) = section.split_once("\n## ").unwrap();
+    let described: Vec<&str> = code(section).collect();
+    for feature in &features {
+        assert!(described.contains(&feature.as_str()), "{feature}");
+    }
+    for row in section.lines().filter(|line| line.starts_with("| `")) {
+        let name = code(row).next().unwrap();
+        assert!(features.iter().any(|feature| *feature == name), "{name}");
+    }
+}
+
+fn load(text: &str) -> Result<Config, ConfigError> {
+    Config::from_toml_str(text, Path::new("lock.toml"))
+}
+
+#[test]
+fn the_sample_of_the_configuration_loads() {
+    let page = configuration();
+    let (_, sample) = page.split_once("```toml\n").unwrap();
+    load(sample.split("```").next().unwrap()).unwrap();
+}
+
+/// The fewest lines of each table.
+const TABLES: [&str; 7] = [
+    "[lock.redlock]\nnodes = ['a']\n",
+    "[lock.redis]\n",
+    "[lock.memcache]\n",
+    "[lock.etcd]\n",
+    "[lock.zookeeper]\n",
+    "[lock.file]\ndirectory = '/run/lock/a'\n",
+    "[lock.memory]\n",
+];
+
+#[test]
+fn every_key_is_described() {
+    let page = configuration();
+    for table in TABLES {
+        // The error lists the keys that there are.
+        let error = load(&format!("{table}no_such_key_at_all = 1\n")).unwrap_err().to_string();
+        let (_, keys) = error.split_once("expected one of ").unwrap_or_else(|| panic!("{error}"));
+        for key in keys.split(", ") {
+            assert!(code(&page).any(|code| code == key), "{table}{key}");
+        }
+    }
+}
+
+/// Setting a key to its default changes nothing. A row has the default in `[lock.redlock]` first, and that in other tables last.
+#[test]
+fn every_default_is_what_the_page_says() {
+    let page = configuration();
+    let (_, keys) = page.split_once("\n## Keys of every table\n").unwrap();
+    let (keys, _) = keys.split_once("\n## Environment\n").unwrap();
+    let mut compared = 0;
+    for row in keys.lines().filter(|line| line.starts_with("| `")) {
+        let cells: Vec<&str> = row.trim_matches(['|', ' ']).split(" | ").collect();
+        // Some rows begin with the table that they are about.
+        let (of, cells) = match cells.as_slice() {
+            [table, rest @ ..] if table.starts_with("`[lock.") => (table.trim_matches('`'), rest),
+            all => ("[lock.", all),
+        };
+        let (key, default) = (cells[0].trim_matches('`'), cells[1]);
+        for table in TABLES.into_iter().filter(|table| table.starts_with(of)) {
+            let lines = code(default).map(|value| format!("{key} = {value}\n"));
+            let mut lines = lines.filter(|line| line.parse::<toml::Table>().is_ok());
+            let line = if table.contains("redlock") { lines.next() } else { lines.last() };
+            let Some(line) = line else { continue };
+            match load(&format!("{table}{line}")) {
+                Err(error) if error.kind() == ConfigErrorKind::UnknownKey => {}
+                given => {
+                    // As text, since an address may name its database or not.
+                    let [given, default] =
+                        [given, load(table)].map(|config| format!("{:?}", config.unwrap()));
+                    assert_eq!(given, default, "{table}{line}");
+                    compared += 1;
+                }
+            }
+        }
+    }
+    assert!(compared > 50, "only {compared} defaults were compared");
+}

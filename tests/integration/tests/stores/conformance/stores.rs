@@ -1,0 +1,216 @@
+//! Every store of ours, on real servers: it keeps the contract, and without a safeguard of its own a check misses that.
+
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+use futures::FutureExt;
+use futures::executor::block_on;
+use redlock::Protections;
+use redlock::backend::etcd::{EtcdConfig, EtcdNode};
+use redlock::backend::file::{FileConfig, FileNode};
+use redlock::backend::memcached::{MemcachedConfig, MemcachedNode};
+use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisNode};
+use redlock::backend::zookeeper::{ZooKeeperConfig, ZooKeeperNode};
+use redlock::env::Env;
+use redlock::node::Node;
+use redlock::testing::conformance::{self, Subject};
+use redlock::testing::real_env;
+use redlock::testing::servers::{
+    EtcdEnsemble, MemcachedServer, RedisCluster, RedisServer, ZooKeeperEnsemble,
+};
+use redlock_testkit::asking::acquisition;
+use redlock_testkit::on_every_redis;
+use redlock_testkit::redis_kind::RedisKind;
+
+/// What a store enforces itself, and a check that misses it.
+const SAFEGUARDS: [(&str, &str); 7] = [
+    ("release_owner_check", "nobody_releases_what_another_has"),
+    ("extend_owner_check", "nobody_prolongs_what_another_has"),
+    ("fence_once", "asking_again_does_not_count"),
+    ("never_shorten", "an_extension_never_shortens"),
+    ("stale_deadline", "a_late_acquire_is_refused"),
+    ("fence_clamp", "a_wild_hint_moves_a_counter_by_a_second"),
+    ("marker_check", "a_node_that_forgot_grants_nothing"),
+];
+
+/// The same for stores that can revoke.
+const OF_REVOCATIONS: (&str, &str) = ("revoke_seen", "another_owner_is_not_revoked");
+
+/// A store whose clients `open` makes keeps the contract; without any of these safeguards it does not.
+fn keeps_the_contract(
+    safeguards: &[(&str, &str)],
+    open: impl Fn(&str, Arc<dyn Env>, Protections) -> Arc<dyn Node> + Send + Sync + 'static,
+    hooked: impl Fn(Subject) -> Subject,
+) {
+    let open = Arc::new(open);
+    let subject = |protections| {
+        let (env, open) = (real_env().unwrap(), Arc::clone(&open));
+        let of_nodes = Arc::clone(&env);
+        hooked(Subject::new(env, move |namespace| open(namespace, Arc::clone(&of_nodes), protections)))
+    };
+    let report = conformance::run(&subject(Protections::default()));
+    println!("{report}");
+    report.assert_ok();
+    let suite = conformance::suite();
+    let revokes = report.entries().iter().any(|entry| {
+        entry.check().name() == OF_REVOCATIONS.1 && *entry.outcome() == conformance::Outcome::Ok
+    });
+    for (safeguard, missed) in safeguards.iter().chain(revokes.then_some(&OF_REVOCATIONS)) {
+        let check = suite.iter().find(|check| check.name() == *missed).unwrap();
+        let outcome = check.run(&subject(Protections::without(safeguard).unwrap()));
+        assert!(outcome.is_failed(), "{safeguard} is off, and {missed} does not miss it: {outcome:?}");
+    }
+}
+
+fn redis(redis: RedisKind, restart_guard: bool) {
+    let server = Arc::new(redis.options().start().unwrap());
+    let url = server.admin_url();
+    keeps_the_contract(
+        if restart_guard { &SAFEGUARDS } else { &[] },
+        move |namespace, env, protections| {
+            let config = RedisConfig::from_url(&url).unwrap().prefix(namespace).restart_guard(restart_guard);
+            RedisNode::start(config, env, protections).unwrap()
+        },
+        |subject| {
+            let [pause, resume, forget, restart] = [(); 4].map(|()| Arc::clone(&server));
+            subject
+                .pausing(move || pause.pause().unwrap(), move || resume.resume().unwrap())
+                .forgetting(move || drop(forget.command(&["FLUSHALL"]).unwrap()))
+                .restarting(move || restart.restart().unwrap())
+                .names(["#redlock:marker", "#redlock:top"])
+        },
+    );
+}
+
+on_every_redis!(a_server_with_a_marker);
+
+fn a_server_with_a_marker(kind: RedisKind) {
+    redis(kind, true);
+}
+
+#[test]
+fn a_redis_without_a_marker() {
+    redis(RedisKind::Installed, false);
+}
+
+/// Requests go alone as long as few are under way; those of callers who do not look after them are so for ever.
+#[test]
+fn a_redis_that_is_asked_in_batches_alone() {
+    let server = RedisServer::start().unwrap();
+    let (url, starved) = (server.admin_url(), Mutex::new(Vec::new()));
+    keeps_the_contract(
+        &SAFEGUARDS[..6],
+        move |namespace, env, protections| {
+            let config = RedisConfig::from_url(&url).unwrap().prefix(namespace);
+            let node = RedisNode::start(config, env, protections).unwrap();
+            let probe = Arc::clone(&node).probe();
+            thread::spawn(|| block_on(probe)).join().unwrap().unwrap();
+            for number in 0..8 {
+                let mut reply =
+                    Arc::clone(&node).acquire(acquisition(format!("unattended {number}"), number, 60_000));
+                if (&mut reply).now_or_never().is_none() {
+                    starved.lock().unwrap().push(reply);
+                }
+            }
+            node
+        },
+        |subject| subject,
+    );
+}
+
+#[test]
+fn a_cluster() {
+    let cluster = RedisCluster::start(3).unwrap();
+    let addresses = cluster.addresses();
+    keeps_the_contract(
+        &SAFEGUARDS[..6],
+        move |namespace, env, protections| {
+            let config = RedisConfig::cluster(&addresses).unwrap().prefix(namespace);
+            RedisClusterNode::start(config, env, protections).unwrap()
+        },
+        |subject| subject,
+    );
+}
+
+fn memcached(restart_guard: bool) {
+    let server = Arc::new(MemcachedServer::start().unwrap());
+    let url = server.url();
+    let (own, marker) = (&SAFEGUARDS[..4], &SAFEGUARDS[6..]);
+    keeps_the_contract(
+        if restart_guard { marker } else { own },
+        move |namespace, env, protections| {
+            let config = MemcachedConfig::from_url(&url).unwrap();
+            let config = config.prefix(namespace).restart_guard(restart_guard);
+            MemcachedNode::start(config, env, protections).unwrap()
+        },
+        |subject| {
+            let [pause, resume, forget, restart] = [(); 4].map(|()| Arc::clone(&server));
+            subject
+                .pausing(move || pause.pause().unwrap(), move || resume.resume().unwrap())
+                .forgetting(move || drop(forget.talk("flush_all\r\n", "\r\n").unwrap()))
+                .restarting(move || restart.restart().unwrap())
+        },
+    );
+}
+
+#[test]
+fn a_memcached_without_a_marker() {
+    memcached(false);
+}
+
+#[test]
+fn a_memcached_with_a_marker() {
+    memcached(true);
+}
+
+#[test]
+fn an_etcd() {
+    let ensemble = Arc::new(EtcdEnsemble::start(1).unwrap());
+    let url = ensemble.url();
+    keeps_the_contract(
+        &SAFEGUARDS[..4],
+        move |namespace, env, protections| {
+            let config = EtcdConfig::from_url(&url).unwrap().prefix(namespace);
+            EtcdNode::start(config, env, protections).unwrap()
+        },
+        |subject| {
+            let [pause, resume, restart] = [(); 3].map(|()| Arc::clone(&ensemble));
+            subject
+                .pausing(move || pause.member(0).pause().unwrap(), move || resume.member(0).resume().unwrap())
+                .restarting(move || restart.member(0).restart().unwrap())
+        },
+    );
+}
+
+#[test]
+fn a_zookeeper() {
+    let ensemble = Arc::new(ZooKeeperEnsemble::start(1).unwrap());
+    let url = ensemble.url();
+    keeps_the_contract(
+        &SAFEGUARDS[..3],
+        move |namespace, env, protections| {
+            let config = ZooKeeperConfig::from_url(&url).unwrap().prefix(namespace);
+            ZooKeeperNode::start(config, env, protections).unwrap()
+        },
+        |subject| {
+            let [pause, resume, restart] = [(); 3].map(|()| Arc::clone(&ensemble));
+            subject
+                .pausing(move || pause.member(0).pause().unwrap(), move || resume.member(0).resume().unwrap())
+                .restarting(move || restart.member(0).restart().unwrap())
+        },
+    );
+}
+
+#[test]
+fn a_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().to_owned();
+    keeps_the_contract(
+        &SAFEGUARDS[..6],
+        move |namespace, env, protections| {
+            FileNode::start(FileConfig::new(&path).prefix(namespace), env, protections).unwrap()
+        },
+        // There is no process that could be restarted: what is on disk is all that there is.
+        |subject| subject.restarting(|| {}),
+    );
+}

@@ -1,0 +1,68 @@
+//! The etcd node against real ensembles: what is etcd's own. What every store must do is in `conformance`, and what becomes of locks when
+//! members fail is in the scenarios.
+//!
+//! Every future is polled by a plain executor outside any runtime. Ensembles take a second to start: each test has one, and checks
+//! several things on it, under different names.
+
+mod access;
+mod answers;
+mod counters;
+mod faults;
+mod mixed;
+mod relay;
+mod votes;
+mod wake;
+
+use std::sync::Arc;
+
+use futures::executor::block_on;
+use redlock::Protections;
+use redlock::backend::etcd::{EtcdConfig, EtcdNode};
+use redlock::node::{Node, RefusalReason};
+use redlock::testing::real_env;
+use redlock::testing::servers::EtcdEnsemble;
+use redlock_testkit::asking::{
+    acquire, counter, extend, fenced, is_granted, look, millis, name, refusal, release,
+};
+use redlock_testkit::support::eventually;
+
+fn config(ensemble: &EtcdEnsemble) -> EtcdConfig {
+    EtcdConfig::from_url(&ensemble.url()).unwrap()
+}
+
+fn start(config: EtcdConfig) -> Arc<EtcdNode> {
+    EtcdNode::start(config, real_env().unwrap(), Protections::default()).unwrap()
+}
+
+/// A node that asks these members, the first one first.
+fn asking_at(addresses: &[&str]) -> Arc<EtcdNode> {
+    start(EtcdConfig::new(addresses).unwrap())
+}
+
+/// An ensemble whose tokens are signed: they end after `ttl`, and with every change of anybody's rights.
+fn start_with_signed_tokens(ttl: &str) -> EtcdEnsemble {
+    let files = tempfile::tempdir().unwrap();
+    let secret = files.path().join("secret");
+    std::fs::write(&secret, "signs the tokens of a test").unwrap();
+    let token = format!("jwt,priv-key={},sign-method=HS256,ttl={ttl}", secret.display());
+    EtcdEnsemble::options().auth().arg("--auth-token", token).start(1).unwrap()
+}
+
+/// Acquires for a minute, and releases.
+#[track_caller]
+fn lock_once(node: &Arc<EtcdNode>, lock: &str, number: u8) {
+    let vote = acquire(node, lock, number, 60_000);
+    assert!(is_granted(&vote), "{vote:?}");
+    assert!(release(node, lock, number).unwrap().was_held);
+}
+
+/// Waits until no lease is left but those that keep counters.
+#[track_caller]
+fn assert_no_lease_is_left(ensemble: &EtcdEnsemble) {
+    eventually("no lease is left", || ensemble.lock_leases().unwrap().is_empty());
+}
+
+/// The lease that a key is on.
+fn lease_of(ensemble: &EtcdEnsemble, key: &str) -> i64 {
+    ensemble.lease_of(key).unwrap().unwrap()
+}

@@ -1,0 +1,83 @@
+//! What etcd's errors mean: which are one member's own, and which come for a request that was carried out all the same.
+
+use redlock::node::{Description, Effect, NodeErrorKind};
+use redlock_testkit::asking::extension;
+
+use super::*;
+use crate::etcd_node::relay::{Answer, Relay};
+
+#[test]
+fn a_member_that_says_it_cannot_serve_is_passed_over() {
+    let ensemble = EtcdEnsemble::start(1).unwrap();
+    let good = ensemble.member(0).address();
+    for error in ["etcdserver: too many requests", "etcdserver: not capable"] {
+        let relay = Relay::to(good.clone());
+        relay.answers(Some(Answer { to: "", error, carried_out: false }));
+        let node = asking_at(&[&relay.address, &good]);
+        for number in 0..20 {
+            lock_once(&node, "a", number);
+        }
+        assert!((1..20).contains(&relay.given()), "{error}: it was asked {} times", relay.given());
+
+        // Without another one it is said why, and the member is asked again.
+        let alone = asking_at(&[&relay.address]);
+        for _ in 0..3 {
+            let failure = acquire(&alone, "a", 1, 60_000).unwrap_err();
+            assert!(matches!(failure.kind, NodeErrorKind::Overloaded | NodeErrorKind::NotReady), "{failure}");
+            assert!(failure.detail.contains(error.trim_start_matches("etcdserver: ")), "{failure}");
+            assert_eq!(failure.effect, Effect::None);
+        }
+        relay.answers(None);
+        lock_once(&alone, "a", 1);
+    }
+    assert_no_lease_is_left(&ensemble);
+}
+
+#[test]
+fn an_extension_that_was_carried_out_and_answered_with_an_error_loses_no_lock() {
+    let ensemble = EtcdEnsemble::start(1).unwrap();
+    let good = ensemble.member(0).address();
+    let relay = Relay::to(good.clone());
+    let node = asking_at(&[&relay.address]);
+    for error in ["etcdserver: server stopped", "etcdserver: mvcc: database space exceeded", "raft: stopped"]
+    {
+        assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
+        relay.answers(Some(Answer { to: "Txn", error, carried_out: true }));
+        // With a description there is nothing to be read before.
+        let mut request = extension("a", 1, 60_000);
+        request.description = Some(Description::new("web-3"));
+        let failure = block_on(Arc::clone(&node).extend(request)).unwrap_err();
+        assert_eq!(failure.effect, Effect::Unknown, "{failure}");
+        relay.answers(None);
+        // The holder counts on the end that it was told of before. What is revoked is revoked at once.
+        for _ in 0..50 {
+            assert!(look(&node, "a").held, "{error}");
+        }
+        assert!(is_granted(&extend(&node, "a", 1, 60_000)));
+        assert!(release(&node, "a", 1).unwrap().was_held);
+    }
+    assert_no_lease_is_left(&ensemble);
+
+    // Another member is asked, and finds what the first one has done.
+    let node = asking_at(&[&relay.address, &good]);
+    relay.answers(Some(Answer { to: "Txn", error: "etcdserver: server stopped", carried_out: true }));
+    assert!(is_granted(&acquire(&node, "b", 1, 60_000)));
+    assert!(relay.given() > 0);
+    assert!(is_granted(&extend(&node, "b", 1, 60_000)));
+    assert!(release(&node, "b", 1).unwrap().was_held);
+    assert_no_lease_is_left(&ensemble);
+}
+
+#[test]
+fn a_change_of_anybodys_rights_fails_no_request() {
+    let ensemble = start_with_signed_tokens("5m");
+    let node = start(config(&ensemble));
+    block_on(Arc::clone(&node).probe()).unwrap();
+    for number in 0..5 {
+        // All tokens are of an older revision from now on.
+        ensemble.ask("auth/role/add", &format!(r#"{{"name":"role-{number}"}}"#)).unwrap();
+        assert!(is_granted(&acquire(&node, "a", number, 60_000)));
+        ensemble.ask("auth/role/delete", &format!(r#"{{"role":"role-{number}"}}"#)).unwrap();
+        assert!(release(&node, "a", number).unwrap().was_held);
+    }
+}

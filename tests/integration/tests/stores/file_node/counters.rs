@@ -1,0 +1,59 @@
+//! Fencing counters: they rise whatever the wall clock does, and are forgotten without beginning again below.
+
+use redlock::FencingToken;
+use redlock_testkit::asking::raise;
+
+use super::env::MovedEnv;
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+const HOUR: i64 = 3_600_000_000;
+
+#[test]
+fn counters_follow_the_wall_clock_and_rise_when_it_is_set_back() {
+    let directory = Directory::new();
+    let env = MovedEnv::new();
+    let node = start(directory.config(), Arc::clone(&env) as _);
+    let wall = env.wall_micros();
+    let first = token(&node, "a", 1, 20);
+    assert!(first.abs_diff(wall) < 10_000_000, "{first} {wall}");
+    env.set_wall(-HOUR);
+    env.pass(SECOND);
+    assert!(token(&node, "a", 2, 20) > first);
+}
+
+#[test]
+fn a_counter_that_was_raised_far_beyond_what_is_reserved_is_followed_by_greater_ones_up_to_its_end() {
+    let directory = Directory::new();
+    let (node, other) = (directory.node(), directory.node());
+    let far = token(&node, "a", 1, 60_000) + 10_000_000_000_000;
+    assert!(is_granted(&raise(&node, "a", 1, far)));
+    release(&node, "a", 1).unwrap();
+    assert!(token(&other, "a", 1, 60_000) > far);
+    assert_eq!(counter(raise(&node, "a", 1, u64::MAX)), FencingToken::MAX, "there is nothing above it");
+}
+
+#[test]
+fn files_that_are_not_needed_any_more_go_and_their_counters_do_not_begin_again_below() {
+    let directory = Directory::new();
+    let env = MovedEnv::new();
+    let node = start(directory.config(), Arc::clone(&env) as _);
+    let first = token(&node, "first", 1, 20);
+    assert!(is_granted(&acquire(&node, "held", 1, 1_000_000_000)));
+    let mut kept = acquisition("kept", 1, 20);
+    kept.fence = Some(Fence::new(0, 1, Duration::from_secs(3_600)));
+    assert!(is_granted(&block_on(Arc::clone(&node).acquire(kept))));
+    for round in 0..300 {
+        token(&node, &format!("used once {round}"), 1, 20);
+        // Longer than their counters are kept.
+        env.pass(3 * SECOND);
+    }
+    let files = directory.files();
+    assert!(files.len() < 150, "{} files", files.len());
+    assert!(!files.iter().any(|path| path.ends_with("first")));
+    assert!(files.iter().any(|path| path.ends_with("kept")), "for as long as it was asked for");
+    refusal(acquire(&node, "held", 2, 20), RefusalReason::Held);
+    // The wall clock alone would make it smaller.
+    env.set_wall(-HOUR);
+    assert!(token(&node, "first", 2, 20) > first);
+}

@@ -1,0 +1,71 @@
+//! Several processes on one directory. What becomes of a holder that is killed or stands still is in the scenarios.
+
+use std::process::Command;
+
+use futures::FutureExt as _;
+use redlock::node::ReleaseRequest;
+use redlock_testkit::asking::owner;
+
+use super::*;
+
+fn holder(arguments: &[&str], directory: &Directory) -> HolderProcess {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_holder"));
+    HolderProcess::spawn_on(command.args(arguments), &[directory.url()])
+}
+
+#[test]
+fn eight_processes_that_count_lose_no_update() {
+    let directory = Directory::new();
+    let file = directory.parent.path().join("counter");
+    fs::write(&file, "0").unwrap();
+    let arguments = ["count", "a", "100", file.to_str().unwrap()];
+    let mut counting: Vec<_> = (0..8).map(|_| holder(&arguments, &directory)).collect();
+    for process in &mut counting {
+        assert_eq!(process.line(), "done");
+    }
+    assert_eq!(fs::read_to_string(&file).unwrap(), "800");
+}
+
+#[test]
+fn a_process_that_stands_still_with_a_file_locked_hangs_nobody() {
+    let directory = Directory::new();
+    let node = directory.node();
+    token(&node, "a", 1, 60_000);
+    // As if it had been stopped in the middle of a look at the file.
+    let file = fs::File::open(directory.file()).unwrap();
+    file.lock().unwrap();
+    let mut request = acquisition("a", 2, 60_000);
+    request.deadline = from_now(50);
+    let refused = block_on(Arc::clone(&node).acquire(request)).unwrap_err();
+    assert!(refused.detail.contains("is one of them stopped?"), "{refused}");
+    assert!(is_granted(&acquire(&node, "b", 1, 60_000)), "other locks are not concerned");
+
+    // Requests about one name come in the order of their first polls, and those that were abandoned not at all.
+    let mut abandoned = Arc::clone(&node).acquire(acquisition("a", 3, 60_000));
+    let mut releasing = Arc::clone(&node).release(ReleaseRequest::new(name("a"), owner(1), None));
+    let mut acquiring = Arc::clone(&node).acquire(acquisition("a", 4, 60_000));
+    assert!((&mut abandoned).now_or_never().is_none());
+    assert!((&mut releasing).now_or_never().is_none() && (&mut acquiring).now_or_never().is_none());
+    drop(abandoned);
+    drop(file);
+    let (released, acquired) = block_on(futures::future::join(releasing, acquiring));
+    assert!(released.unwrap().was_held && is_granted(&acquired));
+}
+
+#[test]
+fn a_process_that_is_killed_at_any_moment_leaves_a_whole_record() {
+    let directory = Directory::new();
+    let node = directory.node();
+    for round in 0..12 {
+        let lock = format!("redlock:{}", round % 3);
+        let mut process = holder(&["hold", &lock["redlock:".len()..], "100"], &directory);
+        if round % 2 == 0 {
+            assert_eq!(process.line(), "held");
+        }
+        // Otherwise as soon as it has begun, and a little later each time.
+        std::thread::sleep(millis(round * 2));
+        process.kill();
+        eventually("the lock is free again", || is_granted(&Ok(acquire(&node, &lock, 1, 60_000).unwrap())));
+        assert!(release(&node, &lock, 1).unwrap().was_held);
+    }
+}

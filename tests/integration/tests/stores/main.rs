@@ -1,0 +1,11 @@
+//! Each store on real servers.
+
+mod conformance;
+#[cfg(feature = "etcd")]
+mod etcd_node;
+mod file_node;
+mod memcached_node;
+mod preflight;
+mod redis_node;
+mod topology;
+mod zookeeper_node;

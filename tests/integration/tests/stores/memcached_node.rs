@@ -1,0 +1,74 @@
+//! The memcached node against real servers: what is memcached's own. What every store must do is in `conformance`, and what a quorum of
+//! these servers stands in the scenarios.
+//!
+//! Every future is polled by a plain executor outside any runtime.
+
+mod counters;
+mod due;
+mod full;
+mod link;
+mod memory;
+mod posing;
+mod stopped;
+mod tls;
+mod votes;
+
+use std::sync::Arc;
+
+use futures::executor::block_on;
+use redlock::Protections;
+use redlock::backend::memcached::{MemcachedConfig, MemcachedNode};
+use redlock::node::{Node, NodeError, RefusalReason};
+use redlock::testing::real_env;
+use redlock::testing::servers::MemcachedServer;
+use redlock_testkit::asking::{acquire, extend, is_granted, look, millis, refusal, release};
+use redlock_testkit::support::eventually;
+
+/// Without the restart guard, as beside due's services.
+fn config(server: &MemcachedServer) -> MemcachedConfig {
+    MemcachedConfig::from_url(&server.url()).unwrap().restart_guard(false).connect_timeout(millis(5_000))
+}
+
+fn start(config: MemcachedConfig) -> Arc<MemcachedNode> {
+    start_with(config, Protections::default())
+}
+
+fn start_with(config: MemcachedConfig, protections: Protections) -> Arc<MemcachedNode> {
+    MemcachedNode::start(config, real_env().unwrap(), protections).unwrap()
+}
+
+fn probe(config: MemcachedConfig) -> Result<Arc<MemcachedNode>, NodeError> {
+    let node = start(config);
+    block_on(Arc::clone(&node).probe()).map(|_| node)
+}
+
+/// A new server, and a node for it that is connected.
+fn server() -> (MemcachedServer, Arc<MemcachedNode>) {
+    let server = MemcachedServer::start().unwrap();
+    let node = probe(config(&server)).unwrap();
+    (server, node)
+}
+
+/// What a server answers to one line; the answer ends with a line.
+fn ask(server: &MemcachedServer, line: &str) -> String {
+    server.talk(&format!("{line}\r\n"), "\r\n").unwrap()
+}
+
+/// Stores an item without an end.
+fn store(server: &MemcachedServer, key: &str, value: &str) {
+    let answer = ask(server, &format!("set {key} 0 0 {}\r\n{value}", value.len()));
+    assert_eq!(answer, "STORED\r\n");
+}
+
+/// What an item has left, in seconds; -1: no end is set.
+fn left(server: &MemcachedServer, key: &str) -> Option<i64> {
+    let answer = ask(server, &format!("mg {key} t"));
+    answer.trim().strip_prefix("HD t").map(|left| left.parse().unwrap())
+}
+
+/// One of the lines that begin with `STAT`.
+fn stat(server: &MemcachedServer, name: &str) -> u64 {
+    let stats = server.talk("stats\r\n", "END\r\n").unwrap();
+    let line = stats.lines().find_map(|line| line.strip_prefix(&format!("STAT {name} ")));
+    line.unwrap().trim().parse().unwrap()
+}

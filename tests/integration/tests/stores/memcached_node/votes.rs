@@ -1,0 +1,84 @@
+//! How locks are stored, how long they live by a clock of whole seconds, and what becomes of that of others.
+
+use redlock::Instant;
+use redlock::node::NodeErrorKind;
+use redlock_testkit::asking::{name, owner};
+
+use super::*;
+
+#[test]
+fn a_lock_is_stored_as_due_stores_it_and_creeps_no_further_than_asked_for() {
+    let (server, node) = server();
+    for _ in 0..20 {
+        assert!(is_granted(&acquire(&node, "a", 1, 200_000)));
+        assert!(is_granted(&extend(&node, "a", 1, 200_000)));
+    }
+    assert!((190..=206).contains(&left(&server, "redlock:a").unwrap()));
+    // Flags 0, and the token as text.
+    let value = server.talk("get redlock:a\r\n", "END\r\n").unwrap();
+    assert_eq!(value, format!("VALUE redlock:a 0 40\r\n{}\r\nEND\r\n", "01".repeat(20)));
+}
+
+#[test]
+fn a_lock_lives_for_its_ttl_at_least_and_then_ends() {
+    let (server, node) = server();
+    // At four phases of the server's clock, which ticks once a second.
+    let mut held = Vec::new();
+    for index in 0..4 {
+        let (lock, sent) = (format!("lock-{index}"), Instant::now());
+        assert!(is_granted(&acquire(&node, &lock, 1, 1_000)));
+        held.push((lock, sent));
+        std::thread::sleep(millis(251));
+    }
+    assert!(is_granted(&acquire(&node, "short", 1, 10)));
+    assert!(left(&server, "redlock:short").is_none_or(|left| left >= 0), "it has an end");
+    eventually("all have ended", || {
+        held.retain(|(lock, sent)| {
+            let is_there = look(&node, lock).held;
+            let lived = Instant::now().saturating_since(*sent);
+            assert!(is_there || lived >= millis(1_000), "it lived for {lived:?}");
+            is_there
+        });
+        held.is_empty()
+    });
+}
+
+#[test]
+fn a_ttl_that_memcached_cannot_keep_is_refused() {
+    let (server, node) = server();
+    let days = |days: u64| days * 86_400_000;
+    for reply in [acquire(&node, "a", 1, days(30) + 1), extend(&node, "a", 1, days(365))] {
+        let error = reply.unwrap_err();
+        assert_eq!(error.kind, NodeErrorKind::Unsupported);
+        assert!(error.to_string().contains("30 days"), "{error}");
+    }
+    // What is longer would be taken for a time of day, long past.
+    assert!(is_granted(&acquire(&node, "a", 1, days(30))));
+    assert!(left(&server, "redlock:a").unwrap() > 29 * 86_400);
+}
+
+#[test]
+fn a_restarted_server_gives_out_the_same_cas_values_and_nobody_is_taken_for_another() {
+    let (server, node) = server();
+    assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
+    let before = ask(&server, "mg redlock:a c");
+    server.restart().unwrap();
+    eventually("it is connected again", || is_granted(&acquire(&node, "a", 2, 60_000)));
+    assert_eq!(ask(&server, "mg redlock:a c"), before, "the trap is there");
+    refusal(extend(&node, "a", 1, 90_000), RefusalReason::Held);
+    assert!(!release(&node, "a", 1).unwrap().was_held);
+    assert!(look(&node, "a").held);
+}
+
+#[test]
+fn what_others_keep_under_the_name_of_a_lock_is_left_alone() {
+    let (server, node) = server();
+    store(&server, "redlock:a", &"x".repeat(100_000));
+    assert_eq!(refusal(acquire(&node, "a", 1, 60_000), RefusalReason::Held), None);
+    assert!(!release(&node, "a", 1).unwrap().was_held);
+    store(&server, "#redlock:aux:redlock:b", "abc");
+    let error = block_on(Arc::clone(&node).inspect(name("b"))).unwrap_err();
+    assert_eq!(error.kind, NodeErrorKind::WrongType);
+    assert!(error.to_string().contains("delete #redlock:aux:redlock:b"), "{error}");
+    assert!(!format!("{node:?} {error:?}").contains(&owner(1).to_hex()));
+}

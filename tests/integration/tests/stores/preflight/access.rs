@@ -1,0 +1,183 @@
+//! Who gets in, what we may do, and what is not known because we may not read it.
+
+use std::time::Duration;
+
+use futures::executor::block_on;
+use redlock::backend::redis::RedisConfig;
+use redlock::preflight::{FindingKind, Severity};
+use redlock::testing::servers::{RedisFleet, RedisServer, Reply};
+use redlock_testkit::on_every_redis;
+use redlock_testkit::redis_kind::RedisKind;
+use redlock_testkit::support::Certificates;
+
+use crate::preflight::{
+    build, builder, good_fleet, look_at, look_at_url, none, only, refused, unreadable, user,
+};
+
+/// An address of this machine that is not known to be one: all but the way to the server is as over a network.
+fn as_if_remote(url: &str) -> String {
+    url.replace("127.0.0.1", "0.0.0.0")
+}
+
+fn urls(fleet: &RedisFleet, user: impl Fn(&RedisServer) -> String) -> Vec<String> {
+    fleet.iter().map(user).collect()
+}
+
+on_every_redis!(
+    what_the_documented_rights_do_not_let_us_read_is_unknown_and_never_good,
+    preflight_and_locks_leave_nothing_in_the_acl_log,
+    a_password_for_a_server_that_has_none_is_a_warning_and_is_not_printed,
+);
+
+fn what_the_documented_rights_do_not_let_us_read_is_unknown_and_never_good(redis: RedisKind) {
+    let fleet = RedisFleet::start_with(3, &redis.options().persistent()).unwrap();
+    let urls = urls(&fleet, |server| user(server, "locker", "pw", &[]));
+    // In strict mode too: unknown is no warning.
+    let locks = block_on(builder(urls).strict(true).build()).unwrap();
+    let report = block_on(locks.preflight());
+    assert_eq!(report.worst(), Severity::Unknown, "{report}");
+    none(&report, |kind| matches!(kind, FindingKind::Durable));
+    for node in locks.nodes() {
+        let of_node =
+            report.of(Severity::Unknown).filter(|found| found.node.as_deref() == Some(node.address()));
+        let text: String = of_node.map(ToString::to_string).collect();
+        assert!(text.contains("appendfsync, timeout"), "{report}");
+        let cannot_tell = redis == RedisKind::Redis6_2;
+        assert_eq!(text.contains("what user locker may do"), cannot_tell, "{report}");
+        assert_eq!(text.contains("+config|get"), !cannot_tell, "{report}");
+    }
+    // What INFO says is known all the same.
+    assert_eq!(
+        report.of(Severity::Good).filter(|found| matches!(found.kind, FindingKind::NeverEvicts)).count(),
+        3
+    );
+    assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_some());
+}
+
+/// Security alarms look there.
+fn preflight_and_locks_leave_nothing_in_the_acl_log(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    // Not known to be this machine, so that the default user is asked for, where that is allowed.
+    let locks = block_on(builder([as_if_remote(&server.url())]).restart_guard(true).init()).unwrap();
+    let guard = block_on(locks.lock("a").acquire()).unwrap();
+    let other = block_on(builder([server.url()]).restart_guard(true).build()).unwrap();
+    let waiting = other.lock("a").wait_at_most(Duration::from_millis(300));
+    assert!(block_on(waiting.acquire()).is_err());
+    block_on(guard.release()).unwrap();
+    block_on(locks.preflight());
+    let log = server.command(&["ACL", "LOG"]).unwrap();
+    assert!(matches!(&log, Reply::Array(entries) if entries.is_empty()), "{log:?}");
+}
+
+fn a_password_for_a_server_that_has_none_is_a_warning_and_is_not_printed(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    let unused = |kind: &FindingKind| matches!(kind, FindingKind::UnusedPassword);
+    let with_password = server.admin_url().replace("redis://", "redis://:s3cret@");
+    let report = look_at_url(with_password.clone());
+    only(&report, Severity::Warning, unused);
+    assert!(!report.to_string().contains("s3cret") && !format!("{report:?}").contains("s3cret"), "{report}");
+    server.command(&["CONFIG", "SET", "requirepass", "s3cret"]).unwrap();
+    none(&look_at_url(with_password), unused);
+}
+
+#[test]
+fn what_a_server_has_no_command_for_is_unknown() {
+    // As managed services have it.
+    let options = RedisServer::options().persistent();
+    let options = ["CONFIG", "ACL"]
+        .into_iter()
+        .fold(options, |options, command| options.args(["--rename-command", command, ""]));
+    let report = look_at(&options.start().unwrap());
+    let unread = unreadable(&report);
+    let [config] = unread.as_slice() else { panic!("{report}") };
+    assert_eq!(config.0.join(" "), "appendfsync timeout", "{report}");
+    assert!(config.1.contains("unknown command"), "{report}");
+    // A script may ask for its rights all the same.
+    only(&report, Severity::Good, |kind| matches!(kind, FindingKind::Permitted));
+}
+
+#[test]
+fn with_the_rights_to_read_nothing_is_unknown() {
+    let fleet = good_fleet(3);
+    let urls = urls(&fleet, |server| user(server, "locker", "pw", &["+config|get"]));
+    let report = block_on(build(urls).preflight());
+    assert_eq!(unreadable(&report), [], "{report}");
+    let good =
+        |wanted: fn(&FindingKind) -> bool| report.findings().iter().filter(|f| wanted(&f.kind)).count();
+    assert_eq!(good(|kind| matches!(kind, FindingKind::Durable)), 3);
+    assert_eq!(good(|kind| matches!(kind, FindingKind::Permitted)), 3);
+}
+
+#[test]
+fn each_right_that_is_missing_is_named_and_refuses_the_build() {
+    let server = RedisServer::start().unwrap();
+    for (change, expected) in [
+        ("-set", "SET"),
+        ("-get", "GET"),
+        ("-del", "DEL"),
+        ("-pttl", "PTTL"),
+        ("-pexpire", "PEXPIRE"),
+        ("-evalsha", "EVALSHA"),
+    ] {
+        let url = user(&server, "locker", "pw", &[change]);
+        let (findings, text) = refused(builder([url]));
+        let [finding] = findings.as_slice() else { panic!("{text}") };
+        let FindingKind::NotPermitted { user, missing } = &finding.kind else { panic!("{text}") };
+        assert_eq!((&**user, &missing[..]), ("locker", &[expected.to_owned()][..]), "{text}");
+        assert!(text.contains("ACL SETUSER"), "{text}");
+    }
+}
+
+#[test]
+fn keys_that_are_not_allowed_are_named() {
+    let server = RedisServer::start().unwrap();
+    let url = user(&server, "locker", "pw", &["resetkeys", "~redlock:*"]);
+    let (findings, text) = refused(builder([url]));
+    let FindingKind::NotPermitted { missing, .. } = &findings[0].kind else { panic!("{text}") };
+    assert_eq!(missing[..], ["SET on keys #redlock:aux:*", "GET on keys #redlock:aux:*"]);
+    // Under another prefix, those of the locks.
+    let url = user(&server, "locker", "pw", &[]);
+    let (_, text) = refused(builder([url]).prefix("billing"));
+    assert!(text.contains("SET on keys billing:*") && !text.contains("#redlock"), "{text}");
+}
+
+#[test]
+fn plain_text_and_a_server_without_a_password_are_warnings_but_on_this_machine() {
+    let server = RedisServer::start().unwrap();
+    let exposed = |kind: &FindingKind| matches!(kind, FindingKind::PlainText | FindingKind::NoPassword);
+    none(&look_at(&server), exposed);
+    let report = look_at_url(as_if_remote(&server.admin_url()));
+    only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::PlainText));
+    only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::NoPassword));
+
+    let guarded = RedisServer::options().arg("--requirepass", "pw").start().unwrap();
+    let report = look_at_url(format!("redis://:pw@0.0.0.0:{}", guarded.port()));
+    none(&report, |kind| matches!(kind, FindingKind::NoPassword));
+}
+
+#[test]
+fn what_goes_over_tls_is_no_plain_text() {
+    let files = Certificates::for_server("0.0.0.0");
+    let server = RedisServer::options().tls(files.server(false)).rights("~* +@all").start().unwrap();
+    let config = RedisConfig::from_url(&as_if_remote(&server.tls_url().unwrap())).unwrap();
+    let locks = block_on(builder([]).redis(config.tls(files.trusting())).build()).unwrap();
+    let report = block_on(locks.preflight());
+    only(&report, Severity::Good, |kind| matches!(kind, FindingKind::Encrypted));
+    none(&report, |kind| matches!(kind, FindingKind::PlainText));
+    // It lets everybody in all the same.
+    only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::NoPassword));
+}
+
+#[test]
+fn a_default_user_without_a_password_is_found_by_another_user_that_may_ask_and_unknown_to_one_that_may_not() {
+    let server = RedisServer::start().unwrap();
+    let open = |kind: &FindingKind| matches!(kind, FindingKind::NoPassword);
+    let may_ask = user(&server, "asker", "pw", &["+acl|getuser"]);
+    let may_not = user(&server, "locker", "pw", &[]);
+    only(&look_at_url(as_if_remote(&may_ask)), Severity::Warning, open);
+    let report = look_at_url(as_if_remote(&may_not));
+    none(&report, open);
+    assert!(unreadable(&report).iter().any(|(what, _)| what[0].contains("default user")), "{report}");
+    server.command(&["ACL", "SETUSER", "default", ">pw"]).unwrap();
+    none(&look_at_url(as_if_remote(&may_ask)), open);
+}

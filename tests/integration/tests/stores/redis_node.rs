@@ -1,0 +1,79 @@
+//! The Redis node against real servers: what is Redis' own. What every store must do is in `conformance`.
+//!
+//! Every future is polled by a plain executor outside any runtime.
+
+mod access;
+mod described;
+mod faults;
+mod full;
+mod refusals;
+mod rights;
+mod strangers;
+mod tls;
+mod together;
+mod votes;
+
+use std::sync::Arc;
+
+use futures::executor::block_on;
+use redlock::Protections;
+use redlock::backend::redis::{RedisConfig, RedisNode};
+use redlock::node::{Identity, Node, NodeError};
+use redlock::testing::real_env;
+use redlock::testing::servers::{RedisServer, Reply};
+use redlock_testkit::asking::{acquire, extend, is_granted, look, millis, name, owner, refusal, release};
+
+/// As a user with the documented rights. On a machine that is too busy even a server beside us takes its time.
+fn config(server: &RedisServer) -> RedisConfig {
+    RedisConfig::from_url(&server.url()).unwrap().connect_timeout(millis(5_000))
+}
+
+/// As the default user.
+fn admin(server: &RedisServer) -> RedisConfig {
+    RedisConfig::from_url(&server.admin_url()).unwrap().connect_timeout(millis(5_000))
+}
+
+fn start(config: RedisConfig) -> Arc<RedisNode> {
+    RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap()
+}
+
+fn probe(config: RedisConfig) -> Result<Identity, NodeError> {
+    block_on(start(config).probe())
+}
+
+fn connected(config: RedisConfig) -> Arc<RedisNode> {
+    let node = start(config);
+    block_on(Arc::clone(&node).probe()).unwrap();
+    node
+}
+
+/// A new server, and a node for it that is connected.
+fn server() -> (RedisServer, Arc<RedisNode>) {
+    let server = RedisServer::start().unwrap();
+    let node = connected(config(&server));
+    (server, node)
+}
+
+/// What the server answers, as text.
+fn say(server: &RedisServer, command: &[&str]) -> String {
+    match server.command(command).unwrap() {
+        Reply::Text(text) => text,
+        Reply::Integer(number) => number.to_string(),
+        Reply::Nil => String::new(),
+        other => panic!("{command:?}: {other:?}"),
+    }
+}
+
+/// The connections of nodes to the server, by what it calls them.
+fn connections(server: &RedisServer) -> Vec<String> {
+    let list = say(server, &["CLIENT", "LIST"]);
+    let lines = list.lines().filter(|line| !line.contains("cmd=client"));
+    lines.filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
+}
+
+/// How many scripts the server was called for.
+fn calls(server: &RedisServer) -> u32 {
+    let stats = say(server, &["INFO", "commandstats"]);
+    let calls = stats.lines().find_map(|line| line.strip_prefix("cmdstat_evalsha:calls=")?.split(',').next());
+    calls.map_or(0, |calls| calls.parse().unwrap())
+}

@@ -1,0 +1,45 @@
+//! Who a server is, and where locks lie on it.
+
+use redlock::backend::redis::RedisConfigError;
+use redlock::testing::servers::RedisServer;
+use redlock_testkit::on_every_redis;
+use redlock_testkit::redis_kind::RedisKind;
+
+use super::*;
+
+on_every_redis!(a_probe_says_which_process_it_is_and_of_which_version);
+
+fn a_probe_says_which_process_it_is_and_of_which_version(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    let identity = probe(config(&server)).unwrap();
+    let (version, run_id) = (identity.version.unwrap(), identity.instance.unwrap());
+    let expected = match redis {
+        RedisKind::Installed => "",
+        RedisKind::Redis6_2 => "6.2.",
+        RedisKind::Redis8_8 => "8.8.",
+        RedisKind::Valkey9_1 => "9.1.",
+    };
+    assert!(version.starts_with(expected), "{version}");
+    let info = say(&server, &["INFO", "server"]);
+    assert!(info.contains(&format!("_version:{version}\r\n")), "{version}");
+    assert!(info.contains(&format!("run_id:{run_id}\r\n")), "{run_id}");
+}
+
+#[test]
+fn locks_lie_in_the_database_and_under_the_prefix_of_the_configuration() {
+    let server = RedisServer::options().arg("--databases", "300").start().unwrap();
+    let node = connected(admin(&server).db(299).prefix(""));
+    assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
+    assert!(say(&server, &["INFO", "keyspace"]).contains("db299:keys=1,"));
+    assert_eq!(say(&server, &["DBSIZE"]), "0");
+}
+
+#[test]
+fn a_configuration_that_cannot_work_is_refused_before_anything_is_started() {
+    let start = |config| RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap_err();
+    assert_eq!(start(RedisConfig::new("")), RedisConfigError::MissingHost);
+    let long = "p".repeat(RedisConfig::MAX_PREFIX + 1);
+    assert_eq!(start(RedisConfig::new("h").prefix(long)), RedisConfigError::PrefixTooLong { len: 65 });
+    let zero = RedisConfig::new("h").connect_timeout(millis(0));
+    assert_eq!(start(zero), RedisConfigError::ZeroConnectTimeout);
+}

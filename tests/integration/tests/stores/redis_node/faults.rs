@@ -1,0 +1,82 @@
+//! Servers that forget, stop, hang and come back.
+
+use futures::FutureExt;
+use redlock::node::{Effect, NodeErrorKind};
+use redlock::testing::servers::free_port;
+use redlock_testkit::asking::acquisition;
+use redlock_testkit::support::eventually;
+
+use super::*;
+
+#[test]
+fn a_server_that_has_forgotten_the_scripts_learns_them_again() {
+    let (server, node) = server();
+    let before = connections(&server);
+    server.command(&["SCRIPT", "FLUSH"]).unwrap();
+    let error = acquire(&node, "a", 1, 60_000).unwrap_err();
+    assert_eq!((error.kind, error.effect), (NodeErrorKind::NotReady, Effect::None), "{error}");
+    assert!(server.keys().unwrap().is_empty());
+    eventually("the scripts are loaded", || acquire(&node, "a", 1, 60_000).is_ok());
+    assert_eq!(connections(&server), before, "on the same connection");
+}
+
+#[test]
+fn a_server_that_is_away_is_found_when_it_comes_as_another_process() {
+    let (server, node) = server();
+    let before = block_on(Arc::clone(&node).probe()).unwrap();
+    server.kill();
+    let late = start(config(&server));
+    assert_eq!(block_on(Arc::clone(&late).probe()).unwrap_err().kind, NodeErrorKind::Unreachable);
+    eventually("a new attempt was refused", || {
+        let error = acquire(&node, "a", 1, 60_000).unwrap_err();
+        (error.kind, error.effect) == (NodeErrorKind::Unreachable, Effect::None)
+            && error.to_string().contains("connection refused")
+    });
+    assert_eq!(release(&node, "a", 1).unwrap_err().kind, NodeErrorKind::Unreachable);
+    server.restart().unwrap();
+    eventually("it is connected again", || acquire(&node, "a", 1, 60_000).is_ok());
+    assert_ne!(block_on(Arc::clone(&node).probe()).unwrap().instance, before.instance);
+    eventually("who came before the server is connected", || acquire(&late, "b", 1, 60_000).is_ok());
+}
+
+#[test]
+fn a_connection_that_the_server_closes_is_made_anew() {
+    let (server, node) = server();
+    assert_eq!(say(&server, &["CLIENT", "KILL", "TYPE", "normal"]), "1");
+    eventually("it is connected again", || acquire(&node, "a", 1, 60_000).is_ok());
+    eventually("one connection is left", || connections(&server).len() == 1);
+}
+
+#[test]
+fn a_caller_that_does_not_take_its_answer_costs_nobody_the_connection() {
+    let (server, node) = server();
+    let before = connections(&server);
+    let mut reply = Arc::clone(&node).acquire(acquisition("a", 1, 60_000));
+    let early = (&mut reply).now_or_never();
+    // Longer than a silent connection is kept.
+    std::thread::sleep(millis(2_000));
+    assert!(is_granted(&acquire(&node, "b", 1, 60_000)));
+    assert!(is_granted(&early.unwrap_or_else(|| block_on(reply))));
+    assert_eq!(connections(&server), before);
+}
+
+#[test]
+fn a_node_that_is_dropped_closes_its_connection_and_ends_its_tasks_whatever_it_waits_for() {
+    let env = real_env().unwrap();
+    let server = RedisServer::start().unwrap();
+    let start = |config| RedisNode::start(config, Arc::clone(&env), Protections::default()).unwrap();
+    let [idle, hung] = [(); 2].map(|()| start(config(&server)));
+    for node in [&idle, &hung] {
+        block_on(Arc::clone(node).probe()).unwrap();
+    }
+    drop(idle);
+    eventually("its connection is closed", || connections(&server).len() == 1);
+    server.pause().unwrap();
+    let mut reply = Arc::clone(&hung).acquire(acquisition("a", 1, 60_000));
+    assert!((&mut reply).now_or_never().is_none());
+    drop((reply, hung));
+    drop(start(RedisConfig::new("127.0.0.1").port(free_port("127.0.0.1").unwrap())));
+    eventually("nothing uses the environment", || Arc::strong_count(&env) == 1);
+    server.resume().unwrap();
+    eventually("the server has no client", || connections(&server).is_empty());
+}

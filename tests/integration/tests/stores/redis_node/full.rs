@@ -1,0 +1,100 @@
+//! A server whose memory is full: nobody gets a new lock there, and who has one keeps it and gives it back.
+
+use redlock::FencingToken;
+use redlock::node::{Effect, MemoryStatus, NodeErrorKind, Raise};
+use redlock::preflight::FindingKind;
+use redlock_testkit::asking::{RETENTION, counter, extension, fenced};
+use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::on_every_redis;
+use redlock_testkit::redis_kind::RedisKind;
+use redlock_testkit::support::eventually;
+
+use super::refusals::mark;
+use super::*;
+
+on_every_redis!(
+    locks_are_renewed_and_released_over_a_new_connection,
+    locks_are_renewed_and_released_where_it_takes_no_scripts_either,
+    a_server_that_does_not_know_our_scripts_and_takes_none_says_so,
+    its_marker_can_be_changed,
+);
+
+fn fill(server: &RedisServer) {
+    server.command(&["CONFIG", "SET", "maxmemory-policy", "noeviction"]).unwrap();
+    server.command(&["CONFIG", "SET", "maxmemory", "1"]).unwrap();
+}
+
+/// Has the node connect anew, and does with its lock what a holder does.
+fn renew_and_release(server: &RedisServer, node: &Arc<RedisNode>) {
+    let before = server.command(&["CLIENT", "ID"]).unwrap().integer();
+    server.command(&["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
+    eventually("the node has connected anew", || {
+        let clients = server.command(&["CLIENT", "LIST", "TYPE", "normal"]).unwrap();
+        let is_new = |line: &str| line.contains("user=locker") && id(line) > before;
+        clients.text().unwrap().lines().any(is_new) && block_on(Arc::clone(node).probe()).is_ok()
+    });
+    let error = fenced(node, "b", 1, 1, 1).unwrap_err();
+    assert_eq!((error.kind, error.effect), (NodeErrorKind::ReadOnly, Effect::None), "{error}");
+    assert!(error.to_string().contains("raise maxmemory"), "{error}");
+    let mut extension = extension("a", 1, 120_000);
+    extension.fence = Some(Raise::new(FencingToken::MAX / 2, RETENTION));
+    assert_eq!(counter(block_on(Arc::clone(node).extend(extension))), FencingToken::MAX / 2);
+    assert!(!release(node, "a", 2).unwrap().was_held, "it is another's");
+    assert!(release(node, "a", 1).unwrap().was_held);
+    assert_eq!(server.lock_keys().unwrap(), [""; 0]);
+}
+
+fn id(client: &str) -> Option<i64> {
+    client.strip_prefix("id=")?.split(' ').next()?.parse().ok()
+}
+
+fn locks_are_renewed_and_released_over_a_new_connection(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    let node = connected(config(&server));
+    assert!(is_granted(&fenced(&node, "a", 1, 1, 1)));
+    fill(&server);
+    renew_and_release(&server, &node);
+}
+
+/// A way to a server that refuses SCRIPT LOAD from now on, as Valkey does after 9.1 when its memory is full.
+fn takes_no_scripts(server: &RedisServer, way: &HostileServer) {
+    server.command(&["ACL", "SETUSER", "locker", "-script"]).unwrap();
+    let refusal = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
+    way.on("SCRIPT LOAD", Deed::Replace(refusal.into()));
+}
+
+fn locks_are_renewed_and_released_where_it_takes_no_scripts_either(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    let way = HostileServer::before(&server);
+    let node = connected(RedisConfig::from_url(&way.url()).unwrap());
+    assert!(is_granted(&fenced(&node, "a", 1, 1, 1)));
+    fill(&server);
+    takes_no_scripts(&server, &way);
+    renew_and_release(&server, &node);
+}
+
+fn a_server_that_does_not_know_our_scripts_and_takes_none_says_so(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    let way = HostileServer::before(&server);
+    fill(&server);
+    takes_no_scripts(&server, &way);
+    let node = connected(RedisConfig::from_url(&way.url()).unwrap());
+    let error = release(&node, "a", 1).unwrap_err();
+    assert_eq!((error.kind, error.effect), (NodeErrorKind::ReadOnly, Effect::None), "{error}");
+    assert!(error.to_string().contains("takes none") && error.to_string().contains("maxmemory"), "{error}");
+    let found = block_on(Arc::clone(&node).examine()).unwrap().findings;
+    assert!(found.iter().any(|kind| matches!(kind, FindingKind::RefusesWrites { .. })), "{found:?}");
+    // As soon as there is room.
+    server.command(&["CONFIG", "SET", "maxmemory", "0"]).unwrap();
+    server.command(&["ACL", "SETUSER", "locker", "+script|load"]).unwrap();
+    way.be_honest();
+    eventually("it grants", || is_granted(&fenced(&node, "a", 1, 1, 1)));
+}
+
+/// Nothing would be prolonged there after a change of the server's ids, as a backup makes it.
+fn its_marker_can_be_changed(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    let node = connected(config(&server).restart_guard(true));
+    fill(&server);
+    assert!(matches!(mark(&node).unwrap(), MemoryStatus::Marked(_)));
+}

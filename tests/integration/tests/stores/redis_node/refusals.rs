@@ -1,0 +1,125 @@
+//! What servers refuse, in the words of each version: told for what it is, at once, and with what to do.
+
+use redlock::node::{Effect, Incarnation, Mark, MarkRequest, MemoryStatus, NodeErrorKind, NodeSetConfig};
+use redlock_testkit::asking::acquisition;
+use redlock_testkit::on_every_redis;
+use redlock_testkit::redis_kind::RedisKind;
+use redlock_testkit::support::eventually;
+
+use super::together::{crowd, together};
+use super::*;
+
+on_every_redis!(
+    a_right_that_is_missing_in_a_script_is_denied_and_the_rule_shown,
+    keys_that_are_not_allowed_are_denied_and_the_rule_shown,
+    a_key_of_another_type_is_an_error_that_no_waiting_heals,
+    a_server_that_lacks_replicas_says_so_to_every_vote,
+    a_new_server_whose_marker_cannot_be_written_says_why,
+    what_never_heals_by_itself_is_told_when_connecting,
+);
+
+/// Of one request that is sent alone, and of others that are sent in one call.
+fn errors(node: &Arc<RedisNode>, lock: &str) -> Vec<NodeError> {
+    let alone = acquire(node, lock, 1, 60_000).unwrap_err();
+    let _crowd = crowd(node);
+    let requests = (2..5).map(|owner| Arc::clone(node).acquire(acquisition(lock, owner, 60_000)));
+    let in_a_batch = together(requests).into_iter().map(|reply| reply.unwrap_err());
+    [alone].into_iter().chain(in_a_batch).collect()
+}
+
+fn a_right_that_is_missing_in_a_script_is_denied_and_the_rule_shown(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    let node = connected(config(&server));
+    server.command(&["ACL", "SETUSER", "locker", "-set"]).unwrap();
+    for error in errors(&node, "a") {
+        assert_eq!((error.kind, error.effect), (NodeErrorKind::Denied, Effect::None), "{error}");
+        assert!(error.to_string().contains(" +set "), "{error}");
+    }
+}
+
+fn keys_that_are_not_allowed_are_denied_and_the_rule_shown(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    let node = connected(config(&server));
+    server.command(&["ACL", "SETUSER", "locker", "resetkeys", "~#redlock:*"]).unwrap();
+    for error in errors(&node, "a") {
+        assert_eq!((error.kind, error.effect), (NodeErrorKind::Denied, Effect::None), "{error}");
+        assert!(error.to_string().contains("~redlock:*"), "{error}");
+    }
+}
+
+fn a_key_of_another_type_is_an_error_that_no_waiting_heals(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    let node = connected(config(&server));
+    // Its name is no reason to set the connection up anew.
+    let lock = "READONLY: OOM";
+    server.command(&["RPUSH", &format!("redlock:{lock}"), "x"]).unwrap();
+    for error in errors(&node, lock) {
+        assert_eq!((error.kind, error.effect), (NodeErrorKind::WrongType, Effect::None), "{error}");
+        assert!(!error.kind.is_transient());
+    }
+}
+
+fn a_server_that_lacks_replicas_says_so_to_every_vote(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    let node = connected(config(&server));
+    server.command(&["CONFIG", "SET", "min-replicas-to-write", "1"]).unwrap();
+    if redis == RedisKind::Redis6_2 {
+        // Its scripts write all the same.
+        assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
+        return;
+    }
+    for error in errors(&node, "a") {
+        assert_eq!((error.kind, error.effect), (NodeErrorKind::ReadOnly, Effect::None), "{error}");
+        assert!(error.to_string().contains("min-replicas-to-write"), "{error}");
+    }
+}
+
+fn a_new_server_whose_marker_cannot_be_written_says_why(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    let node = connected(config(&server).restart_guard(true));
+    // Those of Redis 6.2 write without replicas.
+    let refuse = ["ACL", "SETUSER", "locker", "-set"];
+    let (change, kind, word) = match redis {
+        RedisKind::Redis6_2 => (&refuse[..], NodeErrorKind::Denied, "+set"),
+        _ => (
+            &["CONFIG", "SET", "min-replicas-to-write", "1"][..],
+            NodeErrorKind::ReadOnly,
+            "min-replicas-to-write",
+        ),
+    };
+    server.command(change).unwrap();
+    assert_eq!(mark(&node).unwrap_err().kind, kind);
+    let error = acquire(&node, "a", 1, 60_000).unwrap_err();
+    assert_eq!((error.kind, error.effect), (kind, Effect::None), "{error}");
+    assert!(error.to_string().contains(word), "{error}");
+    server.command(&["ACL", "SETUSER", "locker", "+set"]).unwrap();
+    server.command(&["CONFIG", "SET", "min-replicas-to-write", "0"]).unwrap();
+    mark(&node).unwrap();
+    eventually("it grants", || is_granted(&acquire(&node, "a", 1, 60_000)));
+}
+
+/// Admits it at once.
+pub(crate) fn mark(node: &Arc<RedisNode>) -> Result<MemoryStatus, NodeError> {
+    let mark = Mark::Init { incarnation: Incarnation::new(7), floor: 1 };
+    let charter = NodeSetConfig::new(1, 0, 1, 1, millis(60_000));
+    block_on(Arc::clone(node).mark(MarkRequest::new(charter, mark)))
+}
+
+fn what_never_heals_by_itself_is_told_when_connecting(redis: RedisKind) {
+    let server = redis.options().arg("--databases", "2").start().unwrap();
+    for (config, kind) in [
+        (config(&server).password("wr0ng-one"), NodeErrorKind::Denied),
+        (config(&server).username("nobody"), NodeErrorKind::Denied),
+        (admin(&server).db(2), NodeErrorKind::Unsupported),
+    ] {
+        let error = probe(config).unwrap_err();
+        assert_eq!((error.kind, error.effect), (kind, Effect::None), "{error}");
+        assert!(!error.kind.is_transient() && !error.to_string().contains("wr0ng"), "{error}");
+    }
+    server.command(&["CONFIG", "SET", "requirepass", "s3cret"]).unwrap();
+    for config in [admin(&server), admin(&server).password("wr0ng-one")] {
+        let error = probe(config).unwrap_err();
+        assert_eq!(error.kind, NodeErrorKind::Denied, "{error}");
+        assert!(!error.to_string().contains("wr0ng"), "{error}");
+    }
+}

@@ -1,0 +1,84 @@
+//! What stands on the server, and what becomes of that of others.
+
+use std::time::Duration;
+
+use redlock::node::{Effect, Inspection, NodeErrorKind, OwnerId, Raise, RefusalReason, Released, Reply};
+use redlock_testkit::asking::{extension, from_now, release_behind};
+use redlock_testkit::support::eventually;
+
+use super::*;
+
+fn pttl(server: &RedisServer, key: &str) -> i64 {
+    server.command(&["PTTL", key]).unwrap().integer().unwrap()
+}
+
+#[test]
+fn the_key_is_a_plain_string_with_the_owner_in_hexadecimal_and_a_ttl() {
+    let (server, node) = server();
+    assert!(is_granted(&acquire(&node, "a", 0xab, 60_000)));
+    assert_eq!(say(&server, &["TYPE", "redlock:a"]), "string");
+    assert_eq!(say(&server, &["GET", "redlock:a"]), "ab".repeat(20));
+    assert!((10_000..=60_000).contains(&pttl(&server, "redlock:a")));
+    assert_eq!(server.keys().unwrap(), ["redlock:a"], "nothing else is written");
+    // What somebody has given no end keeps none.
+    server.command(&["PERSIST", "redlock:a"]).unwrap();
+    assert!(is_granted(&extend(&node, "a", 0xab, 1_000)));
+    assert_eq!(pttl(&server, "redlock:a"), -1);
+}
+
+#[test]
+fn the_key_of_another_client_is_respected_and_ours_by_it() {
+    let (server, node) = server();
+    assert_eq!(say(&server, &["SET", "redlock:a", "theirs", "NX", "PX", "60000"]), "OK");
+    assert!(refusal(acquire(&node, "a", 1, 1_000), RefusalReason::Held).is_some());
+    assert_eq!(release(&node, "a", 1).unwrap(), Released::new(false, true));
+    assert_eq!(say(&server, &["GET", "redlock:a"]), "theirs");
+    assert_eq!(say(&server, &["SET", "redlock:for-ever", "x"]), "OK");
+    assert_eq!(refusal(acquire(&node, "for-ever", 1, 1_000), RefusalReason::Held), None);
+    let theirs = Inspection::new(true, None).of_owner(OwnerId::of_stored(b"x"), None);
+    assert_eq!(look(&node, "for-ever"), theirs);
+    assert!(is_granted(&acquire(&node, "ours", 1, 60_000)));
+    assert_eq!(say(&server, &["SET", "redlock:ours", "theirs", "NX", "PX", "60000"]), "");
+}
+
+#[test]
+fn a_key_of_another_type_is_an_error_that_leaves_it_alone() {
+    let (server, node) = server();
+    server.command(&["HSET", "redlock:a", "holder", "1"]).unwrap();
+    for error in [
+        acquire(&node, "a", 1, 1_000).unwrap_err(),
+        extend(&node, "a", 1, 1_000).unwrap_err(),
+        release(&node, "a", 1).unwrap_err(),
+        block_on(Arc::clone(&node).inspect(name("a"))).unwrap_err(),
+    ] {
+        assert_eq!((error.kind, error.effect), (NodeErrorKind::WrongType, Effect::None), "{error}");
+    }
+    assert_eq!(say(&server, &["HGET", "redlock:a", "holder"]), "1");
+    assert!(is_granted(&acquire(&node, "b", 1, 1_000)), "the connection is as good as before");
+}
+
+#[test]
+fn a_release_settles_only_what_can_no_longer_run() {
+    let (_server, node) = server();
+    // A deadline must have been stated before.
+    assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
+    let is_settled = |deadline| release_behind(&node, "a", 1, Some(deadline)).unwrap().settled;
+    assert!(!is_settled(from_now(60_000)));
+    let soon = from_now(50);
+    eventually("the deadline has passed on the server", || is_settled(soon));
+    assert!(!is_settled(from_now(60_000)));
+}
+
+#[test]
+fn an_extension_keeps_a_counter_that_is_stored_already_for_longer() {
+    const COUNTER: &str = "#redlock:aux:{redlock:a}";
+    let (server, node) = server();
+    assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
+    server.command(&["SET", COUNTER, "7", "PX", "60000"]).unwrap();
+    let mut request = extension("a", 1, 600_000);
+    request.fence = Some(Raise::new(7, Duration::from_secs(600)));
+    let reply = block_on(node.extend(request)).unwrap();
+    assert!(matches!(&reply, Reply::Granted(grant) if grant.counter == Some(7)), "{reply:?}");
+    assert_eq!(say(&server, &["GET", COUNTER]), "7");
+    assert!(pttl(&server, "redlock:a") > 60_000 && pttl(&server, COUNTER) > 600_000);
+}

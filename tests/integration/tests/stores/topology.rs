@@ -1,0 +1,104 @@
+//! Redis Sentinel and Redis Cluster as one node each, against real servers. A Cluster passes the conformance suite. What happens without the safeguards that are theirs
+//! is shown by the scenarios `stale-sentinel` and `moved-slot`.
+
+mod cluster;
+mod migration;
+mod refused;
+mod sentinel;
+mod sentinels_down;
+mod strangers;
+mod tls;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::executor::block_on;
+use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisNode};
+use redlock::node::{Effect, Identity, Node, NodeError, NodeErrorKind};
+use redlock::testing::real_env;
+use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
+use redlock::{Locks, Protections};
+use redlock_testkit::asking::{
+    Vote, acquisition, extend, from_now, is_granted, look, release, release_behind,
+};
+use redlock_testkit::support::{LONG, eventually};
+
+/// A node that has begun to connect.
+fn start(config: RedisConfig) -> Arc<dyn Node> {
+    let (env, protections) = (real_env().unwrap(), Protections::default());
+    let config = config.connect_timeout(Duration::from_secs(3));
+    match config.address().starts_with("cluster:") {
+        true => RedisClusterNode::start(config, env, protections).unwrap(),
+        false => RedisNode::start(config, env, protections).unwrap(),
+    }
+}
+
+fn probe(config: RedisConfig) -> Result<Identity, NodeError> {
+    block_on(start(config).probe())
+}
+
+#[track_caller]
+fn connected(config: RedisConfig) -> Arc<dyn Node> {
+    let node = start(config);
+    block_on(Arc::clone(&node).probe()).unwrap();
+    node
+}
+
+/// Locks that are kept on this one node, with a TTL that no test outlives, and without quarantines of that length.
+#[track_caller]
+fn locks(config: RedisConfig) -> Locks {
+    let builder = Locks::builder().restart_guard(false).ttl(LONG).node_timeout(Duration::from_millis(500));
+    block_on(builder.redis(config.connect_timeout(Duration::from_secs(3))).build()).unwrap()
+}
+
+fn by_sentinels(sentinels: &RedisSentinels) -> RedisConfig {
+    RedisConfig::sentinel(RedisSentinels::MASTER_NAME, sentinels.sentinel_addresses()).unwrap()
+}
+
+fn of_cluster(cluster: &RedisCluster) -> RedisConfig {
+    RedisConfig::cluster(cluster.addresses()).unwrap()
+}
+
+/// A name for each master of the Cluster, which keeps its key there.
+fn names(cluster: &RedisCluster) -> Vec<String> {
+    let home = |name: &String| cluster.home(&format!("redlock:{name}")).unwrap();
+    let all: Vec<_> =
+        (0..64).map(|number| format!("name-{number}")).map(|name| (home(&name), name)).collect();
+    (0..cluster.masters().len())
+        .map(|master| all.iter().find(|(home, _)| *home == master).unwrap().1.clone())
+        .collect()
+}
+
+/// With a TTL that no test outlives.
+fn acquire(node: &Arc<dyn Node>, lock: &str, number: u8) -> Vote {
+    redlock_testkit::asking::acquire(node, lock, number, 300_000)
+}
+
+#[track_caller]
+fn acquire_eventually(node: &Arc<dyn Node>, lock: &str, number: u8) {
+    eventually("it is granted", || is_granted(&acquire(node, lock, number)));
+}
+
+/// Has a sentinel name this server as the master, whatever it was before.
+fn rename(sentinels: &RedisSentinels, index: usize, master: &RedisServer) {
+    let (sentinel, port) = (sentinels.sentinel(index), master.port().to_string());
+    sentinel.command(&["SENTINEL", "REMOVE", "mymaster"]).unwrap();
+    sentinel.command(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &port, "2"]).unwrap();
+}
+
+/// Has a server know the user `locker`, who may do everything.
+fn add_locker(server: &RedisServer) {
+    server.command(&["ACL", "SETUSER", "locker", "on", ">pw", "~*", "&*", "+@all"]).unwrap();
+}
+
+/// How many connections the user `locker` has.
+fn connections(server: &RedisServer) -> usize {
+    let list = server.command(&["CLIENT", "LIST"]).unwrap();
+    list.text().unwrap().lines().filter(|line| line.contains(" user=locker ")).count()
+}
+
+/// An address that nobody listens at.
+fn nobody() -> String {
+    let server = RedisServer::start().unwrap();
+    server.address()
+}

@@ -1,0 +1,135 @@
+//! A Cluster as one node: where a lock lies, and members that die.
+
+use futures::FutureExt as _;
+use redlock_testkit::on_every_redis;
+use redlock_testkit::redis_kind::RedisKind;
+
+use super::*;
+
+on_every_redis!(requests_that_come_together_are_granted);
+
+#[test]
+fn each_name_lives_on_the_master_of_its_slot_and_a_probe_names_all_masters_whoever_is_asked_first() {
+    let cluster = RedisCluster::start(3).unwrap();
+    let config = of_cluster(&cluster);
+    assert_eq!(connected(config).address(), format!("cluster:{}", cluster.addresses().join(",")));
+    // Seeds may be down as long as one answers.
+    let seeds = [nobody(), nobody(), cluster.master(2).address()];
+    let node = connected(RedisConfig::cluster(seeds).unwrap());
+    let mut expected = vec![Vec::new(); 3];
+    for (home, name) in names(&cluster).iter().enumerate() {
+        assert!(is_granted(&acquire(&node, name, 1)));
+        expected[home] = vec![format!("redlock:{name}")];
+        assert_eq!(cluster.lock_keys().unwrap(), expected);
+    }
+    let instance = block_on(Arc::clone(&node).probe()).unwrap().instance.unwrap();
+    for master in cluster.masters() {
+        let info = master.command(&["INFO", "server"]).unwrap();
+        let run_id = info.text().unwrap().lines().find_map(|line| line.strip_prefix("run_id:")).unwrap();
+        assert!(instance.contains(run_id.trim()), "{instance}");
+    }
+    assert_eq!(probe(of_cluster(&cluster)).unwrap().instance, Some(instance));
+}
+
+/// They are in other slots: no server runs them in one call.
+fn requests_that_come_together_are_granted(redis: RedisKind) {
+    let cluster = RedisCluster::start_with(1, &redis.options()).unwrap();
+    let node = connected(of_cluster(&cluster));
+    let requests = (0..200).map(|number| {
+        let mut reply = Arc::clone(&node).acquire(acquisition(format!("lock-{number}"), 1, 300_000));
+        let early = (&mut reply).now_or_never();
+        (reply, early)
+    });
+    let requests: Vec<_> = requests.collect();
+    for (reply, early) in requests {
+        let reply = early.unwrap_or_else(|| block_on(reply));
+        assert!(is_granted(&reply), "{reply:?}");
+    }
+}
+
+/// Members that clients are to know by names, and that have none.
+#[test]
+fn members_without_a_name_are_found_at_their_ip_addresses() {
+    let options = RedisServer::options().arg("--cluster-preferred-endpoint-type", "hostname");
+    let cluster = RedisCluster::start_with(3, &options).unwrap();
+    let node = connected(RedisConfig::cluster([cluster.master(0).address()]).unwrap());
+    for lock in names(&cluster) {
+        assert!(is_granted(&acquire(&node, &lock, 1)));
+    }
+}
+
+#[test]
+fn when_a_master_dies_its_replica_is_found() {
+    let cluster = RedisCluster::start_with_replica(3).unwrap();
+    let node = connected(of_cluster(&cluster));
+    let before = block_on(Arc::clone(&node).probe()).unwrap();
+    let lock = &names(&cluster)[0];
+    assert!(is_granted(&acquire(&node, lock, 1)));
+    assert!(release(&node, lock, 1).unwrap().was_held);
+    cluster.master(0).kill();
+    let error = acquire(&node, lock, 1).unwrap_err();
+    let expected = [NodeErrorKind::Unreachable, NodeErrorKind::Disconnected];
+    assert!(expected.contains(&error.kind), "{error}");
+    assert!(error.to_string().contains(&format!("master {}", cluster.master(0).address())), "{error}");
+    acquire_eventually(&node, lock, 1);
+    let replica = cluster.replica().unwrap();
+    assert_eq!(replica.lock_keys().unwrap(), [format!("redlock:{lock}")]);
+    eventually("all masters are connected", || {
+        block_on(Arc::clone(&node).probe()).is_ok_and(|identity| identity.instance != before.instance)
+    });
+    assert!(release(&node, lock, 1).unwrap().was_held);
+    assert!(replica.lock_keys().unwrap().is_empty());
+}
+
+#[test]
+fn there_is_one_connection_to_each_master_and_none_is_left() {
+    let cluster = RedisCluster::start(3).unwrap();
+    cluster.masters().for_each(add_locker);
+    let node = connected(of_cluster(&cluster).username("locker").password("pw"));
+    for lock in names(&cluster) {
+        assert!(is_granted(&acquire(&node, &lock, 1)));
+    }
+    eventually("one connection each is left", || cluster.masters().all(|master| connections(master) == 1));
+    drop(node);
+    eventually("none is left", || cluster.masters().all(|master| connections(master) == 0));
+}
+
+#[test]
+fn a_user_with_the_documented_rights_can_lock() {
+    let cluster = RedisCluster::start(3).unwrap();
+    let rights = "+info +script|load +evalsha +time +set +get +del +pttl +pexpire";
+    let user = |master: &RedisServer, cluster: &str| {
+        let mut command = vec!["ACL", "SETUSER", "locker", "on", ">pw", "~redlock:*", "~#redlock:*", "-@all"];
+        command.extend(rights.split(' ').chain([cluster]));
+        master.command(&command).unwrap();
+    };
+    cluster.masters().for_each(|master| user(master, "-cluster"));
+    let config = of_cluster(&cluster).username("locker").password("pw");
+    let error = probe(config.clone()).unwrap_err();
+    assert_eq!(error.kind, NodeErrorKind::Denied, "{error}");
+    assert!(error.to_string().contains("cluster"), "{error}");
+    cluster.masters().for_each(|master| user(master, "+cluster|slots"));
+    let locks = locks(config);
+    for lock in names(&cluster) {
+        block_on(block_on(locks.lock(&lock).acquire()).unwrap().release()).unwrap();
+    }
+}
+
+/// What was sent to one master is not settled by another's word.
+#[test]
+fn a_request_to_a_master_that_is_gone_is_not_settled_by_its_successor() {
+    let cluster = RedisCluster::start_with_replica(3).unwrap();
+    let node = connected(of_cluster(&cluster));
+    let lock = &names(&cluster)[0];
+    cluster.master(0).pause().unwrap();
+    let mut reply = Arc::clone(&node).acquire(acquisition(lock, 1, 300_000));
+    assert!((&mut reply).now_or_never().is_none());
+    cluster.master(0).kill();
+    // `None` without an answer.
+    let is_settled = |deadline| Some(release_behind(&node, lock, 1, Some(deadline)).ok()?.settled);
+    let later = from_now(120_000);
+    eventually("its successor answers", || is_settled(later).is_some());
+    assert_eq!(is_settled(later), Some(false));
+    let soon = from_now(50);
+    eventually("the deadline has passed", || is_settled(soon) == Some(true));
+}

@@ -1,0 +1,80 @@
+//! TLS towards sentinels, the master that they name, and the members of a Cluster.
+
+use redlock_testkit::support::Certificates;
+
+use super::*;
+
+/// The addresses with a name instead of the IP address.
+fn by_name(addresses: Vec<String>) -> Vec<String> {
+    addresses.iter().map(|address| address.replace("127.0.0.1", "localhost")).collect()
+}
+
+#[test]
+fn sentinels_and_the_master_that_they_name_are_spoken_to_over_tls() {
+    let files = Certificates::new();
+    let sentinels = RedisSentinels::start_with_tls(files.server(false)).unwrap();
+    let config = RedisConfig::sentinel("mymaster", sentinels.sentinel_tls_addresses()).unwrap();
+    let locks = locks(config.clone().tls(files.trusting()));
+    let guard = block_on(locks.lock("a").acquire()).unwrap();
+    assert_eq!(sentinels.server(0).lock_keys().unwrap(), ["redlock:a"]);
+    block_on(guard.release()).unwrap();
+
+    let error = probe(config.tls(Certificates::new().trusting())).unwrap_err();
+    assert_eq!(error.kind, NodeErrorKind::Tls, "nobody trusts the sentinels: {error}");
+    assert!(error.to_string().contains(&sentinels.sentinel_tls_addresses()[1]), "{error}");
+}
+
+#[test]
+fn every_master_of_a_cluster_is_spoken_to_over_tls() {
+    let files = Certificates::new();
+    let options = RedisServer::options().tls(files.server(false));
+    let cluster = RedisCluster::start_with(3, &options).unwrap();
+    let config = RedisConfig::cluster(cluster.tls_addresses()).unwrap();
+    let locks = locks(config.clone().tls(files.trusting()));
+    for (home, name) in names(&cluster).iter().enumerate() {
+        let guard = block_on(locks.lock(name).acquire()).unwrap();
+        assert_eq!(cluster.master(home).lock_keys().unwrap(), [format!("redlock:{name}")]);
+        block_on(guard.release()).unwrap();
+    }
+    let error = probe(config.tls(Certificates::new().trusting())).unwrap_err();
+    assert_eq!(error.kind, NodeErrorKind::Tls, "nobody trusts the members: {error}");
+}
+
+/// Sentinels tell IP addresses, which are in no certificate here.
+#[test]
+fn a_master_may_show_a_certificate_for_a_host_that_the_configuration_names() {
+    let files = Certificates::for_server("localhost");
+    let sentinels = RedisSentinels::start_with_tls(files.server(false)).unwrap();
+    let addresses = sentinels.sentinel_tls_addresses();
+    let of = |addresses| RedisConfig::sentinel("mymaster", addresses).unwrap().tls(files.trusting());
+    let locks = locks(of(by_name(addresses.clone())));
+    block_on(block_on(locks.lock("a").acquire()).unwrap().release()).unwrap();
+    let error = probe(of(addresses)).unwrap_err();
+    assert_eq!(error.kind, NodeErrorKind::Tls, "nobody has named that host: {error}");
+}
+
+/// Only the first member's name is in the configuration.
+#[test]
+fn a_member_of_a_cluster_may_show_a_certificate_for_the_name_that_it_announces() {
+    let files = Certificates::for_server("localhost");
+    let cluster = RedisCluster::start_with(3, &RedisServer::options().tls(files.server(false))).unwrap();
+    // It is for `locker`.
+    let (cert, key) = (files.text("client.crt"), files.text("client.key"));
+    let change = ["CONFIG", "SET", "tls-cert-file", &cert, "tls-key-file", &key];
+    cluster.masters().skip(1).for_each(|master| drop(master.command(&change).unwrap()));
+    let seed = by_name(cluster.tls_addresses()).swap_remove(0);
+    let config = RedisConfig::cluster([seed]).unwrap().tls(files.trusting());
+    let error = probe(config.clone()).unwrap_err();
+    assert_eq!(error.kind, NodeErrorKind::Tls, "nobody has told that name: {error}");
+
+    let announce = ["CONFIG", "SET", "cluster-announce-hostname", "locker"];
+    cluster.masters().skip(1).for_each(|master| drop(master.command(&announce).unwrap()));
+    eventually("the first member knows the others' names", || {
+        let slots = format!("{:?}", cluster.master(0).command(&["CLUSTER", "SLOTS"]).unwrap());
+        slots.matches("locker").count() == 2
+    });
+    let locks = locks(config);
+    for name in names(&cluster) {
+        block_on(block_on(locks.lock(&name).acquire()).unwrap().release()).unwrap();
+    }
+}

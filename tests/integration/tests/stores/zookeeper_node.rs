@@ -1,0 +1,70 @@
+//! A ZooKeeper ensemble as a node, on real servers: what is ZooKeeper's own. What every store must do is in `conformance`, and what becomes
+//! of locks when members fail or a client is cut off is in the scenarios.
+//!
+//! Every future is polled by a plain executor outside any runtime. A server takes a second to start: those of a test share one, each
+//! with a prefix of its own.
+
+mod access;
+mod ends;
+mod prefixes;
+mod queue;
+mod votes;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::executor::block_on;
+use redlock::backend::zookeeper::{ZooKeeperConfig, ZooKeeperNode};
+use redlock::node::{Fence, Node, NodeError, Reply};
+use redlock::testing::real_env;
+use redlock::testing::servers::ZooKeeperEnsemble;
+use redlock::{Instant, Protections};
+use redlock_testkit::asking::{
+    acquisition, counter, extend, from_now, is_granted, look, millis, name, release_behind,
+};
+use redlock_testkit::support::eventually;
+
+/// Of the servers' ticks of 200 ms and their `syncLimit` of 5.
+const TOUCH_DELAY: Duration = Duration::from_millis(1_200);
+/// Sessions of clients that have gone end soon.
+const SESSION: Duration = Duration::from_secs(6);
+
+fn config(ensemble: &ZooKeeperEnsemble, prefix: &str) -> ZooKeeperConfig {
+    ZooKeeperConfig::from_url(&ensemble.url())
+        .unwrap()
+        .prefix(prefix)
+        .touch_delay(TOUCH_DELAY)
+        .session_timeout(SESSION)
+        .connect_timeout(millis(1_500))
+}
+
+fn start(config: ZooKeeperConfig) -> Arc<ZooKeeperNode> {
+    ZooKeeperNode::start(config, real_env().unwrap(), Protections::default()).unwrap()
+}
+
+/// A node that is connected.
+fn connected(config: ZooKeeperConfig) -> Arc<ZooKeeperNode> {
+    let node = start(config);
+    block_on(Arc::clone(&node).probe()).unwrap();
+    node
+}
+
+/// With a token, as nearly all locks are acquired, and until a deadline that is short: what is abandoned lasts for as long.
+fn acquire(node: &Arc<ZooKeeperNode>, lock: &str, number: u8, lasts: u64) -> Result<Reply, NodeError> {
+    let mut request = acquisition(lock, number, lasts);
+    (request.fence, request.deadline) =
+        (Some(Fence::new(0, 1, redlock_testkit::asking::RETENTION)), from_now(10_000));
+    block_on(Arc::clone(node).acquire(request))
+}
+
+/// Behind requests that were all answered, or are over.
+#[track_caller]
+fn release(node: &Arc<ZooKeeperNode>, lock: &str, number: u8) {
+    assert!(release_behind(node, lock, number, Some(from_now(0))).unwrap().settled);
+}
+
+/// How many names are locked under a prefix.
+fn locked(ensemble: &ZooKeeperEnsemble, prefix: &str) -> usize {
+    let all = ensemble.ephemerals().unwrap();
+    all.into_iter().filter(|path| path.starts_with(prefix) && path.ends_with("/lock")).count()
+}

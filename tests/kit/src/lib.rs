@@ -1,0 +1,17 @@
+//! Fixtures for tests on real servers.
+
+#![allow(missing_docs, reason = "a name that says it all has no comment")]
+
+pub mod asking;
+mod clock_shim;
+pub mod hostile;
+mod isolation;
+pub mod marked;
+pub mod network;
+pub mod python;
+pub mod redis_kind;
+pub mod rivals;
+pub mod support;
+
+pub use clock_shim::{built_clock_shim, clock_shim};
+pub use isolation::{isolated, this_test};

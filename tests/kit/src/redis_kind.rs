@@ -1,0 +1,86 @@
+//! The versions of Redis and Valkey that differ in what a lock depends on, each a server to start.
+//!
+//! ```
+//! use redlock_testkit::on_every_redis;
+//! use redlock_testkit::redis_kind::RedisKind;
+//!
+//! // Four tests: `it_answers::on_installed_redis`, `it_answers::on_redis_6_2`...
+//! on_every_redis!(it_answers);
+//!
+//! fn it_answers(redis: RedisKind) {
+//!     let server = redis.options().persistent().start().unwrap();
+//!     server.command(&["PING"]).unwrap();
+//! }
+//! # fn main() {}
+//! ```
+
+use std::env;
+use std::path::PathBuf;
+
+use redlock::testing::servers::{RedisOptions, RedisServer};
+
+/// A server to test on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RedisKind {
+    /// Whatever `redis-server` or `valkey-server` this machine has.
+    Installed,
+    /// Has no functions, and writes SCRIPT LOAD to its log and its replicas.
+    Redis6_2,
+    Redis8_8,
+    Valkey9_1,
+}
+
+impl RedisKind {
+    /// How to start such a server.
+    ///
+    /// # Panics
+    /// If it has not been installed.
+    pub fn options(self) -> RedisOptions {
+        let name = match self {
+            Self::Installed => return RedisServer::options(),
+            Self::Redis6_2 => "redis-6.2",
+            Self::Redis8_8 => "redis-8.8",
+            Self::Valkey9_1 => "valkey-9.1",
+        };
+        let program = folder().join(name);
+        assert!(program.exists(), "{} is missing: `.ci/redis-servers` installs it", program.display());
+        RedisServer::options().program(program)
+    }
+}
+
+fn folder() -> PathBuf {
+    let of_user = |name: &str| env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
+    let cache = of_user("XDG_CACHE_HOME").or_else(|| Some(of_user("HOME")?.join(".cache")));
+    cache.unwrap_or_default().join("redlock-tests/redis-servers")
+}
+
+/// Makes a test on each [`RedisKind`] of every function named, which takes the kind. `run-tests` leaves tests out by these names where
+/// a server cannot be had.
+#[macro_export]
+macro_rules! on_every_redis {
+    ($($behaviour:ident),+ $(,)?) => {$(
+        mod $behaviour {
+            use $crate::redis_kind::RedisKind;
+
+            #[test]
+            fn on_installed_redis() {
+                super::$behaviour(RedisKind::Installed);
+            }
+
+            #[test]
+            fn on_redis_6_2() {
+                super::$behaviour(RedisKind::Redis6_2);
+            }
+
+            #[test]
+            fn on_redis_8_8() {
+                super::$behaviour(RedisKind::Redis8_8);
+            }
+
+            #[test]
+            fn on_valkey_9_1() {
+                super::$behaviour(RedisKind::Valkey9_1);
+            }
+        }
+    )+};
+}

@@ -1,0 +1,8 @@
+//! Leader election: what candidates, leaders and observers are told, on virtual time.
+//!
+//! That nobody leads beside another one, and that epochs rise, is shown by the scenarios and the simulation.
+
+mod campaigns;
+mod observers;
+mod running;
+mod world;

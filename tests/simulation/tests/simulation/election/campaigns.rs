@@ -1,0 +1,264 @@
+//! Campaigns and what comes of them.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Either, join, select};
+use redlock::{
+    AcquireError, CampaignError, Election, ExtendError, Health, LeadershipState, LostReason, ProclaimError,
+    ReleaseError, StopReason,
+};
+
+use crate::election::world::{MS, NAME, Process, SECOND, TTL, World};
+
+#[test]
+fn whoever_waits_leads_as_soon_as_the_name_is_let_go_and_is_named_by_the_nodes() {
+    let world = World::new();
+    let (process, other) = (world.process(), world.process());
+    let second = process.locks.election(NAME);
+    assert_ne!(process.election.candidate(), second.candidate());
+    let follows = |election: &Election, letting_go: &mut dyn FnMut() -> BoxFuture<'static, ()>| {
+        let released = world.sim.now().saturating_add(SECOND);
+        let letting_go = async {
+            world.sim.sleep(SECOND).await;
+            letting_go().await;
+        };
+        let (leadership, ()) = world.sim.block_on(join(election.campaign(), letting_go));
+        assert!(world.sim.now().saturating_since(released) <= 20 * MS);
+        let leadership = leadership.unwrap();
+        let leader = world.sim.block_on(other.election.leader()).unwrap().unwrap();
+        assert_eq!((&leader.candidate, leader.epoch), (election.candidate(), leadership.epoch()));
+        leadership
+    };
+    // An ordinary lock of the same process first, then its leadership: what is handed over in the process would leave the nodes with
+    // the name of the one before.
+    let mut guard = Some(world.sim.block_on(process.locks.lock(NAME).acquire()).unwrap());
+    let mut leadership = follows(&process.election, &mut || {
+        let guard = guard.take().unwrap();
+        Box::pin(async move { guard.release().await.unwrap() })
+    });
+    for next in [&second, &other.election] {
+        let mut former = Some(leadership);
+        leadership = follows(next, &mut || {
+            let mut former = former.take().unwrap();
+            Box::pin(async move { former.resign().await.unwrap() })
+        });
+    }
+}
+
+#[test]
+fn a_leader_whose_nodes_hang_is_suspect_and_told_to_stop_in_time() {
+    let world = World::new();
+    let process = world.process();
+    let leadership = world.campaign(&process);
+    process.links.iter().take(3).for_each(|link| link.hang());
+    let suspect = world.sim.block_on(leadership.state_changed_from(LeadershipState::Leading));
+    assert!(matches!(suspect, LeadershipState::Suspect { .. }), "{suspect:?}");
+    assert_eq!(world.sim.block_on(leadership.stop_requested()), StopReason::AtRisk);
+    let left = leadership.remaining();
+    assert!(left <= TTL / 4 && left > TTL / 5, "{left:?}");
+    assert!(process.election.health().is_ok(), "the nodes are no fault of this process");
+    process.links.iter().take(3).for_each(|link| link.resume());
+    world.sim.block_on(leadership.verify()).unwrap();
+    assert_eq!(leadership.state(), LeadershipState::Leading);
+}
+
+#[test]
+fn a_term_that_was_lost_says_so_and_cannot_be_resigned() {
+    let world = World::new();
+    let process = world.process();
+    let mut leadership = world.campaign(&process);
+    let term = leadership.term();
+    process.cut_off();
+    assert_eq!(world.sim.block_on(term.lost()), Some(LostReason::Expired));
+    assert!(world.sim.now() <= term.valid_until() && term.remaining().is_zero());
+    assert_eq!(term.state(), LeadershipState::Lost(LostReason::Expired));
+    assert!(matches!(world.sim.block_on(term.verify()), Err(ExtendError::Lost(_))));
+    for _ in 0..2 {
+        let refused = world.sim.block_on(leadership.resign()).unwrap_err();
+        assert!(matches!(refused, ReleaseError::NotHeld { .. }), "{refused}");
+    }
+}
+
+#[test]
+fn a_resignation_that_nobody_confirms_can_be_asked_for_again() {
+    let world = World::new();
+    let process = world.process();
+    let mut leadership = world.campaign(&process);
+    world.sim.advance(MS * 10);
+    process.cut_off();
+    let refused = world.sim.block_on(leadership.resign()).unwrap_err();
+    assert!(matches!(refused, ReleaseError::Unconfirmed { .. }), "{refused}");
+    assert_eq!(leadership.state(), LeadershipState::Resigned);
+    assert_eq!(process.election.health(), Health::Standby);
+    process.reconnect();
+    world.sim.block_on(leadership.resign()).unwrap();
+    assert_eq!(world.holders(), 0);
+    world.sim.block_on(leadership.resign()).unwrap();
+}
+
+#[test]
+fn a_candidate_that_is_not_eligible_waits_and_a_leader_that_is_not_is_told() {
+    let world = World::new();
+    let (process, other) = (world.process(), world.process());
+    let election = &process.election;
+    // Also when it becomes so while it waits for somebody else.
+    let mut theirs = world.campaign(&other);
+    let mut campaign = Box::pin(election.campaign());
+    assert!((&mut campaign).now_or_never().is_none());
+    world.sim.advance(SECOND);
+    election.set_eligible(false);
+    assert!(!election.is_eligible());
+    world.sim.block_on(theirs.resign()).unwrap();
+    assert!(world.sim.block_on(election.try_campaign()).unwrap().is_none());
+    let Either::Right(((), campaign)) = world.sim.block_on(select(campaign, world.sim.sleep(10 * SECOND)))
+    else {
+        panic!("it won");
+    };
+    election.set_eligible(true);
+    let leadership = world.sim.block_on(campaign).unwrap();
+    election.clone().set_eligible(false);
+    assert_eq!(world.sim.block_on(leadership.stop_requested()), StopReason::Ineligible);
+    assert_eq!(leadership.state(), LeadershipState::Leading, "it is up to the leader to resign");
+    election.retire();
+    election.set_eligible(true);
+    assert_eq!(world.sim.block_on(leadership.stop_requested()), StopReason::Retired);
+    drop(leadership);
+    assert!(matches!(world.sim.block_on(election.campaign()), Err(CampaignError::Retired)));
+}
+
+#[test]
+fn what_cannot_be_an_election_is_refused_by_whatever_needs_it() {
+    let world = World::new();
+    let process = world.process_with(|builder| builder.fencing(false), |election| election);
+    assert!(matches!(world.sim.block_on(process.election.campaign()), Err(CampaignError::NoFencing)));
+    world.sim.advance(TTL / 10);
+    assert_eq!(world.holders(), 0);
+
+    let unnamed = world.process().locks.election("");
+    assert!(matches!(world.sim.block_on(unnamed.campaign()), Err(CampaignError::Acquire(_))));
+    assert!(world.sim.block_on(unnamed.leader()).is_err());
+    assert!(unnamed.observe().is_err());
+
+    let process = world.process_with(|it| it.max_ttl(2 * TTL), |election| election.takeover_delay(2 * TTL));
+    let refused = world.sim.block_on(process.election.campaign()).unwrap_err();
+    assert!(matches!(refused, CampaignError::Acquire(AcquireError::TtlAboveMax { .. })), "{refused}");
+}
+
+#[test]
+fn a_value_that_is_too_long_is_refused_and_the_longest_is_kept_whole() {
+    let world = World::new();
+    let process = world.process();
+    let leadership = world.campaign(&process);
+    let refused = world.sim.block_on(leadership.proclaim("x".repeat(513))).unwrap_err();
+    assert!(matches!(refused, ProclaimError::TooLong { bytes: 513 }), "{refused}");
+    let value = "é".repeat(256);
+    world.sim.block_on(leadership.proclaim(&value)).unwrap();
+    assert_eq!(world.sim.block_on(process.election.leader()).unwrap().unwrap().value, value);
+}
+
+#[test]
+fn health_fails_while_somebody_holds_on_to_what_has_ended_or_renewal_stands_still() {
+    let world = World::new();
+    let process = world.process();
+    let health = || process.election.health();
+    assert_eq!(health(), Health::Standby);
+    let leadership = world.campaign(&process);
+    for _ in 0..50 {
+        world.sim.advance(TTL / 7);
+        assert!(matches!(health(), Health::Leading { .. }));
+    }
+    // Its tasks stand still, and the scheduler of renewals is one of them.
+    process.env.pause_until(redlock::Instant::from_nanos(u64::MAX));
+    world.sim.advance(leadership.remaining() - SECOND / 2);
+    assert_eq!(leadership.state(), LeadershipState::Leading);
+    assert!(matches!(health(), Health::RenewalWedged { .. }) && !health().is_ok(), "{:?}", health());
+    process.env.resume();
+    world.sim.advance(100 * MS);
+    assert!(health().is_ok());
+
+    process.cut_off();
+    world.sim.block_on(leadership.lost());
+    world.sim.advance(SECOND);
+    assert!(matches!(health(), Health::Overdue { since } if since > SECOND / 2), "{:?}", health());
+    assert!(!health().is_ok());
+    drop(leadership);
+    assert!(health().is_ok());
+}
+
+#[test]
+fn the_next_leader_waits_for_the_delay_unless_the_former_one_has_let_go() {
+    let delay = Duration::from_secs(6);
+    let world = World::new();
+    let patient = || world.process_with(|builder| builder, |election| election.takeover_delay(delay));
+    let (one, other) = (patient(), patient());
+    let followed_after = || {
+        let since = world.sim.now();
+        let next = world.campaign(&other);
+        let waited = world.sim.now().saturating_since(since);
+        drop(next);
+        world.sim.advance(10 * MS);
+        waited
+    };
+    let mut leadership = world.campaign(&one);
+    world.sim.block_on(leadership.resign()).unwrap();
+    assert!(followed_after() < 20 * MS);
+
+    // What was lost may be worked on, until it is dropped.
+    let lose = || {
+        let leadership = world.campaign(&one);
+        one.cut_off();
+        world.sim.block_on(leadership.lost());
+        one.reconnect();
+        leadership
+    };
+    let leadership = lose();
+    let waited = followed_after();
+    assert!(waited >= delay && waited <= delay + TTL / 10, "{waited:?}");
+    drop(leadership);
+    let leadership = lose();
+    world.sim.advance(SECOND);
+    assert!(world.sim.block_on(other.election.try_campaign()).unwrap().is_none());
+    drop(leadership);
+    assert!(followed_after() < 100 * MS);
+}
+
+#[test]
+fn who_holds_on_to_a_leadership_that_has_ended_overruns_and_nobody_else_does() {
+    let world = World::new();
+    let overruns = Arc::new(Mutex::new(Vec::new()));
+    let (noted, clock) = (Arc::clone(&overruns), world.sim.env());
+    let note = move |overrun: &redlock::Overrun| {
+        noted.lock().unwrap().push((overrun.epoch, overrun.reason, clock.now()));
+    };
+    let process: Process = world.process_with(|builder| builder, |election| election.on_overrun(note));
+    // Resigned in time.
+    let mut leadership = world.campaign(&process);
+    process.cut_off();
+    world.sim.block_on(leadership.stop_requested());
+    let _ = world.sim.block_on(leadership.resign());
+    world.sim.advance(2 * TTL);
+    process.reconnect();
+    assert!(overruns.lock().unwrap().is_empty());
+
+    let leadership = world.campaign(&process);
+    process.cut_off();
+    world.sim.advance(2 * TTL);
+    let [(epoch, LostReason::Expired, at)] = overruns.lock().unwrap()[..] else { panic!("{overruns:?}") };
+    assert_eq!(epoch, leadership.epoch());
+    // At the end, and before any other can lead.
+    assert!(at.saturating_since(leadership.valid_until()) < MS, "{at:?}");
+    drop(leadership);
+    process.reconnect();
+
+    // A sudden loss does not wait for the validity to end.
+    let leadership = world.campaign(&process);
+    world.nodes.iter().for_each(|node| node.crash_losing_memory());
+    world.sim.block_on(leadership.lost());
+    let lost = world.sim.now();
+    world.sim.advance(SECOND / 2);
+    let (_, reason, at) = overruns.lock().unwrap()[1];
+    assert_eq!(reason, LostReason::Missing);
+    assert!(at.saturating_since(lost) <= 100 * MS && at < leadership.valid_until());
+}

@@ -1,0 +1,126 @@
+//! Who leads, and what those see who watch.
+
+use std::time::Duration;
+
+use futures::future::{Either, select};
+use redlock::testing::faulty::Fault;
+use redlock::{LeaderError, Observation, Observer};
+
+use crate::election::world::{MS, NAME, SECOND, TTL, World};
+
+fn next(world: &World, observer: &mut Observer) -> Observation {
+    world.sim.block_on(observer.next())
+}
+
+/// Nothing is observed for so long.
+fn quiet(world: &World, observer: &mut Observer, time: Duration) {
+    let observing = Box::pin(observer.next());
+    if let Either::Left((seen, _)) = world.sim.block_on(select(observing, world.sim.sleep(time))) {
+        panic!("{seen:?}");
+    }
+}
+
+#[test]
+fn an_observer_sees_leaders_values_and_the_time_between() {
+    let world = World::new();
+    let (one, other, third) = (world.process(), world.process(), world.process());
+    let mut observer = third.election.observe().unwrap();
+    assert!(matches!(next(&world, &mut observer), Observation::NoLeader));
+    quiet(&world, &mut observer, 10 * SECOND);
+
+    let mut leadership = world.campaign(&one);
+    let Observation::Leader(seen) = next(&world, &mut observer) else { panic!("no leader") };
+    assert_eq!((&seen.candidate, seen.epoch), (one.election.candidate(), leadership.epoch()));
+    assert_eq!(seen.holder.pid, Some(std::process::id()));
+    assert_eq!(world.sim.block_on(third.election.leader()).unwrap(), Some(seen.clone()));
+
+    world.sim.block_on(leadership.proclaim("http://one")).unwrap();
+    let Observation::Leader(seen) = next(&world, &mut observer) else { panic!("no leader") };
+    assert_eq!((seen.value.as_str(), seen.epoch), ("http://one", leadership.epoch()));
+    assert!(seen.to_string().ends_with("http://one"), "{seen}");
+    quiet(&world, &mut observer, 10 * SECOND);
+
+    world.sim.block_on(leadership.resign()).unwrap();
+    let resigned = world.sim.now();
+    assert!(matches!(next(&world, &mut observer), Observation::NoLeader));
+    assert!(world.sim.now().saturating_since(resigned) < 50 * MS, "a node told");
+    assert_eq!(world.sim.block_on(third.election.leader()).unwrap(), None);
+
+    let second = world.campaign(&other);
+    let Observation::Leader(seen) = next(&world, &mut observer) else { panic!("no leader") };
+    assert_eq!((seen.epoch, seen.value.as_str()), (second.epoch(), ""));
+}
+
+#[test]
+fn an_observer_that_is_cut_off_says_so_and_names_nobody() {
+    let world = World::new();
+    let (one, other) = (world.process(), world.process());
+    let leadership = world.campaign(&one);
+    let mut observer = other.election.observe().unwrap();
+    assert!(matches!(next(&world, &mut observer), Observation::Leader(_)));
+    other.links.iter().take(2).for_each(|link| link.set(Fault::drop_request()));
+    quiet(&world, &mut observer, 10 * SECOND);
+
+    other.cut_off();
+    let Observation::Disconnected(said) = next(&world, &mut observer) else { panic!("connected") };
+    assert!(said.to_string().contains("node-0"), "{said}");
+    assert!(matches!(world.sim.block_on(other.election.leader()), Err(LeaderError::Disconnected(_))));
+    quiet(&world, &mut observer, 10 * SECOND);
+
+    other.reconnect();
+    let Observation::Leader(seen) = next(&world, &mut observer) else { panic!("no leader") };
+    assert_eq!(seen.epoch, leadership.epoch());
+}
+
+#[test]
+fn who_holds_the_lock_without_leading_is_no_leader() {
+    let world = World::new();
+    let (one, other) = (world.process(), world.process());
+    let lock = one.locks.lock(NAME).description("leads me epoch rev");
+    let _guard = world.sim.block_on(lock.acquire()).unwrap();
+    assert_eq!(world.sim.block_on(other.election.leader()).unwrap(), None);
+    let mut observer = other.election.observe().unwrap();
+    assert!(matches!(next(&world, &mut observer), Observation::NoLeader));
+}
+
+#[test]
+fn a_node_that_hangs_is_not_waited_for_where_its_answer_changes_nothing() {
+    let world = World::new();
+    let patient = || world.process_with(|builder| builder.node_timeout(TTL), |election| election);
+    let (one, other) = (world.process(), patient());
+    let mut leadership = world.campaign(&one);
+    other.links.iter().take(2).for_each(|link| link.set(Fault::drop_request()));
+    let since = world.sim.now();
+    assert_eq!(world.sim.block_on(other.election.leader()).unwrap().unwrap().epoch, leadership.epoch());
+    let mut observer = other.election.observe().unwrap();
+    assert!(matches!(next(&world, &mut observer), Observation::Leader(_)));
+    let view = world.sim.block_on(other.locks.look(NAME)).unwrap();
+    assert!(view.holder().is_some_and(|holding| holding.votes == 3) && view.nodes[0].answer.is_err());
+    world.sim.block_on(leadership.resign()).unwrap();
+    assert!(matches!(next(&world, &mut observer), Observation::NoLeader));
+    assert_eq!(world.sim.block_on(other.election.leader()).unwrap(), None);
+    // Each look takes a round trip, and a few more where it falls into a change.
+    assert!(world.sim.now().saturating_since(since) < 150 * MS);
+}
+
+#[test]
+fn what_a_leader_proclaims_does_not_go_back_with_the_nodes_that_answer_first() {
+    let world = World::new();
+    let (one, other) = (world.process(), world.process());
+    let leadership = world.campaign(&one);
+    world.sim.block_on(leadership.proclaim("first")).unwrap();
+    world.sim.advance(10 * MS);
+    // The second value reaches one node alone.
+    one.links.iter().skip(1).for_each(|link| link.set(Fault::drop_request()));
+    assert!(world.sim.block_on(leadership.proclaim("second")).is_err());
+    let late = |node: usize| {
+        other.reconnect();
+        other.links[node].set(Fault::delay(20 * MS, 20 * MS));
+    };
+    late(4);
+    let mut observer = other.election.observe().unwrap();
+    while !matches!(next(&world, &mut observer), Observation::Leader(leader) if leader.value == "second") {}
+    late(0);
+    quiet(&world, &mut observer, SECOND);
+    drop(leadership);
+}

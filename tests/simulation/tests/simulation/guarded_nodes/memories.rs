@@ -1,0 +1,61 @@
+//! Nodes that forget everything.
+
+use std::time::Duration;
+
+use redlock::ObstacleKind;
+use redlock::testing::faulty::{Fault, Op};
+
+use crate::guarded_nodes::world::{TTL, World, millis};
+
+#[test]
+fn a_node_that_was_kept_waiting_says_for_how_long_it_still_is() {
+    let (world, client) = World::new(3);
+    client.cut(2);
+    world.nodes[0].crash_losing_memory();
+    // Until the end, and then until the latest admission; it takes a moment until the node has a new marker.
+    for expected in [6.0, 2.0, 8.0, 4.0] {
+        world.sim.advance(TTL * 2 / 5);
+        let refused = world.try_acquire(&client).unwrap_err();
+        let wait = refused.readiness().unwrap().obstacles.into_iter().find_map(|node| match node.kind {
+            ObstacleKind::Quarantined { left: Duration::ZERO, alone } => alone,
+            ObstacleKind::Quarantined { left, .. } => Some(left),
+            _ => None,
+        });
+        let left = wait.unwrap_or_else(|| panic!("{refused}")).as_secs_f64();
+        assert!((expected..expected + 1.9).contains(&left), "{expected}: {refused}");
+    }
+}
+
+#[test]
+fn a_clock_that_is_set_ahead_does_not_end_a_quarantine() {
+    let (world, _client) = World::new(3);
+    world.nodes[0].crash_losing_memory();
+    world.sim.advance(millis(3_000));
+    world.nodes[0].step_clock(60_000_000);
+    world.sim.advance(TTL - millis(500));
+    assert!(!world.is_admitted(0));
+    world.sim.advance(TTL);
+    assert!(world.is_admitted(0));
+}
+
+/// A token that a vote from a lost memory has helped to win may be stored by the others only when the quarantine is over.
+#[test]
+fn others_are_asked_how_far_their_tokens_have_come_when_the_quarantine_is_over() {
+    for late in (20..480).step_by(20) {
+        let (world, client) = World::new(3);
+        for link in &client.links {
+            link.set_for(Op::Probe, Fault::delay(millis(0), millis(late)));
+        }
+        world.nodes[0].crash_losing_memory();
+        world.sim.advance(TTL * 2);
+        assert!(world.is_admitted(0));
+        let marks = client.links[0].log().into_iter().filter(|event| event.op == Op::Mark);
+        let marks: Vec<_> = marks.map(|event| event.at).collect();
+        let [.., made, admitted] = marks[..] else { panic!("{marks:?}") };
+        for link in &client.links[1..] {
+            let asked = link.log().into_iter().filter(|event| event.op == Op::Probe && event.at < admitted);
+            let asked = asked.map(|event| event.at).max().unwrap();
+            assert!(asked >= made.saturating_add(TTL), "{late} ms: asked before the quarantine was over");
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! What callers of a lock are promised, on virtual time: every wait is exact, and nothing sleeps.
+//!
+//! That nobody holds what somebody else holds, whatever happens, is shown by the simulation.
+
+mod answers;
+mod handoff;
+mod holding;
+mod least_time;
+mod revoking;
+mod semaphore;
+mod several;
+mod waiting;
+mod world;

@@ -1,0 +1,133 @@
+//! What errors say when a limit is reached.
+
+use std::sync::{Arc, mpsc};
+use std::thread;
+
+use futures::FutureExt;
+use redlock::node::{AcquireRequest, Effect, Fence, Node, NodeErrorKind, ReleaseRequest};
+use redlock::testing::faulty::{Fault, Op};
+use redlock::{AcquireError, Instant, LockName, LockState, Locks, NodeVote, OwnerToken, Ttl};
+
+use crate::lock_on_virtual_time::world::{MS, SECOND, World};
+
+#[test]
+fn a_lock_that_is_held_is_busy_wherever_the_limit_cuts_a_round_short() {
+    let world = World::new(3);
+    let (holder, waiter) = (world.client(), world.client());
+    waiter.meets(&Fault::delay(5 * MS, 5 * MS));
+    let guard = world.acquire(&holder, "a", 30 * SECOND);
+    for limit in (0..100).map(|limit| limit * MS) {
+        let started = world.sim.now();
+        let error = world.sim.block_on(waiter.locks.lock("a").wait_at_most(limit).acquire()).unwrap_err();
+        let AcquireError::Busy { holder: Some(_), nodes, .. } = &error else { panic!("{limit:?}: {error}") };
+        assert_eq!(nodes.len(), 3);
+        // Behind the limit there is one look at who has it.
+        assert!((limit..=limit + 10 * MS).contains(&world.since(started)), "{limit:?}");
+    }
+    drop(guard);
+    // A limit that is shorter than a round trip is no outage.
+    for limit in (0..10).map(|limit| limit * MS) {
+        world.sim.advance(100 * MS);
+        let error = world.sim.block_on(waiter.locks.lock("a").wait_at_most(limit).acquire()).unwrap_err();
+        assert!(error.is_busy() && error.retry_after().is_none(), "{error}");
+        assert!(error.to_string().contains("the nodes had too little time to answer"), "{error}");
+    }
+    world.sim.advance(100 * MS);
+    assert_eq!(world.holders("a"), 0);
+}
+
+#[test]
+fn a_short_limit_hides_no_outage() {
+    let world = World::new(3);
+    let client = world.client();
+    client.meets(&Fault::delay(5 * MS, 5 * MS));
+    let lock = client.locks.lock("a").wait_at_most(3 * MS);
+    client.ways.iter().take(2).for_each(|way| way.hang());
+    let error = world.sim.block_on(lock.acquire()).unwrap_err();
+    assert!(error.is_unavailable(), "{error}");
+    assert_eq!(error.readiness().unwrap().obstacles.len(), 2, "{error}");
+    client.ways[0].resume();
+    assert!(world.sim.block_on(lock.acquire()).unwrap_err().is_busy());
+    client.ways[0].set(Fault::refuse());
+    assert!(world.sim.block_on(lock.acquire()).unwrap_err().is_unavailable());
+}
+
+#[test]
+fn a_majority_that_is_silent_is_told_also_when_the_others_refuse() {
+    let world = World::new(5);
+    (0..2).for_each(|node| world.occupy(node, 30 * SECOND));
+    let client = world.client();
+    client.ways.iter().skip(2).for_each(|way| way.hang());
+    let error = world.within(SECOND, client.locks.lock("a").try_acquire()).unwrap_err();
+    let AcquireError::Unavailable { nodes, .. } = &error else { panic!("{error}") };
+    assert!(nodes.iter().take(2).all(|node| matches!(node.vote, NodeVote::Refused(_))), "{error}");
+    assert!(nodes.iter().skip(2).all(|node| matches!(node.vote, NodeVote::Failed(_))), "{error}");
+}
+
+#[test]
+fn an_error_says_what_each_node_said() {
+    let world = World::new(5);
+    let client = world.client_with(|builder| builder.node_timeout(50 * MS));
+    world.occupy(0, 30 * SECOND);
+    client.ways[1].set(Fault::refuse());
+    client.ways[2].set(Fault::drop_request());
+    let started = world.sim.now();
+    let error = world.within(SECOND, client.locks.lock("a").ttl(SECOND).retries(0).acquire()).unwrap_err();
+    assert_eq!(world.since(started), 100 * MS, "a round, and a look at who has it");
+    let AcquireError::Busy { nodes, attempts: 1, .. } = &error else { panic!("{error}") };
+    assert!(matches!(&nodes[0].vote, NodeVote::Refused(refusal) if refusal.remaining == Some(30 * SECOND)));
+    assert!(matches!(&nodes[1].vote, NodeVote::Failed(error) if error.kind == NodeErrorKind::Unreachable));
+    assert!(matches!(&nodes[2].vote, NodeVote::Failed(error) if error.kind == NodeErrorKind::Timeout));
+    let text = error.to_string();
+    for part in [
+        "node-0: held by another owner for another 30.0s",
+        "node-1: connection refused",
+        "node-2: no answer within 50.0ms",
+        "node-3: granted",
+        "node-4: granted",
+    ] {
+        assert!(text.contains(part), "{part} in {text}");
+    }
+}
+
+#[test]
+fn an_acquisition_that_cannot_settle_its_token_names_the_nodes_that_do_not_store_it() {
+    let world = World::new(3);
+    let (name, owner) = (LockName::new("a").unwrap(), OwnerToken::from_bytes([1; OwnerToken::BYTES]));
+    // The first node has counted further than the others.
+    let node = || Arc::clone(&world.nodes[0]);
+    let mut request = AcquireRequest::new(name.clone(), owner, Ttl::new(SECOND).unwrap(), world.sim.now());
+    request.fence = Some(Fence::new(u64::MAX, 1, SECOND));
+    world.sim.block_on(node().acquire(request)).unwrap();
+    world.sim.block_on(node().release(ReleaseRequest::new(name, owner, None))).unwrap();
+
+    let client = world.client();
+    client.meets_for(Op::Raise, &Fault::fail(NodeErrorKind::Denied, Effect::None));
+    let error = world.within(SECOND, client.locks.lock("a").retries(0).acquire()).unwrap_err();
+    let AcquireError::Unavailable { nodes, .. } = &error else { panic!("{error}") };
+    assert!(matches!(nodes[0].vote, NodeVote::Granted), "{error}");
+    for node in &nodes[1..] {
+        let is_named = matches!(&node.vote, NodeVote::Failed(why) if why.kind == NodeErrorKind::Denied);
+        assert!(is_named, "{error}");
+    }
+    world.sim.advance(SECOND);
+    assert_eq!(world.holders("a"), 0);
+}
+
+/// On real time: a poll that never returns would stop a virtual clock.
+#[test]
+fn waiting_for_a_change_of_what_has_ended_waits_without_burning_the_processor() {
+    let (done, ended) = mpsc::channel();
+    thread::spawn(move || {
+        let locks = Locks::builder().memory().build_blocking().unwrap();
+        let guard = locks.lock("a").ttl(100 * MS).acquire().unwrap();
+        let held = guard.held();
+        guard.release().unwrap();
+        while Instant::now() < held.valid_until() {
+            thread::sleep(MS);
+        }
+        let change = held.state_changed_from(LockState::Released).now_or_never();
+        done.send(change).unwrap();
+    });
+    assert_eq!(ended.recv_timeout(30 * SECOND), Ok(None), "the first poll must return");
+}

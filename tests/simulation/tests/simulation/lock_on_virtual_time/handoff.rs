@@ -1,0 +1,133 @@
+//! The lock goes from one holder of a process to the next without the nodes.
+
+use std::cell::Cell;
+use std::pin::pin;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all, select};
+use redlock::testing::faulty::Fault;
+use redlock::{AcquireError, Lock, LockGuard, LostReason};
+
+use crate::lock_on_virtual_time::world::{Client, MS, SECOND, World};
+
+type Acquire = BoxFuture<'static, Result<LockGuard, AcquireError>>;
+
+/// Begins to wait, in line behind all who have begun before.
+fn waiter(lock: Lock) -> Acquire {
+    let mut acquire: Acquire = async move { lock.acquire().await }.boxed();
+    assert!(acquire.as_mut().now_or_never().is_none());
+    acquire
+}
+
+/// Three nodes, a round trip of 2 ms away.
+fn near(handoff: u32, fencing: bool) -> (World, Client) {
+    let world = World::new(3);
+    let client = world.client_with(|builder| builder.handoff(handoff).fencing(fencing));
+    client.meets(&Fault::delay(MS, MS));
+    (world, client)
+}
+
+#[test]
+fn a_line_is_served_in_order_without_asking_the_nodes_and_every_token_is_greater() {
+    for fencing in [true, false] {
+        let (world, client) = near(8, fencing);
+        let mut guard = world.acquire(&client, "a", 30 * SECOND);
+        world.sim.advance(10 * MS);
+        let requests = client.requests();
+        let line: Vec<_> = (0..8).map(|_| waiter(client.locks.lock("a"))).collect();
+        let began = world.sim.now();
+        for next in line {
+            let before = guard.fencing_token().map(|token| token.get());
+            drop(guard);
+            guard = world.sim.block_on(next).unwrap();
+            assert!(guard.is_valid());
+            assert_eq!(guard.fencing_token().map(|token| token.get()), before.map(|token| token + 1));
+        }
+        assert_eq!((world.sim.now(), client.requests()), (began, requests));
+        // Who waits for long sends nothing either.
+        let _waiter = waiter(client.locks.lock("a"));
+        world.sim.advance(4 * SECOND);
+        assert_eq!(client.requests(), requests);
+    }
+}
+
+#[test]
+fn without_hand_over_every_holder_asks_the_nodes() {
+    let (world, client) = near(0, true);
+    let guard = world.acquire(&client, "a", SECOND);
+    let next = waiter(client.locks.lock("a"));
+    let began = world.sim.now();
+    drop(guard);
+    drop(world.sim.block_on(next).unwrap());
+    assert_eq!(world.since(began), 2 * MS);
+}
+
+#[test]
+fn each_hold_has_the_ttl_and_the_renew_limit_that_it_asked_for() {
+    let (world, client) = near(8, true);
+    let lock = |ttl| client.locks.lock("a").ttl(ttl);
+    let guard = world.sim.block_on(lock(SECOND).renew_at_most(50 * MS).acquire()).unwrap();
+    let (next, last) = (waiter(lock(20 * SECOND)), waiter(lock(SECOND).renew_at_most(SECOND)));
+    drop(guard);
+    let guard = world.sim.block_on(next).unwrap();
+    assert_eq!(guard.ttl().get(), 20 * SECOND);
+    assert!(guard.remaining() > 19 * SECOND, "{:?}", guard.remaining());
+    world.sim.advance(60 * SECOND);
+    assert!(guard.is_valid());
+    drop(guard);
+    let guard = world.sim.block_on(last).unwrap();
+    world.sim.advance(SECOND);
+    assert!(guard.is_valid());
+    assert_eq!(world.sim.block_on(guard.lost()), Some(LostReason::RenewLimit));
+}
+
+#[test]
+fn a_waiter_who_does_not_get_to_run_keeps_the_lock_for_a_while_and_not_for_ever() {
+    let (world, client) = near(8, true);
+    let guard = world.acquire(&client, "a", SECOND);
+    let stuck = waiter(client.locks.lock("a").ttl(SECOND));
+    drop(guard);
+    let other = world.client();
+    drop(world.within(4 * SECOND, other.locks.lock("a").acquire()).unwrap());
+    // And that one is served when it runs again.
+    assert!(world.sim.block_on(stuck).unwrap().is_valid());
+}
+
+#[test]
+fn who_does_not_stand_in_line_is_handed_nothing_and_may_hand_over() {
+    let (world, client) = near(8, true);
+    let guard = world.sim.block_on(client.locks.lock("a").try_acquire()).unwrap().unwrap();
+    let next = waiter(client.locks.lock("a"));
+    assert!(world.sim.block_on(client.locks.lock("a").try_acquire()).unwrap().is_none());
+    assert!(world.sim.block_on(client.locks.lock("a").retries(0).acquire()).is_err());
+    let requests = client.requests();
+    drop(guard);
+    assert!(world.sim.block_on(next).unwrap().is_valid());
+    assert_eq!(client.requests(), requests);
+}
+
+#[test]
+fn another_process_gets_its_turn_after_so_many_hand_overs_or_so_long() {
+    // 100 ms are the longest: the sixth holder for 20 ms is the last who gets it within them.
+    for (handoff, hold, expected) in [(3, MS, 4..=4), (256, 20 * MS, 5..=6)] {
+        let world = World::new(3);
+        let [client, other] = [(), ()].map(|()| {
+            let client = world.client_with(|builder| builder.handoff(handoff).acquire_interval(MS));
+            client.meets(&Fault::delay(MS, MS));
+            client
+        });
+        let served = Cell::new(0);
+        let work = async |acquiring: Acquire| {
+            let guard = acquiring.await.unwrap();
+            served.set(served.get() + 1);
+            world.sim.sleep(hold).await;
+            drop(guard);
+        };
+        // All of them are there before the other process is.
+        let first = world.acquire(&client, "a", 30 * SECOND);
+        let line: Vec<_> = (0..40).map(|_| waiter(client.locks.lock("a"))).collect();
+        let line = join_all([async { Ok(first) }.boxed()].into_iter().chain(line).map(work));
+        world.within(SECOND, select(pin!(line), other.locks.lock("a").acquire().boxed()));
+        assert!(expected.contains(&served.get()), "{handoff}: {}", served.get());
+    }
+}

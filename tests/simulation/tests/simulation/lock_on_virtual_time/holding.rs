@@ -1,0 +1,198 @@
+//! Renewal while a lock is held, and how a holder learns of the loss.
+
+use std::time::Duration;
+
+use futures::future::{join, join3};
+use redlock::node::{Effect, NodeErrorKind};
+use redlock::testing::faulty::{Fault, Op};
+use redlock::{AcquireError, ExtendError, LockState, LostReason, ReleaseError, RunError};
+
+use crate::lock_on_virtual_time::world::{MS, SECOND, World};
+
+/// A loss by expiry may be told this much before the validity ends, so that it is never told after it.
+const MOST_AHEAD: Duration = Duration::from_millis(5);
+
+#[test]
+fn a_lock_is_renewed_for_as_long_as_it_is_held_and_no_longer() {
+    let world = World::new(3);
+    let client = world.client();
+    let lock = |name: &str| client.locks.lock(name).ttl(SECOND);
+    let acquired = world.within(SECOND, lock("a").acquire()).unwrap();
+    let tried = world.within(SECOND, lock("b").try_acquire()).unwrap().unwrap();
+    // Work under a lock takes as long as it takes.
+    world.sim.block_on(lock("c").run(|_| world.sim.sleep(100 * SECOND))).unwrap();
+    assert_eq!([acquired.state(), tried.state()], [LockState::Held; 2]);
+    world.within(SECOND, acquired.release()).unwrap();
+    drop(tried);
+    world.sim.advance(MS);
+    let renewed = client.arrivals(Op::Extend).len();
+    assert!(renewed > 900, "three nodes, three locks, a hundred TTLs: {renewed}");
+    world.sim.advance(600 * SECOND);
+    assert_eq!(client.arrivals(Op::Extend).len(), renewed);
+    assert_eq!(["a", "b", "c"].map(|name| world.holders(name)), [0; 3]);
+}
+
+#[test]
+fn all_nodes_are_asked_at_once() {
+    let world = World::new(5);
+    let client = world.client();
+    client.meets(&Fault::delay(30 * MS, 30 * MS));
+    let started = world.sim.now();
+    let guard = world.acquire(&client, "a", 10 * SECOND);
+    world.within(SECOND, guard.extend()).unwrap();
+    world.within(SECOND, guard.release()).unwrap();
+    assert_eq!(world.since(started), 3 * 60 * MS);
+    for (op, after) in [(Op::Acquire, 30), (Op::Extend, 90), (Op::Release, 150)] {
+        assert_eq!(client.arrivals(op), [started.saturating_add(after * MS); 5], "{op:?}");
+    }
+}
+
+#[test]
+fn a_renewal_that_fails_is_told_and_followed_by_another() {
+    let world = World::new(3);
+    let client = world.client();
+    let guard = world.acquire(&client, "a", 3 * SECOND);
+    let fault = Fault::fail(NodeErrorKind::NotReady, Effect::None);
+    client.ways.iter().for_each(|way| way.next(Op::Extend, fault.clone()));
+    let told = world.within(3 * SECOND, guard.state_changed_from(LockState::Held));
+    assert_eq!(told, LockState::Suspect { until: guard.valid_until() });
+    assert!(guard.is_valid());
+    let told = world.within(3 * SECOND, guard.state_changed_from(told));
+    assert_eq!(told, LockState::Held);
+    world.sim.advance(60 * SECOND);
+    assert_eq!(guard.state(), LockState::Held);
+}
+
+#[test]
+fn a_loss_is_told_ahead_of_the_end_of_the_validity() {
+    let world = World::new(5);
+    let client = world.client();
+    let guard = world.acquire(&client, "a", 3 * SECOND);
+    client.ways.iter().for_each(|way| way.hang());
+    let valid_until = guard.valid_until();
+    world.within(3 * SECOND, guard.at_risk(SECOND));
+    assert_eq!(world.sim.now(), valid_until.saturating_sub(SECOND));
+    assert!(guard.is_valid());
+    assert_eq!(world.within(3 * SECOND, guard.lost()), Some(LostReason::Expired));
+    assert!(world.sim.now() <= valid_until && world.sim.now() >= valid_until.saturating_sub(MOST_AHEAD));
+    assert!(!guard.is_valid() && guard.remaining().is_zero());
+    assert_eq!(guard.state(), LockState::Lost(LostReason::Expired));
+    let error = world.within(SECOND, guard.release()).unwrap_err();
+    assert!(matches!(error, ReleaseError::NotHeld { reason: Some(LostReason::Expired), .. }), "{error}");
+}
+
+#[test]
+fn work_whose_lock_is_lost_is_cancelled_and_not_called_done() {
+    let world = World::new(3);
+    let client = world.client();
+    client.meets_for(Op::Extend, &Fault::drop_request());
+    let started = world.sim.now();
+    let lock = client.locks.lock("a").ttl(300 * MS);
+    let result = world.sim.block_on(lock.run(|_| world.sim.sleep(2 * SECOND)));
+    assert!(matches!(result, Err(RunError::Lost(LostReason::Expired))), "{result:?}");
+    assert!(world.since(started) < 300 * MS);
+}
+
+#[test]
+fn a_forgotten_guard_ends_at_its_renew_limit() {
+    let world = World::new(3);
+    let client = world.client();
+    let lock = client.locks.lock("a").ttl(SECOND).renew_at_most(10 * SECOND);
+    let guard = world.within(SECOND, lock.acquire()).unwrap();
+    let held = guard.held();
+    std::mem::forget(guard);
+    world.sim.advance(10 * SECOND);
+    assert!(held.is_valid());
+    assert_eq!(world.within(SECOND, held.lost()), Some(LostReason::RenewLimit));
+    // It keeps neither the line of its process nor others for longer.
+    drop(world.within(2 * SECOND, lock.acquire()).unwrap());
+    drop(world.acquire(&world.client(), "a", SECOND));
+}
+
+#[test]
+fn a_release_ends_a_renewal_that_is_under_way() {
+    for reconnects in [false, true] {
+        let world = World::new(3);
+        let client = world.client();
+        let guard = world.acquire(&client, "a", 30 * SECOND);
+        let held = guard.held();
+        // One node has renewed already when the release comes.
+        client.ways.iter().skip(1).for_each(|way| way.next(Op::Extend, Fault::delay(30 * MS, 30 * MS)));
+        let releasing = async {
+            world.sim.sleep(20 * MS).await;
+            if reconnects {
+                // The release overtakes the renewal over a new connection.
+                client.ways.iter().for_each(|way| way.break_connection());
+            }
+            guard.release().await
+        };
+        let (renewed, released) = world.within(SECOND, join(held.extend(), releasing));
+        assert!(released.is_ok(), "{released:?}");
+        assert!(matches!(renewed, Err(ExtendError::Released)), "{renewed:?}");
+        world.sim.advance(SECOND);
+        assert_eq!(world.holders("a"), 0);
+        assert_eq!(
+            (held.state(), held.is_valid(), held.remaining()),
+            (LockState::Released, false, Duration::ZERO)
+        );
+        assert_eq!(world.within(MS, held.lost()), None);
+        assert!(matches!(world.within(MS, held.extend()), Err(ExtendError::Released)));
+    }
+}
+
+#[test]
+fn a_shutdown_refuses_all_who_come_and_leaves_holders_what_they_have() {
+    let world = World::new(3);
+    let client = world.client();
+    let [open, closing] = ["open", "closing"].map(|name| world.acquire(&client, name, 3 * SECOND));
+    let waiting = client.locks.lock("open").acquire();
+    let letting_go = async {
+        world.sim.sleep(SECOND).await;
+        drop(closing);
+    };
+    let shutdown = client.locks.shutdown(2 * SECOND);
+    let (report, refused, ()) =
+        world.within(3 * SECOND, async { join3(shutdown, waiting, letting_go).await });
+    assert!(matches!(refused, Err(AcquireError::ShutDown)), "{refused:?}");
+    assert_eq!((report.open_guards, report.unsettled), (1, 0));
+    assert_eq!(world.holders("closing"), 0, "at once: nothing is left to be done");
+    for locks in [&client.locks, &client.locks.clone()] {
+        assert!(matches!(world.within(MS, locks.lock("a").acquire()), Err(AcquireError::ShutDown)));
+        assert!(matches!(world.within(MS, locks.lock("a").try_acquire()), Err(AcquireError::ShutDown)));
+    }
+    // It is renewed no longer.
+    assert_eq!(open.state(), LockState::Held);
+    let valid_until = open.valid_until();
+    assert_eq!(world.within(3 * SECOND, open.lost()), Some(LostReason::Expired));
+    assert_eq!(open.valid_until(), valid_until);
+}
+
+#[test]
+fn renewals_are_held_back_while_nothing_is_urgent_and_none_is_lost_for_it() {
+    let world = World::new(5);
+    let client = world.client_with(|builder| builder.ttl(3 * SECOND));
+    let guards = world.sim.block_on(async {
+        let mut guards = Vec::new();
+        for number in 0..1_500 {
+            guards.push(client.locks.lock(format!("lock {number}")).acquire().await.unwrap());
+        }
+        guards
+    });
+    // Every renewal waits for its node timeout of 150 ms.
+    client.ways.iter().take(3).for_each(|way| way.hang());
+    let taken = world.sim.now();
+    world.sim.advance(2 * SECOND);
+    let log = client.ways[4].log();
+    let extends = log.iter().filter(|event| event.op == Op::Extend).map(|event| event.at);
+    let times: Vec<_> = extends.map(|at| at.saturating_since(taken)).collect();
+    let under_way = |from: Duration| times.iter().filter(|&&at| from < at && at <= from + 149 * MS).count();
+    let most = |from: u32, to: u32| (from..to).map(|ms| under_way(ms * MS)).max();
+    assert_eq!(most(0, 1_300), Some(512), "half of the TTL is left");
+    assert!(most(1_500, 1_800) > Some(512), "less is left");
+    // They have a second left when a quorum answers again.
+    client.ways.iter().take(3).for_each(|way| way.resume());
+    world.sim.advance(900 * MS);
+    let left = guards.iter().map(|guard| guard.remaining()).min().unwrap();
+    assert!(left > 1_500 * MS, "{left:?}");
+    assert!(guards.iter().all(|guard| guard.state() == LockState::Held));
+}

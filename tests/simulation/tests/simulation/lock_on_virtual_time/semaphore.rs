@@ -1,0 +1,199 @@
+//! Locks that a few clients hold at the same time.
+
+use std::collections::BTreeSet;
+
+use futures::future::join_all;
+use redlock::testing::faulty::Op;
+use redlock::{AcquireError, InvalidName, LocksBuilder, RunError, Semaphore};
+
+use crate::lock_on_virtual_time::world::{MS, SECOND, World};
+
+#[test]
+fn at_most_k_hold_it_each_with_a_slot_and_a_token() {
+    let world = World::new(5);
+    let clients = [(); 4].map(|()| world.client());
+    let take = |client: usize| {
+        let semaphore = clients[client].locks.semaphore("import", 3);
+        world.within(SECOND, semaphore.try_acquire()).unwrap()
+    };
+    let permits: Vec<_> = (0..3).map(|client| take(client).expect("a permit is free")).collect();
+    assert_eq!(permits.iter().map(|permit| permit.slot()).collect::<BTreeSet<_>>(), (0..3).collect());
+    assert!(permits.iter().all(|permit| permit.is_valid() && permit.fencing_token().is_some()));
+    assert!(take(3).is_none());
+    let limited = clients[3].locks.semaphore("import", 3).wait_at_most(SECOND);
+    let refused = world.within(2 * SECOND, limited.acquire()).unwrap_err();
+    assert!(refused.is_busy() && refused.retry_after().is_some());
+    assert!(refused.to_string().contains("all 3 permits are taken: held by "), "{refused}");
+
+    let [first, ..] = &permits[..] else { unreachable!() };
+    let (slot, token) = (first.slot(), first.fencing_token());
+    drop(permits);
+    let next = (0..20).find_map(|_| take(3).filter(|permit| permit.slot() == slot)).unwrap();
+    assert!(next.fencing_token() > token);
+}
+
+#[test]
+fn who_waits_gets_whichever_permit_becomes_free() {
+    let world = World::new(3);
+    let (holder, waiter) = (world.client(), world.client());
+    for _ in 0..10 {
+        let semaphore = holder.locks.semaphore("a", 3);
+        let mut permits = world.sim.block_on(async {
+            join_all((0..3).map(|_| semaphore.acquire()))
+                .await
+                .into_iter()
+                .map(Result::unwrap)
+                .collect::<Vec<_>>()
+        });
+        let freed = permits.swap_remove(1);
+        let (slot, started) = (freed.slot(), world.sim.now());
+        let release = async {
+            world.sim.sleep(300 * MS).await;
+            freed.release().await.unwrap();
+        };
+        let waiting = waiter.locks.semaphore("a", 3);
+        let (next, ()) = world.within(SECOND, async { futures::join!(waiting.acquire(), release) });
+        assert_eq!(next.unwrap().slot(), slot);
+        assert!(world.since(started) < 350 * MS, "{:?}", world.since(started));
+        drop(permits);
+        world.sim.advance(100 * MS);
+    }
+}
+
+#[test]
+fn tasks_of_one_process_hand_permits_on_and_never_hold_more_than_there_are() {
+    let world = World::new(3);
+    let client = world.client_with(|builder: LocksBuilder| builder.handoff(100));
+    let held = std::cell::RefCell::new((BTreeSet::new(), 0));
+    let work = |_| async {
+        let semaphore = client.locks.semaphore("a", 3);
+        for _ in 0..10 {
+            let permit = semaphore.acquire().await.unwrap();
+            assert!(held.borrow_mut().0.insert(permit.slot()), "two have one slot");
+            world.sim.sleep(MS).await;
+            held.borrow_mut().0.remove(&permit.slot());
+            held.borrow_mut().1 += 1;
+            permit.finish().await;
+        }
+    };
+    let started = world.sim.now();
+    world.within(SECOND, join_all((0..12).map(work)));
+    assert_eq!(held.borrow().1, 120);
+    // 120 turns of a millisecond on three permits take 40 at least.
+    assert!(world.since(started) < 45 * MS, "{:?}", world.since(started));
+}
+
+#[test]
+fn a_dead_holder_gives_its_permit_back_in_time() {
+    let world = World::new(3);
+    let (dead, other) = (world.client(), world.client());
+    let semaphore =
+        |client: &crate::lock_on_virtual_time::world::Client| client.locks.semaphore("a", 1).ttl(SECOND);
+    let permit = world.within(SECOND, semaphore(&dead).acquire()).unwrap();
+    dead.ways.iter().for_each(|way| way.hang());
+    drop(world.within(SECOND + 100 * MS, semaphore(&other).acquire()).unwrap());
+    assert!(!permit.is_valid());
+}
+
+#[test]
+fn work_under_a_permit_is_told_its_slot_and_ends_with_the_permit() {
+    let world = World::new(3);
+    let client = world.client();
+    let semaphore = client.locks.semaphore("a", 1).ttl(300 * MS);
+    let slot = world.within(SECOND, semaphore.run(|held, slot| async move { (held.is_valid(), slot) }));
+    assert_eq!(slot.unwrap(), (true, 0));
+    let endless = semaphore.run(|_, _| async {
+        client.ways.iter().for_each(|way| way.hang());
+        std::future::pending::<()>().await;
+    });
+    assert!(matches!(world.within(SECOND, endless), Err(RunError::Lost(_))));
+}
+
+#[test]
+fn names_and_numbers_that_cannot_be_are_refused() {
+    let world = World::new(1);
+    let locks = world.client().locks;
+    let refused = |semaphore: Semaphore| world.within(MS, semaphore.try_acquire()).unwrap_err();
+    for permits in [0, 65, u32::MAX] {
+        assert!(matches!(refused(locks.semaphore("a", permits)), AcquireError::InvalidPermits { .. }));
+    }
+    let long = refused(locks.semaphore("x".repeat(496), 2));
+    assert!(matches!(long, AcquireError::InvalidName(InvalidName::LongSemaphore { len: 496 })), "{long}");
+    assert!(world.within(MS, locks.semaphore("x".repeat(495), 64).try_acquire()).unwrap().is_some());
+    let reserved = world.within(MS, locks.lock("#redlock:slot:0:a").try_acquire()).unwrap_err();
+    assert!(matches!(reserved, AcquireError::InvalidName(InvalidName::Reserved)), "{reserved}");
+}
+
+#[test]
+fn nodes_are_not_asked_for_permits_that_this_process_holds() {
+    let world = World::new(1);
+    let client = world.client();
+    let semaphore = client.locks.semaphore("a", 8).wait_at_most(100 * MS);
+    let _permits = [(); 8].map(|()| world.within(SECOND, semaphore.acquire()).unwrap());
+    let refused = world.within(SECOND, semaphore.acquire()).unwrap_err();
+    assert!(matches!(refused, AcquireError::NoPermit { .. }), "{refused}");
+    assert_eq!(client.arrivals(Op::Acquire).len(), 8);
+}
+
+#[test]
+fn a_lost_permit_holds_up_nobody_in_its_process_although_its_guard_stays() {
+    let world = World::new(3);
+    let client = world.client();
+    let semaphore = || client.locks.semaphore("a", 3).ttl(SECOND);
+    let _others = [(); 2].map(|()| world.within(SECOND, semaphore().acquire()).unwrap());
+    let lost = world.within(SECOND, semaphore().renew_at_most(SECOND).acquire()).unwrap();
+    let next = world.within(3 * SECOND, semaphore().acquire()).unwrap();
+    assert!(!lost.is_valid() && next.slot() == lost.slot());
+}
+
+#[test]
+fn nobody_is_handed_a_slot_beyond_its_own_number_of_permits() {
+    let world = World::new(3);
+    let client = world.client();
+    let mut permits =
+        [(); 2].map(|()| world.within(SECOND, client.locks.semaphore("a", 2).acquire()).unwrap());
+    permits.sort_by_key(|permit| std::cmp::Reverse(permit.slot()));
+    let release = async {
+        for permit in permits {
+            world.sim.sleep(MS).await;
+            permit.finish().await;
+        }
+    };
+    let narrow = client.locks.semaphore("a", 1);
+    let (permit, ()) = world.within(SECOND, async { futures::join!(narrow.acquire(), release) });
+    assert_eq!(permit.unwrap().slot(), 0);
+}
+
+#[test]
+fn a_permit_is_not_handed_to_a_waiter_for_the_lock_of_the_same_name() {
+    let world = World::new(3);
+    let _holder = world.acquire(&world.client(), "a", 10 * SECOND);
+    let locks = world.client().locks;
+    let permit = world.within(SECOND, locks.semaphore("a", 3).acquire()).unwrap();
+    let release = async {
+        world.sim.sleep(MS).await;
+        drop(permit);
+    };
+    let waiter = locks.lock("a").wait_at_most(100 * MS).acquire();
+    let (result, ()) = world.within(SECOND, async { futures::join!(waiter, release) });
+    assert!(matches!(result, Err(AcquireError::Busy { .. })), "{result:?}");
+}
+
+#[test]
+fn a_lock_does_not_block_the_semaphore_of_the_same_name() {
+    let world = World::new(3);
+    let client = world.client();
+    let _guard = world.acquire(&client, "a", 10 * SECOND);
+    assert!(world.within(MS, client.locks.semaphore("a", 1).acquire()).is_ok());
+}
+
+#[test]
+fn a_waiter_for_a_full_semaphore_blocks_neither_a_wider_one_nor_the_lock() {
+    let world = World::new(3);
+    let _permit = world.within(MS, world.client().locks.semaphore("a", 1).acquire()).unwrap();
+    let locks = world.client().locks;
+    let mut narrow = Box::pin(locks.semaphore("a", 1).acquire());
+    assert!(world.within(MS, async { futures::poll!(&mut narrow).is_pending() }));
+    assert_eq!(world.within(MS, locks.semaphore("a", 2).acquire()).unwrap().slot(), 1);
+    assert!(world.within(MS, locks.lock("a").acquire()).is_ok());
+}

@@ -1,0 +1,114 @@
+//! Several locks together: `acquire_all` and `acquire_each`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join;
+use redlock::node::Node;
+use redlock::{AcquireError, Lock, LockGuard, Locks};
+
+use crate::lock_on_virtual_time::world::{MS, SECOND, World};
+
+fn names(guards: &[LockGuard]) -> Vec<String> {
+    guards.iter().map(|guard| guard.name().to_string()).collect()
+}
+
+#[test]
+fn guards_come_in_the_order_of_their_locks_or_of_their_names() {
+    let world = World::new(3);
+    let locks = world.client().locks;
+    let wanted = |names: &[&str]| names.iter().map(|name| locks.lock(*name)).collect::<Vec<_>>();
+    world.sim.block_on(async {
+        let [from, to] =
+            Lock::acquire_each(["account:9", "account:10"].map(|name| locks.lock(name))).await.unwrap();
+        assert_eq!(names(&[from, to]), ["account:9", "account:10"]);
+        assert_eq!(names(&Lock::acquire_each(wanted(&["c", "a", "b"])).await.unwrap()), ["c", "a", "b"]);
+        let [] = Lock::acquire_each([]).await.unwrap();
+        // Where one is given twice it is taken once.
+        assert_eq!(names(&Lock::acquire_all(wanted(&["b", "a", "b"])).await.unwrap()), ["a", "b"]);
+    });
+}
+
+#[test]
+fn callers_that_name_locks_in_opposite_orders_never_wait_in_a_circle() {
+    let world = World::new(2);
+    let client = || {
+        let locks = |node: &Arc<_>| {
+            let builder = Locks::builder().env(world.sim.env()).node(Arc::clone(node) as Arc<dyn Node>);
+            world.sim.block_on(builder.build()).unwrap()
+        };
+        [locks(&world.nodes[0]), locks(&world.nodes[1])]
+    };
+    let ([east, west], [other_east, other_west]) = (client(), client());
+    let lock = |locks: &Locks, name| locks.lock(name).wait_at_most(60 * SECOND);
+    let pairs = [
+        // Two names, and one name on two sets of nodes.
+        ([lock(&east, "a"), lock(&east, "b")], [lock(&other_east, "b"), lock(&other_east, "a")]),
+        ([lock(&east, "a"), lock(&west, "a")], [lock(&other_west, "a"), lock(&other_east, "a")]),
+    ];
+    let caller = async |locks: [Lock; 2]| {
+        for turn in 0..20 {
+            let each = Lock::acquire_each(locks.clone()).await.unwrap();
+            world.sim.sleep(MS).await;
+            drop(each);
+            if turn % 2 == 0 {
+                drop(Lock::acquire_all(locks.clone()).await.unwrap());
+            }
+        }
+    };
+    for (one, other) in pairs {
+        world.sim.block_on(join(caller(one), caller(other)));
+    }
+}
+
+#[test]
+fn a_lock_that_cannot_be_had_leaves_none_of_the_others() {
+    let world = World::new(3);
+    let (locks, other) = (world.client().locks, world.client());
+    let _guard = world.acquire(&other, "b", 30 * SECOND);
+    let wanted = ["a", "b"].map(|name| locks.lock(name).wait_at_most(50 * MS));
+    let error = world.sim.block_on(Lock::acquire_all(wanted)).unwrap_err();
+    assert!(matches!(error, AcquireError::Busy { .. }), "{error}");
+    let wrong = Lock::acquire_all([locks.lock("c"), locks.lock("")]);
+    assert!(matches!(world.sim.block_on(wrong), Err(AcquireError::InvalidName(_))));
+    let error =
+        world.sim.block_on(Lock::acquire_each(["d", "a", "d"].map(|name| locks.lock(name)))).unwrap_err();
+    assert!(matches!(&error, AcquireError::DuplicateName { name } if name.as_bytes() == b"d"), "{error}");
+    world.sim.advance(MS);
+    assert_eq!(["a", "b", "c", "d"].map(|name| world.holders(name)), [0, 3, 0, 0]);
+}
+
+#[test]
+fn one_wait_limit_holds_for_several_locks_together() {
+    let world = World::new(3);
+    let (locks, other) = (world.client().locks, world.client());
+    let [first, _second] = ["a", "b"].map(|name| world.acquire(&other, name, 30 * SECOND));
+    let released = async {
+        world.sim.sleep(800 * MS).await;
+        drop(first);
+    };
+    let wanted = [locks.lock("b").wait_at_most(SECOND), locks.lock("a")];
+    let started = world.sim.now();
+    let (error, ()) = world.sim.block_on(join(Lock::acquire_each(wanted), released));
+    let took = world.since(started);
+    assert!((SECOND..1_100 * MS).contains(&took), "{took:?}");
+    let error = error.unwrap_err();
+    let AcquireError::Busy { name, waited, .. } = &error else { panic!("{error}") };
+    assert_eq!((name.as_bytes(), waited.as_millis()), (&b"b"[..], 1_000), "{error}");
+    world.sim.advance(MS);
+    assert_eq!(world.holders("a"), 0, "what was acquired before is released");
+}
+
+#[test]
+fn a_lock_that_is_lost_while_the_next_one_is_waited_for_is_acquired_anew() {
+    let world = World::new(3);
+    let (locks, other) = (world.client().locks, world.client());
+    let guard = world.acquire(&other, "b", 30 * SECOND);
+    let released = async {
+        world.sim.sleep(Duration::from_secs(10)).await;
+        drop(guard);
+    };
+    let wanted = [locks.lock("a").ttl(SECOND).renew_at_most(SECOND), locks.lock("b")];
+    let (guards, ()) = world.sim.block_on(join(Lock::acquire_each(wanted), released));
+    assert!(guards.unwrap().iter().all(|guard| guard.is_valid()));
+}

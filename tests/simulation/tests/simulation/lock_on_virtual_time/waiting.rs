@@ -1,0 +1,175 @@
+//! How contenders wait: attempts, wake-ups, pauses.
+
+use std::path::Path;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{join, join_all};
+use redlock::config::Config;
+use redlock::testing::faulty::{Fault, Op};
+use redlock::{AcquireError, Lock, LockGuard};
+
+use crate::lock_on_virtual_time::world::{Client, HOUR, MS, SECOND, World};
+
+#[test]
+fn n_retries_are_n_plus_one_attempts() {
+    let world = World::new(3);
+    let holder = world.client();
+    let _held = world.acquire(&holder, "a", 30 * SECOND);
+    let attempts = |lock: Lock| match world.within(SECOND, lock.acquire()).unwrap_err() {
+        AcquireError::Busy { attempts, .. } => attempts,
+        error => panic!("{error}"),
+    };
+    for retries in [0, 1, 3] {
+        let client = world.client_with(|builder| builder.retries(2));
+        assert_eq!(attempts(client.locks.lock("a").retries(retries)), retries + 1);
+        assert_eq!(client.arrivals(Op::Acquire).len(), 3 * (retries as usize + 1));
+        assert_eq!(attempts(client.locks.lock("a")), 3, "the default of all locks");
+    }
+    let text = "[lock.memory]\nacquireMaxRetries = 1\nacquireInterval = '1ms'";
+    let config = Config::from_toml_str(text, Path::new("etc.toml")).unwrap();
+    let locks = config.into_builder().unwrap().build_blocking().unwrap();
+    let _held = locks.lock("a").acquire().unwrap();
+    let error = locks.lock("a").acquire().unwrap_err();
+    assert!(matches!(error, AcquireError::Busy { attempts: 2, .. }), "{error}");
+}
+
+#[test]
+fn a_release_and_an_expiry_wake_a_waiter_that_asks_once_in_an_hour() {
+    let world = World::new(5);
+    let (holder, waiting) = (world.client(), world.client_with(|it| it.acquire_interval(HOUR)));
+    let held = world.acquire(&holder, "a", 30 * SECOND);
+    let lock = waiting.locks.lock("a");
+    let mut waiter = Box::pin(lock.acquire());
+    assert!((&mut waiter).now_or_never().is_none());
+    world.sim.advance(100 * MS);
+    drop(held);
+    let guard = world.within(MS, waiter).unwrap();
+    world.within(SECOND, guard.release()).unwrap();
+
+    (0..5).for_each(|node| world.occupy(node, 500 * MS));
+    let started = world.sim.now();
+    drop(world.within(SECOND, lock.acquire()).unwrap());
+    assert_eq!(world.since(started), 500 * MS);
+}
+
+#[test]
+fn a_renewal_wakes_nobody_and_a_waiter_asks_once_in_some_seconds() {
+    let world = World::new(5);
+    let (holder, waiting) = (world.client(), world.client());
+    let held = world.acquire(&holder, "a", SECOND);
+    let lock = waiting.locks.lock("a").wait_at_most(60 * SECOND);
+    assert!(world.within(61 * SECOND, lock.acquire()).is_err());
+    assert!(held.is_valid() && holder.arrivals(Op::Extend).len() > 500);
+    let rounds = waiting.arrivals(Op::Acquire).len() / 5;
+    assert!((5..=11).contains(&rounds), "{rounds}");
+}
+
+#[test]
+fn a_waiter_goes_on_although_every_notification_is_lost() {
+    let world = World::new(5);
+    let (holder, waiting) = (world.client(), world.client_with(|it| it.acquire_interval(HOUR)));
+    waiting.meets_for(Op::Notify, &Fault::drop_request());
+    let held = world.acquire(&holder, "a", 30 * SECOND);
+    let mut waiter = Box::pin(waiting.locks.lock("a").acquire());
+    assert!((&mut waiter).now_or_never().is_none());
+    world.sim.advance(SECOND);
+    drop(held);
+    world.sim.advance(SECOND);
+    assert!((&mut waiter).now_or_never().is_none(), "it was told");
+    drop(world.within(12 * SECOND, waiter).unwrap());
+}
+
+#[test]
+fn nodes_that_cannot_tell_are_polled_unless_the_others_are_enough() {
+    let world = World::new(5);
+    let holder = world.client();
+    let _held = world.acquire(&holder, "a", 30 * SECOND);
+    for (silent, polls) in [(2, false), (3, true)] {
+        // Two that begin at the same moment.
+        let waiting = [world.client(), world.client()];
+        for way in waiting.iter().flat_map(|client| client.ways.iter().take(silent)) {
+            way.set_for(Op::Watch, Fault::refuse());
+        }
+        let locks = waiting.each_ref().map(|client| client.locks.lock("a").wait_at_most(10 * SECOND));
+        let answers = world.within(11 * SECOND, join_all(locks.iter().map(Lock::acquire)));
+        assert!(answers.iter().all(Result::is_err));
+        let rounds = waiting.each_ref().map(|client| {
+            let mut rounds = client.arrivals(Op::Acquire);
+            assert_eq!(rounds.len() % 5, 0);
+            rounds.dedup();
+            rounds
+        });
+        // 20 ms, less the jitter: about 1,000 in 10 s.
+        let expected = if polls { 500..=2_000 } else { 1..=3 };
+        assert!(rounds.iter().all(|rounds| expected.contains(&rounds.len())), "{rounds:?}");
+        let together = rounds[0].iter().skip(1).filter(|at| rounds[1].contains(at)).count();
+        assert_eq!(together, 0, "they never meet again");
+    }
+}
+
+#[test]
+fn no_wake_up_is_lost_when_the_waiter_that_it_was_for_gives_up() {
+    let world = World::new(3);
+    // Only a wake-up brings a waiter on in time.
+    let client = world.client_with(|builder| builder.acquire_interval(HOUR));
+    for gives_up_first in [true, false] {
+        let held = world.acquire(&client, "a", 30 * SECOND);
+        let lock = client.locks.lock("a");
+        let (mut first, mut second) = (Box::pin(lock.acquire()), Box::pin(lock.acquire()));
+        assert!((&mut first).now_or_never().is_none() && (&mut second).now_or_never().is_none());
+        world.sim.advance(MS);
+        if gives_up_first {
+            drop(first);
+            world.within(SECOND, held.release()).unwrap();
+        } else {
+            world.within(SECOND, held.release()).unwrap();
+            drop(first);
+        }
+        let guard = world.within(SECOND, second).unwrap();
+        world.within(SECOND, guard.release()).unwrap();
+    }
+}
+
+#[test]
+fn the_next_waiter_of_a_process_asks_as_soon_as_the_release_is_there() {
+    let release_that_nobody_waits_for = |guard: LockGuard| {
+        let mut release = Box::pin(guard.release());
+        assert!(release.as_mut().now_or_never().is_none());
+    };
+    for let_go in [&drop as &dyn Fn(LockGuard), &release_that_nobody_waits_for] {
+        let world = World::new(1);
+        let client = world.client_with(|builder| builder.acquire_interval(HOUR).handoff(0));
+        client.meets(&Fault::delay(MS, MS));
+        let guard = world.acquire(&client, "a", 30 * SECOND);
+        let mut waiter = Box::pin(client.locks.lock("a").acquire());
+        assert!((&mut waiter).now_or_never().is_none());
+        world.sim.advance(Duration::from_millis(100));
+        let released = world.sim.now();
+        let_go(guard);
+        drop(world.within(SECOND, waiter).unwrap());
+        assert_eq!(world.since(released), 2 * MS, "one round trip");
+    }
+}
+
+#[test]
+fn those_who_are_woken_together_do_not_all_ask_again_and_again() {
+    const CLIENTS: usize = 20;
+    let world = World::new(5);
+    let (holder, clients) = (world.client(), (0..CLIENTS).map(|_| world.client()).collect::<Vec<_>>());
+    let held = world.acquire(&holder, "a", 30 * SECOND);
+    let turn = async |client: &Client| {
+        client.meets(&Fault::delay(Duration::ZERO..2 * MS, Duration::ZERO..2 * MS));
+        let guard = client.locks.lock("a").acquire().await.unwrap();
+        world.sim.sleep(5 * MS).await;
+        guard.release().await.unwrap();
+    };
+    let release = async {
+        world.sim.sleep(SECOND).await;
+        held.release().await.unwrap();
+    };
+    world.within(3 * SECOND, join(join_all(clients.iter().map(turn)), release));
+    let asked: usize = clients.iter().map(|client| client.arrivals(Op::Acquire).len() / 5).sum();
+    // Those who all ask whenever they are told need twice as many.
+    assert!(asked < 10 * CLIENTS, "{asked} rounds");
+}

@@ -1,9 +1,0 @@
-//! Nodes that forget and whose clocks are wrong, and locks that are given back to them: single cases on virtual time, beside what the
-//! simulation draws at random and `restart_guard` and `clocks` show on real servers.
-
-#![allow(clippy::unwrap_used)] // Clippy's allowance for tests does not reach their helpers.
-
-mod clocks;
-mod memories;
-mod restore;
-mod world;
