@@ -1,7 +1,9 @@
 //! Carries out the protocol on the nodes: requests, timers, renewal, the local queue, and the monitoring of
 //! the nodes.
 
+pub(crate) mod acquisition;
 pub(crate) mod core;
+pub(crate) mod deadline;
 pub(crate) mod driver;
 pub(crate) mod error;
 pub(crate) mod holder;
@@ -14,3 +16,5 @@ pub(crate) mod readiness;
 pub(crate) mod renewal;
 pub(crate) mod report;
 pub(crate) mod settings;
+pub(crate) mod surveys;
+pub(crate) mod undelivered;

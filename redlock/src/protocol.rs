@@ -5,6 +5,7 @@
 
 mod backoff;
 mod clocks;
+mod failure;
 mod fencing;
 mod lost;
 mod node_set;
@@ -13,9 +14,11 @@ pub(crate) mod session;
 mod size;
 mod validity;
 mod votes;
+mod waiter;
 
-pub(crate) use backoff::{Backoff, RoundFailure};
+pub(crate) use backoff::Backoff;
 pub(crate) use clocks::{ClockFault, Clocks, Moved, Trust};
+pub(crate) use failure::{Ballot, RoundFailure, classify_failure};
 pub(crate) use fencing::Fencing;
 pub use lost::LostReason;
 pub(crate) use node_set::NodeSet;
@@ -23,6 +26,7 @@ pub(crate) use session::LockSession;
 pub use size::{InvalidQuorum, Quorum};
 pub use validity::{DriftFactor, InvalidDriftFactor};
 pub(crate) use votes::{ReleaseOutcome, Vote, VoteTally};
+pub(crate) use waiter::{FailedRound, SlotState, Step, WaitPolicy, Waiter};
 
 #[cfg(test)]
 mod properties;

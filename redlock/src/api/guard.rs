@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::future::{join, select};
 
+use crate::api::error::AcquireError;
 use crate::engine::error::{ExtendError, ReleaseError};
 
 use crate::engine::lease::{Hold, LockState};
@@ -214,6 +215,20 @@ pub struct LockGuard {
 impl LockGuard {
     pub(crate) fn new(lease: Box<LeaseGuard>, hold: Hold) -> Self {
         Self { held: Held { hold, second: None }, lease: Some(lease), second: None, was_held: true }
+    }
+
+    /// The last step of every acquisition. Before it, a drop or a shutdown releases the lock whatever its minimum
+    /// hold time.
+    pub(crate) fn deliver(guards: &mut [Self]) -> Result<(), AcquireError> {
+        if guards.iter_mut().flat_map(Self::leases).all(|lease| lease.deliver()) {
+            return Ok(());
+        }
+        guards.iter_mut().flat_map(Self::leases).for_each(|lease| lease.lease().abandon());
+        Err(AcquireError::ShutDown)
+    }
+
+    fn leases(&mut self) -> impl Iterator<Item = &mut Box<LeaseGuard>> {
+        self.lease.iter_mut().chain(self.second.iter_mut().flat_map(|second| &mut second.lease))
     }
 
     /// Combines two guards that hold the same name in two groups of nodes.

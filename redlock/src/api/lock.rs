@@ -1,9 +1,9 @@
 //! A lock by name, and how it is acquired.
 
-mod acquisition;
 mod both;
+mod failure;
+mod request;
 mod several;
-mod slots;
 #[cfg(test)]
 mod tests;
 
@@ -14,13 +14,9 @@ use std::time::Duration;
 use crate::api::error::{AcquireError, RunError};
 use crate::api::guard::{Held, LockGuard};
 use crate::engine::core::Core;
-use crate::engine::lease::RoundError;
 use crate::engine::queue::LockKind;
 use crate::engine::settings::{DEFAULT_TTL, MOST_HANDOFF};
-use crate::id::{Instant, InvalidName, LockName, Ttl, slot};
-use crate::protocol::RoundFailure;
-use crate::telemetry::Outcome;
-use acquisition::{Acquisition, AtHead, before};
+use crate::id::{InvalidName, LockName, slot};
 pub use several::Several;
 pub(crate) use several::in_places;
 
@@ -70,22 +66,13 @@ impl Lock {
         let name = name
             .and_then(|name| if slot::is_reserved(&name) { Err(InvalidName::Reserved) } else { Ok(name) });
         let settings = &core.settings;
-        let ttl = settings.ttl.get();
-        let (max_retries, wait_limit) = (settings.max_retries, settings.wait_limit);
-        let renew_limit = settings.renew_limit;
         Self {
-            name,
-            ttl,
-            max_retries,
-            wait_limit,
-            renew_limit,
-            handoff: None,
-            takeover_delay: Duration::ZERO,
-            at_least: None,
-            kind: LockKind::Exclusive,
-            description: None,
+            ttl: settings.ttl.get(),
+            max_retries: settings.max_retries,
+            wait_limit: settings.wait_limit,
+            renew_limit: settings.renew_limit,
             core: Some(core),
-            second: None,
+            ..Self::nowhere(name)
         }
     }
 
@@ -129,7 +116,7 @@ impl Lock {
     /// holder, use [`try_acquire`](Lock::try_acquire).
     ///
     /// After the limit the nodes are asked once more, so that the error can say who holds the lock, or that
-    /// the nodes are down. This takes one round trip, at most
+    /// the nodes are down. This takes one round trip, at most twice
     /// [`LocksBuilder::node_timeout`](crate::LocksBuilder::node_timeout).
     pub fn wait_at_most(self, limit: Duration) -> Self {
         self.with(|lock| lock.wait_limit = Some(limit))
@@ -283,80 +270,19 @@ impl Lock {
     pub fn acquire(&self) -> impl Future<Output = Result<LockGuard, AcquireError>> + Send + use<> {
         let lock = self.clone();
         async move {
-            let started = lock.core()?.driver.env.now();
-            let give_up_at = lock.wait_limit.map(|limit| started.saturating_add(limit));
-            lock.acquire_until(started, give_up_at).await
+            let started = lock.now()?;
+            let deadline = lock.wait_limit.map(|limit| started.saturating_add(limit));
+            let mut guard = lock.acquire_until(started, deadline).await?;
+            LockGuard::deliver(std::slice::from_mut(&mut guard))?;
+            Ok(guard)
         }
     }
 
-    /// Waits until the lock is held, in both groups if it belongs to two.
-    async fn acquire_until(
-        &self,
-        started: Instant,
-        give_up_at: Option<Instant>,
-    ) -> Result<LockGuard, AcquireError> {
-        match &self.second {
-            None => self.acquire_here(started, give_up_at).await,
-            Some(second) => Box::pin(self.acquire_both(second, started, give_up_at)).await,
-        }
-    }
-
-    /// Waits until the lock is held on the nodes of this `Locks`.
-    async fn acquire_here(
-        &self,
-        started: Instant,
-        give_up_at: Option<Instant>,
-    ) -> Result<LockGuard, AcquireError> {
-        let (core, name, ttl) = self.checked()?;
-        let mut acquisition = Acquisition::new(self, core, name, ttl, started, give_up_at)?;
-
-        let ticket = match (self.max_retries, give_up_at) {
-            // In the queue it could wait for ever behind callers without a limit.
-            (Some(_), _) => None,
-            (None, None) => Some(core.queue.enter(&acquisition.key).await),
-            (None, Some(at)) => match before(&*core.driver.env, at, core.queue.enter(&acquisition.key)).await
-            {
-                Some(ticket) => Some(ticket),
-                None => return Err(acquisition.timed_out_in_queue().await),
-            },
-        };
-        let mut earlier: Option<RoundError> = None;
-        loop {
-            if let Some(ticket) = &ticket {
-                match acquisition.in_line(ticket).await? {
-                    AtHead::Handed(guard) => return Ok(guard),
-                    AtHead::Free => {}
-                    AtHead::TooLate => {
-                        return Err(match earlier.take() {
-                            Some(failure) => acquisition.error(failure).await,
-                            None => acquisition.timed_out_in_queue().await,
-                        });
-                    }
-                }
-            }
-            let mut failure = match acquisition.attempt().await? {
-                Ok(guard) => return Ok(guard),
-                Err(failure) => failure,
-            };
-            if failure.cut_short && failure.why == RoundFailure::Unreachable {
-                // This round ran out of time and says little about the nodes. The one before says more.
-                failure = earlier.take().unwrap_or(failure);
-            }
-            // Two failures in a row, because a node that is being set up may refuse for a moment.
-            let needs_people =
-                failure.needs_people() && earlier.as_ref().is_some_and(RoundError::needs_people);
-            acquisition.report_outage(&failure);
-            if needs_people || !acquisition.pause(ticket.as_ref(), failure.why).await {
-                return Err(acquisition.error(failure).await);
-            }
-            earlier = Some(failure);
-        }
-    }
-
-    /// Tries once, without waiting for a holder. Returns `None` if somebody else holds the lock, or if
-    /// several clients asked at the same moment and none got a majority.
+    /// Takes the lock if it is free, without waiting for a holder. Returns `None` if somebody else holds it.
     ///
-    /// Takes one round trip, at most [`LocksBuilder::node_timeout`](crate::LocksBuilder::node_timeout).
+    /// It usually takes one round trip. Clients that ask at the same moment can split the votes. They ask again
+    /// after short random pauses, up to 16 times, so that one of them wins. If a node of the holder is down, it can
+    /// take a few [node timeouts](crate::LocksBuilder::node_timeout) to tell the holder from such clients.
     /// [`wait_at_most`](Lock::wait_at_most) and [`retries`](Lock::retries) have no effect.
     ///
     /// Cancel safe, as [`acquire`](Lock::acquire).
@@ -369,24 +295,12 @@ impl Lock {
     ) -> impl Future<Output = Result<Option<LockGuard>, AcquireError>> + Send + use<> {
         let lock = self.clone();
         async move {
-            match &lock.second {
-                None => lock.try_here().await,
-                Some(second) => Box::pin(lock.try_both(second)).await,
-            }
-        }
-    }
-
-    async fn try_here(&self) -> Result<Option<LockGuard>, AcquireError> {
-        let (core, name, ttl) = self.checked()?;
-        let started = core.driver.env.now();
-        let mut acquisition = Acquisition::new(self, core, name, ttl, started, None)?;
-        match acquisition.attempt().await? {
-            Ok(guard) => Ok(Some(guard)),
-            Err(failure) if failure.why == RoundFailure::Unreachable => Err(acquisition.error(failure).await),
-            Err(_) => {
-                acquisition.span.end(Outcome::Busy);
-                Ok(None)
-            }
+            let mut guard = match &lock.second {
+                None => lock.try_here().await?,
+                Some(second) => Box::pin(lock.try_both(second)).await?,
+            };
+            LockGuard::deliver(guard.as_mut_slice())?;
+            Ok(guard)
         }
     }
 
@@ -417,70 +331,12 @@ impl Lock {
         }
     }
 
-    /// Acquires several locks of one [`Locks`](crate::Locks) or one [`LockGroups`](crate::LockGroups), all or
-    /// nothing. A name that is given twice is acquired once.
-    ///
-    /// The locks are acquired in the order of their names, whatever order they are given in, so two callers
-    /// cannot deadlock. Locks that are held already are renewed while the next one is waited for. Limits
-    /// apply to each lock separately.
-    ///
-    /// To get one guard for each argument, in their order, use [`acquire_each`](Lock::acquire_each).
-    ///
-    /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
-    ///
-    /// # Errors
-    /// The first error of [`acquire`](Lock::acquire). The locks that were acquired before it are released in
-    /// the background.
-    pub async fn acquire_all(locks: impl IntoIterator<Item = Self>) -> Result<Vec<LockGuard>, AcquireError> {
-        let mut named = Vec::new();
-        for lock in locks {
-            named.push((lock.checked()?.1, lock));
-        }
-        named.sort_by(|(one, _), (other, _)| one.cmp(other));
-        named.dedup_by(|(later, _), (first, _)| later == first);
-        let mut guards = Vec::with_capacity(named.len());
-        for (_, lock) in &named {
-            guards.push(lock.acquire().await?);
-        }
-        Ok(guards)
-    }
-
     fn with(mut self, set: impl Fn(&mut Self)) -> Self {
         set(&mut self);
         if let Some(second) = &mut self.second {
             set(second);
         }
         self
-    }
-
-    fn core(&self) -> Result<&Arc<Core>, AcquireError> {
-        let core = self.core.as_ref().ok_or(AcquireError::NoDefault)?;
-        if core.driver.was_left_by_fork() { Err(AcquireError::Forked) } else { Ok(core) }
-    }
-
-    fn checked(&self) -> Result<(&Arc<Core>, LockName, Ttl), AcquireError> {
-        let core = self.core()?;
-        let name = self.name.clone()?;
-        let ttl = Ttl::new(self.ttl)?;
-        let max = core.settings.max_ttl.get();
-        let on_nodes = self.ttl.saturating_add(self.takeover_delay);
-        if on_nodes > max {
-            return Err(AcquireError::TtlAboveMax { ttl: on_nodes, max });
-        }
-        if let Some(time) = self.at_least {
-            if time > max {
-                return Err(AcquireError::LeastTimeAboveMax { time, max });
-            }
-            if let Some(node) = core.driver.nodes().iter().find(|node| !node.abilities().outlives_holder) {
-                return Err(AcquireError::EndsWithHolder { node: node.address().into() });
-            }
-        }
-        if let LockKind::Semaphore { permits } = self.kind
-            && !(1..=slot::MOST).contains(&permits)
-        {
-            return Err(AcquireError::InvalidPermits { permits });
-        }
-        Ok((core, name, ttl))
     }
 }
 

@@ -194,6 +194,8 @@ impl Locks {
     /// `patience`.
     ///
     /// From this call on, acquiring fails with [`AcquireError::ShutDown`](crate::AcquireError::ShutDown).
+    /// That includes acquisitions in flight: their grants are released, even if their futures are not polled.
+    ///
     /// Open guards are still renewed while this waits. Guards that are open when it returns are no longer
     /// renewed. They stay valid until their `valid_until`, then report the loss, and their locks expire on
     /// the nodes. A lock is never released while its guard is open, because the holder may still be acting.
@@ -209,18 +211,7 @@ impl Locks {
             return ShutdownReport { open_guards: 0, unsettled: 0 };
         }
         let core = &self.core;
-        core.close();
-        core.shutdown.send_replace(true);
-        let limit = core.driver.env.sleep_until(core.driver.env.now().saturating_add(patience));
-        let quiet = async {
-            core.renewal.emptied().await;
-            core.driver.all_settled().await;
-        };
-        tokio::select! {
-            biased;
-            () = quiet => {}
-            () = limit => {}
-        }
+        core.drain(patience).await;
         let report = ShutdownReport { open_guards: core.renewal.len(), unsettled: core.driver.unsettled() };
         core.renewal.freeze();
         if report.open_guards > 0 || report.unsettled > 0 {

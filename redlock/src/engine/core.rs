@@ -2,14 +2,18 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
+use crate::engine::deadline::before;
 use crate::engine::driver::Driver;
 use crate::engine::holder::HolderInfo;
 use crate::engine::queue::LocalQueue;
 use crate::engine::renewal::Renewal;
 use crate::engine::settings::Settings;
+use crate::engine::surveys::Surveys;
+use crate::engine::undelivered::Undelivered;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
 #[derive(Debug)]
@@ -21,6 +25,8 @@ pub(crate) struct Core {
     pub(crate) renewal: Arc<Renewal>,
     /// Releases in the background keep only the queue alive. The core must be dropped with its last user.
     pub(crate) queue: Arc<LocalQueue>,
+    pub(crate) surveys: Arc<Surveys>,
+    pub(crate) undelivered: Arc<Undelivered>,
     closed: AtomicBool,
     closing: Notify,
     /// Whether leaders must stop. It is separate from `closed`, because the leaders of a replaced default go
@@ -37,9 +43,33 @@ impl Core {
             driver.spawn_service(guard);
         }
         let by = settings.describe_holder.then(HolderInfo::of_this_process);
-        let (queue, closed, closing) = (Arc::default(), AtomicBool::new(false), Notify::new());
-        let shutdown = watch::Sender::new(false);
-        Arc::new(Self { driver, settings, by, renewal, queue, closed, closing, shutdown })
+        Arc::new(Self {
+            surveys: Surveys::new(&driver),
+            driver,
+            settings,
+            by,
+            renewal,
+            queue: Arc::default(),
+            undelivered: Arc::default(),
+            closed: AtomicBool::new(false),
+            closing: Notify::new(),
+            shutdown: watch::Sender::new(false),
+        })
+    }
+
+    /// Stops acquisitions and leaders, and releases every lease that no caller has received. Then waits until all
+    /// guards are dropped and all releases are settled, for `timeout` at most.
+    pub(crate) async fn drain(&self, timeout: Duration) {
+        self.close();
+        self.undelivered.shut_down(&self.renewal);
+        self.queue.withdraw_offers();
+        self.shutdown.send_replace(true);
+        let env = &*self.driver.env;
+        let drained = async {
+            self.renewal.emptied().await;
+            self.driver.all_settled().await;
+        };
+        before(env, Some(env.now().saturating_add(timeout)), drained).await;
     }
 
     /// Stops all acquisitions.

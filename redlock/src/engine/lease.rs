@@ -12,7 +12,7 @@ mod holder;
 mod release;
 mod requests;
 mod state;
-mod waiting;
+mod subscription;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -25,13 +25,13 @@ use crate::protocol::session::{End, RoundId};
 use crate::protocol::{LockSession, LostReason};
 use crate::telemetry::events;
 
-pub(crate) use acquire::{HoldOptions, RoundError};
+pub(crate) use acquire::{HoldOptions, RoundError, RoundOutcome};
 pub(crate) use hold::Hold;
 use holder::CurrentHolder;
 pub(crate) use holder::HandoverResult;
 pub(crate) use release::ReleaseResult;
 pub use state::LockState;
-use waiting::Waiting;
+use subscription::Subscriber;
 
 /// A loss by expiry is reported this much before the validity ends: a timer never fires early, and the holder must
 /// hear of it no later than `valid_until`.
@@ -50,12 +50,12 @@ pub(crate) struct Lease {
     keep_until: Option<Instant>,
     /// How long nodes keep its fencing counter beyond its end; `None`: it has no tokens.
     fencing: Option<Duration>,
-    /// Who has asked for it waits no longer than this.
+    /// The deadline of the acquisition.
     give_up_at: Option<Instant>,
     /// [`Driver::own_moves`] when it was asked for.
     own_moves: u64,
     inner: Mutex<Inner>,
-    /// Where it stands has changed.
+    /// Signals a change of its state.
     changed: Notify,
 }
 
@@ -63,21 +63,52 @@ pub(crate) struct Lease {
 #[derive(Debug)]
 struct Inner {
     session: LockSession,
-    waiting: Vec<Waiting>,
-    /// How many requests have no answer yet.
-    unanswered: usize,
+    subscribers: Vec<Subscriber>,
     /// Votes up to this round are forgotten: what a client does without that safeguard.
     forgotten: Option<RoundId>,
     holder: CurrentHolder,
     /// The last extension has failed.
     is_failing: bool,
-    /// Its release counts as under way.
-    is_counted: bool,
-    /// Releases that brought nothing are being repeated.
-    is_repeating: bool,
 }
 
 impl Lease {
+    /// A lease that no node was asked for yet, and the time from which its validity counts.
+    fn new(
+        driver: &Arc<Driver>,
+        name: &LockName,
+        owner: OwnerToken,
+        options: &HoldOptions,
+        give_up_at: Option<Instant>,
+    ) -> (Arc<Self>, Instant) {
+        let own_moves = driver.own_moves();
+        let info = options.info.now(&*driver.env);
+        let started = driver.env.now();
+        let lease = Self {
+            driver: Arc::clone(driver),
+            name: name.clone(),
+            owner,
+            node_timeout: options.node_timeout,
+            takeover_delay: options.takeover_delay,
+            keep_until: options.at_least.map(|least| started.saturating_add(least)),
+            fencing: options.fencing,
+            give_up_at,
+            own_moves,
+            inner: Mutex::new(Inner {
+                session: LockSession::new(driver.quorum, driver.protections),
+                subscribers: Vec::new(),
+                forgotten: None,
+                holder: CurrentHolder::new(options, info, started),
+                is_failing: false,
+            }),
+            changed: Notify::new(),
+        };
+        (Arc::new(lease), started)
+    }
+
+    pub(crate) fn was_left_by_fork(&self) -> bool {
+        self.driver.was_left_by_fork()
+    }
+
     fn inner(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -86,7 +117,7 @@ impl Lease {
         self.driver.env.now()
     }
 
-    /// What nodes are asked for where the validity counts from `ttl`.
+    /// The TTL on the nodes, for a validity that counts from `ttl`.
     fn on_nodes(&self, ttl: Ttl) -> Ttl {
         Ttl::new(ttl.get().saturating_add(self.takeover_delay).max(self.kept_for())).unwrap_or(ttl)
     }

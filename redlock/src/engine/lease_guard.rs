@@ -11,6 +11,7 @@ use crate::engine::lease::{HandoverResult, Hold, Lease, ReleaseResult};
 use crate::engine::queue::QueueKey;
 use crate::engine::renewal::RenewalTicket;
 use crate::engine::report::Nodes;
+use crate::engine::undelivered::UndeliveredLease;
 use crate::env::{Env, jitter};
 use crate::id::Instant;
 use crate::protocol::LostReason;
@@ -24,6 +25,8 @@ pub(crate) struct LeaseGuard {
     key: QueueKey,
     /// Its ticket in the renewal schedule.
     renewal: RenewalTicket,
+    /// Set until a caller has received the lease.
+    undelivered: Option<UndeliveredLease>,
     /// Whether dropping it must still start the release. An explicit release clears this.
     armed: bool,
     /// Whether other processes get their turn before the waiters here ask the nodes.
@@ -33,13 +36,34 @@ pub(crate) struct LeaseGuard {
 impl LeaseGuard {
     /// Takes over a lease that the nodes have granted. It is renewed from now on, and those who wait in this
     /// process for `key` know about it.
-    pub(crate) fn new(core: Arc<Core>, lease: Arc<Lease>, key: &QueueKey) -> Self {
+    pub(crate) fn new(core: Arc<Core>, granted: UndeliveredLease, key: &QueueKey) -> Self {
+        let lease = Arc::clone(&granted.lease);
         let renewal = core.renewal.add(&lease);
+        granted.set_renewal(renewal);
         // Check after adding it to the schedule. If the clock is found wrong later, `lose_all` finds the
         // lease there.
         lease.lose_if_clock_moved();
         core.queue.held(&lease);
-        Self { core, lease, key: key.clone(), renewal, armed: true, yields: false }
+        Self {
+            core,
+            lease,
+            key: key.clone(),
+            renewal,
+            undelivered: Some(granted),
+            armed: true,
+            yields: false,
+        }
+    }
+
+    /// Takes an offered lease for an acquisition. Returns `false` after a shutdown.
+    pub(crate) fn claim(&mut self) -> bool {
+        self.undelivered = self.core.undelivered.register(&self.lease, Some(self.renewal));
+        self.undelivered.is_some()
+    }
+
+    /// Leaves the lease to its caller. Returns `false` if a shutdown has released it.
+    pub(crate) fn deliver(&mut self) -> bool {
+        self.undelivered.take().is_none_or(UndeliveredLease::deliver)
     }
 
     pub(crate) fn key(&self) -> &QueueKey {
@@ -54,7 +78,11 @@ impl LeaseGuard {
     /// released, if nobody waits or if it must not be handed over.
     pub(crate) fn hand_over(mut self: Box<Self>, hold: &Hold) -> Result<(), Box<Self>> {
         let core = Arc::clone(&self.core);
-        if core.driver.was_left_by_fork() || core.is_closed() || !core.queue.is_waited_for(&self.key) {
+        if self.undelivered.is_some()
+            || core.driver.was_left_by_fork()
+            || core.is_closed()
+            || !core.queue.is_waited_for(&self.key)
+        {
             return Err(self);
         }
         match self.lease.pass_on(hold) {
@@ -75,13 +103,14 @@ impl LeaseGuard {
             return Err(ReleaseError::NotHeld { name, reason: Some(LostReason::Forked) });
         }
         let again = !std::mem::replace(&mut self.armed, false);
-        let lost = if again { None } else { self.stop() };
+        let lost = if again { None } else { self.lease.end() };
         let name = self.lease.name.clone();
-        if self.lease.is_kept() {
+        let release = (!self.lease.is_kept()).then(|| self.lease.release());
+        self.stop_renewal();
+        let Some(release) = release else {
             return lost.map_or(Ok(()), |reason| Err(ReleaseError::NotHeld { name, reason: Some(reason) }));
-        }
-        let result = self.lease.release().await;
-        let result = match (lost, result) {
+        };
+        let result = match (lost, release.await) {
             (Some(reason), _) => Err(ReleaseError::NotHeld { name, reason: Some(reason) }),
             (None, ReleaseResult::Released) => Ok(()),
             // Requests of an earlier call have released it meanwhile.
@@ -99,10 +128,9 @@ impl LeaseGuard {
         result
     }
 
-    /// Ends renewal and the lease. Returns the reason if the lease was lost.
-    fn stop(&self) -> Option<LostReason> {
+    /// Call it after the release has begun, so that a shutdown always finds one of the two.
+    fn stop_renewal(&self) {
         self.core.renewal.remove(self.renewal);
-        self.lease.end()
     }
 }
 
@@ -115,10 +143,13 @@ impl Drop for LeaseGuard {
         let env = &*self.core.driver.env;
         // Otherwise an explicit release was made, to its end or not.
         if self.armed {
-            self.stop();
-            if !self.lease.is_kept() {
-                self.lease.release_in_background();
+            self.lease.end();
+            match self.undelivered.take() {
+                Some(undelivered) => drop(undelivered),
+                None if self.lease.is_kept() => {}
+                None => self.lease.release_in_background(),
             }
+            self.stop_renewal();
         }
         // Whoever is woken by it asks the nodes behind the release.
         self.core.queue.released(

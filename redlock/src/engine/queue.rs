@@ -13,6 +13,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use crate::engine::lease::Lease;
 use crate::engine::lease_guard::LeaseGuard;
+use crate::env::Env;
 use crate::id::{Instant, LockName};
 
 /// Identifies a queue. A lease is handed over only within the queue that it was acquired for.
@@ -80,7 +81,7 @@ struct Line {
     #[allow(clippy::vec_box, reason = "they come and go in boxes")]
     offered: Vec<Box<LeaseGuard>>,
     /// Until then other processes may ask the nodes first.
-    yield_until: Instant,
+    yield_until: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -96,8 +97,8 @@ struct Signals {
 pub(crate) enum QueueView {
     /// The lock, handed over by its previous holder.
     Offered(Box<LeaseGuard>),
-    /// Somebody in this process holds the lock, or is releasing it.
-    Held(Arc<Lease>),
+    /// Somebody in this process holds each slot, or is releasing it.
+    Held(Vec<Arc<Lease>>),
     /// Other processes get their turn until then.
     Yield(Instant),
     /// Nothing. The nodes must be asked.
@@ -176,13 +177,21 @@ impl LocalQueue {
         Ok(())
     }
 
+    /// Releases the leases that were offered and not taken.
+    pub(crate) fn withdraw_offers(&self) {
+        let offers: Vec<_> =
+            self.state().lines.values_mut().flat_map(|line| line.offered.drain(..)).collect();
+        // Each release calls the queue again, so the mutex must be free.
+        drop(offers);
+    }
+
     /// Notes that a lease was released in this process, and wakes the heads of the queues that compete for it.
     /// With `yield_until`, the queue of `key` lets all others ask the nodes first.
     pub(crate) fn released(&self, key: &QueueKey, lease: &Arc<Lease>, yield_until: Option<Instant>) {
         let mut state = self.state();
         let was_holder = state.take_holder(lease);
         if let Some((until, line)) = yield_until.zip(state.lines.get_mut(key)) {
-            line.yield_until = until;
+            line.yield_until = Some(until);
         }
         let signals: Vec<_> =
             state.lines.range_mut(key.competitors()).filter_map(|(_, line)| line.mark_changed()).collect();
@@ -220,18 +229,18 @@ impl QueueTicket<'_> {
         signals.changed.notified().await;
     }
 
-    /// The state of the queue. An offered lease is taken out by this call.
-    pub(crate) fn look(&self, now: Instant) -> QueueView {
+    /// The state of the queue, whose slots have these `names`. An offered lease is taken out by this call.
+    pub(crate) fn inspect(&self, names: &[LockName], env: &dyn Env) -> QueueView {
         let mut state = self.queue.state();
         let State { lines, holders } = &mut *state;
         let Some(line) = lines.get_mut(&self.key) else { return QueueView::Free };
-        let holder = holders.get(&self.key.name).filter(|_| self.key.kind == LockKind::Exclusive);
-        match (line.offered.pop(), holder) {
-            (Some(guard), _) => QueueView::Offered(guard),
-            (None, Some(lease)) => QueueView::Held(Arc::clone(lease)),
-            (None, None) if now < line.yield_until => QueueView::Yield(line.yield_until),
-            (None, None) => QueueView::Free,
+        if let Some(guard) = line.offered.pop() {
+            return QueueView::Offered(guard);
         }
+        if let Some(leases) = names.iter().map(|name| holders.get(name).cloned()).collect() {
+            return QueueView::Held(leases);
+        }
+        line.yield_until.filter(|&until| env.now() < until).map_or(QueueView::Free, QueueView::Yield)
     }
 
     /// Removes a lease that has ended without a notice to the queue.

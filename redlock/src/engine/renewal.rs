@@ -264,9 +264,13 @@ impl Renewal {
 
 impl Schedule {
     /// After a third of the TTL, minus up to a sixth of that, so that locks acquired together are not renewed
-    /// together.
-    fn after_success(&mut self, TimeLeft { now, ttl, .. }: TimeLeft) -> Instant {
-        self.grid.before(now.saturating_add(self.jitter_source.jittered(ttl / 3)), ttl)
+    /// together. Earlier if less than half of the TTL would be left by then: the round may have been slow, or its
+    /// caller blocked.
+    fn after_success(&mut self, TimeLeft { now, end, ttl }: TimeLeft) -> Instant {
+        let left = end.saturating_since(now);
+        // A short pause remains, so that a validity that is always short causes no busy loop.
+        let pause = left.saturating_sub(ttl / 2).max(left / 8).min(ttl / 3);
+        self.grid.before(now.saturating_add(self.jitter_source.jittered(pause)), ttl)
     }
 
     fn after_failure(&mut self, TimeLeft { now, end, ttl }: TimeLeft) -> Instant {

@@ -2,21 +2,8 @@
 
 use std::time::Duration;
 
+use super::RoundFailure;
 use crate::id::Instant;
-
-/// Why a round failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RoundFailure {
-    /// Somebody holds the lock.
-    Held {
-        /// The longest remaining TTL that a refusal named.
-        remaining: Option<Duration>,
-    },
-    /// Several clients have split the votes, and nobody holds the lock as far as is known.
-    Split,
-    /// Too few nodes answered.
-    Unreachable,
-}
 
 /// The pauses of one acquisition. All use full jitter, because waiters with a fixed pause stay in step and
 /// are about 7 times slower.
@@ -121,6 +108,20 @@ impl Backoff {
     fn longest_when_woken(&self) -> Duration {
         self.interval.min(MAX_PAUSE_WHEN_WOKEN)
     }
+}
+
+/// The pause before the `retry`-th repetition of a split round that took `round`.
+///
+/// Contenders keep their grants for about a round, so the pauses begin there. They double until some dozens of
+/// contenders have room.
+pub(super) fn pause_after_split(
+    retry: u32,
+    round: Duration,
+    node_timeout: Duration,
+    random: u64,
+) -> Duration {
+    let max = round.saturating_mul(32).min(node_timeout.saturating_mul(4)).max(MAX_SPLIT_PAUSE);
+    full_jitter(doubled(round.max(FIRST_SPLIT_PAUSE), retry).min(max), random)
 }
 
 /// `base`, doubled for every failure after the first.

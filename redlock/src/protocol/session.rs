@@ -1,33 +1,37 @@
 //! One owner token on the nodes, from its first request until every node is certain to hold nothing of it.
 //!
-//! It sends nothing itself. It says which requests are due, is told what came of each, and decides. Time comes in with every call.
+//! The session sends nothing itself. It names the requests that are due, records their replies, and decides.
+//! Methods that depend on the time take it as an argument.
 
 mod account;
+mod release;
+mod round;
 
 use std::time::Duration;
 
-use super::{Fencing, LostReason, NodeSet, Quorum, ReleaseOutcome, Vote, VoteTally};
+use super::{Fencing, LostReason, NodeSet, Quorum, Vote, VoteTally};
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
 pub(crate) use account::Leftover;
 use account::NodeAccount;
+pub(crate) use release::{ReleaseEvent, ReleaseReply, ReleaseState};
+use round::{Kind, Round};
 
 /// Every lock that is held has one, so that it is kept small.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LockSession {
     quorum: Quorum,
     on: Protections,
-    /// What may be left on each node.
+    /// The account of each node.
     nodes: Box<[NodeAccount]>,
-    /// Those that are not decided: one while it is acquired, none while it is just held.
+    /// Undecided rounds: one while it is acquired, none while it is just held.
     rounds: Vec<Round>,
     /// How many rounds were begun.
     begun: u32,
     valid_until: Instant,
     end: Option<End>,
-    /// Releases have begun.
-    is_closing: bool,
-    /// What nodes have said to releases, once somebody wants to know.
+    release: ReleaseState,
+    /// The replies to releases, once a caller waits for them.
     releases: Option<VoteTally>,
 }
 
@@ -35,7 +39,7 @@ pub(crate) struct LockSession {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RoundId(u32);
 
-/// What a round asks of the nodes.
+/// The times of a round.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RoundRequest {
     /// No node runs the request after this point.
@@ -55,7 +59,7 @@ pub(crate) enum NextRequest {
     Release { node: usize, unknown_until: Option<Instant> },
 }
 
-/// What a round came to.
+/// The result of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Conclusion {
     /// The lock is held until then; of an acquisition with the token that a quorum stores.
@@ -83,37 +87,38 @@ impl LockSession {
             begun: 0,
             valid_until: Instant::from_nanos(0),
             end: None,
-            is_closing: false,
+            release: ReleaseState::NotStarted,
             releases: None,
         }
     }
 
     /// Begins to acquire: every node is to be asked.
-    pub(crate) fn acquire(&mut self, ask: &RoundRequest, is_fenced: bool) -> RoundId {
-        self.nodes.iter_mut().for_each(|node| node.asked(ask.deadline, ask.keeps_for));
+    pub(crate) fn acquire(&mut self, times: &RoundRequest, is_fenced: bool) -> RoundId {
+        self.nodes.iter_mut().for_each(|node| node.asked(times.deadline, times.keeps_for));
         let fencing = is_fenced.then(|| Fencing::new(self.quorum));
-        self.begin(ask.valid_until, Kind::Acquire { fencing, raised: NodeSet::default() })
+        self.begin(times.valid_until, Kind::Acquire { fencing, raised: NodeSet::default() })
     }
 
     /// Begins to extend: every node is to be asked. The deadline is the end of the validity. `memories` are those that nodes have now.
     /// Returns the nodes that are to be given the key if nobody has it there.
     pub(crate) fn extend(
         &mut self,
-        ask: &RoundRequest,
+        times: &RoundRequest,
         memories: &[Option<Incarnation>],
     ) -> (RoundId, NodeSet) {
+        // A release that is on its way must not be followed by a new key.
+        let may_restore = self.on.restore() && !self.is_closing();
         let mut restored = NodeSet::default();
         for ((index, node), &memory) in self.nodes.iter_mut().enumerate().zip(memories) {
             let is_new = node.may_restore(memory) || !self.on.restore_new_only();
-            // A release that is on its way must not be followed by a new key.
-            if is_new && self.on.restore() && !self.is_closing {
+            if is_new && may_restore {
                 restored.insert(index);
-                node.asked(ask.deadline, ask.keeps_for);
+                node.asked(times.deadline, times.keeps_for);
             } else {
-                node.prolonged(ask.deadline, ask.keeps_for);
+                node.prolonged(times.deadline, times.keeps_for);
             }
         }
-        (self.begin(ask.valid_until, Kind::Extend { before: ask.deadline }), restored)
+        (self.begin(times.valid_until, Kind::Extend { before: times.deadline }), restored)
     }
 
     fn begin(&mut self, valid_until: Instant, kind: Kind) -> RoundId {
@@ -126,8 +131,8 @@ impl LockSession {
         id
     }
 
-    /// A request that may create a key has ended, whatever becomes of its round.
-    pub(crate) fn on_left(&mut self, node: usize, left: Leftover) {
+    /// Records the effect of a request that may create a key, whatever becomes of its round.
+    pub(crate) fn record_leftover(&mut self, node: usize, left: Leftover) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.answered(left);
         }
@@ -153,40 +158,13 @@ impl LockSession {
         self.rounds.iter_mut().find(|round| round.id == id)
     }
 
-    /// A release was answered: whether the owner had the name there, and whether nothing older can take effect any more. `None`: it
-    /// was not answered, or has failed.
-    pub(crate) fn on_release(&mut self, index: usize, answer: Option<(bool, bool)>) {
-        let Some(node) = self.nodes.get_mut(index) else { return };
-        let vote = match answer {
-            Some((was_held, settled)) => {
-                node.released(was_held, settled);
-                if was_held { Vote::Granted } else { Vote::NotGranted }
-            }
-            None => {
-                node.release_failed();
-                Vote::Unknown
-            }
-        };
-        if !self.on.release_unknown() {
-            node.forget_unknown();
-        }
-        if let Some(releases) = &mut self.releases {
-            releases.record(index, vote);
-        }
-    }
-
-    /// Some time has passed since releases brought nothing: they are due again.
-    pub(crate) fn on_time(&mut self) {
-        self.nodes.iter_mut().for_each(NodeAccount::end_pause);
-    }
-
-    /// What is to be sent now besides what a round begins with. It counts as sent.
+    /// The raises and releases to send now. They count as sent.
     pub(crate) fn next_requests(&mut self, now: Instant) -> Vec<NextRequest> {
         let mut due = Vec::new();
         for round in &mut self.rounds {
             round.raise(now, &self.on, &mut due);
         }
-        if self.is_closing {
+        if self.is_closing() {
             for (index, node) in self.nodes.iter_mut().enumerate().filter(|(_, node)| node.is_due(now)) {
                 due.push(NextRequest::Release { node: index, unknown_until: node.release() });
             }
@@ -200,7 +178,7 @@ impl LockSession {
         round.is_none_or(|round| round.conclusion(now, &self.on).is_some())
     }
 
-    /// What a round came to; `None`: it is not decided. The validity moves here, unless the lock has ended.
+    /// The result of a round; `None`: it is not decided. The validity moves here, unless the lock has ended.
     pub(crate) fn conclude(&mut self, id: RoundId, now: Instant) -> Option<Conclusion> {
         let Some(round) = self.rounds.iter().find(|round| round.id == id) else {
             return Some(Conclusion::Failed);
@@ -218,7 +196,7 @@ impl LockSession {
         Some(Conclusion::Held { valid_until: self.valid_until, token })
     }
 
-    /// Nobody waits for this round any more.
+    /// Drops a round that no caller waits for.
     pub(crate) fn forget(&mut self, id: RoundId) {
         self.rounds.retain(|round| round.id != id);
     }
@@ -240,47 +218,6 @@ impl LockSession {
         is_first
     }
 
-    /// Begins to release everywhere. From now on nothing is sent that could create a key.
-    pub(crate) fn close(&mut self) {
-        self.finish(End::Released);
-        self.is_closing = true;
-    }
-
-    /// The same for somebody who waits for what comes of it. Called again, it repeats what was not answered.
-    pub(crate) fn release(&mut self, now: Instant) {
-        self.close();
-        self.on_time();
-        let releases = self.releases.get_or_insert(VoteTally::new(self.quorum));
-        releases.forget_unknown();
-        // A node that is certain to hold nothing is not asked.
-        for (index, node) in self.nodes.iter().enumerate() {
-            if !node.is_due(now) && !node.is_being_released() {
-                releases.record(index, Vote::NotGranted);
-            }
-        }
-    }
-
-    /// What may be said of the release so far.
-    pub(crate) fn released(&self) -> ReleaseOutcome {
-        self.releases.as_ref().map_or(ReleaseOutcome::Pending, VoteTally::release_outcome)
-    }
-
-    /// What a node has said to the release.
-    pub(crate) fn release_vote(&self, node: usize) -> Option<Vote> {
-        self.releases.as_ref()?.vote(node)
-    }
-
-    /// Whether releases have begun.
-    #[cfg(test)]
-    pub(crate) fn is_closing(&self) -> bool {
-        self.is_closing
-    }
-
-    /// Whether releases have begun and every node is certain to hold nothing of this owner, or will be without anybody's doing.
-    pub(crate) fn is_settled(&self, now: Instant) -> bool {
-        self.is_closing && self.nodes.iter().all(|node| node.is_settled(now))
-    }
-
     /// Forgets what is still awaited: what a client without that safeguard does.
     pub(crate) fn forget_awaited(&mut self) {
         self.nodes.iter_mut().for_each(NodeAccount::forget_awaited);
@@ -297,7 +234,7 @@ impl LockSession {
         })
     }
 
-    /// All that makes a difference of one node, which has this memory now, until releases begin.
+    /// Hashes one node's state for symmetry reduction. Valid only before release.
     pub(crate) fn hash_node(
         &self,
         index: usize,
@@ -312,92 +249,6 @@ impl LockSession {
             if let Kind::Acquire { fencing: Some(fencing), raised } = &round.kind {
                 (fencing.stored(index), raised.contains(index)).hash(into);
             }
-        }
-    }
-}
-
-/// A round of votes that is under way.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Round {
-    id: RoundId,
-    votes: VoteTally,
-    /// The validity that a quorum gives.
-    valid_until: Instant,
-    /// Requests without an answer.
-    open: usize,
-    kind: Kind,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Kind {
-    Acquire {
-        fencing: Option<Fencing>,
-        /// The nodes that were asked to raise their counters.
-        raised: NodeSet,
-    },
-    Extend {
-        /// The end of the validity that is prolonged: a quorum that comes later is none.
-        before: Instant,
-    },
-}
-
-impl Round {
-    /// A request was answered.
-    fn note(&mut self, node: usize, counter: Option<u64>) {
-        self.open = self.open.saturating_sub(1);
-        if let (Kind::Acquire { fencing: Some(fencing), .. }, Some(counter)) = (&mut self.kind, counter) {
-            fencing.record(node, counter);
-        }
-    }
-
-    /// Asks every node to raise its counter that granted and stores less than the token.
-    fn raise(&mut self, now: Instant, on: &Protections, due: &mut Vec<NextRequest>) {
-        if !self.votes.has_quorum() || self.is_late(now, on) || self.token(on).is_some() {
-            return;
-        }
-        let Kind::Acquire { fencing: Some(fencing), raised } = &mut self.kind else { return };
-        for (node, to) in fencing.behind().filter(|&(node, _)| raised.insert(node)) {
-            self.open += 1;
-            due.push(NextRequest::Raise { node, round: self.id, to, deadline: self.valid_until });
-        }
-    }
-
-    fn conclusion(&self, now: Instant, on: &Protections) -> Option<Conclusion> {
-        let is_over = match &self.kind {
-            Kind::Extend { .. } if self.votes.is_lost() && on.lost_on_majority() => {
-                let is_taken = self.votes.is_taken();
-                return Some(Conclusion::Lost(if is_taken {
-                    LostReason::Superseded
-                } else {
-                    LostReason::Missing
-                }));
-            }
-            // One that cannot succeed any more is heard to its end: the silent nodes may say that the lock is lost.
-            Kind::Extend { .. } => false,
-            Kind::Acquire { .. } => self.votes.is_blocked(),
-        };
-        let has_quorum = self.votes.has_quorum();
-        match self.token(on) {
-            _ if is_over || (has_quorum && self.is_late(now, on)) => Some(Conclusion::Failed),
-            Some(token) if has_quorum => Some(Conclusion::Held { valid_until: self.valid_until, token }),
-            _ => (self.open == 0).then_some(Conclusion::Failed),
-        }
-    }
-
-    /// Whether a quorum comes too late now. Reading the clock again when it is there covers whatever delayed us meanwhile.
-    fn is_late(&self, now: Instant, on: &Protections) -> bool {
-        match self.kind {
-            Kind::Acquire { .. } => on.validity_check() && now >= self.valid_until,
-            Kind::Extend { before } if on.extend_in_time() => now >= self.valid_until.min(before),
-            Kind::Extend { .. } => now >= self.valid_until,
-        }
-    }
-
-    /// The token, if a quorum stores it; without fencing there is none to wait for.
-    fn token(&self, on: &Protections) -> Option<Option<u64>> {
-        match &self.kind {
-            Kind::Acquire { fencing: Some(fencing), .. } => fencing.settled(on.fence_quorum()).map(Some),
-            _ => Some(None),
         }
     }
 }

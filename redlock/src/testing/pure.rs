@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::id::Instant;
 use crate::protections::Protections;
-use crate::protocol::session::{Conclusion, Leftover, NextRequest, RoundId, RoundRequest};
+use crate::protocol::session::{Conclusion, Leftover, NextRequest, ReleaseReply, RoundId, RoundRequest};
 use crate::protocol::{LockSession, Quorum, ReleaseOutcome, Vote};
 
 const END: Instant = Instant::from_nanos(10_000_000_000);
@@ -38,16 +38,16 @@ pub fn settled_claim(quorum: Quorum) -> bool {
 
 /// A release that every node confirms.
 pub fn confirmed_release(quorum: Quorum) -> bool {
-    released(quorum).released() == ReleaseOutcome::Released
+    released(quorum).release_outcome() == ReleaseOutcome::Released
 }
 
 fn released(quorum: Quorum) -> LockSession {
     let (mut session, _) = asked(quorum);
-    (0..quorum.nodes()).for_each(|node| session.on_left(node, Leftover::Key(None)));
+    (0..quorum.nodes()).for_each(|node| session.record_leftover(node, Leftover::Key(None)));
     session.release(NOW);
     for due in session.next_requests(NOW) {
         if let NextRequest::Release { node, .. } = due {
-            session.on_release(node, Some((true, true)));
+            session.on_release(node, ReleaseReply::Done { was_held: true, settled: true });
         }
     }
     session

@@ -72,7 +72,7 @@ impl Session {
             Some(memory) => Leftover::Key(Some(Incarnation::new(memory))),
             None => Leftover::Unknown { until: at(deadline) },
         };
-        self.session.on_left(node, left);
+        self.session.record_leftover(node, left);
     }
 
     /// A node has granted in the round with this number, counted from 0. Its fencing counter has this value.

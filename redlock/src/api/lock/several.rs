@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
+use crate::id::Instant;
 
 mod sealed {
     pub trait Sealed {}
@@ -28,6 +29,32 @@ impl<L> Several for Vec<L> {
 }
 
 impl Lock {
+    /// Acquires several locks of one [`Locks`](crate::Locks) or one [`LockGroups`](crate::LockGroups), all or
+    /// nothing. A name that is given twice is acquired once.
+    ///
+    /// The locks are acquired in the order of their names, whatever order they are given in, so two callers
+    /// cannot deadlock. Locks that are held already are renewed while the next one is waited for. Limits
+    /// apply to each lock separately. If one is lost meanwhile, all are acquired again.
+    ///
+    /// To get one guard for each argument, in their order, use [`acquire_each`](Lock::acquire_each).
+    ///
+    /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
+    ///
+    /// # Errors
+    /// The first error of [`acquire`](Lock::acquire). The locks that were acquired before it are released in
+    /// the background.
+    pub async fn acquire_all(locks: impl IntoIterator<Item = Self>) -> Result<Vec<LockGuard>, AcquireError> {
+        let mut named = Vec::new();
+        for lock in locks {
+            named.push((lock.checked()?.1, lock));
+        }
+        named.sort_by(|(one, _), (other, _)| one.cmp(other));
+        named.dedup_by(|(later, _), (first, _)| later == first);
+        let ordered: Vec<&Self> = named.iter().map(|(_, lock)| lock).collect();
+        acquire_in_order(&ordered, |lock, now| (now, lock.wait_limit.map(|limit| now.saturating_add(limit))))
+            .await
+    }
+
     /// Acquires several locks, all or nothing. Returns the guards in the order of the arguments: an array for
     /// an array, a `Vec` for a `Vec`.
     ///
@@ -88,17 +115,29 @@ async fn acquire_each(locks: &[Lock]) -> Result<Vec<LockGuard>, AcquireError> {
         }
     }
     let Some(first) = locks.first() else { return Ok(Vec::new()) };
-    let started = first.core()?.driver.env.now();
+    let started = first.now()?;
     let limit = locks.iter().filter_map(|lock| lock.wait_limit).min();
-    let give_up_at = limit.map(|limit| started.saturating_add(limit));
+    let deadline = limit.map(|limit| started.saturating_add(limit));
+    let (places, ordered): (Vec<usize>, Vec<&Lock>) = order.into_values().unzip();
+    let guards = acquire_in_order(&ordered, |_, _| (started, deadline)).await?;
+    Ok(places.into_iter().zip(guards).collect::<BTreeMap<_, _>>().into_values().collect())
+}
+
+/// Acquires the locks one after the other, and starts over if one is lost meanwhile. `wait` returns the start and
+/// the deadline of the wait for a lock, given the current time.
+async fn acquire_in_order(
+    locks: &[&Lock],
+    wait: impl Fn(&Lock, Instant) -> (Instant, Option<Instant>),
+) -> Result<Vec<LockGuard>, AcquireError> {
     loop {
         let mut guards = Vec::with_capacity(locks.len());
-        for (place, lock) in order.values() {
-            guards.push((*place, lock.acquire_until(started, give_up_at).await?));
+        for lock in locks {
+            let (started, deadline) = wait(lock, lock.now()?);
+            guards.push(lock.acquire_until(started, deadline).await?);
         }
-        if guards.iter().all(|(_, guard)| guard.is_valid()) {
-            guards.sort_unstable_by_key(|(place, _)| *place);
-            return Ok(guards.into_iter().map(|(_, guard)| guard).collect());
+        if guards.iter().all(|guard| guard.is_valid()) {
+            LockGuard::deliver(&mut guards)?;
+            return Ok(guards);
         }
     }
 }

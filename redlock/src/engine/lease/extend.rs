@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::Lease;
-use super::requests::{Call, VoteRequest};
-use super::waiting::{Awaited, Waiter};
+use super::requests::VoteRequest;
+use super::subscription::{Subscription, Topic};
 use crate::engine::error::{ExtendError, renewal_end};
 use crate::engine::report::{NodeReport, Nodes};
 use crate::id::{FencingToken, Instant, Ttl};
@@ -55,18 +55,18 @@ impl Lease {
         let protections = &driver.protections;
         let memories: Vec<_> = driver.nodes().iter().map(|node| node.incarnation()).collect();
         let started = self.now();
-        let (round, waiter, request, restored) = {
+        let (round, subscription, request, restored) = {
             let mut inner = self.inner();
             let whole = inner.holder.ttl;
             let ttl = Ttl::new(whole.get() / part).unwrap_or(whole);
             let on_nodes = self.on_nodes(ttl);
             let deadline = inner.session.valid_until();
-            let ask = RoundRequest {
+            let times = RoundRequest {
                 deadline,
                 keeps_for: driver.keeps_for(on_nodes),
                 valid_until: driver.drift.valid_until(started, ttl, protections.drift_allowance()),
             };
-            let (round, restored) = inner.session.extend(&ask, &memories);
+            let (round, restored) = inner.session.extend(&times, &memories);
             let mut request = ExtendRequest::new(self.name.clone(), self.owner, on_nodes, deadline);
             // The tokens of the span belong to this lease up to the last, whoever has it.
             let token = if protections.fence_top() { inner.holder.top } else { inner.holder.token };
@@ -76,18 +76,18 @@ impl Lease {
             request.fence =
                 raise.map(|(token, retention)| Raise::new(token.get(), retention.saturating_add(beyond)));
             request.description = inner.holder.info.description();
-            (round, Waiter::new(self, &mut inner, Awaited::Round(round)), request, restored)
+            (round, Subscription::new(self, &mut inner, Topic::Extend(round)), request, restored)
         };
         let give_up_at = started.saturating_add(self.node_timeout).min(request.deadline);
-        self.send((0..driver.nodes().len()).map(|node| {
+        for node in 0..driver.nodes().len() {
             let mut request = request.clone();
             request.restore = restored.contains(node);
             let creates_until = request.restore.then_some(request.deadline);
             let asked = VoteRequest { round, creates_until, is_extension: true };
-            Call { node, request: NodeRequest::Extend(request, self.vote_to(node, asked)), give_up_at }
-        }));
+            driver.submit(node, NodeRequest::Extend(request, self.vote_callback(node, asked)), give_up_at);
+        }
 
-        let (conclusion, said) = waiter.concluded(round).await;
+        let (conclusion, replies) = subscription.concluded(round).await;
         match conclusion {
             Conclusion::Held { valid_until, .. } => {
                 self.prolonged();
@@ -99,7 +99,7 @@ impl Lease {
                 Err(ExtendError::Lost(reason))
             }
             Conclusion::Failed => {
-                let nodes = driver.report(said.votes(driver.nodes().len()));
+                let nodes = driver.report(replies.votes(driver.nodes().len()));
                 self.failed(&nodes);
                 self.state().held()?;
                 Err(ExtendError::Failed { name: self.name.clone(), nodes })

@@ -1,4 +1,4 @@
-//! Who has a lease now, on what terms, and how it goes from one holder of this process to the next.
+//! The current holder of a lease, and the hand-over to the next one in this process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,29 +14,29 @@ const LONGEST: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(super) struct CurrentHolder {
-    /// What renewals ask for.
+    /// The TTL of renewals.
     pub(super) ttl: Ttl,
     /// The last token of its span, which a quorum stores.
     pub(super) top: Option<FencingToken>,
-    /// The token of the hold that has it now.
+    /// The token of the current hold.
     pub(super) token: Option<FencingToken>,
     /// When the nodes have granted it.
     began: Instant,
     /// How long a quorum took to do so.
     took: Duration,
-    /// When the hold that has it now has begun.
+    /// When the current hold has begun.
     pub(super) acquired_at: Instant,
     /// No renewal is started after this point.
     renew_until: Option<Instant>,
-    /// What the hold that has it now says of itself; nodes are told with the next extension.
+    /// Metadata of the current holder. Sent with the next renewal.
     pub(super) info: HolderInfo,
     /// How many more holds may follow; `None`: it is never handed over.
     left: Option<u32>,
-    /// When the validity ended, as things stood, for each hold that has handed it over. The hold that has it now is the next.
+    /// When the validity ended, as things stood, for each hold that has handed it over. The current hold is the next.
     pub(super) former: Vec<Instant>,
 }
 
-/// What came of an attempt to hand over.
+/// The result of an attempt to hand over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HandoverResult {
     /// The hold has ended; the lease waits for the next.
@@ -93,7 +93,7 @@ impl CurrentHolder {
         is_stored
     }
 
-    /// The number of the hold that has it now.
+    /// The number of the current hold.
     pub(super) fn number(&self) -> usize {
         self.former.len()
     }
@@ -127,10 +127,24 @@ impl Lease {
         self.inner().holder.is_past_renew_limit(self.now())
     }
 
-    /// The hold that has it now.
+    /// The current hold.
     pub(crate) fn hold(self: &Arc<Self>) -> Hold {
         let inner = self.inner();
         self.hold_of(&inner)
+    }
+
+    /// The first hold of a lease that was just granted. `None` if its caller was polled so late that less than half
+    /// of the TTL is left: the lease then waits for [`Lease::begin`], like one that was handed over.
+    pub(crate) fn first_hold(self: &Arc<Self>) -> Option<Hold> {
+        let mut inner = self.inner();
+        let holder = &mut inner.holder;
+        // A round may take a whole node timeout without any fault of the caller.
+        let is_stale = holder.took > (holder.ttl.get() / 2).max(self.node_timeout);
+        if is_stale && self.driver.protections.validity_check() {
+            holder.renew_until = Some(holder.began.saturating_add(holder.ttl.get()));
+            return None;
+        }
+        Some(self.hold_of(&inner))
     }
 
     fn hold_of(self: &Arc<Self>, inner: &Inner) -> Hold {

@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use super::quorum;
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
-use crate::protocol::session::{Conclusion, End, Leftover, NextRequest, RoundId, RoundRequest};
+use crate::protocol::session::{Conclusion, End, Leftover, NextRequest, ReleaseReply, RoundId, RoundRequest};
 use crate::protocol::{LockSession, LostReason, Quorum, Vote};
 
 fn at(millis: u64) -> Instant {
@@ -197,7 +197,7 @@ impl World {
 
     fn send_due(&mut self, repeats: bool) {
         if repeats {
-            self.session.on_time();
+            self.session.retry_releases();
         }
         for due in self.session.next_requests(at(self.now)) {
             let NextRequest::Release { node: 0, unknown_until } = due else { panic!("{due:?}") };
@@ -254,10 +254,10 @@ impl World {
             return;
         }
         match answer {
-            Answer::Acquire(left) => self.session.on_left(0, left),
+            Answer::Acquire(left) => self.session.record_leftover(0, left),
             Answer::Release { was_held, settled } => {
                 self.found |= was_held;
-                self.session.on_release(0, Some((was_held, settled)));
+                self.session.on_release(0, ReleaseReply::Done { was_held, settled });
             }
         }
     }
@@ -265,9 +265,9 @@ impl World {
     fn give_up(&mut self, id: Id) {
         match self.awaited.remove(&id) {
             Some(Awaited::Acquire { deadline }) => {
-                self.session.on_left(0, Leftover::Unknown { until: at(deadline) });
+                self.session.record_leftover(0, Leftover::Unknown { until: at(deadline) });
             }
-            Some(Awaited::Release) => self.session.on_release(0, None),
+            Some(Awaited::Release) => self.session.on_release(0, ReleaseReply::Failed),
             None => {}
         }
     }
@@ -469,7 +469,7 @@ fn a_key_is_given_back_to_a_memory_that_never_had_it_and_to_no_other() {
     let is_restored = |left: Option<Leftover>, memory: Option<Incarnation>| {
         let mut session = LockSession::new(Quorum::majority(1).unwrap(), Protections::default());
         session.acquire(&ask, false);
-        left.into_iter().for_each(|left| session.on_left(0, left));
+        left.into_iter().for_each(|left| session.record_leftover(0, left));
         assert!(!session.is_settled(now));
         session.extend(&ask, &[memory]).1.contains(0)
     };
@@ -491,20 +491,20 @@ fn each_node_is_released_until_it_is_certain_to_hold_nothing() {
         &RoundRequest { deadline, keeps_for: Duration::from_secs(10), valid_until: at(9_000) },
         false,
     );
-    session.on_left(0, Leftover::Key(None));
-    session.on_left(1, Leftover::Nothing);
-    session.on_left(2, Leftover::Unknown { until: deadline });
+    session.record_leftover(0, Leftover::Key(None));
+    session.record_leftover(1, Leftover::Nothing);
+    session.record_leftover(2, Leftover::Unknown { until: deadline });
     assert_eq!(session.next_requests(now), [], "it is held");
     session.close();
     let unknown = NextRequest::Release { node: 2, unknown_until: Some(deadline) };
     assert_eq!(session.next_requests(now), [NextRequest::Release { node: 0, unknown_until: None }, unknown]);
     assert_eq!(session.next_requests(now), [], "one at a time");
-    session.on_release(0, Some((true, true)));
-    session.on_release(2, Some((false, false)));
+    session.on_release(0, ReleaseReply::Done { was_held: true, settled: true });
+    session.on_release(2, ReleaseReply::Done { was_held: false, settled: false });
     assert!(!session.is_settled(now), "the last one may still be run");
     assert_eq!(session.next_requests(now), [], "it waits a while");
-    session.on_time();
+    session.retry_releases();
     assert_eq!(session.next_requests(now), [unknown]);
-    session.on_release(2, Some((false, true)));
+    session.on_release(2, ReleaseReply::Done { was_held: false, settled: true });
     assert!(session.is_settled(now));
 }

@@ -110,6 +110,11 @@ impl NodeAccount {
         self.keys + self.unknown > 0 || (self.awaited > 0 && !self.is_consumed && !self.is_followed)
     }
 
+    /// Whether a reply is outstanding that can change the account.
+    pub(super) fn awaits_reply(&self) -> bool {
+        self.awaited > 0 || self.is_being_released()
+    }
+
     pub(super) fn is_being_released(&self) -> bool {
         self.releasing.is_some()
     }

@@ -5,7 +5,9 @@
 mod answers;
 mod handoff;
 mod holding;
+mod interrupted;
 mod least_time;
+mod races;
 mod revoking;
 mod semaphore;
 mod several;

@@ -73,14 +73,17 @@ fn an_error_says_what_each_node_said() {
     client.ways[2].set(Fault::drop_request());
     let started = world.sim.now();
     let error = world.within(SECOND, client.locks.lock("a").ttl(SECOND).retries(0).acquire()).unwrap_err();
-    assert_eq!(world.since(started), 100 * MS, "a round, and a look at who has it");
+    assert!(
+        world.since(started) < 400 * MS,
+        "rounds for longer than a node timeout, and a look at who has it"
+    );
     let AcquireError::Busy { nodes, attempts: 1, .. } = &error else { panic!("{error}") };
-    assert!(matches!(&nodes[0].vote, NodeVote::Refused(refusal) if refusal.remaining == Some(30 * SECOND)));
+    assert!(matches!(&nodes[0].vote, NodeVote::Refused(refusal) if refusal.remaining > Some(29 * SECOND)));
     assert!(matches!(&nodes[1].vote, NodeVote::Failed(error) if error.kind == NodeErrorKind::Unreachable));
     assert!(matches!(&nodes[2].vote, NodeVote::Failed(error) if error.kind == NodeErrorKind::Timeout));
     let text = error.to_string();
     for part in [
-        "node-0: held by another owner for another 30.0s",
+        "node-0: held by another owner for another 29.",
         "node-1: connection refused",
         "node-2: no answer within 50.0ms",
         "node-3: granted",

@@ -1,0 +1,129 @@
+//! Validates the options of a lock, and passes them to the engine.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Lock;
+use super::failure::{explain, is_outage};
+use crate::api::error::AcquireError;
+use crate::api::guard::LockGuard;
+use crate::engine::acquisition::{Acquired, Acquisition, NotAcquired, Request};
+use crate::engine::core::Core;
+use crate::engine::holder::HolderInfo;
+use crate::engine::lease::HoldOptions;
+use crate::engine::queue::{LockKind, QueueKey};
+use crate::id::{Instant, LockName, Ttl, slot};
+use crate::telemetry::Outcome;
+
+impl Lock {
+    /// Waits until the lock is held, in both groups if it belongs to two. The guard is not delivered yet.
+    pub(super) async fn acquire_until(
+        &self,
+        started: Instant,
+        deadline: Option<Instant>,
+    ) -> Result<LockGuard, AcquireError> {
+        match &self.second {
+            None => self.acquire_here(started, deadline).await,
+            Some(second) => Box::pin(self.acquire_both(second, started, deadline)).await,
+        }
+    }
+
+    /// Waits until the lock is held on the nodes of this `Locks`.
+    pub(super) async fn acquire_here(
+        &self,
+        started: Instant,
+        deadline: Option<Instant>,
+    ) -> Result<LockGuard, AcquireError> {
+        let mut acquisition = self.acquisition(started, deadline, self.max_retries)?;
+        match acquisition.run().await {
+            Ok(acquired) => Ok(guard(&mut acquisition, acquired)),
+            Err(reason) => Err(Box::pin(explain(&mut acquisition, reason)).await),
+        }
+    }
+
+    /// Makes one attempt on the nodes of this `Locks`.
+    pub(super) async fn try_here(&self) -> Result<Option<LockGuard>, AcquireError> {
+        let mut acquisition = self.acquisition(self.now()?, None, Some(0))?;
+        match acquisition.run().await {
+            Ok(acquired) => Ok(Some(guard(&mut acquisition, acquired))),
+            Err(NotAcquired::GaveUp) if !is_outage(&acquisition) => {
+                acquisition.span.end(Outcome::Busy);
+                Ok(None)
+            }
+            Err(reason) => Err(Box::pin(explain(&mut acquisition, reason)).await),
+        }
+    }
+
+    fn acquisition(
+        &self,
+        started: Instant,
+        deadline: Option<Instant>,
+        max_retries: Option<u32>,
+    ) -> Result<Acquisition<'_>, AcquireError> {
+        let (core, name, ttl) = self.checked()?;
+        let permits = match self.kind {
+            LockKind::Exclusive => Vec::new(),
+            LockKind::Semaphore { permits } => {
+                (0..permits).map(|slot| slot::name(&name, slot)).collect::<Result<_, _>>()?
+            }
+        };
+        let key = QueueKey { name, kind: self.kind };
+        let options = self.hold_options(core, ttl);
+        Ok(Acquisition::new(core, Request { key, permits, options, started, deadline, max_retries }))
+    }
+
+    fn hold_options(&self, core: &Core, ttl: Ttl) -> HoldOptions {
+        let settings = &core.settings;
+        let takeover_delay =
+            if core.driver.protections.takeover_delay() { self.takeover_delay } else { Duration::ZERO };
+        let (ttl, surplus) = settings.split_ttl(ttl);
+        HoldOptions {
+            ttl,
+            node_timeout: settings.node_timeout(ttl),
+            takeover_delay: takeover_delay.saturating_add(surplus),
+            at_least: self.at_least,
+            renew_limit: self.renew_limit,
+            fencing: settings.fencing,
+            // A hand-over would let the next holder in before the minimum hold time has passed.
+            handoff: core.handoff(self.handoff).filter(|_| self.at_least.is_none()),
+            info: HolderInfo::new(core.by.clone(), self.description.clone()),
+        }
+    }
+
+    pub(super) fn now(&self) -> Result<Instant, AcquireError> {
+        Ok(self.core.as_ref().ok_or(AcquireError::NoDefault)?.driver.env.now())
+    }
+
+    pub(super) fn checked(&self) -> Result<(&Arc<Core>, LockName, Ttl), AcquireError> {
+        let core = self.core.as_ref().ok_or(AcquireError::NoDefault)?;
+        if core.driver.was_left_by_fork() {
+            return Err(AcquireError::Forked);
+        }
+        let name = self.name.clone()?;
+        let ttl = Ttl::new(self.ttl)?;
+        let max = core.settings.max_ttl.get();
+        let on_nodes = self.ttl.saturating_add(self.takeover_delay);
+        if on_nodes > max {
+            return Err(AcquireError::TtlAboveMax { ttl: on_nodes, max });
+        }
+        if let Some(time) = self.at_least {
+            if time > max {
+                return Err(AcquireError::LeastTimeAboveMax { time, max });
+            }
+            if let Some(node) = core.driver.nodes().iter().find(|node| !node.abilities().outlives_holder) {
+                return Err(AcquireError::EndsWithHolder { node: node.address().into() });
+            }
+        }
+        if let LockKind::Semaphore { permits } = self.kind
+            && !(1..=slot::MOST).contains(&permits)
+        {
+            return Err(AcquireError::InvalidPermits { permits });
+        }
+        Ok((core, name, ttl))
+    }
+}
+
+fn guard(acquisition: &mut Acquisition<'_>, Acquired { guard, hold }: Acquired) -> LockGuard {
+    acquisition.span.acquired(hold.token());
+    LockGuard::new(guard, hold)
+}

@@ -1,0 +1,262 @@
+//! Runs one acquisition: carries out the steps that [`Waiter`] decides.
+
+mod local;
+mod pauses;
+mod request;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::engine::core::Core;
+use crate::engine::deadline::before;
+use crate::engine::driver::Watching;
+use crate::engine::lease::{Hold, Lease, RoundError, RoundOutcome};
+use crate::engine::lease_guard::LeaseGuard;
+use crate::engine::look::LockView;
+use crate::engine::queue::QueueTicket;
+use crate::engine::report::readiness_of;
+use crate::env::{Env, RandomError, fresh_owner, jitter};
+use crate::id::{Instant, OwnerToken};
+use crate::node::OwnerId;
+use crate::protocol::{FailedRound, RoundFailure, SlotState, Step, WaitPolicy, Waiter};
+use crate::telemetry::{AcquisitionSpan, events};
+pub(crate) use request::Request;
+
+/// A lease and its first hold, before the caller has them.
+pub(crate) struct Acquired {
+    pub(crate) guard: Box<LeaseGuard>,
+    pub(crate) hold: Hold,
+}
+
+/// The reason why an acquisition has ended without a lease.
+pub(crate) enum NotAcquired {
+    /// A limit was reached, or waiting cannot help. [`Acquisition::failure`] has the details.
+    GaveUp,
+    ShutDown,
+    NodeSetChanged {
+        ours: u64,
+        theirs: u64,
+    },
+    Random(RandomError),
+}
+
+/// The result of one step.
+enum Progress {
+    Next(Step),
+    Done(Acquired),
+}
+
+/// A period in which no quorum of nodes could grant.
+#[derive(Clone, Copy)]
+enum Outage {
+    None,
+    Since(Instant),
+    Reported,
+}
+
+/// All attempts of one acquisition.
+pub(crate) struct Acquisition<'a> {
+    pub(crate) core: &'a Arc<Core>,
+    pub(crate) request: Request,
+    pub(crate) span: AcquisitionSpan<'a>,
+    /// The latest failed round in which the nodes had time to reply. `None` if no node was asked.
+    pub(crate) failure: Option<RoundError>,
+    /// The owner token of the latest round.
+    pub(crate) last_owner: Option<OwnerToken>,
+    waiter: Waiter<OwnerId>,
+    /// The head of the local queue. An acquisition with a limit of retries has none.
+    head: Option<QueueTicket<'a>>,
+    /// One for each slot, from the first wait on.
+    watching: Vec<Watching>,
+    outage: Outage,
+    is_own_hold_reported: bool,
+}
+
+impl<'a> Acquisition<'a> {
+    pub(crate) fn new(core: &'a Arc<Core>, request: Request) -> Self {
+        let driver = &core.driver;
+        Self {
+            core,
+            span: AcquisitionSpan::begin(&driver.meters, &*driver.env, request.started, &request.key.name),
+            failure: None,
+            last_owner: None,
+            waiter: Waiter::new(WaitPolicy {
+                quorum: driver.quorum,
+                slots: request.names().len(),
+                max_retries: request.max_retries,
+                poll_interval: core.settings.acquire_interval,
+                node_timeout: request.options.node_timeout,
+            }),
+            head: None,
+            watching: Vec::new(),
+            outage: Outage::None,
+            is_own_hold_reported: false,
+            request,
+        }
+    }
+
+    /// Cancel safe: dropping the future and the acquisition releases all that was granted.
+    pub(crate) async fn run(&mut self) -> Result<Acquired, NotAcquired> {
+        let mut step = Step::Attempt;
+        let result = loop {
+            match self.carry_out(step).await {
+                Ok(Progress::Next(next)) => step = next,
+                Ok(Progress::Done(acquired)) => break Ok(acquired),
+                Err(reason) => break Err(reason),
+            }
+        };
+        // The next waiter need not wait for the diagnosis of a failure.
+        self.head = None;
+        self.watching.clear();
+        result
+    }
+
+    async fn carry_out(&mut self, step: Step) -> Result<Progress, NotAcquired> {
+        if self.core.is_closed() {
+            return Err(NotAcquired::ShutDown);
+        }
+        let core = self.core;
+        let deadline = self.request.deadline;
+        // Waits are boxed, so that they do not enlarge the future of every free lock.
+        let wait: futures::future::BoxFuture<'_, Step> = match step {
+            Step::GiveUp => return Err(NotAcquired::GaveUp),
+            Step::Round => return self.round().await,
+            Step::Attempt => return self.begin_attempt().await,
+            Step::Survey => Box::pin(self.find_slot()),
+            Step::Backoff { until } => Box::pin(self.back_off(until)),
+            Step::Reconnect => Box::pin(self.reconnect()),
+            Step::Sleep { until } => Box::pin(self.sleep(until)),
+            Step::Watch { poll_at } => Box::pin(self.watch(poll_at)),
+            Step::Stagger { until } => Box::pin(self.stagger(until)),
+        };
+        interruptible(core, deadline, wait).await.map(Progress::Next)
+    }
+
+    async fn begin_attempt(&mut self) -> Result<Progress, NotAcquired> {
+        let core = self.core;
+        // In the queue, a caller with a limit of retries could wait for ever behind callers without one.
+        if self.request.max_retries.is_none() {
+            let handed_over = interruptible(core, self.request.deadline, self.wait_for_turn());
+            if let Some(acquired) = handed_over.await? {
+                return Ok(Progress::Done(acquired));
+            }
+        }
+        if let Some((ours, theirs)) = core.driver.monitor.as_ref().and_then(|monitor| monitor.replaced()) {
+            return Err(NotAcquired::NodeSetChanged { ours, theirs });
+        }
+        let is_held_here = |slot: usize| core.queue.holder(&self.request.names()[slot]).is_some();
+        Ok(Progress::Next(self.waiter.begin_attempt(is_held_here, self.random())))
+    }
+
+    async fn round(&mut self) -> Result<Progress, NotAcquired> {
+        let core = self.core;
+        let owner = match self.last_owner {
+            Some(owner) if !core.driver.protections.fresh_owner() => owner,
+            _ => fresh_owner(self.env()).map_err(NotAcquired::Random)?,
+        };
+        self.last_owner = Some(owner);
+        self.span.round();
+        let Request { key, options, deadline, .. } = &self.request;
+        match Lease::acquire(core, &self.request.names()[self.slot()], owner, options, *deadline).await {
+            RoundOutcome::Granted(lease) => {
+                let guard = Box::new(LeaseGuard::new(Arc::clone(core), lease, key));
+                if let Some(hold) = guard.lease().first_hold() {
+                    return Ok(Progress::Done(Acquired { guard, hold }));
+                }
+                // The caller was not polled for much of the validity.
+                Ok(self.take(guard).await.map_or(Progress::Next(Step::Round), Progress::Done))
+            }
+            RoundOutcome::Failed(failure) => Ok(Progress::Next(self.on_failure(failure))),
+            RoundOutcome::ShutDown => Err(NotAcquired::ShutDown),
+        }
+    }
+
+    fn on_failure(&mut self, failure: RoundError) -> Step {
+        let round = FailedRound {
+            ballots: &failure.ballots(),
+            started: failure.started,
+            ended: self.env().now(),
+            is_permanent: failure.is_permanent(),
+        };
+        let step = self.waiter.on_failure(&round, self.random());
+        // A round that ran out of time says less about the nodes than the one before it.
+        let had_no_time = failure.cut_short && failure.cause == RoundFailure::Unreachable;
+        if !had_no_time || self.failure.is_none() {
+            self.report_outage(&failure, round.ended);
+            self.failure = Some(failure);
+        }
+        step
+    }
+
+    /// Logs the cause once, if nodes have kept the acquisition waiting for a TTL.
+    fn report_outage(&mut self, failure: &RoundError, now: Instant) {
+        self.outage = match self.outage {
+            _ if failure.cause != RoundFailure::Unreachable => Outage::None,
+            Outage::None => Outage::Since(now),
+            Outage::Since(since) if now.saturating_since(since) >= self.request.options.ttl.get() => {
+                if let Some(readiness) = readiness_of(&failure.nodes) {
+                    events::waits_for_nodes(&self.request.key.name, self.waited(), readiness);
+                }
+                Outage::Reported
+            }
+            unchanged => unchanged,
+        };
+    }
+
+    async fn find_slot(&mut self) -> Step {
+        let state = |view: &LockView| match view.holder() {
+            Some(_) => SlotState::Held,
+            None if view.is_free() => SlotState::Free,
+            None => SlotState::Unknown,
+        };
+        let states: Vec<SlotState> = self.survey().await.iter().map(state).collect();
+        self.waiter.on_survey(&states, self.env().now(), self.random())
+    }
+
+    fn survey(&self) -> impl Future<Output = Arc<[LockView]>> + use<> {
+        self.core.surveys.request(&self.request.key, self.request.names(), self.request.options.node_timeout)
+    }
+
+    /// Inspects every slot, to word an error. Returns no view if surveys are backed up.
+    pub(crate) fn diagnose(&self) -> impl Future<Output = Arc<[LockView]>> + use<'a> {
+        let env = self.env();
+        // A survey that is running may take one node timeout, and ours another.
+        let deadline = env.now().saturating_add(self.request.options.node_timeout.saturating_mul(2));
+        let survey = self.survey();
+        async move { before(env, Some(deadline), survey).await.unwrap_or_default() }
+    }
+
+    /// The slot that was asked for last.
+    pub(crate) fn slot(&self) -> usize {
+        self.waiter.slot()
+    }
+
+    pub(crate) fn attempts(&self) -> u32 {
+        self.waiter.attempts()
+    }
+
+    pub(crate) fn waited(&self) -> Duration {
+        self.env().now().saturating_since(self.request.started)
+    }
+
+    fn env(&self) -> &'a dyn Env {
+        &*self.core.driver.env
+    }
+
+    fn random(&self) -> u64 {
+        jitter(self.env())
+    }
+}
+
+/// Runs a wait until it completes, the deadline passes, or acquiring is stopped.
+async fn interruptible<T>(
+    core: &Core,
+    deadline: Option<Instant>,
+    wait: impl Future<Output = T>,
+) -> Result<T, NotAcquired> {
+    tokio::select! {
+        biased;
+        value = before(&*core.driver.env, deadline, wait) => value.ok_or(NotAcquired::GaveUp),
+        () = core.closed() => Err(NotAcquired::ShutDown),
+    }
+}

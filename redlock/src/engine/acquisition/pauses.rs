@@ -1,0 +1,72 @@
+//! The waits between rounds. Each method carries out the [`Step`] of its name, and returns the next one.
+
+use futures::future::{BoxFuture, select_all};
+
+use super::Acquisition;
+use crate::engine::deadline::before;
+use crate::engine::driver::Watching;
+use crate::engine::lease::RoundError;
+use crate::engine::queue::QueueTicket;
+use crate::id::Instant;
+use crate::protocol::Step;
+
+impl Acquisition<'_> {
+    pub(super) async fn back_off(&mut self, until: Instant) -> Step {
+        self.env().sleep_until(until).await;
+        let ballots = self.failure.as_ref().map(RoundError::latest_ballots).unwrap_or_default();
+        self.waiter.on_late_replies(&ballots, self.env().now(), self.random())
+    }
+
+    pub(super) async fn reconnect(&mut self) -> Step {
+        let Some(failure) = &self.failure else { return Step::GiveUp };
+        let has_connected = self.core.driver.await_connections(&failure.nodes, self.request.deadline).await;
+        if has_connected { Step::Round } else { Step::GiveUp }
+    }
+
+    pub(super) async fn sleep(&mut self, until: Instant) -> Step {
+        before(self.env(), Some(until), released_here(self.head.as_ref())).await;
+        Step::Attempt
+    }
+
+    pub(super) async fn watch(&mut self, poll_at: Instant) -> Step {
+        if self.watching.is_empty() {
+            self.watching =
+                self.request.names().iter().map(|name| Watching::new(&self.core.driver, name)).collect();
+        }
+        let random = self.random();
+        let free_slot = tokio::select! {
+            biased;
+            () = released_here(self.head.as_ref()) => None,
+            slot = until_one_is_free(&mut self.watching, random, poll_at) => slot,
+        };
+        free_slot.map_or(Step::Attempt, |slot| self.waiter.on_notified(slot, self.env().now(), self.random()))
+    }
+
+    pub(super) async fn stagger(&mut self, until: Instant) -> Step {
+        let was_released = before(self.env(), Some(until), released_here(self.head.as_ref())).await.is_some();
+        if was_released || self.watching[self.waiter.slot()].still_free().await {
+            return Step::Attempt;
+        }
+        self.waiter.on_taken(self.env().now(), self.random())
+    }
+}
+
+/// Returns a slot that may be free, or `None` when it is time to poll. The order is random, so that waiters choose
+/// different slots.
+async fn until_one_is_free(watching: &mut [Watching], random: u64, poll_at: Instant) -> Option<usize> {
+    let mut all: Vec<BoxFuture<'_, Option<usize>>> = Vec::with_capacity(watching.len());
+    for (slot, one) in watching.iter_mut().enumerate() {
+        all.push(Box::pin(async move { one.until_free(poll_at).await.then_some(slot) }));
+    }
+    let first = random.checked_rem(all.len() as u64)?;
+    all.rotate_left(first as usize);
+    select_all(all).await.0
+}
+
+/// Completes when the lock was released or handed over in this process.
+async fn released_here(head: Option<&QueueTicket<'_>>) {
+    match head {
+        Some(head) => head.changed().await,
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,87 @@
+//! Inspects the slots of a lock for acquisitions, with a bounded load on the nodes.
+//!
+//! A key has one survey at a time. All callers that arrive meanwhile share the next one, so no result is older
+//! than its request. Surveys run in the background, where no blocked caller holds up the others.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::sync::{Semaphore, oneshot};
+
+use crate::engine::driver::Driver;
+use crate::engine::look::{LockView, look};
+use crate::engine::queue::QueueKey;
+use crate::id::{LockName, slot};
+
+/// The most names that are inspected at a time. A renewal waits behind no more requests than these.
+const MAX_IN_FLIGHT: u32 = 2 * slot::MOST;
+
+#[derive(Debug)]
+pub(crate) struct Surveys {
+    driver: Arc<Driver>,
+    /// The callers of the next survey. A key is present while its task runs.
+    callers: Mutex<BTreeMap<QueueKey, Vec<Caller>>>,
+    in_flight: Semaphore,
+}
+
+#[derive(Debug)]
+struct Caller {
+    timeout: Duration,
+    reply: oneshot::Sender<Arc<[LockView]>>,
+}
+
+impl Surveys {
+    pub(crate) fn new(driver: &Arc<Driver>) -> Arc<Self> {
+        let in_flight = Semaphore::new(MAX_IN_FLIGHT as usize);
+        Arc::new(Self { driver: Arc::clone(driver), callers: Mutex::default(), in_flight })
+    }
+
+    fn callers(&self) -> MutexGuard<'_, BTreeMap<QueueKey, Vec<Caller>>> {
+        self.callers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a view of each of `names`, which are the slots of `key`.
+    pub(crate) fn request(
+        self: &Arc<Self>,
+        key: &QueueKey,
+        names: &[LockName],
+        timeout: Duration,
+    ) -> impl Future<Output = Arc<[LockView]>> + use<> {
+        let (reply, views) = oneshot::channel();
+        let mut callers = self.callers();
+        let entry = callers.entry(key.clone());
+        let is_idle = matches!(entry, Entry::Vacant(_));
+        entry.or_default().push(Caller { timeout, reply });
+        drop(callers);
+        if is_idle {
+            self.driver.env.spawn(Box::pin(Arc::clone(self).serve(key.clone(), names.to_vec())));
+        }
+        async move { views.await.unwrap_or_default() }
+    }
+
+    async fn serve(self: Arc<Self>, key: QueueKey, names: Vec<LockName>) {
+        loop {
+            let _permits =
+                self.in_flight.acquire_many(u32::try_from(names.len()).unwrap_or(MAX_IN_FLIGHT)).await;
+            let Some(mut callers) = self.take_callers(&key) else { return };
+            callers.retain(|caller| !caller.reply.is_closed());
+            let Some(timeout) = callers.iter().map(|caller| caller.timeout).min() else { continue };
+            let looks = names.iter().map(|name| look(&self.driver, name.clone(), timeout));
+            let views: Arc<[LockView]> = join_all(looks).await.into();
+            for caller in callers {
+                let _ = caller.reply.send(Arc::clone(&views));
+            }
+        }
+    }
+
+    /// Takes the callers of the next survey. Removes the key if there are none.
+    fn take_callers(&self, key: &QueueKey) -> Option<Vec<Caller>> {
+        let mut all = self.callers();
+        let callers = all.remove(key).filter(|callers| !callers.is_empty())?;
+        all.insert(key.clone(), Vec::new());
+        Some(callers)
+    }
+}

@@ -1,0 +1,88 @@
+//! Classifies a failed round of acquire: a holder, a split vote, or too few nodes.
+
+use std::time::Duration;
+
+use super::Quorum;
+
+/// One node's reply to an acquire. `O` identifies an owner.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ballot<O> {
+    Granted,
+    /// Another owner has the name. A node need not say which one, or for how long.
+    Held {
+        owner: Option<O>,
+        remaining: Option<Duration>,
+    },
+    /// No reply has arrived yet.
+    Pending,
+    /// The node failed, or would not have granted a free name either.
+    Unusable,
+}
+
+/// The cause of a failed round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RoundFailure {
+    /// Another owner has the lock on a quorum.
+    Held {
+        /// The time until a quorum of nodes is free without a renewal, if the refusals show it.
+        remaining: Option<Duration>,
+    },
+    /// No owner was seen on a quorum. Contenders have split the votes, or a holder is only partly visible.
+    Split,
+    /// Too few nodes can grant.
+    Unreachable,
+}
+
+/// Finds the cause of a failed round from the ballots of all nodes.
+pub(crate) fn classify_failure<O: Copy + Eq>(ballots: &[Ballot<O>], quorum: Quorum) -> RoundFailure {
+    if quorum.blocked_by(ballots.iter().filter(|&ballot| *ballot == Ballot::Unusable).count()) {
+        return RoundFailure::Unreachable;
+    }
+    let refusals = ballots.iter().filter_map(|ballot| match *ballot {
+        Ballot::Held { owner, remaining } => Some((owner, remaining)),
+        _ => None,
+    });
+    // Unnamed owners count as the holder, unless a grant shows that the name was free somewhere.
+    let counts_unnamed = !ballots.contains(&Ballot::Granted);
+    let votes_of = |candidate: Option<O>| {
+        let is_candidate =
+            |owner: Option<O>| if owner.is_some() { owner == candidate } else { counts_unnamed };
+        refusals.clone().filter(|&(owner, _)| is_candidate(owner)).count()
+    };
+    if refusals.clone().all(|(owner, _)| votes_of(owner) < quorum.size()) {
+        return RoundFailure::Split;
+    }
+    let mut remaining: Vec<Duration> = refusals.filter_map(|(_, remaining)| remaining).collect();
+    remaining.sort_unstable();
+    RoundFailure::Held { remaining: remaining.get(quorum.size() - 1).copied() }
+}
+
+/// Ballots from a text with one character for each node: `+` granted, `.` pending, `!` unusable, `?` an unnamed
+/// owner, or the letter of an owner.
+#[cfg(test)]
+pub(super) fn ballots(text: &str) -> Vec<Ballot<char>> {
+    let ballot = |node| match node {
+        '+' => Ballot::Granted,
+        '.' => Ballot::Pending,
+        '!' => Ballot::Unusable,
+        owner => Ballot::Held { owner: Some(owner).filter(|&owner| owner != '?'), remaining: None },
+    };
+    text.chars().map(ballot).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_one_owner_on_a_quorum_is_a_holder() {
+        let classify = |text: &str| classify_failure(&ballots(text), Quorum::majority(text.len()).unwrap());
+        for text in ["abc..", "aabbc", "+aab.", "+???.", "a!.", "aa..", "+++"] {
+            assert_eq!(classify(text), RoundFailure::Split, "{text}");
+        }
+        for text in ["aaabb", "++aaa", "a??..", "???..", "a"] {
+            assert_eq!(classify(text), RoundFailure::Held { remaining: None }, "{text}");
+        }
+        assert_eq!(classify("aa!!!"), RoundFailure::Unreachable);
+    }
+}

@@ -1,0 +1,127 @@
+//! The release of a session: repeated until every node is certain to hold nothing of its owner.
+
+use super::account::NodeAccount;
+use super::{End, LockSession};
+use crate::id::Instant;
+use crate::protocol::{ReleaseOutcome, Vote, VoteTally};
+
+/// The progress of a release. It only moves forward.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReleaseState {
+    NotStarted,
+    /// Replies drive the release.
+    InFlight,
+    /// A timer repeats the releases that failed.
+    Retrying,
+    /// Every node is certain to hold nothing.
+    Settled,
+}
+
+/// A change of the [`ReleaseState`] that the engine must act on. Each occurs at most once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReleaseEvent {
+    /// No reply is outstanding. Call [`LockSession::retry_releases`] periodically from now on.
+    Stalled,
+    Settled,
+}
+
+/// A node's reply to a release.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReleaseReply {
+    Done {
+        /// Whether the owner had the name there.
+        was_held: bool,
+        /// Whether requests that timed out can no longer take effect.
+        settled: bool,
+    },
+    /// An error or a timeout.
+    Failed,
+}
+
+impl LockSession {
+    /// Begins to release everywhere. From now on no request can create a key.
+    pub(crate) fn close(&mut self) {
+        self.finish(End::Released);
+        if !self.is_closing() {
+            self.release = ReleaseState::InFlight;
+        }
+    }
+
+    /// As [`close`](Self::close), for a caller that waits for the outcome. A second call repeats failed releases.
+    pub(crate) fn release(&mut self, now: Instant) {
+        self.close();
+        self.retry_releases();
+        let releases = self.releases.get_or_insert(VoteTally::new(self.quorum));
+        releases.forget_unknown();
+        // A node that is certain to hold nothing is not asked.
+        for (index, node) in self.nodes.iter().enumerate() {
+            if !node.is_due(now) && !node.is_being_released() {
+                releases.record(index, Vote::NotGranted);
+            }
+        }
+    }
+
+    pub(crate) fn on_release(&mut self, index: usize, reply: ReleaseReply) {
+        let Some(node) = self.nodes.get_mut(index) else { return };
+        let vote = match reply {
+            ReleaseReply::Done { was_held, settled } => {
+                node.released(was_held, settled);
+                if was_held { Vote::Granted } else { Vote::NotGranted }
+            }
+            ReleaseReply::Failed => {
+                node.release_failed();
+                Vote::Unknown
+            }
+        };
+        if !self.on.release_unknown() {
+            node.forget_unknown();
+        }
+        if let Some(releases) = &mut self.releases {
+            releases.record(index, vote);
+        }
+    }
+
+    /// Makes the releases due again that have not settled their node.
+    pub(crate) fn retry_releases(&mut self) {
+        self.nodes.iter_mut().for_each(NodeAccount::end_pause);
+    }
+
+    /// Moves the release to its next state. Call it after [`next_requests`](Self::next_requests).
+    pub(crate) fn advance_release(&mut self, now: Instant) -> Option<ReleaseEvent> {
+        match self.release {
+            ReleaseState::InFlight | ReleaseState::Retrying if self.is_settled(now) => {
+                self.release = ReleaseState::Settled;
+                Some(ReleaseEvent::Settled)
+            }
+            ReleaseState::InFlight if !self.nodes.iter().any(NodeAccount::awaits_reply) => {
+                self.release = ReleaseState::Retrying;
+                Some(ReleaseEvent::Stalled)
+            }
+            _ => None,
+        }
+    }
+
+    pub(crate) fn release_state(&self) -> ReleaseState {
+        self.release
+    }
+
+    /// The outcome for the caller of [`release`](Self::release), so far.
+    pub(crate) fn release_outcome(&self) -> ReleaseOutcome {
+        self.releases.as_ref().map_or(ReleaseOutcome::Pending, VoteTally::release_outcome)
+    }
+
+    /// One node's reply to [`release`](Self::release).
+    pub(crate) fn release_vote(&self, node: usize) -> Option<Vote> {
+        self.releases.as_ref()?.vote(node)
+    }
+
+    /// Whether the release has begun.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.release != ReleaseState::NotStarted
+    }
+
+    /// Whether the release has begun, and every node is certain to hold nothing of this owner.
+    pub(crate) fn is_settled(&self, now: Instant) -> bool {
+        self.is_closing() && self.nodes.iter().all(|node| node.is_settled(now))
+    }
+}

@@ -1,0 +1,99 @@
+//! Counts the votes of one round, and decides it.
+
+use super::{Conclusion, NextRequest, RoundId};
+use crate::id::Instant;
+use crate::protections::Protections;
+use crate::protocol::{Fencing, LostReason, NodeSet, VoteTally};
+
+/// A round of votes that is under way.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Round {
+    pub(super) id: RoundId,
+    pub(super) votes: VoteTally,
+    /// The validity that a quorum gives.
+    pub(super) valid_until: Instant,
+    /// Requests without an answer.
+    pub(super) open: usize,
+    pub(super) kind: Kind,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Kind {
+    Acquire {
+        fencing: Option<Fencing>,
+        /// The nodes that were asked to raise their counters.
+        raised: NodeSet,
+    },
+    Extend {
+        /// The end of the validity that is prolonged: a quorum that comes later is none.
+        before: Instant,
+    },
+}
+
+impl Round {
+    /// A request was answered.
+    pub(super) fn note(&mut self, node: usize, counter: Option<u64>) {
+        self.open = self.open.saturating_sub(1);
+        if let (Kind::Acquire { fencing: Some(fencing), .. }, Some(counter)) = (&mut self.kind, counter) {
+            fencing.record(node, counter);
+        }
+    }
+
+    /// Asks every node to raise its counter that granted and stores less than the token.
+    pub(super) fn raise(&mut self, now: Instant, on: &Protections, due: &mut Vec<NextRequest>) {
+        if !self.votes.has_quorum() || self.is_late(now, on) || !self.awaits_token(on) {
+            return;
+        }
+        let Kind::Acquire { fencing: Some(fencing), raised } = &mut self.kind else { return };
+        for (node, to) in fencing.behind().filter(|&(node, _)| raised.insert(node)) {
+            self.open += 1;
+            due.push(NextRequest::Raise { node, round: self.id, to, deadline: self.valid_until });
+        }
+    }
+
+    pub(super) fn conclusion(&self, now: Instant, on: &Protections) -> Option<Conclusion> {
+        let is_over = match &self.kind {
+            Kind::Extend { .. } if self.votes.is_lost() && on.lost_on_majority() => {
+                let is_taken = self.votes.is_taken();
+                return Some(Conclusion::Lost(if is_taken {
+                    LostReason::Superseded
+                } else {
+                    LostReason::Missing
+                }));
+            }
+            // One that cannot succeed any more is heard to its end: the silent nodes may say that the lock is lost.
+            Kind::Extend { .. } => false,
+            Kind::Acquire { .. } => self.votes.is_blocked(),
+        };
+        let has_quorum = self.votes.has_quorum();
+        if is_over || (has_quorum && self.is_late(now, on)) {
+            return Some(Conclusion::Failed);
+        }
+        if has_quorum && !self.awaits_token(on) {
+            return Some(Conclusion::Held { valid_until: self.valid_until, token: self.token(on) });
+        }
+        (self.open == 0).then_some(Conclusion::Failed)
+    }
+
+    /// Whether a quorum comes too late now. Reading the clock again when it is there covers whatever delayed us meanwhile.
+    fn is_late(&self, now: Instant, on: &Protections) -> bool {
+        match self.kind {
+            Kind::Acquire { .. } => on.validity_check() && now >= self.valid_until,
+            Kind::Extend { before } if on.extend_in_time() => now >= self.valid_until.min(before),
+            Kind::Extend { .. } => now >= self.valid_until,
+        }
+    }
+
+    /// Whether the round needs a fencing token that no quorum stores yet.
+    fn awaits_token(&self, on: &Protections) -> bool {
+        matches!(self.kind, Kind::Acquire { fencing: Some(_), .. }) && self.token(on).is_none()
+    }
+
+    /// The fencing token that a quorum stores.
+    fn token(&self, on: &Protections) -> Option<u64> {
+        match &self.kind {
+            Kind::Acquire { fencing: Some(fencing), .. } => fencing.settled(on.fence_quorum()),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! Decides the steps of one acquisition: when to ask the nodes, for which slot, and when to give up.
+//!
+//! An *attempt* is one or more rounds. It repeats a round to move to a free slot of a semaphore. The last attempt
+//! also repeats split rounds, because a free lock must not be reported as busy. A plain lock has one slot.
+//!
+//! The engine carries out each [`Step`], and passes the result to the method that the step names. It also ends
+//! every step at the caller's deadline.
+
+mod sightings;
+mod slots;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use super::backoff::pause_after_split;
+use super::{Backoff, Ballot, Quorum, RoundFailure, classify_failure};
+use crate::id::Instant;
+use sightings::Sightings;
+pub(crate) use slots::SlotState;
+use slots::Slots;
+
+/// The most split rounds that the last attempt repeats.
+const MAX_SPLIT_RETRIES: u32 = 16;
+
+/// The next action of an acquisition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// Wait for holders in this process, then call [`Waiter::begin_attempt`].
+    Attempt,
+    /// Ask the nodes for [`Waiter::slot`]. On failure call [`Waiter::on_failure`].
+    Round,
+    /// Inspect all slots, then call [`Waiter::on_survey`].
+    Survey,
+    /// Sleep, then call [`Waiter::on_late_replies`].
+    Backoff {
+        until: Instant,
+    },
+    /// Wait for nodes that are connecting, then make another round. Give up if none connects.
+    Reconnect,
+    /// Sleep, then begin an attempt.
+    Sleep {
+        until: Instant,
+    },
+    /// Watch all slots, and call [`Waiter::on_notified`] when one may be free. Begin an attempt at `poll_at` if
+    /// too few nodes can notify.
+    Watch {
+        poll_at: Instant,
+    },
+    /// Sleep, and begin an attempt if the slot is still free. Otherwise call [`Waiter::on_taken`].
+    Stagger {
+        until: Instant,
+    },
+    GiveUp,
+}
+
+/// The settings of one acquisition.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct WaitPolicy {
+    pub(crate) quorum: Quorum,
+    /// The number of permits; 1 for a plain lock.
+    pub(crate) slots: usize,
+    /// `None` for no limit.
+    pub(crate) max_retries: Option<u32>,
+    pub(crate) poll_interval: Duration,
+    pub(crate) node_timeout: Duration,
+}
+
+/// The facts of a failed round.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FailedRound<'a, O> {
+    pub(crate) ballots: &'a [Ballot<O>],
+    pub(crate) started: Instant,
+    pub(crate) ended: Instant,
+    /// Whether the cause needs an operator, such as a wrong password.
+    pub(crate) is_permanent: bool,
+}
+
+/// The state of one acquisition between its rounds. `O` identifies an owner.
+#[derive(Debug)]
+pub(crate) struct Waiter<O> {
+    policy: WaitPolicy,
+    backoff: Backoff,
+    slots: Slots,
+    sightings: Sightings<O>,
+    attempts: u32,
+    split_retries: u32,
+    /// Consecutive rounds that failed for a permanent cause.
+    permanent_failures: u32,
+    has_reconnected: bool,
+    /// The cause of the latest failed round in the current attempt.
+    failure: Option<RoundFailure>,
+    last_round: Duration,
+}
+
+impl<O: Copy + Eq> Waiter<O> {
+    pub(crate) fn new(policy: WaitPolicy) -> Self {
+        Self {
+            policy,
+            backoff: Backoff::new(policy.poll_interval),
+            slots: Slots::new(policy.slots),
+            sightings: Sightings::new(policy.quorum, policy.node_timeout),
+            attempts: 0,
+            split_retries: 0,
+            permanent_failures: 0,
+            has_reconnected: false,
+            failure: None,
+            last_round: Duration::ZERO,
+        }
+    }
+
+    /// The slot that the next round asks for.
+    pub(crate) fn slot(&self) -> usize {
+        self.slots.chosen()
+    }
+
+    pub(crate) fn attempts(&self) -> u32 {
+        self.attempts
+    }
+
+    /// Begins an attempt. The first one guesses a slot that this process does not hold.
+    pub(crate) fn begin_attempt(&mut self, is_held_here: impl Fn(usize) -> bool, random: u64) -> Step {
+        self.attempts = self.attempts.saturating_add(1);
+        let is_slot_stale = self.failure.take().is_some();
+        self.slots.begin_attempt();
+        if self.policy.slots == 1 {
+            return Step::Round;
+        }
+        if self.attempts == 1 {
+            self.slots.choose_any(|slot| !is_held_here(slot), random);
+        }
+        if is_slot_stale { Step::Survey } else { Step::Round }
+    }
+
+    pub(crate) fn on_failure(&mut self, round: &FailedRound<'_, O>, random: u64) -> Step {
+        let now = round.ended;
+        let failure = classify_failure(round.ballots, self.policy.quorum);
+        self.failure = Some(failure);
+        self.last_round = now.saturating_since(round.started);
+        self.permanent_failures = if round.is_permanent { self.permanent_failures + 1 } else { 0 };
+        match failure {
+            // A node that is being set up may refuse for a moment, so one failure is not enough.
+            _ if self.permanent_failures >= 2 => Step::GiveUp,
+            RoundFailure::Held { .. } => self.on_holder(now, random),
+            RoundFailure::Split if self.is_last_attempt() => self.resolve_split(round, random),
+            RoundFailure::Unreachable if self.is_last_attempt() && !self.has_reconnected => {
+                self.has_reconnected = true;
+                Step::Reconnect
+            }
+            RoundFailure::Split | RoundFailure::Unreachable => self.end_attempt(now, random),
+        }
+    }
+
+    fn resolve_split(&mut self, round: &FailedRound<'_, O>, random: u64) -> Step {
+        if self.sightings.show_holder(self.slot(), round) {
+            return self.on_holder(round.ended, random);
+        }
+        if self.split_retries == MAX_SPLIT_RETRIES {
+            return Step::GiveUp;
+        }
+        self.split_retries += 1;
+        let pause = pause_after_split(self.split_retries, self.last_round, self.policy.node_timeout, random);
+        Step::Backoff { until: round.ended.saturating_add(pause) }
+    }
+
+    /// Takes the ballots of the split round again. Replies that came after its decision may show a holder.
+    pub(crate) fn on_late_replies(&mut self, ballots: &[Ballot<O>], now: Instant, random: u64) -> Step {
+        match classify_failure(ballots, self.policy.quorum) {
+            RoundFailure::Held { .. } => self.on_holder(now, random),
+            _ if self.policy.slots > 1 => Step::Survey,
+            _ => Step::Round,
+        }
+    }
+
+    /// The chosen slot has a holder.
+    fn on_holder(&mut self, now: Instant, random: u64) -> Step {
+        self.slots.mark_taken();
+        if self.slots.has_untried() { Step::Survey } else { self.end_attempt(now, random) }
+    }
+
+    pub(crate) fn on_survey(&mut self, states: &[SlotState], now: Instant, random: u64) -> Step {
+        let has_candidate = self.slots.choose_in(states, SlotState::Free, random)
+            || (self.is_last_attempt() && self.slots.choose_in(states, SlotState::Unknown, random));
+        if has_candidate {
+            return Step::Round;
+        }
+        if self.failure.is_some() {
+            return self.end_attempt(now, random);
+        }
+        // Every attempt has a round, whose replies tell an outage from a holder.
+        self.slots.mark_all_taken();
+        Step::Round
+    }
+
+    fn end_attempt(&mut self, now: Instant, random: u64) -> Step {
+        let Some(failure) = self.failure.filter(|_| !self.is_last_attempt()) else { return Step::GiveUp };
+        let poll_at = now.saturating_add(self.backoff.pause(failure, random));
+        // A limited number of attempts must last as long as the interval says. Unreachable nodes do not notify.
+        if self.policy.max_retries.is_some() || failure == RoundFailure::Unreachable {
+            Step::Sleep { until: poll_at }
+        } else {
+            Step::Watch { poll_at }
+        }
+    }
+
+    /// A quorum of nodes has reported that this slot may be free.
+    pub(crate) fn on_notified(&mut self, slot: usize, now: Instant, random: u64) -> Step {
+        self.slots.choose(slot);
+        self.failure = None;
+        match self.backoff.pause_when_woken(now, self.last_round, random) {
+            Duration::ZERO => Step::Attempt,
+            pause => Step::Stagger { until: now.saturating_add(pause) },
+        }
+    }
+
+    /// Another client has taken the slot during [`Step::Stagger`].
+    pub(crate) fn on_taken(&mut self, now: Instant, random: u64) -> Step {
+        self.failure = Some(RoundFailure::Held { remaining: None });
+        Step::Watch { poll_at: now.saturating_add(self.backoff.taken_meanwhile(random)) }
+    }
+
+    fn is_last_attempt(&self) -> bool {
+        self.policy.max_retries.is_some_and(|retries| self.attempts > retries)
+    }
+}

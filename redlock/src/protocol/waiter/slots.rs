@@ -1,0 +1,71 @@
+//! Chooses the slot of a semaphore that a round asks for.
+//!
+//! Each round asks for one random free slot. Asking for all of them would split the votes.
+
+/// The result of inspecting one slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SlotState {
+    /// A quorum would grant it.
+    Free,
+    /// One owner has it on a quorum.
+    Held,
+    /// Contenders have a part of the nodes, or replies are missing.
+    Unknown,
+}
+
+const _: () = assert!(crate::id::slot::MOST <= u64::BITS);
+
+#[derive(Debug)]
+pub(super) struct Slots {
+    count: usize,
+    chosen: usize,
+    /// One bit for each slot on which the current attempt has met a holder.
+    taken: u64,
+}
+
+impl Slots {
+    pub(super) fn new(count: usize) -> Self {
+        Self { count, chosen: 0, taken: 0 }
+    }
+
+    pub(super) fn chosen(&self) -> usize {
+        self.chosen
+    }
+
+    pub(super) fn begin_attempt(&mut self) {
+        self.taken = 0;
+    }
+
+    pub(super) fn mark_taken(&mut self) {
+        self.taken |= 1 << self.chosen;
+    }
+
+    pub(super) fn mark_all_taken(&mut self) {
+        self.taken = u64::MAX;
+    }
+
+    pub(super) fn has_untried(&self) -> bool {
+        self.untried().next().is_some()
+    }
+
+    fn untried(&self) -> impl Iterator<Item = usize> {
+        (0..self.count).filter(|slot| self.taken & (1 << slot) == 0)
+    }
+
+    pub(super) fn choose(&mut self, slot: usize) {
+        self.chosen = slot;
+    }
+
+    /// Chooses a random untried slot that is in the `wanted` state. Returns whether there is one.
+    pub(super) fn choose_in(&mut self, states: &[SlotState], wanted: SlotState, random: u64) -> bool {
+        self.choose_any(|slot| states.get(slot) == Some(&wanted), random)
+    }
+
+    /// Chooses a random untried candidate. Returns whether there is one.
+    pub(super) fn choose_any(&mut self, is_candidate: impl Fn(usize) -> bool, random: u64) -> bool {
+        let candidates: Vec<usize> = self.untried().filter(|&slot| is_candidate(slot)).collect();
+        let Some(index) = random.checked_rem(candidates.len() as u64) else { return false };
+        self.chosen = candidates[index as usize];
+        true
+    }
+}

@@ -1,0 +1,80 @@
+use super::*;
+use crate::protocol::failure::ballots;
+
+const RANDOM: u64 = 0x9e37_79b9_7f4a_7c15;
+
+fn at(millis: u64) -> Instant {
+    Instant::from_nanos(millis * 1_000_000)
+}
+
+fn begin(nodes: usize, slots: usize, max_retries: Option<u32>) -> Waiter<char> {
+    let mut waiter = Waiter::new(WaitPolicy {
+        quorum: Quorum::majority(nodes).unwrap(),
+        slots,
+        max_retries,
+        poll_interval: Duration::from_millis(20),
+        node_timeout: Duration::from_millis(500),
+    });
+    assert_eq!(waiter.begin_attempt(|slot| slot > 0, RANDOM), Step::Round);
+    waiter
+}
+
+fn fail(waiter: &mut Waiter<char>, replies: &str, millis: u64) -> Step {
+    let ballots = ballots(replies);
+    let round =
+        FailedRound { ballots: &ballots, started: at(millis), ended: at(millis + 1), is_permanent: false };
+    waiter.on_failure(&round, RANDOM)
+}
+
+#[test]
+fn a_try_gives_up_at_once_on_a_holder() {
+    assert_eq!(fail(&mut begin(3, 1, Some(0)), "aa.", 0), Step::GiveUp);
+}
+
+#[test]
+fn a_try_repeats_a_bounded_number_of_split_rounds() {
+    let mut waiter = begin(3, 1, Some(0));
+    let steps = ('a'..='z').map(|owner| fail(&mut waiter, &format!("+{owner}!"), u64::from(owner) * 1_000));
+    assert_eq!(steps.take_while(|step| matches!(step, Step::Backoff { .. })).count(), 16);
+    assert_eq!(waiter.attempts(), 1);
+}
+
+#[test]
+fn an_owner_that_outlasts_the_node_timeout_is_a_holder() {
+    let mut waiter = begin(3, 1, Some(0));
+    for millis in [0, 500] {
+        assert!(matches!(fail(&mut waiter, "+a!", millis), Step::Backoff { .. }));
+    }
+    assert_eq!(fail(&mut waiter, "+a!", 502), Step::GiveUp);
+}
+
+#[test]
+fn a_leftover_on_a_minority_does_not_end_a_race() {
+    let mut waiter = begin(3, 1, Some(0));
+    fail(&mut waiter, "+ab", 0);
+    assert!(matches!(fail(&mut waiter, "+ac", 1_000), Step::Backoff { .. }));
+}
+
+#[test]
+fn a_late_reply_that_shows_a_holder_saves_the_next_round() {
+    let mut waiter = begin(4, 1, Some(0));
+    assert!(matches!(fail(&mut waiter, "aa..", 0), Step::Backoff { .. }));
+    assert_eq!(waiter.on_late_replies(&ballots("aaa."), at(2), RANDOM), Step::GiveUp);
+}
+
+#[test]
+fn a_try_asks_for_every_slot_without_a_known_holder() {
+    let mut waiter = begin(3, 4, Some(0));
+    let states = [SlotState::Held, SlotState::Unknown, SlotState::Free, SlotState::Held];
+    for (step, slot) in [(Step::Round, 2), (Step::Round, 1), (Step::GiveUp, 1)] {
+        assert_eq!(fail(&mut waiter, "aa.", 0), Step::Survey);
+        assert_eq!(waiter.on_survey(&states, at(2), RANDOM), step);
+        assert_eq!(waiter.slot(), slot);
+    }
+}
+
+#[test]
+fn a_try_waits_for_connections_once() {
+    let mut waiter = begin(3, 1, Some(0));
+    assert_eq!([0, 1].map(|millis| fail(&mut waiter, "+!!", millis)), [Step::Reconnect, Step::GiveUp]);
+}

@@ -1,0 +1,80 @@
+//! Clients that try a free lock at the same instant.
+
+use futures::future::join_all;
+use redlock::testing::faulty::{Fault, Op};
+
+use crate::world::{Client, HOUR, MS, SECOND, World};
+
+/// Clients that are each near one node, and 10 ms from the others. The last node may have a fault.
+fn zones(world: &World, clients: usize, last_node: Option<&Fault>) -> Vec<Client> {
+    let client = |index: usize| {
+        let client = world.client();
+        client.meets(&Fault::delay(10 * MS, 10 * MS));
+        client.ways[index % world.nodes.len()].set(Fault::delay(MS / 10, MS / 10));
+        if let Some(fault) = last_node {
+            client.ways.last().unwrap().set(fault.clone());
+        }
+        client
+    };
+    (0..clients).map(client).collect()
+}
+
+#[test]
+fn each_of_10_000_races_has_one_winner() {
+    for (nodes, clients, last_node, races) in [
+        (3, 3, None, 6_000),
+        (3, 3, Some(Fault::refuse()), 3_400),
+        (3, 3, Some(Fault::drop_request()), 100),
+        (4, 2, None, 450),
+        (5, 20, None, 50),
+    ] {
+        let world = World::new(nodes);
+        let clients = zones(&world, clients, last_node.as_ref());
+        for race in 0..races {
+            let tries = clients.iter().map(|client| client.locks.lock(race.to_string()).try_acquire());
+            let results = world.within(HOUR, join_all(tries));
+            let winners = results.into_iter().filter_map(Result::unwrap).count();
+            assert_eq!(winners, 1, "race {race} on {nodes} nodes with {last_node:?}");
+        }
+    }
+}
+
+#[test]
+fn a_race_for_a_semaphore_fills_it() {
+    for (clients, permits) in [(3, 3), (8, 3), (8, 16), (16, 16)] {
+        let world = World::new(3);
+        let clients = zones(&world, clients, Some(&Fault::refuse()));
+        for race in 0..20 {
+            let tries =
+                clients.iter().map(|client| client.locks.semaphore(race.to_string(), permits).try_acquire());
+            let winners = world.within(HOUR, join_all(tries)).into_iter().filter_map(Result::unwrap).count();
+            assert_eq!(winners, clients.len().min(permits as usize), "race {race} for {permits} permits");
+        }
+    }
+}
+
+#[test]
+fn a_race_without_retries_has_one_winner() {
+    let world = World::new(3);
+    let clients = zones(&world, 3, None);
+    let tries = clients.iter().map(|client| client.locks.lock("a").retries(0).acquire());
+    assert_eq!(world.within(HOUR, join_all(tries)).iter().flatten().count(), 1);
+}
+
+#[test]
+fn a_try_of_a_held_lock_takes_one_round() {
+    let world = World::new(3);
+    let _guard = world.acquire(&world.client(), "a", 10 * SECOND);
+    let client = &zones(&world, 1, None)[0];
+    assert!(world.within(21 * MS, client.locks.lock("a").try_acquire()).unwrap().is_none());
+    assert_eq!(client.arrivals(Op::Acquire).len(), 3);
+}
+
+#[test]
+fn a_holder_whose_node_is_down_is_busy_within_a_second() {
+    let world = World::new(3);
+    (1..3).for_each(|node| world.occupy(node, 30 * SECOND));
+    let client = world.client();
+    client.ways[2].set(Fault::refuse());
+    assert!(world.within(SECOND, client.locks.lock("a").try_acquire()).unwrap().is_none());
+}
