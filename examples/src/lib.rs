@@ -11,6 +11,7 @@
 //! Without the variable, an example starts its own servers on free ports, and stops them when it ends.
 
 pub mod due;
+pub mod fencing;
 
 use std::env;
 

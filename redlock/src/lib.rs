@@ -6,7 +6,7 @@
 //! ```no_run
 //! # #[cfg(feature = "redis")]
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! # async fn pay(_order: u32, _token: Option<redlock::FencingToken>) -> Result<(), std::io::Error> { Ok(()) }
+//! # async fn update_order(_order: u32, _token: Option<redlock::FencingToken>) -> Result<(), std::io::Error> { Ok(()) }
 //! use std::time::Duration;
 //!
 //! // Once per program. Three nodes tolerate one failure, five tolerate two.
@@ -15,9 +15,9 @@
 //!
 //! // The lock is renewed as long as the guard lives.
 //! let guard = locks.lock("orders/42").wait_at_most(Duration::from_secs(30)).acquire().await?;
-//! // Slow preparation comes first. Then, right before the step that must not happen twice:
+//! // Slow preparation comes first. Then, right before the step that needs the lock:
 //! if guard.is_valid() {
-//!     pay(42, guard.fencing_token()).await?;
+//!     update_order(42, guard.fencing_token()).await?;
 //! }
 //! // This waits for the release, but returns no error: the work is done anyway.
 //! guard.finish().await;
@@ -41,8 +41,8 @@
 //! * **A paused holder can write late.** A process can be paused (`SIGSTOP`, swapping, a virtual machine that is
 //!   moved) and lose its lock. When it continues, it may finish the write that it was about to make. Check
 //!   [`Held::is_valid`] right before a side effect to make this unlikely. Only the protected resource can rule
-//!   it out: pass it the [fencing token](Held::fencing_token), and let it refuse smaller tokens than it has
-//!   seen.
+//!   it out: send it the [fencing token](FencingToken) with every read and every write. It must store the
+//!   token each time, and refuse smaller ones. `docs/fencing.md` in the package has recipes.
 //! * **A node that lost its memory grants no new locks for [`LocksBuilder::max_ttl`].** It may have forgotten
 //!   a lock that is still held. If you switch off this [restart guard](LocksBuilder::restart_guard), run the
 //!   nodes with `appendonly yes` and `appendfsync always`, or keep a crashed node out for longer than the

@@ -1,24 +1,23 @@
 //! A resource that refuses late writes by former holders, which no lock can prevent.
 //!
-//! A process may be paused between the check of its lock and its write: by `SIGSTOP`, by swapping, or because its virtual machine is
-//! moved. Meanwhile somebody else gets the lock, and nothing in the paused process can notice. When it wakes, it writes. So every
-//! holder sends its fencing token with the write, and the resource refuses a token that is smaller than one it has seen.
+//! A process may be paused between its read and its write, and lose its lock meanwhile. So every holder
+//! sends its fencing token with each read and each write. The resource stores the token, and refuses smaller
+//! ones. `docs/fencing.md` has the same for PostgreSQL and Redis.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin fenced_resource
 //! ```
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::Context;
 use redlock::{FencingToken, Locks};
 use redlock_examples::Nodes;
+use redlock_examples::fencing::{self, StoreError};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let nodes = Nodes::find(5)?;
-    let account = Account::default();
+    let mut account = Account { balance: 100, token: None };
 
     // Two clients, as if in two processes: they share nothing but the nodes.
     let first = Locks::builder().nodes(nodes.urls()).build().await?;
@@ -26,68 +25,58 @@ async fn main() -> anyhow::Result<()> {
 
     // Without renewal, this client behaves like a paused process.
     let lock = first.lock("account:7").ttl(Duration::from_secs(1)).renew_at_most(Duration::from_millis(1));
-    let sleeper = lock.acquire().await?;
-    let token = sleeper.fencing_token().context("fencing is switched off")?;
-    anyhow::ensure!(sleeper.is_valid(), "the lock was lost at once");
-    println!("first: holds the lock with token {token}, looks at it, and stands still");
+    let paused = lock.acquire().await?;
+    let old_token = fencing::token(&paused)?;
+    let old_balance = account.read(old_token)?;
+    println!("first: reads {old_balance} with token {old_token}, and is paused");
 
     // This waits until the lock of the first holder has expired.
     let guard = second.lock("account:7").wait_at_most(Duration::from_secs(30)).acquire().await?;
-    let greater = guard.fencing_token().context("fencing is switched off")?;
-    println!("second: holds the lock with token {greater}");
-    account.write(greater, "paid by the second")?;
-    println!("second: has written");
+    let token = fencing::token(&guard)?;
+    let balance = account.read(token)?;
+    println!("second: reads {balance} with token {token}");
 
-    // The first holder goes on after its check, which was long ago.
-    println!("first: wakes, and writes with token {token}");
-    match account.write(token, "paid by the first") {
-        Ok(()) => anyhow::bail!("the late write got through"),
-        Err(refused) => println!("account: {refused}"),
+    // The second holder has not written yet. Only the token of its read keeps this write out.
+    println!("first: wakes, and adds 10");
+    match account.write(old_token, old_balance + 10) {
+        Ok(()) => anyhow::bail!("the late write was accepted"),
+        Err(error) => println!("first: {error}"),
     }
-    println!("account: {}", account.text());
+    account.write(token, balance + 20)?;
+    println!("second: adds 20; the balance is {}", account.read(token)?);
 
-    // Its next check finds the loss.
-    anyhow::ensure!(!sleeper.is_valid(), "two holders at once");
-    println!("first: looks again: its lock is lost");
-
-    guard.release().await?;
-    drop(sleeper);
+    guard.finish().await;
+    drop(paused);
     first.shutdown(Duration::from_secs(1)).await;
     second.shutdown(Duration::from_secs(1)).await;
     Ok(())
 }
 
-/// What the lock protects. In a database the check and the write are one statement:
-/// `UPDATE account SET text = $1, token = $2 WHERE id = 7 AND token <= $2`. The number of rows tells whether it was refused.
-#[derive(Default)]
-struct Account(Mutex<Row>);
-
-#[derive(Default)]
-struct Row {
-    /// The greatest token seen.
+/// The protected resource. In a real store, `read` and `write` must each be one atomic step.
+struct Account {
+    balance: i64,
+    /// The greatest token of any read or write.
     token: Option<FencingToken>,
-    text: String,
 }
 
 impl Account {
-    /// Refuses smaller tokens. A holder may write several times, so an equal one is accepted.
-    fn write(&self, token: FencingToken, text: &str) -> Result<(), Refused> {
-        let mut row = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(seen) = row.token.filter(|seen| *seen > token) {
-            return Err(Refused { token, seen });
-        }
-        *row = Row { token: Some(token), text: text.to_owned() };
+    fn read(&mut self, token: FencingToken) -> Result<i64, StoreError> {
+        self.fence(token)?;
+        Ok(self.balance)
+    }
+
+    fn write(&mut self, token: FencingToken, balance: i64) -> Result<(), StoreError> {
+        self.fence(token)?;
+        self.balance = balance;
         Ok(())
     }
 
-    fn text(&self) -> String {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).text.clone()
+    /// Accepts an equal token, because one holder sends several requests.
+    fn fence(&mut self, token: FencingToken) -> Result<(), StoreError> {
+        if self.token > Some(token) {
+            return Err(StoreError::StaleToken);
+        }
+        self.token = Some(token);
+        Ok(())
     }
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("refused token {token}: {seen} was here before")]
-struct Refused {
-    token: FencingToken,
-    seen: FencingToken,
 }

@@ -49,7 +49,7 @@ async fn lead(name: &str, term: Term) -> ControlFlow<()> {
         tokio::select! {
             reason = term.stop_requested() => break reason,
             _ = ticks.tick() => {
-                // The leader works here. It sends `term.epoch()` along with writes that a former leader must not make.
+                // The leader works here. It fences reads and writes by `term.epoch()`: see `fenced_postgres`.
             }
         }
     };

@@ -1,25 +1,34 @@
-//! Pays an invoice once, however many processes try at the same time.
+//! Rebuilds a cache in one process at a time. Start it twice at once, and the second one waits.
 
-use std::time::Duration;
+use std::{env, error::Error, process::ExitCode, time::Duration};
 
-use redlock::{FencingToken, Locks};
+use redlock::{Locks, backend::file::FileConfig};
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let nodes = std::env::var("REDLOCK_NODES")?;
-    let locks = Locks::builder().nodes(nodes.split(',')).build().await?;
+async fn main() -> ExitCode {
+    let Err(error) = run().await else { return ExitCode::SUCCESS };
+    eprintln!("error: {error:#}");
+    ExitCode::FAILURE
+}
 
-    // Waits up to 5 s for the lock, and renews it while `pay` runs. If the lock is lost, `pay` is cancelled.
-    let lock = locks.lock("invoice:42").wait_at_most(Duration::from_secs(5));
-    let receipt = lock.run(|held| pay(42, held.fencing_token())).await?;
-    println!("{receipt}");
+async fn run() -> Result<(), Box<dyn Error>> {
+    let locks = if let Ok(nodes) = env::var("REDLOCK_NODES") {
+        Locks::builder().nodes(nodes.split(',')).build().await?
+    } else {
+        let directory = env::temp_dir().join("redlock-quick-start");
+        println!("REDLOCK_NODES is not set: locking in {}, for this machine only", directory.display());
+        Locks::builder().file(FileConfig::new(directory)).build().await?
+    };
+
+    // Waits up to 10 s for the lock, renews it while the work runs, and cancels the work if it is lost.
+    locks.lock("cache").wait_at_most(Duration::from_secs(10)).run(|_held| rebuild_cache()).await?;
 
     locks.shutdown(Duration::from_secs(1)).await;
     Ok(())
 }
 
-/// A real one stores the token with the payment, and refuses a smaller token than it has stored. Without that, a process that is paused
-/// here can still pay after another one got the lock.
-async fn pay(invoice: u32, token: Option<FencingToken>) -> String {
-    format!("invoice {invoice} is paid with token {token:?}")
+async fn rebuild_cache() {
+    println!("holding the lock: rebuilding the cache");
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    println!("done");
 }

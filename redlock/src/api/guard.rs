@@ -47,8 +47,8 @@ impl Held {
         self.min_of(Hold::ttl)
     }
 
-    /// A number that is strictly greater for every later holder of this name. Pass it to the protected
-    /// resource, which must refuse smaller numbers than it has seen. `None` if fencing is switched off.
+    /// A number that is strictly greater for every later holder of this name. Send it with every read and
+    /// write of the protected resource, as [`FencingToken`] explains. `None` if fencing is switched off.
     pub fn fencing_token(&self) -> Option<FencingToken> {
         self.hold.token()
     }
@@ -80,7 +80,7 @@ impl Held {
     ///
     /// The answer can be outdated as soon as it is returned, because the process may be paused. If side
     /// effects must never overlap, pass the [fencing token](Held::fencing_token) to the protected resource
-    /// and let it check.
+    /// with every read and write.
     pub fn is_valid(&self) -> bool {
         matches!(self.state(), LockState::Held | LockState::Suspect { .. })
     }

@@ -7,8 +7,9 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use metrics_exporter_prometheus::PrometheusHandle;
 use redlock::Locks;
+use redlock_examples::fencing::redis::Accounts;
+use redlock_examples::fencing::{self, StoreError};
 
-use crate::accounts::{Accounts, StoreError};
 use crate::transfer::{LIMIT, Transfer, TransferError, key};
 
 #[derive(Clone)]
@@ -35,7 +36,7 @@ async fn transfer(
 }
 
 async fn balance(State(service): State<Service>, Path(id): Path<u32>) -> Result<String, TransferError> {
-    Ok(format!("{}\n", service.accounts.read(&key(id)).await?))
+    Ok(format!("{}\n", service.accounts.peek(&key(id)).await?))
 }
 
 /// Sets a balance, for experiments.
@@ -47,7 +48,7 @@ async fn open(
     let Ok(balance) = balance.trim().parse() else { return Ok(StatusCode::BAD_REQUEST) };
     let account = key(id);
     let guard = service.locks.lock(&account).wait_at_most(LIMIT).acquire().await?;
-    service.accounts.write(vec![(account, balance, guard.fencing_token())]).await?;
+    service.accounts.write(&[(&account, fencing::token(&guard)?, balance)]).await?;
     guard.finish().await;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -70,8 +71,8 @@ impl IntoResponse for TransferError {
             Self::SameAccount | Self::TooLow(_) => {
                 (StatusCode::UNPROCESSABLE_ENTITY, format!("{self}\n")).into_response()
             }
-            Self::Store(StoreError::Late(_)) => (StatusCode::CONFLICT, "try again\n").into_response(),
-            Self::Store(StoreError::Store(_)) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+            Self::Store(StoreError::StaleToken) => (StatusCode::CONFLICT, "try again\n").into_response(),
+            Self::Store(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
         };
         // Addresses of nodes are for the log only.
         eprintln!("{:#}", anyhow::Error::from(self));

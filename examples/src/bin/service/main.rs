@@ -10,7 +10,6 @@
 //!
 //! `REDLOCK_NODES` names the nodes of the locks, as for all examples. `ACCOUNTS` names the Redis with the accounts: `redis://HOST:PORT`.
 
-mod accounts;
 mod http;
 mod report;
 mod transfer;
@@ -22,10 +21,10 @@ use anyhow::Context;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use redlock::Locks;
 use redlock_examples::Nodes;
+use redlock_examples::fencing::redis::Accounts;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
-use accounts::Accounts;
 use http::Service;
 
 #[tokio::main]

@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use redlock::{Held, Locks};
-
-use crate::accounts::{Accounts, StoreError};
+use redlock_examples::fencing::redis::Accounts;
+use redlock_examples::fencing::{self, StoreError};
 
 /// The day of the latest report.
 const LATEST: &str = "report:latest";
@@ -29,11 +29,12 @@ pub(crate) async fn every_day(locks: &Locks, accounts: &Accounts) -> Infallible 
     }
 }
 
-/// Returns whether the report was due. The day is stored with a check of the fencing token, so that a late writer cannot set it back.
+/// Returns whether the report was due. The read is fenced too, so only one holder can record a day.
 async fn write(held: Held, accounts: &Accounts, today: i64) -> Result<bool, StoreError> {
-    if accounts.read(LATEST).await? >= today {
+    let token = fencing::token(&held)?;
+    if accounts.read(LATEST, token).await? >= today {
         return Ok(false);
     }
-    accounts.write(vec![(LATEST.to_owned(), today, held.fencing_token())]).await?;
+    accounts.write(&[(LATEST, token, today)]).await?;
     Ok(true)
 }

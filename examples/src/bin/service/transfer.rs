@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use redlock::{AcquireError, Lock, Locks};
-
-use crate::accounts::{Accounts, StoreError};
+use redlock_examples::fencing::redis::Accounts;
+use redlock_examples::fencing::{self, StoreError};
 
 /// How long a request may wait for both accounts.
 pub(crate) const LIMIT: Duration = Duration::from_secs(2);
@@ -18,7 +18,7 @@ pub(crate) struct Transfer {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TransferError {
-    #[error("the accounts are not to be had")]
+    #[error("the accounts cannot be locked")]
     Lock(#[from] AcquireError),
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -42,16 +42,18 @@ impl Transfer {
         // This takes the locks in one order for all clients, so two transfers never wait for each other.
         let lock = |key: &String| locks.lock(key).wait_at_most(LIMIT);
         let guards = Lock::acquire_each([lock(&from), lock(&to)]).await?;
+        let from_token = fencing::token(&guards[0])?;
+        let to_token = fencing::token(&guards[1])?;
 
+        // Each read stores its token. From then on, a late write of an earlier holder is refused.
         let amount = i64::from(self.amount);
-        let rest = accounts.read(&from).await? - amount;
+        let rest = accounts.read(&from, from_token).await? - amount;
         if rest < 0 {
             // Returning drops the guards, which releases the locks.
             return Err(TransferError::TooLow(rest + amount));
         }
-        let sum = accounts.read(&to).await? + amount;
-        let [from_token, to_token] = guards.each_ref().map(|guard| guard.fencing_token());
-        accounts.write(vec![(from, rest, from_token), (to, sum, to_token)]).await?;
+        let sum = accounts.read(&to, to_token).await? + amount;
+        accounts.write(&[(&from, from_token, rest), (&to, to_token, sum)]).await?;
 
         // `finish` returns no error: the money has moved, whether or not the release is confirmed.
         let [from, to] = guards;

@@ -119,8 +119,8 @@ impl Term {
     }
 
     /// The number of this term, which is strictly greater for every later leader of this name. It is the
-    /// [fencing token](Held::fencing_token) of the lock. Pass it to the protected resource, which must refuse
-    /// smaller numbers than it has seen.
+    /// [fencing token](Held::fencing_token) of the lock. Send it with every read and write of the protected
+    /// resource, as [`FencingToken`] explains.
     pub fn epoch(&self) -> FencingToken {
         self.epoch
     }

@@ -1,4 +1,3 @@
-
 use super::*;
 use crate::id::{FencingToken, OwnerToken};
 use crate::node::Description;

@@ -54,6 +54,23 @@ pub(super) fn java() -> Result<PathBuf, ServerError> {
     find(&["java"], INSTALL_JAVA)
 }
 
+const INSTALL_POSTGRES: &str = "`apt-get install postgresql`, `dnf install postgresql-server`, \
+                                `apk add postgresql` or `brew install postgresql`";
+
+/// The path of PostgreSQL's `initdb`. The server program is in the same directory.
+///
+/// # Errors
+/// [`ServerError::NotInstalled`] says what to install.
+pub(super) fn initdb() -> Result<PathBuf, ServerError> {
+    // Debian and Homebrew keep each version in a directory that is not on PATH.
+    let installed = ["/usr/lib/postgresql", "/opt/homebrew/opt", "/usr/local/opt"]
+        .into_iter()
+        .flat_map(|parent| Path::new(parent).read_dir().into_iter().flatten().flatten())
+        .map(|version| version.path().join("bin/initdb"))
+        .filter(|initdb| is_executable(initdb) && is_executable(&initdb.with_file_name("postgres")));
+    installed.max().map_or_else(|| find(&["initdb"], INSTALL_POSTGRES), Ok)
+}
+
 fn find(programs: &'static [&'static str], install: &'static str) -> Result<PathBuf, ServerError> {
     let path = env::var_os("PATH").unwrap_or_default();
     let directories: Vec<PathBuf> =

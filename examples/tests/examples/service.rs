@@ -1,10 +1,9 @@
 //! Runs instances of the service on the same servers.
 
-#![allow(clippy::unwrap_used, clippy::panic)] // Clippy's allowance for tests does not reach their helpers.
-
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
@@ -28,9 +27,13 @@ impl Stage {
     }
 
     fn start_instance(&self) -> Instance {
+        self.start_instance_on(&self.accounts.admin_url())
+    }
+
+    fn start_instance_on(&self, accounts: &str) -> Instance {
         let mut process = Command::new(env!("CARGO_BIN_EXE_service"))
             .env("REDLOCK_NODES", self.nodes.urls().join(","))
-            .env("ACCOUNTS", self.accounts.admin_url())
+            .env("ACCOUNTS", accounts)
             .env("LISTEN", "127.0.0.1:0")
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit())
@@ -86,10 +89,15 @@ impl Instance {
         assert_eq!(self.ask("PUT", &format!("/accounts/{account}"), &balance.to_string()).0, 204);
     }
 
+    fn signal(&self, signal: &str) {
+        assert!(
+            Command::new("kill").args([signal, &self.process.id().to_string()]).status().unwrap().success()
+        );
+    }
+
     /// Sends SIGTERM, waits for a successful end, and returns the rest of the output.
     fn stop(mut self) -> String {
-        let pid = self.process.id().to_string();
-        assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
+        self.signal("-TERM");
         let mut rest = String::new();
         self.output.read_to_string(&mut rest).unwrap();
         assert!(self.process.wait().unwrap().success(), "{rest}");
@@ -163,14 +171,66 @@ fn callers_learn_whether_an_account_is_busy_or_locks_are_down_and_when_to_come_b
     assert_eq!(instance.balance(1), 9);
 }
 
+/// A proxy for one connection to Redis, which holds back each write of an account.
+struct WriteGate {
+    url: String,
+    held: mpsc::Receiver<mpsc::Sender<()>>,
+}
+
+impl WriteGate {
+    fn start(server: &RedisServer) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("redis://{}", listener.local_addr().unwrap());
+        let mut server = TcpStream::connect(server.address()).unwrap();
+        let (report, held) = mpsc::channel();
+        thread::spawn(move || {
+            let (mut client, _) = listener.accept().unwrap();
+            let mut replies = server.try_clone().unwrap();
+            let mut to_client = client.try_clone().unwrap();
+            thread::spawn(move || std::io::copy(&mut replies, &mut to_client));
+            let mut buffer = [0; 8192];
+            while let Ok(length @ 1..) = client.read(&mut buffer) {
+                let request = String::from_utf8_lossy(&buffer[..length]);
+                let mut scripts = request.split("EVAL");
+                if scripts.any(|script| script.contains("'value', ARGV") && script.contains("account:")) {
+                    let (hold, released) = mpsc::channel();
+                    report.send(hold).unwrap();
+                    let _ = released.recv();
+                }
+                server.write_all(&buffer[..length]).unwrap();
+            }
+        });
+        Self { url, held }
+    }
+
+    /// Waits for a write. Dropping the result lets it through.
+    fn next_write(&self) -> mpsc::Sender<()> {
+        self.held.recv_timeout(LIMIT).unwrap()
+    }
+}
+
 #[test]
-fn a_write_that_comes_after_that_of_a_later_holder_is_refused() {
+fn a_late_write_between_the_next_holders_read_and_write_creates_no_money() {
     let stage = Stage::new();
-    let instance = stage.start_instance();
-    instance.open(1, 10);
-    // A later holder of both locks has written.
-    stage.accounts.command(&["HSET", "account:1", "value", "10", "token", "9000000000000000000"]).unwrap();
-    let (status, _, body) = instance.transfer(1, 2, 1);
-    assert_eq!((status, &*body), (409, "try again\n"));
-    assert_eq!([instance.balance(1), instance.balance(2)], [10, 0]);
+    stage.accounts.command(&["HSET", "account:1", "value", "100"]).unwrap();
+    let gates = [WriteGate::start(&stage.accounts), WriteGate::start(&stage.accounts)];
+    let [first, second] = gates.each_ref().map(|gate| stage.start_instance_on(&gate.url));
+    let transfer_when_free = |instance: &Instance, to| {
+        let mut replies = (0..30).map(|_| instance.transfer(1, to, 100));
+        replies.find(|(_, head, _)| !head.contains("retry-after")).unwrap().0
+    };
+    let statuses = thread::scope(|scope| {
+        let late = scope.spawn(|| transfer_when_free(&first, 2));
+        let late_write = gates[0].next_write();
+        first.signal("-STOP");
+        let next = scope.spawn(|| transfer_when_free(&second, 3));
+        let next_write = gates[1].next_write();
+        first.signal("-CONT");
+        drop(late_write);
+        let late = late.join().unwrap();
+        drop(next_write);
+        [late, next.join().unwrap()]
+    });
+    assert_eq!([1, 2, 3].map(|account| second.balance(account)), [0, 0, 100]);
+    assert_eq!(statuses, [409, 200]);
 }

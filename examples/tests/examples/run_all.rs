@@ -1,7 +1,5 @@
 //! Runs every example and checks its output.
 
-#![allow(clippy::unwrap_used, clippy::panic)] // Clippy's allowance for tests does not reach their helpers.
-
 use std::io::Read as _;
 use std::process::{Command, Stdio};
 use std::thread;
@@ -127,13 +125,21 @@ fn semaphore_lets_three_workers_in_at_a_time() {
 fn fenced_resource_refuses_the_write_of_a_holder_that_woke_too_late() {
     let ran = run(env!("CARGO_BIN_EXE_fenced_resource"));
     ran.prints(&[
-        "first: holds the lock",
-        "second: holds the lock",
-        "second: has written",
+        "first: reads 100",
+        "second: reads 100",
         "first: wakes",
-        "account: refused token",
-        "account: paid by the second",
-        "first: looks again: its lock is lost",
+        "first: refused",
+        "second: adds 20; the balance is 120",
+    ]);
+}
+
+#[test]
+fn fenced_postgres_refuses_former_holders() {
+    run(env!("CARGO_BIN_EXE_fenced_postgres")).prints(&[
+        "the balance is 110",
+        "former holder: refused",
+        "scheduled jobs 4 to 6",
+        "former leader: refused",
     ]);
 }
 
@@ -294,14 +300,40 @@ fn nodes_can_be_given() {
 }
 
 #[test]
-fn quick_start_is_the_program_of_the_readme_and_runs() {
-    let readme = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md")).unwrap();
-    let program = include_str!("../src/bin/quick_start.rs");
+fn the_readme_shows_quick_start_with_its_dependencies() {
+    let readme = include_str!("../../../README.md");
+    let program = include_str!("../../src/bin/quick_start.rs");
     assert!(readme.contains(&format!("```rust\n{program}```\n")));
+    let (_, dependencies) =
+        include_str!("../../quick-start/Cargo.toml").split_once("[dependencies]").unwrap();
+    assert!(readme.contains(&dependencies.replace("../../redlock", "../redlock/redlock")));
+}
+
+#[test]
+fn quick_start_takes_turns_without_a_server() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = Command::new("sh");
+    // Both processes write to one pipe, which keeps the order of their lines.
+    command.args(["-c", r#""$0" & "$0" && wait $!"#, env!("CARGO_BIN_EXE_quick_start")]);
+    let ran = succeed(command.env("TMPDIR", directory.path()));
+    ran.prints(&["for this machine only", "holding the lock", "done", "holding the lock", "done"]);
+}
+
+#[test]
+fn quick_start_runs_on_a_quorum() {
     let fleet = RedisFleet::start(3).unwrap();
     drop(redlock::Locks::builder().nodes(fleet.urls()).init_blocking().unwrap());
-    let ran = succeed(&mut on_nodes(env!("CARGO_BIN_EXE_quick_start"), &fleet.urls().join(",")));
-    ran.prints(&["invoice 42 is paid with token Some("]);
+    let [first, second, third] = [0, 1, 2].map(|node| fleet.server(node).address());
+    let nodes = format!("{first},redis://{second},valkey://{third}");
+    let ran = succeed(&mut on_nodes(env!("CARGO_BIN_EXE_quick_start"), &nodes));
+    assert_eq!(ran.stdout, "holding the lock: rebuilding the cache\ndone\n");
+}
+
+#[test]
+fn quick_start_on_a_new_server_advises_init() {
+    let server = RedisServer::start().unwrap();
+    let ran = finish(&mut on_nodes(env!("CARGO_BIN_EXE_quick_start"), &server.address()));
+    assert!(!ran.success && ran.stderr.contains("redlock init"), "{}", ran.stderr);
 }
 
 #[test]

@@ -1,0 +1,209 @@
+//! Forces a former holder's late write against each fencing recipe, on real servers.
+//!
+//! Each schedule also runs with the weaker rule, to show that the schedule does damage without the recipe.
+
+use std::time::Duration;
+
+use redlock::testing::servers::{PostgresServer, RedisServer};
+use redlock::{FencingToken, Locks};
+use redlock_examples::fencing::redis::Accounts;
+use redlock_examples::fencing::{self, StoreError, postgres_leader, postgres_row};
+use tokio::time::{sleep, timeout};
+use tokio_postgres::Client;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The tokens of two successive holders.
+async fn tokens() -> [FencingToken; 2] {
+    let server = RedisServer::start().unwrap();
+    let locks = Locks::builder().nodes([server.url()]).init().await.unwrap();
+    let old = fencing::token(&locks.lock("account").acquire().await.unwrap()).unwrap();
+    let new = fencing::token(&locks.lock("account").acquire().await.unwrap()).unwrap();
+    [old, new]
+}
+
+/// A server with the tables of the recipes, and connections to it. Account 7 has 100.
+async fn postgres<const N: usize>() -> (PostgresServer, [Client; N]) {
+    let server = PostgresServer::start().unwrap();
+    let mut clients = Vec::new();
+    for _ in 0..N {
+        clients.push(fencing::connect_postgres(&server.connection_string()).await.unwrap());
+    }
+    let data = "INSERT INTO account (id, balance) VALUES (7, 100); CREATE TABLE job (number integer)";
+    for sql in [postgres_row::SCHEMA, postgres_leader::SCHEMA, data] {
+        clients[0].batch_execute(sql).await.unwrap();
+    }
+    (server, clients.try_into().unwrap())
+}
+
+async fn number(db: &Client, sql: &str) -> i64 {
+    db.query_one(sql, &[]).await.unwrap().get(0)
+}
+
+/// Waits until another connection waits for a row lock.
+async fn until_blocked(db: &Client) {
+    let blocked = async {
+        while number(db, "SELECT count(*) FROM pg_locks WHERE NOT granted").await == 0 {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(TIMEOUT, blocked).await.unwrap();
+}
+
+fn is_accepted<T>(result: Result<T, StoreError>) -> bool {
+    match result {
+        Ok(_) => true,
+        Err(StoreError::StaleToken) => false,
+        Err(error) => panic!("{error:?}"),
+    }
+}
+
+/// Two holders add 10 to 100. The first one's write arrives between the second one's read and write.
+/// Returns which writes were accepted, and the balance.
+async fn late_write(
+    read: impl AsyncFn(FencingToken) -> Result<i64, StoreError>,
+    write: impl AsyncFn(FencingToken, i64) -> Result<(), StoreError>,
+) -> ([bool; 2], i64) {
+    let [old, new] = tokens().await;
+    let old_balance = read(old).await.unwrap();
+    let new_balance = read(new).await.unwrap();
+    // A late read must not take the new token back.
+    let _ = read(old).await;
+    let writes = [write(old, old_balance + 10).await, write(new, new_balance + 10).await];
+    (writes.map(is_accepted), read(new).await.unwrap())
+}
+
+const REFUSED: ([bool; 2], i64) = ([false, true], 110);
+const LOST_UPDATE: ([bool; 2], i64) = ([true, true], 110);
+
+#[tokio::test]
+async fn postgres_row_refuses_a_late_write() {
+    let (_server, [db]) = postgres().await;
+    let read = async |token| postgres_row::read(&db, 7, token).await;
+    let write = async |token, balance| postgres_row::write(&db, 7, token, balance).await;
+    assert_eq!(late_write(read, write).await, REFUSED);
+}
+
+#[tokio::test]
+async fn postgres_row_loses_an_update_with_unfenced_reads() {
+    let (_server, [db]) = postgres().await;
+    let read = async |_| Ok(number(&db, "SELECT balance FROM account").await);
+    let write = async |token, balance| postgres_row::write(&db, 7, token, balance).await;
+    assert_eq!(late_write(read, write).await, LOST_UPDATE);
+}
+
+#[tokio::test]
+async fn postgres_row_read_waits_for_a_write_in_progress() {
+    let (_server, [old_db, new_db, observer]) = postgres().await;
+    let [old, new] = tokens().await;
+    old_db.batch_execute("BEGIN").await.unwrap();
+    postgres_row::write(&old_db, 7, old, 110).await.unwrap();
+    let commit = async {
+        until_blocked(&observer).await;
+        old_db.batch_execute("COMMIT").await.unwrap();
+    };
+    let (balance, ()) = tokio::join!(postgres_row::read(&new_db, 7, new), commit);
+    assert_eq!(balance.unwrap(), 110);
+}
+
+const COUNT_JOBS: &str = "SELECT count(*) FROM job";
+const INSERT_JOB: &str = "INSERT INTO job VALUES (1)";
+
+/// The number of jobs that a leader finds.
+async fn jobs_seen(db: &mut Client, epoch: FencingToken) -> Result<i64, StoreError> {
+    let transaction = postgres_leader::begin(db, "scheduler", epoch, TIMEOUT).await?;
+    let jobs = number(transaction.client(), COUNT_JOBS).await;
+    transaction.commit().await?;
+    Ok(jobs)
+}
+
+#[tokio::test]
+async fn postgres_leader_sees_every_row_of_its_predecessor() {
+    let (_server, [mut old_db, mut new_db, observer]) = postgres().await;
+    let [old, new] = tokens().await;
+    jobs_seen(&mut old_db, old).await.unwrap();
+    let late = postgres_leader::begin(&mut old_db, "scheduler", old, TIMEOUT).await.unwrap();
+    late.batch_execute(INSERT_JOB).await.unwrap();
+    let commit = async {
+        until_blocked(&observer).await;
+        late.commit().await.unwrap();
+    };
+    let (seen, ()) = tokio::join!(jobs_seen(&mut new_db, new), commit);
+    assert_eq!(seen.unwrap(), 1);
+    assert!(!is_accepted(jobs_seen(&mut old_db, old).await));
+}
+
+#[tokio::test]
+async fn postgres_leader_misses_a_row_if_the_fence_is_only_selected() {
+    let (_server, [mut old_db, mut new_db]) = postgres().await;
+    let [old, new] = tokens().await;
+    jobs_seen(&mut old_db, old).await.unwrap();
+    let late = old_db.transaction().await.unwrap();
+    late.execute("INSERT INTO job SELECT 1 FROM fence WHERE epoch <= $1", &[&i64::from(old)]).await.unwrap();
+    assert_eq!(jobs_seen(&mut new_db, new).await.unwrap(), 0);
+    late.commit().await.unwrap();
+    assert_eq!(number(&new_db, COUNT_JOBS).await, 1);
+}
+
+#[tokio::test]
+async fn postgres_leader_is_not_blocked_by_a_paused_predecessor() {
+    let (_server, [mut old_db, mut new_db]) = postgres().await;
+    let [old, new] = tokens().await;
+    let paused = postgres_leader::begin(&mut old_db, "scheduler", old, Duration::from_secs(3)).await.unwrap();
+    paused.batch_execute(INSERT_JOB).await.unwrap();
+    assert_eq!(timeout(TIMEOUT, jobs_seen(&mut new_db, new)).await.unwrap().unwrap(), 0);
+    assert!(paused.commit().await.is_err());
+}
+
+/// A server on which the key `a` has 100.
+async fn redis() -> (RedisServer, Accounts) {
+    let server = RedisServer::start().unwrap();
+    server.command(&["HSET", "a", "value", "100"]).unwrap();
+    let accounts = Accounts::connect(&server.admin_url()).await.unwrap();
+    (server, accounts)
+}
+
+#[tokio::test]
+async fn redis_refuses_a_late_write() {
+    let (_server, accounts) = redis().await;
+    let read = async |token| accounts.read("a", token).await;
+    let write = async |token, value| accounts.write(&[("a", token, value)]).await;
+    assert_eq!(late_write(read, write).await, REFUSED);
+}
+
+#[tokio::test]
+async fn redis_loses_an_update_with_unfenced_reads() {
+    let (_server, accounts) = redis().await;
+    let read = async |_| accounts.peek("a").await;
+    let write = async |token, value| accounts.write(&[("a", token, value)]).await;
+    assert_eq!(late_write(read, write).await, LOST_UPDATE);
+}
+
+#[tokio::test]
+async fn redis_writes_no_key_if_one_token_is_stale_by_one() {
+    let (_server, accounts) = redis().await;
+    let [old, new] = [1, 0].map(|less| FencingToken::new(FencingToken::MAX - less).unwrap());
+    accounts.read("b", new).await.unwrap();
+    assert!(!is_accepted(accounts.write(&[("a", old, 0), ("b", old, 100)]).await));
+    assert_eq!(accounts.peek("a").await.unwrap(), 100);
+    assert_eq!(accounts.read("b", new).await.unwrap(), 0);
+}
+
+#[test]
+fn the_manual_shows_the_code_under_test() {
+    let unindented = |code: &str| code.lines().map(str::trim).collect::<Vec<_>>().join("\n");
+    let sources = unindented(concat!(
+        include_str!("../../src/bin/fenced_postgres.rs"),
+        include_str!("../../src/fencing/postgres_leader.rs"),
+        include_str!("../../src/fencing/postgres_row.rs"),
+        include_str!("../../src/fencing/read.lua"),
+        include_str!("../../src/fencing/write.lua"),
+    ));
+    let blocks: Vec<&str> =
+        include_str!("../../../docs/fencing.md").split("```").skip(1).step_by(2).collect();
+    assert!(!blocks.is_empty());
+    for block in blocks {
+        let (_language, code) = block.split_once('\n').unwrap();
+        assert!(sources.contains(&unindented(code)), "no example has this code:\n{code}");
+    }
+}
