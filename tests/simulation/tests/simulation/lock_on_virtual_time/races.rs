@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use redlock::testing::faulty::{Fault, Op};
 
-use crate::world::{Client, HOUR, MS, SECOND, World};
+use crate::lock_on_virtual_time::world::{Client, HOUR, MS, SECOND, World};
 
 /// Clients that are each near one node, and 10 ms from the others. The last node may have a fault.
 fn zones(world: &World, clients: usize, last_node: Option<&Fault>) -> Vec<Client> {
