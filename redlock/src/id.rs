@@ -195,11 +195,19 @@ impl OwnerToken {
 
     /// The characters of [`OwnerToken::to_hex`].
     pub(crate) fn hex(&self) -> [u8; 2 * Self::BYTES] {
-        const DIGITS: &[u8; 16] = b"0123456789abcdef";
+        static HEX_PAIRS: [[u8; 2]; 256] = {
+            let digits = b"0123456789abcdef";
+            let mut pairs = [[0; 2]; 256];
+            let mut byte = 0;
+            while byte < pairs.len() {
+                pairs[byte] = [digits[byte >> 4], digits[byte & 15]];
+                byte += 1;
+            }
+            pairs
+        };
         let mut hex = [0; 2 * Self::BYTES];
-        for ([high, low], byte) in hex.as_chunks_mut().0.iter_mut().zip(self.0) {
-            *high = DIGITS[usize::from(byte >> 4)];
-            *low = DIGITS[usize::from(byte & 15)];
+        for (pair, &byte) in hex.as_chunks_mut().0.iter_mut().zip(&self.0) {
+            *pair = HEX_PAIRS[usize::from(byte)];
         }
         hex
     }

@@ -22,7 +22,7 @@ pub(super) struct Described<'a> {
 impl<'a> Described<'a> {
     pub(super) fn new(counter: u64, owner: &OwnerToken, description: &'a Description) -> Self {
         let mut mark = [b' '; MARK + 2];
-        mark.iter_mut().skip(1).take(MARK).zip(owner.hex()).for_each(|(to, character)| *to = character);
+        mark[1..=MARK].copy_from_slice(&owner.hex()[..MARK]);
         Self { counter: Digits::new(counter), mark, description }
     }
 
@@ -38,17 +38,30 @@ pub(super) struct Digits {
     first: usize,
 }
 
+/// "00" to "99".
+static DIGIT_PAIRS: [[u8; 2]; 100] = {
+    let mut pairs = [[0; 2]; 100];
+    let mut value = 0;
+    while value < 100 {
+        pairs[value as usize] = [b'0' + value / 10, b'0' + value % 10];
+        value += 1;
+    }
+    pairs
+};
+
 impl Digits {
     pub(super) fn new(mut value: u64) -> Self {
         let mut digits = [0; 20];
         let mut first = digits.len();
-        for digit in digits.iter_mut().rev() {
-            *digit = b'0' + (value % 10) as u8;
-            value /= 10;
-            first -= 1;
-            if value == 0 {
+        // Two digits a step halve the divisions: a counter has sixteen.
+        for pair in digits.as_chunks_mut().0.iter_mut().rev() {
+            *pair = DIGIT_PAIRS[(value % 100) as usize];
+            if value < 100 {
+                first -= if value < 10 { 1 } else { 2 };
                 break;
             }
+            value /= 100;
+            first -= 2;
         }
         Self { digits, first }
     }
@@ -76,6 +89,14 @@ impl StoredHolder {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn digits_are_right_at_every_length() {
+        let powers = (0..20).map(|exponent| 10_u64.pow(exponent));
+        for value in powers.flat_map(|power| [power - 1, power, u64::MAX / power]) {
+            assert_eq!(Digits::new(value).as_bytes(), value.to_string().as_bytes());
+        }
+    }
 
     #[test]
     fn a_description_is_that_of_the_owner_it_was_written_for() {

@@ -30,7 +30,7 @@ use super::config::RedisConfig;
 use super::failure::{closed_early, is_for, of_io, refused_command};
 use super::operation::Operation;
 use super::reply::{self, ScriptReply};
-use super::scripts::{Hashes, Script};
+use super::scripts::Hashes;
 use crate::backend::shared::failure::Failure;
 use crate::backend::shared::lock;
 use crate::backend::shared::reconnect::{Control, ControlRequest};
@@ -211,12 +211,13 @@ impl Connection {
         let now = self.env.now();
         let (is_timed, waiting) = (waiting.is_timed(), waiting.since(now));
         let needs = if output.queue.is_free(now) {
-            let arguments = operation.alone(hashes.of(operation.script()), key);
+            let script = operation.script();
+            let arguments = operation.alone(hashes.of(script), key, hashes.guard_keys(script));
             output.send(now, "EVALSHA", &arguments, Awaited::Alone(waiting))
         } else {
             // The first finds somebody to send them all. Without room, they go out with the reply that makes some.
             let is_first = !output.queue.has_collected();
-            output.queue.collect(hashes.of(Script::Batch), operation, key, waiting);
+            output.queue.collect(hashes, operation, key, waiting);
             is_first && output.queue.has_room() && !(output.queue.is_busy(now) && self.send_when_idle())
         };
         if is_timed && !std::mem::replace(&mut output.is_timed, true) {

@@ -212,7 +212,14 @@ async fn set_up(
     }
     let hashes = hashes?.try_into().map_err(|_| not_redis("it has lost a script"))?;
     let (connection, config) = (Arc::clone(connection), config.clone());
-    Ok(Session { connection, config, server, hashes: Hashes(hashes), marker, durable })
+    Ok(Session {
+        connection,
+        config,
+        server,
+        hashes: Hashes::new(hashes, shared.config.restart_guard),
+        marker,
+        durable,
+    })
 }
 
 /// Loads a script and returns its hash. A full server may refuse it (Valkey after 9.1), but still runs

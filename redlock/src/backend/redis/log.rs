@@ -17,7 +17,7 @@ use futures::future::{FutureExt, join3};
 use super::connection::Connection;
 use super::identity::Server;
 use super::link::load;
-use super::{keys, number, reply};
+use super::{keys, reply};
 use crate::backend::shared::failure::Failure;
 
 /// Whether the server writes every change to disk before it answers.
@@ -50,7 +50,7 @@ pub(super) async fn sign(connection: &Arc<Connection>, server: &Server) {
          redis.set_repl(redis.REPL_NONE) redis.call('DEL',KEYS[1])"
     );
     if let Ok(hash) = load(connection, server.bind(script)).await {
-        let _ = connection.command("EVALSHA", vec![hash.into(), number(1), keys::LOG.into()]).await;
+        let _ = connection.command("EVALSHA", vec![hash.into(), 1.into(), keys::LOG.into()]).await;
     }
 }
 

@@ -9,7 +9,7 @@ use fred::types::Value;
 use super::link::{self, Marker, Session};
 use super::reply::Answer;
 use super::scripts::Script;
-use super::{RedisNode, keys, log, number};
+use super::{RedisNode, keys, log};
 use crate::backend::shared::marker_change::changed;
 use crate::backend::shared::marker_text;
 use crate::backend::shared::reconnect::ControlRequest;
@@ -25,8 +25,13 @@ impl RedisNode {
             link::read_clock(&self.shared, &session.connection).await;
             return self.judge_again(session, None).await;
         }
-        let all = vec![session.hashes.of(Script::Look).clone().into(), 0.into()];
-        let looked = self.call(session, Script::Look, all, Answer::ceiling).await;
+        let all = vec![
+            session.hashes.of(Script::Look).clone().into(),
+            2.into(),
+            keys::MARKER.into(),
+            keys::TOP.into(),
+        ];
+        let looked = self.call_script(session, Script::Look, all, Answer::ceiling).await;
         let is_recent = self.shared.last_judged() < JUDGE_EVERY;
         match looked {
             Ok((ceiling, _)) if is_recent => Ok(Identity { ceiling, ..session.server.identity() }),
@@ -89,7 +94,7 @@ impl RedisNode {
         ];
         let all = arguments(session.hashes.of(Script::Mark).clone(), texts);
         // Another client may have been first. What is stored now counts.
-        self.call(&session, Script::Mark, all, Answer::marked).await?;
+        self.call_script(&session, Script::Mark, all, Answer::marked).await?;
         let set_up = || session.connection.control.ask(ControlRequest::SetUp);
         self.shared.state.refresh(&session, set_up, |now| now.marker != session.marker).await;
         Ok(self.session()?.marker.status())
@@ -98,7 +103,7 @@ impl RedisNode {
 
 /// What EVALSHA needs to change the marker.
 pub(super) fn arguments(hash: Str, texts: [String; 8]) -> Vec<Value> {
-    let mut all: Vec<Value> = vec![hash.into(), number(1), keys::MARKER.into()];
+    let mut all: Vec<Value> = vec![hash.into(), 2.into(), keys::MARKER.into(), keys::AUXILIARY_LEAD.into()];
     all.extend(texts.map(Value::from));
     all
 }

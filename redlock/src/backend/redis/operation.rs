@@ -75,14 +75,14 @@ impl Operation {
         }
     }
 
-    /// Its number in `scripts/batch.lua`.
+    /// The index into `operations` of `scripts/batch.lua`. A release is sent without one.
     fn number(&self) -> u64 {
         match self {
             Self::Acquire { .. } => 1,
             Self::Extend { .. } => 2,
             Self::Raise { .. } => 3,
-            Self::Release { .. } => 4,
-            Self::Inspect => 5,
+            Self::Release { .. } => 0,
+            Self::Inspect => 4,
         }
     }
 
@@ -107,15 +107,16 @@ impl Operation {
     }
 
     /// What EVALSHA needs to run it alone on this main key.
-    pub(super) fn alone(&self, hash: &Str, key: &[u8]) -> Vec<Value> {
+    pub(super) fn alone(&self, hash: &Str, key: &[u8], guard_keys: &[&'static str]) -> Vec<Value> {
         let bytes = |bytes: Vec<u8>| Value::Bytes(bytes.into());
-        let mut all = Vec::with_capacity(5);
+        let mut all = Vec::with_capacity(5 + guard_keys.len());
         all.extend([
             hash.clone().into(),
-            Value::Integer(1 + i64::from(self.has_fence())),
+            Value::Integer(1 + i64::from(self.has_fence()) + guard_keys.len() as i64),
             bytes(key.to_vec()),
         ]);
         all.extend(self.counter_key(key).map(bytes));
+        all.extend(guard_keys.iter().copied().map(Value::from_static_str));
         all.push(bytes(self.argument(|_| ())));
         all
     }
@@ -128,7 +129,7 @@ impl Operation {
         })
     }
 
-    /// What the scripts call `owner, ttl, deadline, keep, stored, token, span, restore`, as far as it needs them, behind
+    /// What the scripts call `owner, ttl, deadline, keep, token_text, token, span, restore`, as far as it needs them, behind
     /// a lead. A release needs no more than the owner.
     pub(super) fn argument(&self, lead: impl FnOnce(&mut Packed)) -> Vec<u8> {
         if let Self::Release { owner, .. } = self {

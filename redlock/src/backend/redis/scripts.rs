@@ -1,11 +1,9 @@
 //! The Lua that runs on the server: one script per operation, and one that runs many of them ([`Script::Batch`]).
 //!
-//! The texts are the files in `scripts/`. [`Script::render`] puts them together and knows three kinds of lines:
-//! * `--> name` stands for the lines of another file. So an operation runs the same lines alone and in a batch.
-//! * A line that ends with `-- safeguard: name` is left out if this switch of [`Protections`] is off.
-//! * Other comments are not sent.
+//! Each script is one file in `scripts/`. Shared constants and functions are in `prelude.lua`; [`assemble`]
+//! adds those that a script uses. A batch calls the same files as functions.
 //!
-//! Names in capitals are constants, which are defined at the beginning of each script that uses them.
+//! Every call declares all keys that its script may touch. The keys of the restart guard come last.
 //!
 //! A success is answered with the server's clock in microseconds. Any other answer is `{code, clock}` with up to
 //! four values behind, as [`super::reply`] reads them. A script that fails leaves nothing behind: it reads before it
@@ -19,43 +17,15 @@
 //! With the restart guard the scripts that grant or prolong also contain the expected marker. They do nothing
 //! if the server has another one.
 
+mod assemble;
+
 use fred::bytes_utils::Str;
 
 use super::keys;
 use crate::backend::shared::marker_text::{self, MarkerState};
 use crate::node::Marker;
 use crate::protections::Protections;
-
-macro_rules! files {
-    ($($name:literal),+ $(,)?) => {
-        /// The files with their names.
-        const FILES: &[(&str, &str)] = &[$(($name, include_str!(concat!("scripts/", $name, ".lua")))),+];
-    };
-}
-
-files![
-    "acquire",
-    "arguments",
-    "batch",
-    "clock",
-    "counter",
-    "extend",
-    "give",
-    "granted",
-    "held",
-    "inspect",
-    "judged",
-    "look",
-    "mark",
-    "marker",
-    "no_clock",
-    "owner",
-    "raise",
-    "read_counter",
-    "release",
-    "revoke",
-    "store",
-];
+use assemble::Assembler;
 
 /// What the scripts of one connection expect of the server's memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,7 +81,7 @@ impl Script {
         Self::Settle,
     ];
 
-    /// What it does, for errors.
+    /// The name in errors, and of the function in a batch.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Acquire => "acquire",
@@ -126,59 +96,52 @@ impl Script {
         }
     }
 
-    fn files(self) -> &'static [&'static str] {
+    fn file(self) -> &'static str {
         match self {
-            Self::Acquire => &["clock", "marker", "arguments", "acquire"],
-            Self::Extend => &["clock", "marker", "arguments", "extend"],
-            Self::Raise => &["clock", "marker", "arguments", "raise"],
-            Self::Release => &["no_clock", "owner", "release"],
-            Self::Settle => &["clock", "owner", "release"],
-            Self::Inspect => &["clock", "arguments", "inspect"],
-            Self::Look => &["clock", "look"],
-            Self::Mark => &["clock", "mark"],
-            Self::Batch => &["clock", "marker", "batch"],
-            Self::Revoke => &["clock", "marker", "arguments", "revoke"],
+            Self::Acquire => include_str!("scripts/acquire.lua"),
+            Self::Extend => include_str!("scripts/extend.lua"),
+            Self::Raise => include_str!("scripts/raise.lua"),
+            Self::Release | Self::Settle => include_str!("scripts/release.lua"),
+            Self::Inspect => include_str!("scripts/inspect.lua"),
+            Self::Look => include_str!("scripts/look.lua"),
+            Self::Mark => include_str!("scripts/mark.lua"),
+            Self::Batch => include_str!("scripts/batch.lua"),
+            Self::Revoke => include_str!("scripts/revoke.lua"),
+        }
+    }
+
+    /// The Lua expression that gives the parameters of the file. `KEYS[2]` is the counter's key only if the
+    /// operation has a counter.
+    fn arguments(self) -> &'static str {
+        match self {
+            Self::Acquire | Self::Extend | Self::Raise | Self::Revoke => {
+                "KEYS[1], KEYS[2], cmsgpack.unpack(ARGV[1])"
+            }
+            Self::Release | Self::Settle => "KEYS[1], ARGV[1]",
+            Self::Inspect => "KEYS[1], KEYS[2]",
+            Self::Mark => "KEYS[1], KEYS[2], unpack(ARGV)",
+            Self::Batch => "KEYS, ARGV",
+            Self::Look => "",
         }
     }
 
     /// The script for one server process.
     pub(super) fn render(self, run_id: &str, guard: Guard<'_>, protections: &Protections) -> String {
-        let mut body = String::new();
-        self.files().iter().for_each(|file| add(&mut body, file, protections));
-        let used = guard.constants().into_iter().filter(|(name, _)| body.contains(name));
-        let constants: String = used.map(|(name, value)| format!("local {name} = {value}\n")).collect();
-        format!("-- redlock {run_id}\nlocal call = redis.call\n{constants}{body}")
-    }
-}
-
-/// Adds the lines of a file, and of those that it names.
-fn add(script: &mut String, file: &str, protections: &Protections) {
-    let text = FILES.iter().find(|(name, _)| *name == file).map_or("", |(_, text)| text);
-    for line in text.lines().map(str::trim) {
-        let (line, is_on) = match line.split_once(" -- safeguard: ") {
-            Some((line, safeguard)) => (line, is_on(protections, safeguard)),
-            None => (line, true),
-        };
-        match line.strip_prefix("--> ") {
-            _ if !is_on || line.is_empty() => {}
-            Some(file) => add(script, file, protections),
-            None if line.starts_with("--") => {}
-            None => script.extend([line, "\n"]),
+        let mut constants = guard.constants();
+        if self == Self::Release {
+            // Reading the clock would cost as much as the rest of a release.
+            constants.push(("now", "-1".to_owned()));
         }
-    }
-}
-
-fn is_on(protections: &Protections, safeguard: &str) -> bool {
-    match safeguard {
-        "stale_deadline" => protections.stale_deadline(),
-        "marker_check" => protections.marker_check(),
-        "release_owner_check" => protections.release_owner_check(),
-        "extend_owner_check" => protections.extend_owner_check(),
-        "never_shorten" => protections.never_shorten(),
-        "fence_clamp" => protections.fence_clamp(),
-        "fence_once" => protections.fence_once(),
-        "revoke_seen" => protections.revoke_seen(),
-        _ => true,
+        let mut script = Assembler::new(&constants, protections);
+        if self == Self::Batch {
+            // Clock and marker are read once for all operations.
+            script.define("now");
+            script.define("marker_error");
+            for operation in [Self::Acquire, Self::Extend, Self::Raise, Self::Release, Self::Inspect] {
+                script.add_function(operation.name(), operation.file());
+            }
+        }
+        format!("-- redlock {run_id}\n{}", script.finish(self.file(), self.arguments()))
     }
 }
 
@@ -191,7 +154,7 @@ impl<'a> Guard<'a> {
         }
     }
 
-    /// What the names in capitals stand for.
+    /// The constants that the prelude does not define.
     fn constants(self) -> Vec<(&'static str, String)> {
         // No text under the marker's key is equal to a number.
         const NONE: &str = "0";
@@ -218,7 +181,6 @@ impl<'a> Guard<'a> {
             ("LATEST_ADMISSION", admission.to_string()),
             ("MARKER_KEY", quoted(keys::MARKER)),
             ("TOP_KEY", quoted(keys::TOP)),
-            ("AUXILIARY_LEAD", quoted(keys::AUXILIARY_LEAD)),
             ("DONE", code::DONE.to_string()),
             ("HELD", code::HELD.to_string()),
             ("MISSING", code::MISSING.to_string()),
@@ -232,11 +194,27 @@ impl<'a> Guard<'a> {
 
 /// The hashes under which one server process knows the scripts.
 #[derive(Debug)]
-pub(super) struct Hashes(pub(super) [Str; 9]);
+pub(super) struct Hashes {
+    hashes: [Str; Script::ALL.len()],
+    is_guarded: bool,
+}
 
 impl Hashes {
+    pub(super) fn new(hashes: [Str; Script::ALL.len()], is_guarded: bool) -> Self {
+        Self { hashes, is_guarded }
+    }
+
     pub(super) fn of(&self, script: Script) -> &Str {
-        &self.0[script as usize]
+        &self.hashes[script as usize]
+    }
+
+    /// The keys of the restart guard that a call of `script` declares, after the keys of its names.
+    pub(super) fn guard_keys(&self, script: Script) -> &'static [&'static str] {
+        match script {
+            Script::Release | Script::Settle => &[],
+            _ if self.is_guarded => &[keys::MARKER, keys::TOP],
+            _ => &[],
+        }
     }
 }
 
@@ -260,40 +238,46 @@ mod tests {
 
     #[test]
     fn hashes_are_found_under_the_script_they_belong_to() {
-        let hashes = Hashes(Script::ALL.map(|script| format!("{script:?}").into()));
+        let hashes = Hashes::new(Script::ALL.map(|script| format!("{script:?}").into()), false);
         for script in Script::ALL {
             assert_eq!(&hashes.of(script)[..], format!("{script:?}"));
         }
     }
 
     #[test]
-    fn every_name_in_a_file_is_that_of_a_file_or_a_constant() {
-        let constants = Guard::Off.constants();
-        for (file, text) in FILES {
-            for line in text.lines().map(str::trim) {
-                let (line, _) = line.split_once(" -- safeguard: ").unwrap_or((line, ""));
-                if let Some(named) = line.strip_prefix("--> ") {
-                    assert!(FILES.iter().any(|(name, _)| *name == named), "{file}: {named}");
-                } else if !line.starts_with("--") {
-                    let is_other = |character: char| !character.is_ascii_uppercase() && character != '_';
-                    // Commands, and the tables of the server, are no constants.
-                    let line = line.split('\'').step_by(2).collect::<String>();
-                    let names = line.split(is_other).filter(|name| name.len() > 1);
-                    for name in names.filter(|name| !["KEYS", "ARGV"].contains(name)) {
-                        assert!(constants.iter().any(|(constant, _)| *constant == name), "{file}: {name}");
-                    }
-                }
+    fn every_constant_is_defined() {
+        for script in Script::ALL.into_iter().chain([Script::Revoke]) {
+            let text = render(script, &Protections::default());
+            for name in assemble::tokens(&text).filter(|token| assemble::is_constant(token)) {
+                assert!(["KEYS", "ARGV"].contains(&name), "{script:?}: {name}");
             }
         }
+    }
+
+    #[test]
+    fn a_free_cycle_creates_no_function() {
+        let acquire = render(Script::Acquire, &Protections::default());
+        let (fast_path, slow_path) = acquire.split_once("local holder").unwrap();
+        assert!(!fast_path.contains("function") && slow_path.contains("function"), "{acquire}");
+        assert!(!render(Script::Release, &Protections::default()).contains("function"));
+    }
+
+    #[test]
+    fn a_batch_reads_clock_and_marker_once() {
+        let batch = render(Script::Batch, &Protections::default());
+        assert_eq!(["'TIME'", "local marker ="].map(|text| batch.matches(text).count()), [1, 1]);
     }
 
     /// A safeguard is a line of its own, so its absence changes nothing else.
     #[cfg(feature = "testing")]
     #[test]
     fn a_safeguard_that_is_off_is_missing_from_the_scripts() {
-        let mut safeguards: Vec<&str> = FILES
-            .iter()
-            .flat_map(|(_, text)| text.lines().filter_map(|line| Some(line.split_once(" -- safeguard: ")?.1)))
+        let mut safeguards: Vec<&str> = Script::ALL
+            .map(Script::file)
+            .into_iter()
+            .chain([Script::Revoke.file(), assemble::PRELUDE])
+            .flat_map(str::lines)
+            .filter_map(|line| Some(line.split_once(assemble::SAFEGUARD)?.1))
             .collect();
         safeguards.sort_unstable();
         safeguards.dedup();

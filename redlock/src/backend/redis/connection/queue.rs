@@ -14,6 +14,7 @@ use super::Outcome;
 use super::resp::{self, Arguments};
 use crate::backend::redis::operation::Operation;
 use crate::backend::redis::reply::ScriptReply;
+use crate::backend::redis::scripts::{Hashes, Script};
 use crate::id::Instant;
 
 /// The most requests that may wait on one node, unsent ones included.
@@ -173,12 +174,13 @@ impl SendQueue {
     }
 
     /// Puts an operation behind all that have been collected.
-    pub(super) fn collect(&mut self, hash: &Str, operation: &Operation, key: &[u8], waiting: Waiting) {
+    pub(super) fn collect(&mut self, hashes: &Hashes, operation: &Operation, key: &[u8], waiting: Waiting) {
+        let hash = hashes.of(Script::Batch);
         self.waiting += 1;
         // Another hash means another marker, which needs a batch of its own.
         let fits = |batch: &Batch| batch.waiting.len() < LARGEST_BATCH && batch.hash == *hash;
         if !self.collected.back().is_some_and(fits) {
-            self.collected.push_back(Batch::new(hash.clone(), self.usual));
+            self.collected.push_back(Batch::new(hash.clone(), hashes.guard_keys(Script::Batch), self.usual));
         }
         if let Some(batch) = self.collected.back_mut() {
             batch.keys.push(key);
@@ -197,10 +199,11 @@ impl SendQueue {
     pub(super) fn send_batches(&mut self, now: Instant, out: &mut Vec<u8>) -> bool {
         let before = self.batches;
         while self.has_room()
-            && let Some(Batch { hash, keys, entries, waiting }) = self.collected.pop_front()
+            && let Some(Batch { hash, mut keys, guard_keys, entries, waiting }) = self.collected.pop_front()
         {
             (self.usual, self.last_batch) = (waiting.len(), now);
             self.sent(now, Awaited::Batch(waiting));
+            guard_keys.iter().for_each(|key| keys.push(key.as_bytes()));
             resp::encode_script(out, &hash, &keys, &entries);
         }
         self.batches > before
@@ -241,15 +244,16 @@ impl SendQueue {
 struct Batch {
     hash: Str,
     keys: Arguments,
+    guard_keys: &'static [&'static str],
     entries: Arguments,
     waiting: Vec<Waiting>,
 }
 
 impl Batch {
     /// With room for so many operations.
-    fn new(hash: Str, expected: usize) -> Self {
+    fn new(hash: Str, guard_keys: &'static [&'static str], expected: usize) -> Self {
         const BYTES_EACH: usize = 160;
         let room = || Arguments::with_capacity(expected * BYTES_EACH);
-        Self { hash, keys: room(), entries: room(), waiting: Vec::with_capacity(expected) }
+        Self { hash, keys: room(), guard_keys, entries: room(), waiting: Vec::with_capacity(expected) }
     }
 }

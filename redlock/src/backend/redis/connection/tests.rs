@@ -6,6 +6,7 @@ use futures::FutureExt as _;
 use futures::executor::block_on;
 
 use super::*;
+use crate::backend::redis::scripts::Script;
 use crate::env::RealEnv;
 
 /// A connection to a server that never answers.
@@ -28,7 +29,7 @@ fn close(connection: &Connection) {
 }
 
 fn hashes() -> Hashes {
-    Hashes(Script::ALL.map(|_| "0a".into()))
+    Hashes::new(Script::ALL.map(|_| "0a".into()), false)
 }
 
 /// Asks for an operation; the outcome comes through the channel.

@@ -1,31 +1,28 @@
--- Runs many operations in their order. KEYS are the keys of all. Each of ARGV is one operation: the owner's 40 characters alone are a
--- release, and all others are packed: their number, whether a counter's key follows that of the name, and what they work with. The answers
--- are those of the operations alone, but for a failed command, whose error is a text here. So one can fail and the others do not.
-local keys, arguments, next_key = KEYS, ARGV, 1
-local function run(number, has_counter, owner, ttl, deadline, keep, stored, token, span, restore)
-    local key, counter_key = keys[next_key], keys[next_key + 1]
+-- Runs several operations in order. The script of each operation is available as a function.
+--
+-- `keys` has the keys of all operations, and `entries` one entry for each. A bare owner token is a release.
+-- Other entries are packed: an index into `operations`, whether there is a counter key, and the arguments.
+-- Each operation gets the reply that it would get alone. An error becomes a string and fails no other one.
+local keys, entries = ...
+
+local operations = {acquire, extend, raise, inspect}
+local pcall, decode, replies, next_key = pcall, cmsgpack.unpack, {}, 1
+
+local function run(operation, has_counter, ...)
+    local key, counter_key = keys[next_key], has_counter and keys[next_key + 1]
     next_key = next_key + (has_counter and 2 or 1)
-    if number == 4 then
-        --> release
-    elseif number == 1 then
-        --> acquire
-    elseif number == 2 then
-        --> extend
-    elseif number == 3 then
-        --> raise
-    else
-        --> inspect
-    end
+    return pcall(operations[operation], key, counter_key, ...)
 end
-local pcall, unpack, answers = pcall, cmsgpack.unpack, {}
-for index = 1, #arguments do
-    local argument, _, answer = arguments[index]
-    if #argument == 40 then
-        _, answer = pcall(run, 4, false, argument)
+
+for index = 1, #entries do
+    local entry, _, reply = entries[index]
+    if #entry == OWNER_LENGTH then
+        _, reply = pcall(release, keys[next_key], entry)
+        next_key = next_key + 1
     else
-        _, answer = pcall(run, unpack(argument))
+        _, reply = run(decode(entry))
     end
-    if answer ~= now then answer = answer.err or answer end
-    answers[index] = answer
+    if reply ~= now then reply = reply.err or reply end
+    replies[index] = reply
 end
-return answers
+return replies

@@ -1,21 +1,23 @@
--- Gives the owner of a name more time, and stores its fencing token again. `restore`: a free name is given back, too.
+-- Gives the owner of a name more time. With `keep`, it also stores the fencing token again.
+-- With `restore`, the owner gets a free name back.
+local key, counter_key, owner, ttl, deadline, keep, token_text, token, _, restore = ...
+
 if now > deadline then return {STALE, now} end -- safeguard: stale_deadline
---> judged -- safeguard: marker_check
+if marker ~= MARKER then return marker_error or {UNMARKED, now} end -- safeguard: marker_check
 local holder = call('GET', key)
---> held -- safeguard: extend_owner_check
+if holder and holder ~= owner then return held(key, holder) end -- safeguard: extend_owner_check
 if not holder and not restore then return {MISSING, now} end
-if not keep then
-    --> give
+
+-- Fast path: there is no counter, or it is stored already and only needs more time.
+if not keep or (token <= now + MAX_HINT_SKEW and call('GET', counter_key) == token_text) then
+    set_owner(key, holder, owner, ttl)
+    if keep then call('PEXPIRE', counter_key, keep) end
     return now
 end
--- Usually the counter is stored already, and only needs more time.
-if token <= now + 1000000 and call('GET', counter_key) == stored then
-    --> give
-    call('PEXPIRE', counter_key, keep)
-    return now
-end
---> read_counter
+
+local old, old_text = read_counter(counter_key)
+if not old then return invalid_counter(counter_key) end
 local counter = math.max(old, token)
---> give
---> store
---> granted
+set_owner(key, holder, owner, ttl)
+write_counter(counter_key, counter, keep, token, token_text, old_text)
+return granted(counter, token)

@@ -1,8 +1,13 @@
--- Tells who has a name and for how long, and where its fencing counter stands.
---> read_counter
+-- Reports the holder of a name, its remaining time and description, and the fencing counter.
+local key, counter_key = ...
+
+local counter, text = read_counter(counter_key)
+if not counter then return invalid_counter(counter_key) end
 local holder = call('GET', key)
--- A missing key proves nothing after a flush, so the client must learn that the marker has changed.
-if not holder and type(STORED) == 'string' and (call('GET', MARKER_KEY) or '') ~= STORED then return {UNMARKED, now} end
-if not holder then return {MISSING, now, -1, old} end
-local description = string.match(before, ' (.*)') or ''
-return {HELD, now, call('PTTL', key), old, string.sub(holder, 1, 64), string.sub(description, 1, 2000)}
+if not holder then
+    -- A missing key proves nothing after a flush, so the client must learn that the marker has changed.
+    if type(STORED) == 'string' and (call('GET', MARKER_KEY) or '') ~= STORED then return {UNMARKED, now} end
+    return {MISSING, now, NO_EXPIRY, counter}
+end
+local description = string.sub(string.match(text, ' (.*)') or '', 1, MAX_DESCRIPTION_LENGTH)
+return {HELD, now, call('PTTL', key), counter, string.sub(holder, 1, MAX_HOLDER_LENGTH), description}

@@ -1,4 +1,5 @@
--- Tells whether the marker is as it was when the connection was set up, and what no fencing counter is above.
+-- Checks that the marker is unchanged since the connection was set up.
+-- Returns an upper bound of all fencing counters on this server.
 if (call('GET', MARKER_KEY) or '') ~= STORED then return {UNMARKED, now} end
 local highest = tonumber(call('GET', TOP_KEY) or 0)
-return {DONE, now, math.min(9007199254740991, math.max(FLOOR or 0, now + 1000000, highest))}
+return {DONE, now, math.min(MAX_COUNTER, math.max(FLOOR or 0, now + MAX_HINT_SKEW, highest))}

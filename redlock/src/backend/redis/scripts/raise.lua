@@ -1,10 +1,14 @@
--- Raises the fencing counter of a name to `token` at least, for its owner alone.
+-- Raises the fencing counter of a name to at least `token`, if `owner` holds the name.
+local key, counter_key, owner, _, deadline, keep, token_text, token = ...
+
 if now > deadline then return {STALE, now} end -- safeguard: stale_deadline
---> judged -- safeguard: marker_check
+if marker ~= MARKER then return marker_error or {UNMARKED, now} end -- safeguard: marker_check
 local holder = call('GET', key)
---> held
 if not holder then return {MISSING, now} end
---> read_counter
+if holder ~= owner then return held(key, holder) end
+
+local old, old_text = read_counter(counter_key)
+if not old then return invalid_counter(counter_key) end
 local counter = math.max(old, token)
---> store
---> granted
+write_counter(counter_key, counter, keep, token, token_text, old_text)
+return granted(counter, token)

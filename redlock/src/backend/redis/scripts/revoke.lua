@@ -1,13 +1,18 @@
--- Puts the tombstone `owner` in the place of the owner that it names, or where nobody has the name. It stays for `ttl` milliseconds, and no
--- shorter than the owner would have had the name. A tombstone has 12 characters of its own, and then the first 28 of its owner.
+-- Replaces an owner with its tombstone, or writes the tombstone to a free name. The tombstone stays for
+-- `ttl` milliseconds, and at least as long as the owner would have held the name.
+local key, counter_key, tombstone, ttl, deadline, keep, token_text, token = ...
+
 if now > deadline then return {STALE, now} end -- safeguard: stale_deadline
---> judged -- safeguard: marker_check
+if marker ~= MARKER then return marker_error or {UNMARKED, now} end -- safeguard: marker_check
 local holder = call('GET', key)
-if holder and string.sub(holder, 1, 28) == string.sub(owner, 13) then holder = owner end
---> held -- safeguard: revoke_seen
+local revoked = string.sub(tombstone, TOMBSTONE_PREFIX_LENGTH + 1)
+local is_other = holder and holder ~= tombstone and string.sub(holder, 1, #revoked) ~= revoked
+if is_other then return held(key, holder) end -- safeguard: revoke_seen
+
 local left = holder and call('PTTL', key) or 0
---> read_counter
+local old, old_text = read_counter(counter_key)
+if not old then return invalid_counter(counter_key) end
 local counter = math.max(old, token)
-call('SET', key, owner, 'PX', math.max(left, tonumber(ttl)))
---> store
---> granted
+call('SET', key, tombstone, 'PX', math.max(left, tonumber(ttl)))
+write_counter(counter_key, counter, keep, token, token_text, old_text)
+return granted(counter, token)

@@ -1,0 +1,23 @@
+//! The scripts and their arguments, for benchmarks that call them without this library.
+
+use super::operation::{Count, Operation, Terms};
+use super::scripts::{Guard, Script};
+use crate::id::{FencingToken, OwnerToken};
+use crate::protections::Protections;
+
+/// The scripts for acquire, extend and release, for benchmarks that run them without this library.
+///
+/// The key is the lock's. With a fencing token another one beside it follows. The argument is the owner's 40
+/// characters for a release, and else [`script_argument`]. A number is a success.
+pub fn script_texts() -> [String; 3] {
+    [Script::Acquire, Script::Extend, Script::Release]
+        .map(|script| script.render("benchmark", Guard::Off, &Protections::default()))
+}
+
+/// What the scripts of [`script_texts`] need to acquire or extend for 30 s. `hint` is the server's time in
+/// microseconds, to acquire with a fencing token. Such a request is never late.
+pub fn script_argument(owner: OwnerToken, hint: Option<u64>) -> Box<[u8]> {
+    let fence = hint.map(|last| Count { keep: 632_000, last, span: 1, description: None });
+    let terms = Terms { owner, ttl: 30_000, deadline: FencingToken::MAX };
+    Operation::Acquire { terms, fence }.argument(|_| ()).into()
+}

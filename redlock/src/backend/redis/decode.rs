@@ -1,0 +1,89 @@
+//! Turns the outcome of a script call into a node's reply or error.
+
+use super::connection::Outcome;
+use super::failure::{is_for, refused_by_server};
+use super::link::Session;
+use super::reply::{Answer, ProtocolError, ScriptReply};
+use super::scripts::Script;
+use super::{RedisNode, acl};
+use crate::backend::shared::lock;
+use crate::backend::shared::reconnect::ControlRequest;
+use crate::node::{NodeError, NodeErrorKind};
+
+/// Reads the reply of one kind of script.
+pub(super) type Decoder<T> = fn(Answer) -> Result<T, ProtocolError>;
+
+/// A decoded reply, with the server's clock in microseconds if the script has read it.
+pub(super) type Decoded<T> = Result<(T, Option<u64>), NodeError>;
+
+/// This happens to a process that had too little memory from its start.
+const UNKNOWN_SCRIPTS: &str =
+    "the server does not know our scripts, and takes none, so that locks there can only expire";
+
+impl RedisNode {
+    pub(super) fn decode_reply<T>(
+        &self,
+        session: &Session,
+        script: Script,
+        outcome: Outcome<ScriptReply>,
+        decoder: Decoder<T>,
+    ) -> Decoded<T> {
+        let answer = match outcome {
+            Outcome::Answered(ScriptReply::Answer(answer)) => answer,
+            Outcome::Answered(ScriptReply::Refused(text)) => {
+                if let Some(why) = session.connection.refuses_scripts().filter(|_| is_for(&text, "NOSCRIPT"))
+                {
+                    return Err(why.about(UNKNOWN_SCRIPTS).to_error(&self.address));
+                }
+                let rights = || acl::rule(&self.shared.config);
+                return Err(refused_by_server(&self.address, script.name(), &text, rights));
+            }
+            Outcome::Answered(ScriptReply::ProtocolError(why)) => {
+                return Err(self.protocol_error(session, script, &why));
+            }
+            Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded => {
+                return Err(why.to_error(&self.address));
+            }
+            Outcome::NotSent(why) => return Err(self.not_connected(&why.detail)),
+            Outcome::Lost(why) => return Err(self.disconnected(&why)),
+            Outcome::GivenUp(waited) => {
+                let detail = format!("no answer within {waited:.1?}");
+                return Err(NodeError::with_unknown_effect(&self.address, NodeErrorKind::Timeout, detail));
+            }
+        };
+        if answer.is_unmarked() {
+            return Err(self.unmarked());
+        }
+        let clock = answer.clock;
+        let result = decoder(answer).map_err(|why| self.protocol_error(session, script, &why))?;
+        Ok((result, clock))
+    }
+
+    pub(super) fn not_connected(&self, why: &str) -> NodeError {
+        let detail = format!("not connected: {why}");
+        NodeError::without_effect(&self.address, NodeErrorKind::Unreachable, detail)
+    }
+
+    pub(super) fn disconnected(&self, why: &str) -> NodeError {
+        let detail = format!("the connection ended before the answer: {why}");
+        NodeError::with_unknown_effect(&self.address, NodeErrorKind::Disconnected, detail)
+    }
+
+    /// The request has done nothing, since the server's memory is not the expected one.
+    pub(super) fn unmarked(&self) -> NodeError {
+        if let Some(error) = &*lock(&self.unwritten) {
+            let detail = format!("its memory is new, and its marker cannot be written: {}", error.detail);
+            return NodeError::without_effect(&self.address, error.kind, detail);
+        }
+        let detail = "the server was restarted, flushed or initialised meanwhile; checking it again";
+        NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail)
+    }
+
+    /// An answer that does not fit puts all later ones in doubt, so the connection is closed.
+    fn protocol_error(&self, session: &Session, script: Script, why: &ProtocolError) -> NodeError {
+        session.connection.control.ask(ControlRequest::Close);
+        let detail =
+            format!("the answer to {} makes no sense: {}; is this Redis or Valkey?", script.name(), why.0);
+        NodeError::with_unknown_effect(&self.address, NodeErrorKind::Protocol, detail)
+    }
+}

@@ -1,0 +1,225 @@
+//! Turns the requests of a node into script calls, and passes their replies to a callback.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fred::types::Value;
+use tokio::sync::oneshot;
+
+use super::connection::Waiting;
+use super::decode::{Decoded, Decoder};
+use super::link::{self, Session};
+use super::operation::{Count, Least, Operation, Terms};
+use super::reply::Answer;
+use super::scripts::{Guard, Script};
+use super::{RedisNode, keys};
+use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl, millis_up};
+use crate::node::{
+    AcquireRequest, ExtendRequest, Grant, Inspection, NodeError, NodeFuture, NodeRequest, Raise,
+    RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo, RevokeRequest,
+};
+
+impl RedisNode {
+    /// Sends a request at once, in the caller's thread.
+    pub(super) fn submit_request(self: &Arc<Self>, request: NodeRequest, give_up_at: Option<Instant>) {
+        match request {
+            NodeRequest::Acquire(request, callback) => {
+                self.send_vote(&request.name, self.encode_acquire(&request), give_up_at, callback);
+            }
+            NodeRequest::Extend(request, callback) => {
+                self.send_vote(&request.name, self.encode_extend(&request), give_up_at, callback);
+            }
+            NodeRequest::Raise(request, callback) => {
+                self.send_vote(&request.name, self.encode_raise(&request), give_up_at, callback);
+            }
+            NodeRequest::Release(request, callback) => self.send_release(&request, give_up_at, callback),
+        }
+    }
+
+    /// Calls `send` at the first poll, and waits for its callback.
+    pub(super) fn await_reply<T: Send + 'static>(
+        self: Arc<Self>,
+        send: impl FnOnce(&Arc<Self>, ReplyTo<T>) + Send + 'static,
+    ) -> NodeFuture<T> {
+        Box::pin(async move {
+            // In a forked child the connection is the parent's. The library itself sends nothing there.
+            if self.process.was_left() {
+                return Err(self.not_connected("it has stayed with the parent process"));
+            }
+            let (tx, rx) = oneshot::channel();
+            send(&self, Box::new(|reply| drop(tx.send(reply))));
+            rx.await.unwrap_or_else(|_| Err(self.disconnected("the library's own thread has ended")))
+        })
+    }
+
+    fn send_vote(
+        self: &Arc<Self>,
+        name: &LockName,
+        encoded: Result<(Arc<Session>, Operation), NodeError>,
+        give_up_at: Option<Instant>,
+        callback: ReplyTo<Reply>,
+    ) {
+        let (session, operation) = match encoded {
+            Ok(encoded) => encoded,
+            Err(error) => return callback(Err(error)),
+        };
+        let proposed = operation.counter();
+        let decoder = if proposed.is_some() { Answer::fenced_vote } else { Answer::vote };
+        self.send_script(&session, name, &operation, give_up_at, decoder, move |_, session, decoded| {
+            callback(decoded.map(|(reply, _)| match reply {
+                Reply::Granted(grant) => {
+                    let grant = Grant { counter: grant.counter.or(proposed), ..grant };
+                    Reply::Granted(session.marker.sign(grant, session.incarnation()))
+                }
+                refused @ Reply::Refused(_) => refused,
+            }));
+        });
+    }
+
+    fn send_release(
+        self: &Arc<Self>,
+        request: &ReleaseRequest,
+        give_up_at: Option<Instant>,
+        callback: ReplyTo<Released>,
+    ) {
+        let session = match self.session() {
+            Ok(session) => session,
+            Err(error) => return callback(Err(error)),
+        };
+        let &ReleaseRequest { ref name, owner, unsettled, .. } = request;
+        let operation = Operation::Release { owner, tells_time: unsettled.is_some() };
+        self.send_script(
+            &session,
+            name,
+            &operation,
+            give_up_at,
+            Answer::was_held,
+            move |node, _, decoded| {
+                callback(decoded.map(|(was_held, clock)| {
+                    // Without any stated deadline, no request was sent that could still run.
+                    let settled_after = unsettled.and_then(|unsettled| node.times().settled_after(unsettled));
+                    Released::new(was_held, settled_after.is_none_or(|settled| clock > Some(settled)))
+                }));
+            },
+        );
+    }
+
+    pub(super) fn send_inspect(self: &Arc<Self>, name: &LockName, callback: ReplyTo<Inspection>) {
+        let session = match self.session() {
+            Ok(session) => session,
+            Err(error) => return callback(Err(error)),
+        };
+        self.send_script(&session, name, &Operation::Inspect, None, Answer::inspection, |_, _, decoded| {
+            callback(decoded.map(|(inspection, _)| inspection));
+        });
+    }
+
+    /// Sends an operation on a name, alone or in a batch. `callback` runs exactly once.
+    fn send_script<T: 'static>(
+        self: &Arc<Self>,
+        session: &Arc<Session>,
+        name: &LockName,
+        operation: &Operation,
+        give_up_at: Option<Instant>,
+        decoder: Decoder<T>,
+        callback: impl FnOnce(&Self, &Session, Decoded<T>) + Send + 'static,
+    ) {
+        let node = Arc::clone(self);
+        let sent_on = Arc::clone(session);
+        let script = operation.script();
+        let waiting = Waiting::new(give_up_at, move |outcome| {
+            callback(&node, &sent_on, node.decode_reply(&sent_on, script, outcome, decoder));
+        });
+        session.connection.request(&session.hashes, operation, &self.key(name), waiting);
+    }
+
+    /// Calls a script that is never part of a batch. `arguments` are those of EVALSHA.
+    pub(super) async fn call_script<T>(
+        &self,
+        session: &Session,
+        script: Script,
+        arguments: Vec<Value>,
+        decoder: Decoder<T>,
+    ) -> Decoded<T> {
+        let sent = self.shared.env.now();
+        let outcome = session.connection.call_script(arguments).await;
+        let decoded = self.decode_reply(session, script, outcome, decoder);
+        // A reply that is read late may come from a server that is not the node any more.
+        if let (Ok((_, Some(clock))), None) = (&decoded, session.connection.end()) {
+            self.shared.sample(*clock, sent);
+        }
+        decoded
+    }
+
+    fn encode_acquire(&self, request: &AcquireRequest) -> Result<(Arc<Session>, Operation), NodeError> {
+        let &AcquireRequest { owner, ttl, deadline, fence, .. } = request;
+        let description = request.description.clone();
+        let session = self.session()?;
+        let fence = fence.map(|fence| {
+            let last = fence.hint.min(FencingToken::MAX).saturating_add(fence.span.max(1) - 1);
+            Count { keep: keep(ttl, fence.retention), last, span: fence.span.max(1), description }
+        });
+        Ok((session, Operation::Acquire { terms: self.terms(owner, ttl, deadline)?, fence }))
+    }
+
+    fn encode_extend(&self, request: &ExtendRequest) -> Result<(Arc<Session>, Operation), NodeError> {
+        let &ExtendRequest { owner, ttl, deadline, fence, restore, .. } = request;
+        let description = request.description.clone();
+        let session = self.session()?;
+        let fence = fence.map(|fence| Least { description, ..least(ttl, &fence) });
+        Ok((session, Operation::Extend { terms: self.terms(owner, ttl, deadline)?, fence, restore }))
+    }
+
+    fn encode_raise(&self, request: &RaiseRequest) -> Result<(Arc<Session>, Operation), NodeError> {
+        let session = self.session()?;
+        let terms = self.terms(request.owner, request.ttl, request.deadline)?;
+        Ok((session, Operation::Raise { terms, fence: least(request.ttl, &request.fence) }))
+    }
+
+    /// Few clients ever revoke, so its script is loaded only now.
+    pub(super) async fn revoke_owner(&self, request: RevokeRequest) -> Result<Reply, NodeError> {
+        let RevokeRequest { name, owner, ttl, deadline, retention, description } = request;
+        let session = self.session()?;
+        let terms = self.terms(owner.tombstone(), ttl, deadline)?;
+        let fence = Least { description, ..least(ttl, &Raise::new(0, retention)) };
+        let text = Script::Revoke.render(
+            &session.server.run_id,
+            Guard::of(&session.marker),
+            &self.shared.protections,
+        );
+        let hash = link::load(&session.connection, session.server.bind(text)).await;
+        let hash = hash.map_err(|failure| failure.to_error(&self.address))?;
+        let guard_keys = session.hashes.guard_keys(Script::Revoke);
+        // The script takes the arguments of a raise.
+        let all = Operation::Raise { terms, fence }.alone(&hash, &self.key(&name), guard_keys);
+        Ok(self.call_script(&session, Script::Revoke, all, Answer::fenced_vote).await?.0)
+    }
+
+    pub(super) fn key(&self, name: &LockName) -> Vec<u8> {
+        keys::main(&self.shared.config.prefix, name)
+    }
+
+    /// The terms of a vote, in the server's time.
+    fn terms(&self, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Result<Terms, NodeError> {
+        Ok(Terms { owner, ttl: ttl.as_millis_up(), deadline: self.deadline(deadline)? })
+    }
+
+    /// `at` in the server's time, in microseconds.
+    fn deadline(&self, at: Instant) -> Result<u64, NodeError> {
+        // Every connection reads the clock before it is used, so this only fails without a connection.
+        let deadline = self.times().deadline(at);
+        deadline.ok_or_else(|| self.not_connected("the server's clock is not known yet"))
+    }
+}
+
+fn least(ttl: Ttl, raise: &Raise) -> Least {
+    Least { keep: keep(ttl, raise.retention), to: raise.to.min(FencingToken::MAX), description: None }
+}
+
+/// How long a counter is kept, in milliseconds. This is enough for a counter that is up to a second ahead of
+/// the server's time, and for hints that are a second late. A server accepts no longer TTL.
+fn keep(ttl: Ttl, retention: Duration) -> u64 {
+    const LONGEST: Duration = Duration::from_secs(100 * 365 * 86_400);
+    const AHEAD: Duration = Duration::from_secs(2);
+    millis_up(ttl.get().saturating_add(retention).saturating_add(AHEAD).min(LONGEST))
+}
