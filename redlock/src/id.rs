@@ -2,6 +2,8 @@
 
 mod marker;
 mod readable;
+#[cfg(feature = "serde")]
+mod serialization;
 pub(crate) mod slot;
 
 use std::fmt;
@@ -219,9 +221,13 @@ impl fmt::Debug for OwnerToken {
     }
 }
 
-/// A number that is strictly greater for every later holder of the same name. Pass it to the protected
-/// resource. If the resource refuses numbers below the largest one it has seen, it is safe from holders that
-/// have lost the lock without noticing.
+/// A number that is strictly greater for every later holder of the same name. It protects data from holders
+/// that have lost the lock without noticing.
+///
+/// Send it to the protected resource with **every read and every write**. The resource must refuse the
+/// request if it has seen a greater token, and otherwise store the token, in one atomic step. If only writes
+/// do that, a late write can arrive between the next holder's read and write, and is lost. `docs/fencing.md`
+/// in the package has recipes for PostgreSQL and Redis.
 ///
 /// Tokens are between 1 and [`FencingToken::MAX`], and not consecutive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -241,6 +247,21 @@ impl FencingToken {
         self.0
     }
 }
+
+impl FromStr for FencingToken {
+    type Err = InvalidToken;
+
+    /// Parses a decimal number, such as the value of `REDLOCK_FENCING_TOKEN`.
+    fn from_str(text: &str) -> Result<Self, InvalidToken> {
+        text.parse().ok().and_then(Self::new).ok_or(InvalidToken)
+    }
+}
+
+/// A value is not a [`FencingToken`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("expected a fencing token: an integer from 1 to {}", FencingToken::MAX)]
+#[non_exhaustive]
+pub struct InvalidToken;
 
 impl From<FencingToken> for u64 {
     fn from(token: FencingToken) -> Self {

@@ -252,7 +252,8 @@
 //!
 //! # Features
 //! Each store is a feature: `redis` (the default), `memcached`, `etcd`, `zookeeper`, `file` and `memory`. `config`
-//! adds configuration by file and environment, `metrics` adds metrics, and `tls` adds encryption. `testing` adds
+//! adds configuration by file and environment, and `serde` makes it a field of your own settings.
+//! `metrics` adds metrics, and `tls` adds encryption. `testing` adds
 //! real servers, faults and a virtual clock for tests; never use it in production. `docs/configuration.md` in the
 //! package has the details.
 //!
@@ -350,7 +351,9 @@ pub use engine::holder::Holder;
 pub use engine::lease::LockState;
 pub use engine::readiness::{Obstacle, ObstacleKind, Readiness};
 pub use engine::report::{NodeReport, NodeVote};
-pub use id::{FencingToken, Instant, InvalidName, InvalidTtl, LockName, OwnerToken, Readable, Ttl};
+pub use id::{
+    FencingToken, Instant, InvalidName, InvalidToken, InvalidTtl, LockName, OwnerToken, Readable, Ttl,
+};
 #[cfg(feature = "testing")]
 pub use protections::Protections;
 pub use protocol::{DriftFactor, InvalidDriftFactor, InvalidQuorum, LostReason, Quorum};
