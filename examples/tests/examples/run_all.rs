@@ -306,6 +306,7 @@ fn the_readme_shows_quick_start_with_its_dependencies() {
     assert!(readme.contains(&format!("```rust\n{program}```\n")));
     let (_, dependencies) =
         include_str!("../../quick-start/Cargo.toml").split_once("[dependencies]").unwrap();
+    let dependencies = dependencies.replace(" default-features = false,", "");
     assert!(readme.contains(&dependencies.replace("../../redlock", "../redlock/redlock")));
 }
 
