@@ -144,12 +144,23 @@ impl Args {
         if let Some(time) = self.at_least {
             builder = self.source.keeping_out(builder, time);
         }
-        let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
-        let margins = self.source.margins(&locks, self.grace)?;
-        let limit =
-            self.wait_limit().map(|limit| limit.saturating_sub(Instant::now().saturating_since(started)));
-        let acquired =
-            keeper.unless_interrupted(|| self.acquire_and_explain_delays(&locks, name, limit)).await;
+        let (locks, margins, acquired) = loop {
+            let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
+            let margins = self.source.margins(&locks, self.grace)?;
+            let waited = Instant::now().saturating_since(started);
+            let limit = self.wait_limit().map(|limit| limit.saturating_sub(waited));
+            let acquire = || async {
+                tokio::select! {
+                    biased;
+                    acquired = self.acquire_and_explain_delays(&locks, name, limit) => Some(acquired),
+                    () = self.source.max_ttl_outdated(&locks) => None,
+                }
+            };
+            if let Some(acquired) = keeper.unless_interrupted(acquire).await.transpose() {
+                break (locks, margins, acquired);
+            }
+            locks.shutdown(Duration::from_secs(1)).await;
+        };
         let result = match acquired {
             Ok(Ok(Some(guard))) => self.run_command(guard, margins, keeper).await,
             Ok(Ok(None)) => Ok(self.not_acquired(&self.describe_holder(&locks, name).await)),

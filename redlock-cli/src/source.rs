@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use redlock::config::Reader;
+use redlock::node::MemoryStatus;
 use redlock::{BuildError, Locks, LocksBuilder};
 
 use crate::duration;
@@ -164,6 +165,26 @@ impl LockSource {
         const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
         let longest = self.ttl.unwrap_or_default().max(time);
         if self.local && longest > DEFAULT_MAX_TTL { builder.max_ttl(longest) } else { builder }
+    }
+
+    /// Completes when the longest TTL must be read again: the nodes were down at the start, or were initialised
+    /// since. Never completes if the value is stated. Sends no request.
+    pub(crate) async fn max_ttl_outdated(&self, locks: &Locks) {
+        if self.local || self.source.is_file() || !matches!(self.source.stated_max_ttl(), Ok(None)) {
+            return std::future::pending().await;
+        }
+        let differs = |memory: &MemoryStatus| match memory {
+            MemoryStatus::Marked(marker) => marker.charter.max_ttl != locks.max_ttl(),
+            MemoryStatus::Unmarked(Some(earlier)) => earlier.max_ttl != locks.max_ttl(),
+            _ => false,
+        };
+        loop {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            let memories = locks.nodes().iter().map(|node| node.standing());
+            if memories.filter(differs).count() >= locks.quorum().size() {
+                return;
+            }
+        }
     }
 
     /// The margins of a command under these locks. A `grace` that only suits the TTL of `--ttl` is shortened if

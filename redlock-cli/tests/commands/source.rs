@@ -5,7 +5,8 @@ use std::time::Duration;
 use redlock::Locks;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 
-use crate::support::{Sandbox, assert_no_password, finish, fleet, on, redlock};
+use crate::processes::start;
+use crate::support::{Sandbox, assert_no_password, finish, fleet, on, redlock, until};
 
 #[test]
 fn a_password_comes_from_a_file_or_a_variable_and_the_command_does_not_inherit_it() {
@@ -97,4 +98,13 @@ fn one_replica_or_refused_login_among_three_nodes_stops_no_command() {
         finish(on(&fleet, &["run", "a", "true"])).exits(0);
         finish(on(&fleet, &["doctor", "--fail-on", "error"])).exits(1).prints(&fleet.server(0).address());
     }
+}
+
+#[test]
+fn a_waiting_run_reads_the_longest_ttl_again_when_it_has_changed() {
+    let fleet = RedisFleet::start(1).unwrap();
+    let waiting = start(on(&fleet, &["run", "-w", "60", "a", "true"]));
+    until("the quarantine has begun", || !fleet.server(0).keys().unwrap().is_empty());
+    finish(on(&fleet, &["init", "--yes", "--max-ttl", "2m"])).exits(0);
+    waiting.finish().exits(0);
 }

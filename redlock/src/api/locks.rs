@@ -89,6 +89,11 @@ impl Locks {
         self.core.settings.split_ttl(self.core.settings.ttl).0.get()
     }
 
+    /// The longest TTL that a lock may have ([`LocksBuilder::max_ttl`]), as given or as read from the nodes.
+    pub fn max_ttl(&self) -> Duration {
+        self.core.settings.max_ttl.get()
+    }
+
     /// The nodes, in the order in which they were given.
     pub fn nodes(&self) -> &[Arc<dyn Node>] {
         self.core.driver.nodes()

@@ -57,6 +57,8 @@ pub(crate) struct NodeMonitor {
 struct State {
     clocks: Clocks,
     nodes: Vec<NodeRecord>,
+    /// From this time on, clients with a smaller `maxExpiration` may get locks that this one holds.
+    short_quarantine_end: Option<Instant>,
 }
 
 /// What is known of a node, apart from its clock.
@@ -71,7 +73,8 @@ struct NodeRecord {
     logged: Option<LoggedState>,
     /// When the last logged jump of its clock was noticed.
     moved: Option<Instant>,
-    cover: max_ttl::Cover,
+    /// Its last memory with a sufficient `maxExpiration`. The keys in it stay if `init` lowers the value.
+    safe_memory: Option<Incarnation>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,7 +101,11 @@ impl NodeMonitor {
         let wanted = NodeSetConfig::new(fleet, node_set, size(quorum.nodes()), size(quorum.size()), whole);
         let quarantine = whole.saturating_add(drift.allowance(max_ttl));
         let clocks = Clocks::new(quorum, quarantine, ttl, drift);
-        let state = Mutex::new(State { clocks, nodes: vec![NodeRecord::default(); quorum.nodes()] });
+        let state = Mutex::new(State {
+            clocks,
+            nodes: vec![NodeRecord::default(); quorum.nodes()],
+            short_quarantine_end: None,
+        });
         let (wake, closed, own_moves) = (Notify::new(), AtomicBool::new(false), AtomicU64::new(0));
         let watched = nodes.iter().map(|node| node.abilities().settable_clock).collect();
         let replaced = OnceLock::new();
@@ -265,7 +272,8 @@ impl NodeMonitor {
         // every token that these nodes may have forgotten, and report it in their ceilings.
         let needs_floor = |node: usize| self.needs_floor(before[node], driver.nodes()[node].clock(), now);
         let quarantine_over: Vec<bool> = nodes.clone().map(needs_floor).collect();
-        let must_ask_all = self.state().clocks.any_moved() || quarantine_over.contains(&true);
+        let is_at_risk = self.state().short_quarantine_end.is_some();
+        let must_ask_all = is_at_risk || self.state().clocks.any_moved() || quarantine_over.contains(&true);
         let due: Vec<usize> = {
             let mut state = self.state();
             // Latecomers are asked by the code that judges them.
@@ -297,9 +305,10 @@ impl NodeMonitor {
                 seen[node].ceiling = None;
             }
         }
+        let max_ttls_are_odd = self.look_at_max_ttls(driver, renewal, &seen);
         let clocks_are_odd = self.look_at_clocks(driver, renewal, &seen, patience).await;
         let memories_are_odd = self.look_at_memories(driver, &seen, &quarantine_over, patience).await;
-        self.look_at_max_ttls(driver, renewal) || memories_are_odd || clocks_are_odd
+        max_ttls_are_odd || memories_are_odd || clocks_are_odd
     }
 
     /// With this protection switched off, a provisional floor counts like a final one.

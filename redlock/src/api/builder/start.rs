@@ -22,8 +22,11 @@ use crate::telemetry::events;
 /// Once a quorum has answered, the other nodes get as much time again, and at least this long. Healthy nodes
 /// answer at about the same time.
 const LEAST: Duration = Duration::from_millis(5);
-/// How long a start waits for nodes if it needs no quorum, or if too few of those that have replied can grant.
+/// How long a start waits for nodes if it needs no quorum, or if they cannot complete one.
 const WITHOUT_QUORUM: Duration = Duration::from_secs(2);
+/// How long a start waits for nodes that could complete a quorum of admitted ones. Their own connect timeouts
+/// usually end the wait before.
+const FOR_QUORUM: Duration = Duration::from_secs(15);
 /// How often an unreachable node is tried again.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// How long the other nodes may take to identify themselves when a latecomer is judged.
@@ -62,7 +65,9 @@ pub(super) async fn introductions(
                 limit = env.sleep_until(now.saturating_add(as_long_again));
             } else if replied.len() == quorum.size() && !needs_no_quorum {
                 // The other nodes may complete a quorum, or know the settings that these have forgotten.
-                limit = env.sleep_until(now.saturating_add(as_long_again.max(WITHOUT_QUORUM)));
+                let may_complete = restart::admitted_together(&replied) + asked.len() >= quorum.size();
+                let wait = if may_complete { FOR_QUORUM } else { WITHOUT_QUORUM };
+                limit = env.sleep_until(now.saturating_add(as_long_again.max(wait)));
             }
         }
         if let Some(known) = answers.get_mut(index) {

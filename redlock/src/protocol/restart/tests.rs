@@ -194,3 +194,31 @@ fn one_admitted_node_of_a_settled_set_is_enough_for_a_provisional_floor_above_th
         assert_eq!(floor(seen(is_at(ours), Some(500)), agreed), None, "the set is being changed");
     }
 }
+
+#[test]
+fn a_client_that_reaches_only_an_empty_minority_creates_no_marker() {
+    let (empty, away) = (MemoryStatus::Unmarked(None), MemoryStatus::Unknown);
+    assert_eq!(agree(set(0, 3), &[empty, away, away]).marks, None);
+    assert_eq!(agree(set(0, 3), &[empty, empty, away]).marks, Some(set(0, 3)));
+}
+
+#[test]
+fn the_longest_value_wins_while_no_node_is_admitted() {
+    let short = set(0, 3);
+    let long = NodeSetConfig { max_ttl: Duration::from_secs(600), ..short };
+    let quarantined = |charter| MemoryStatus::Marked(Marker::new(Incarnation::new(1), charter, 0, None));
+    let nodes = [short, short, long].map(quarantined);
+    assert_eq!(stored_max_ttl(&nodes), Some(long.max_ttl));
+    assert_eq!(agree(short, &nodes).marks, None);
+    let steps = steps(&nodes.map(|node| seen(node, None)), agree(long, &nodes), true);
+    assert_eq!(steps, [Step::Quarantine(long), Step::Quarantine(long), Step::Wait]);
+}
+
+#[test]
+fn an_admitted_node_of_another_fleet_is_never_taken_over() {
+    let ours = set(0, 3);
+    let stranger = NodeSetConfig { fleet: 2, max_ttl: Duration::from_secs(5), ..ours };
+    let nodes = [stranger, ours, ours].map(is_at);
+    let steps = steps(&nodes.map(|node| seen(node, None)), agree(ours, &nodes), true);
+    assert!(matches!(steps[..], [Step::Foreign(_), Step::Rest, Step::Rest]), "{steps:?}");
+}

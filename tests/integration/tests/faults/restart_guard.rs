@@ -7,6 +7,7 @@ mod absences;
 mod aof;
 mod init;
 mod markers;
+mod reconnect;
 mod replicas;
 mod switched;
 

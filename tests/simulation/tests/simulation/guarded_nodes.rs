@@ -2,6 +2,9 @@
 //! simulation draws at random and `restart_guard` and `clocks` show on real servers.
 
 mod clocks;
+mod connecting;
+mod init;
+mod max_ttl;
 mod memories;
 mod restore;
 mod world;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use redlock::backend::memory::MemoryNode;
 use redlock::env::Env;
-use redlock::node::{MemoryStatus, Node};
+use redlock::node::{Marker, MemoryStatus, Node};
 use redlock::testing::faulty::{Fault, FaultyNode, Op};
 use redlock::testing::virtual_env::{ClientClock, ClientEnv, VirtualEnv};
-use redlock::{AcquireError, LockGuard, LockName, Locks, OwnerToken, Protections};
+use redlock::{AcquireError, LockGuard, LockName, Locks, LocksBuilder, OwnerToken, Protections};
 
 /// The TTL of every lock, and the longest that there is.
 pub(crate) const TTL: Duration = Duration::from_secs(10);
@@ -52,6 +52,42 @@ impl World {
 
     pub(crate) fn client(&self) -> Client {
         self.build(false)
+    }
+
+    /// New links to the nodes, each with this delay in milliseconds each way.
+    pub(crate) fn links(&self, delays: &[u64]) -> Vec<Arc<FaultyNode>> {
+        let link = |(node, &delay): (&Arc<MemoryNode>, &u64)| {
+            let link = FaultyNode::new(Arc::clone(node) as Arc<dyn Node>, self.sim.env());
+            link.set(Fault::delay(millis(delay), millis(delay)));
+            link
+        };
+        self.nodes.iter().zip(delays).map(link).collect()
+    }
+
+    /// A client with the default settings on these links.
+    pub(crate) fn builder(&self, links: &[Arc<FaultyNode>]) -> LocksBuilder {
+        let nodes = links.iter().map(|link| Arc::clone(link) as Arc<dyn Node>);
+        nodes.fold(Locks::builder().env(self.sim.env()), LocksBuilder::node)
+    }
+
+    /// A client with the default settings, 1 ms from every node.
+    pub(crate) fn near(&self) -> LocksBuilder {
+        self.builder(&self.links(&vec![1; self.nodes.len()]))
+    }
+
+    /// Nodes that were initialised with this longest TTL, and no client.
+    pub(crate) fn with_max_ttl(count: usize, max_ttl: Duration) -> Self {
+        let world = Self::fresh(count);
+        drop(world.sim.block_on(world.near().max_ttl(max_ttl).init()).unwrap());
+        world.sim.advance(millis(100));
+        world
+    }
+
+    pub(crate) fn marker(&self, node: usize) -> Option<Marker> {
+        match self.nodes[node].standing() {
+            MemoryStatus::Marked(marker) => Some(marker),
+            _ => None,
+        }
     }
 
     fn build(&self, init: bool) -> Client {

@@ -1,0 +1,19 @@
+//! Connections that end while the servers stay up.
+
+use futures::executor::block_on;
+use redlock_testkit::rivals::builder_of;
+use redlock_testkit::support::LONG;
+
+use super::start;
+
+#[test]
+fn the_first_attempt_after_all_connections_were_closed_gets_a_free_lock() {
+    let fleet = start(3);
+    let locks = block_on(builder_of(fleet.urls(), LONG).init()).unwrap();
+    for name in ["a", "b", "c"] {
+        for server in fleet.iter() {
+            server.command(&["CLIENT", "KILL", "USER", "locker"]).unwrap();
+        }
+        assert!(block_on(locks.lock(name).try_acquire()).unwrap().is_some());
+    }
+}

@@ -1,0 +1,80 @@
+//! Clients and markers that disagree on `maxExpiration`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock::node::{Incarnation, Mark, MarkRequest, Node};
+use redlock::testing::faulty::Fault;
+use redlock::{BuildError, LockState, LostReason};
+
+use super::world::{NAME, World, name};
+
+const DEFAULT: Duration = Duration::from_secs(30);
+const LONG_TTL: Duration = Duration::from_secs(300);
+const MAX_TTL: Duration = Duration::from_secs(600);
+
+#[test]
+fn a_holder_that_only_read_the_value_stops_within_a_default_quarantine() {
+    let world = World::with_max_ttl(3, MAX_TTL);
+    let (sim, links) = (&world.sim, world.links(&[1; 3]));
+    let first = sim.block_on(world.builder(&links).ttl(LONG_TTL).max_ttl_from_nodes().build()).unwrap();
+    let guard = sim.block_on(first.lock(NAME).acquire()).unwrap();
+    sim.advance(LONG_TTL * 2);
+    assert!(guard.is_valid());
+    let on_node = sim.block_on(Arc::clone(&world.nodes[0]).inspect(name())).unwrap();
+    assert!(on_node.remaining > Some(LONG_TTL - DEFAULT), "{on_node:?}");
+
+    links.iter().for_each(|link| link.set(Fault::refuse()));
+    world.nodes.iter().for_each(|node| node.crash_losing_memory());
+    let second = sim.block_on(world.near().max_ttl_from_nodes().build()).unwrap();
+    let _next = sim.block_on(second.lock(NAME).acquire()).unwrap();
+    assert!(!guard.is_valid());
+}
+
+#[test]
+fn a_holder_that_sees_one_short_quarantine_stops_before_its_end() {
+    let world = World::with_max_ttl(3, MAX_TTL);
+    let (sim, links) = (&world.sim, world.links(&[1; 3]));
+    let first = sim.block_on(world.builder(&links).ttl(LONG_TTL).max_ttl(MAX_TTL).build()).unwrap();
+    let guard = sim.block_on(first.lock(NAME).acquire()).unwrap();
+    links.iter().for_each(|link| link.set(Fault::refuse()));
+    sim.advance(Duration::from_secs(10));
+    world.nodes.iter().for_each(|node| node.crash_losing_memory());
+    let _second = sim.block_on(world.near().build()).unwrap();
+    links[0].set(Fault::none());
+    sim.advance(DEFAULT - Duration::from_secs(5));
+    assert_eq!(guard.state(), LockState::Lost(LostReason::MaxTtlLowered));
+}
+
+#[test]
+fn a_client_with_another_value_leaves_empty_nodes_alone() {
+    for empty in [1, 2] {
+        let world = World::with_max_ttl(3, MAX_TTL);
+        world.nodes[..empty].iter().for_each(|node| node.crash_losing_memory());
+        let refused = world.sim.block_on(world.builder(&world.links(&[1, 1, 50])).build()).unwrap_err();
+        assert!(matches!(refused, BuildError::Misconfigured { .. }), "{refused}");
+        assert!((0..empty).all(|node| world.marker(node).is_none()));
+    }
+}
+
+#[test]
+fn a_minority_with_another_value_heals_by_a_full_quarantine() {
+    let (right, incarnation) = (Duration::from_secs(60), Incarnation::new(7));
+    let marks = [Mark::Quarantine { incarnation, lasts: DEFAULT }, Mark::Init { incarnation, floor: 0 }];
+    for (mark, wrong) in marks.into_iter().flat_map(|mark| [(mark, DEFAULT), (mark, MAX_TTL)]) {
+        let world = World::with_max_ttl(3, right);
+        let (sim, mut charter) = (&world.sim, world.marker(0).unwrap().charter);
+        charter.max_ttl = wrong;
+        world.nodes[0].crash_losing_memory();
+        sim.block_on(Arc::clone(&world.nodes[0]).mark(MarkRequest::new(charter, mark))).unwrap();
+
+        let locks =
+            sim.block_on(world.builder(&world.links(&[1, 1, 50])).max_ttl_from_nodes().build()).unwrap();
+        let guard = sim.block_on(locks.lock(NAME).try_acquire()).unwrap().unwrap();
+        assert_eq!(world.marker(0).unwrap().charter.max_ttl, right);
+        sim.advance(right - Duration::from_secs(1));
+        assert!(!world.is_admitted(0));
+        sim.advance(Duration::from_secs(5));
+        assert!(world.is_admitted(0) && guard.is_valid());
+    }
+}
