@@ -239,7 +239,7 @@ fn the_environment_names_nodes_or_a_file_or_nothing() {
             "REDLOCK_CONFIG" => config.clone(),
             "REDLOCK_NODES" => nodes.clone(),
             "REDLOCK_NODE_SET" => number.map(OsString::from),
-            "REDLOCK_PASSWORD" => None,
+            "REDLOCK_PASSWORD" | "REDLOCK_MAX_EXPIRATION" => None,
             other => panic!("{other} was asked for"),
         })
     };
