@@ -3,8 +3,6 @@
 mod local;
 
 use std::env;
-use std::fs::File;
-use std::io::Read as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -25,8 +23,8 @@ const MAX_EXPIRATION: &str = "REDLOCK_MAX_EXPIRATION";
 /// Names the nodes.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Source {
-    /// The nodes, separated by commas: redis://[user:password@]host[:port][/db], rediss:// for TLS, memcached://host:port,
-    /// etcd://host:port,..., zookeeper://host:port,..., file:///directory
+    /// The nodes, separated by commas: redis://[user:password@]host[:port][/db], rediss:// for TLS,
+    /// unix:///path, memcached://host:port, etcd://host:port,..., zookeeper://host:port,..., file:///directory
     #[arg(long, value_name = "URL,...", conflicts_with = "config")]
     nodes: Option<String>,
     /// The configuration file of the clients
@@ -36,6 +34,7 @@ pub(crate) struct Source {
     config: Option<PathBuf>,
     /// A file with the password of all nodes that have none in their URL or in the configuration
     ///
+    /// The file is read for each new connection, so the password can change.
     /// The password can also be in REDLOCK_PASSWORD, which the command that runs under a lock does not inherit. Do not write it into the
     /// command line, which other users can read.
     #[arg(long, value_name = "FILE")]
@@ -52,9 +51,6 @@ pub(crate) struct Source {
     max_ttl: Option<Duration>,
 }
 
-/// In bytes.
-const MAX_PASSWORD_FILE: u64 = 4_096;
-
 impl Source {
     /// The nodes of `--nodes` or `--config`, or else of the environment.
     pub(crate) fn builder(&self) -> Result<LocksBuilder, CliError> {
@@ -65,7 +61,7 @@ impl Source {
     }
 
     fn configured(&self) -> Result<Option<LocksBuilder>, CliError> {
-        let reader = self.password()?.into_iter().fold(Reader::new(), Reader::password);
+        let reader = self.reader()?;
         let config = match (&self.nodes, &self.config) {
             (Some(list), _) => Some(reader.nodes(list, "--nodes")),
             (None, Some(file)) => Some(reader.file(file)),
@@ -91,30 +87,21 @@ impl Source {
         }
     }
 
-    /// The password of `--password-file` or `REDLOCK_PASSWORD`. If the nodes come from the environment, the library reads the variable.
-    fn password(&self) -> Result<Option<String>, CliError> {
-        let Some(path) = &self.password_file else {
-            let is_wanted = self.nodes.is_some() || self.config.is_some();
-            return match env::var(PASSWORD) {
-                Ok(password) if is_wanted && !password.is_empty() => Ok(Some(password)),
-                Err(env::VarError::NotUnicode(_)) if is_wanted => {
-                    Err(CliError::Misconfigured(format!("{PASSWORD}: it is not UTF-8")))
-                }
-                _ => Ok(None),
-            };
-        };
-        let refused =
-            |why: &str| CliError::Misconfigured(format!("--password-file: {}: {why}", path.display()));
-        let mut text = String::new();
-        let file =
-            File::open(path).and_then(|file| file.take(MAX_PASSWORD_FILE + 1).read_to_string(&mut text));
-        file.map_err(|error| refused(&error.to_string()))?;
-        // Editors and `echo` add a line end.
-        let password = text.strip_suffix('\n').map_or(&*text, |line| line.strip_suffix('\r').unwrap_or(line));
-        if password.is_empty() || password.contains('\n') || text.len() as u64 > MAX_PASSWORD_FILE {
-            return Err(refused("expected one line with the password"));
+    /// A reader with the password of `--password-file` or `REDLOCK_PASSWORD`. If the nodes come from the
+    /// environment, the library reads the variable.
+    fn reader(&self) -> Result<Reader, CliError> {
+        if let Some(path) = &self.password_file {
+            let refused = |error| CliError::Misconfigured(format!("--password-file: {error}"));
+            return Reader::new().password_file(path).map_err(refused);
         }
-        Ok(Some(password.to_owned()))
+        let is_wanted = self.nodes.is_some() || self.config.is_some();
+        match env::var(PASSWORD) {
+            Ok(password) if is_wanted && !password.is_empty() => Ok(Reader::new().password(password)),
+            Err(env::VarError::NotUnicode(_)) if is_wanted => {
+                Err(CliError::Misconfigured(format!("{PASSWORD}: it is not UTF-8")))
+            }
+            _ => Ok(Reader::new()),
+        }
     }
 
     /// Whether the nodes come from a file. A file also has the settings that all clients must agree on, a list of URLs does not.

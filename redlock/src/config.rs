@@ -22,6 +22,8 @@
 //! [choosing]: ../backend/file/index.html
 #![doc = include_str!("../docs/configuration.md")]
 
+#[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+mod access;
 #[cfg(feature = "serde")]
 mod deserialize;
 mod document;

@@ -13,6 +13,8 @@ mod real;
 mod timer;
 
 use std::fmt;
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 
 use futures::future::BoxFuture;
 
@@ -63,6 +65,14 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// it runs directly in the caller's thread.
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         work();
+    }
+
+    /// Looks up the addresses of a host name. Only [spawned](Env::spawn) tasks call this. The default uses
+    /// the system's resolver, on a blocking thread of the task's tokio runtime.
+    fn resolve(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
+        let server = (host.to_owned(), port);
+        let lookup = move || server.to_socket_addrs().map(Iterator::collect);
+        Box::pin(async move { tokio::task::spawn_blocking(lookup).await? })
     }
 }
 

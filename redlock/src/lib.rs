@@ -346,6 +346,8 @@ pub use api::process_default::{close_default, default_locks, lock, set_default};
 pub use api::revoke::RevokeError;
 pub use api::semaphore::{Permit, Semaphore};
 pub use api::{blocking, preflight};
+pub use backend::shared::credentials::Credentials;
+pub use backend::shared::tls_files::TlsFiles;
 pub use engine::error::{ExtendError, ReleaseError};
 pub use engine::holder::Holder;
 pub use engine::lease::LockState;

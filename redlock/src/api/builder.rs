@@ -1,5 +1,6 @@
 //! Builds a `Locks`: collects its settings, checks them and connects to the nodes.
 
+mod access;
 mod error;
 mod init;
 mod look;
@@ -62,6 +63,7 @@ pub(crate) use node_config::backend_of;
 pub struct LocksBuilder {
     nodes: Vec<Source>,
     prefix: Option<String>,
+    access: access::CommonAccess,
     quorum: Option<usize>,
     start_without_quorum: bool,
     strict: bool,
@@ -101,6 +103,7 @@ impl LocksBuilder {
         Self {
             nodes: Vec::new(),
             prefix: None,
+            access: access::CommonAccess::default(),
             quorum: None,
             start_without_quorum: false,
             strict: false,
@@ -119,6 +122,7 @@ impl LocksBuilder {
     /// | URL | the node |
     /// |---|---|
     /// | `redis://[user:password@]host[:port][/db]`, `rediss://` for TLS | a Redis master that shares no replication or cluster with the other nodes |
+    /// | `unix://[user:password@]/path[?db=N]` | a Redis master at a Unix socket |
     /// | `memcached://host[:port]` | a memcached server |
     /// | `etcd://[user:password@]host[:port],...`, `etcds://` for TLS | an etcd ensemble, given by some of its members |
     /// | `zookeeper://host[:port],...` | a ZooKeeper ensemble, given by some of its members |
@@ -184,6 +188,9 @@ impl LocksBuilder {
 
     /// The prefix of the keys on nodes given by [`nodes`](LocksBuilder::nodes): `redlock` by default. A key
     /// is `prefix:name`, or just `name` if the prefix is empty.
+    ///
+    /// All other nodes, those of a configuration file too, **keep their own prefix**.
+    /// [`build`](LocksBuilder::build) logs a warning if it differs from this one.
     ///
     /// All clients of a lock must use the same prefix. Prefix `a` with name `b:c` is the same lock as prefix
     /// `a:b` with name `c`.
@@ -526,13 +533,14 @@ impl LocksBuilder {
             nodes.push(match source {
                 Source::Ready(node) => Arc::clone(node),
                 Source::Url(url) => {
-                    let config = NodeConfig::from_url(url)?;
-                    let config = self.prefix.iter().fold(config, |config, prefix| config.prefix(prefix));
-                    config.start(nodes.len(), env, settings, self.protections)?
+                    self.config_of_url(url)?.start(nodes.len(), env, settings, self.protections)?
                 }
-                Source::Config(config) => config.start(nodes.len(), env, settings, self.protections)?,
+                Source::Config(config) => {
+                    self.with_access(config.clone()).start(nodes.len(), env, settings, self.protections)?
+                }
             });
         }
+        self.warn_of_ignored_settings();
         Ok(nodes)
     }
 

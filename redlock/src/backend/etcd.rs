@@ -4,6 +4,7 @@
 //! also need a lease. This backend decides which member is asked, and which leases are revoked. It does not
 //! use the lock and election calls of etcd-client, which can succeed after the lease has ended.
 
+mod channel;
 mod config;
 mod core;
 mod ensemble;
@@ -24,7 +25,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use etcd_client::ConnectOptions;
 use futures::TryFutureExt;
 
 pub use config::{EtcdConfig, EtcdConfigError, TlsFiles};
@@ -36,7 +36,9 @@ use keys::Keys;
 use member::Member;
 use wake::Wakeups;
 
+use crate::backend::shared::dial::Dialer;
 use crate::backend::shared::dispatch::Dispatch;
+use crate::backend::shared::tls_files::TlsProfile;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
@@ -50,9 +52,6 @@ use crate::protections::Protections;
 const LIMIT: Duration = Duration::from_secs(2);
 /// How long a look at the whole ensemble may take.
 const LOOK_LIMIT: Duration = Duration::from_secs(5);
-/// How often a connection is tested while a request or a watch waits on it, and how long it may take to
-/// answer. etcd closes connections that are tested more often than every 5 s.
-const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(5));
 
 /// One etcd ensemble (3.4 or later) as a node.
 ///
@@ -131,12 +130,10 @@ impl EtcdNode {
         protections: Protections,
     ) -> Result<Arc<Self>, EtcdConfigError> {
         config.validate()?;
-        let options = options(&config)?;
+        let dialer =
+            Dialer::new(&config.access, TlsProfile { alpn: Some("h2"), ..TlsProfile::default() }, &env)?;
         let address: Arc<str> = config.address().into();
-        let members = config.endpoints.iter().map(|endpoint| {
-            let (limit, has_tls) = (config.connect_timeout, config.tls.is_some());
-            Member::new(endpoint.to_string(), options.clone(), limit, has_tls, &env)
-        });
+        let members = config.endpoints.iter().map(|endpoint| Member::new(endpoint.clone(), &dialer));
         let ensemble = Ensemble::new(&address, members.collect(), Arc::clone(&env));
         let dispatch = Dispatch::new(&address, &env);
         let core = Core::new(ensemble, config.prefix, protections, env);
@@ -191,8 +188,15 @@ impl Node for EtcdNode {
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
-        let until = self.until(None);
-        self.run(None, until, Core::probe)
+        Box::pin(async move {
+            self.core
+                .ensemble
+                .first_connection()
+                .await
+                .map_err(|failure| failure.into_error(&self.address))?;
+            let until = self.until(None);
+            self.run(None, until, Core::probe).await
+        })
     }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
@@ -272,45 +276,4 @@ impl fmt::Debug for EtcdNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EtcdNode").field("address", &self.address).finish_non_exhaustive()
     }
-}
-
-/// The options of every connection.
-fn options(config: &EtcdConfig) -> Result<ConnectOptions, EtcdConfigError> {
-    let options = ConnectOptions::new()
-        .with_keep_alive(KEEP_ALIVE.0, KEEP_ALIVE.1)
-        .with_keep_alive_while_idle(false)
-        .with_connect_timeout(config.connect_timeout)
-        // With this a member that is cut off says so at once, and ends its watches.
-        .with_require_leader(true)
-        .with_auto_token_refresh(true);
-    let options = match (&config.username, &config.password) {
-        (Some(user), Some(password)) => options.with_user(user, password),
-        _ => options,
-    };
-    with_tls(options, config)
-}
-
-#[cfg(feature = "_tls")]
-fn with_tls(options: ConnectOptions, config: &EtcdConfig) -> Result<ConnectOptions, EtcdConfigError> {
-    use etcd_client::{Certificate, Identity, TlsOptions};
-
-    use crate::backend::shared::{crypto, tls::TlsPems};
-
-    let Some(files) = &config.tls else { return Ok(options) };
-    // The client would otherwise use ring even where the program is to bring its own provider.
-    crypto::provider().map_err(|error| EtcdConfigError::Tls { reason: error.to_string() })?;
-    let TlsPems { ca, identity } = TlsPems::read(files)?;
-    let mut tls = match ca {
-        Some(ca) => TlsOptions::new().ca_certificate(Certificate::from_pem(ca.bytes)),
-        None => TlsOptions::new().with_native_roots(),
-    };
-    if let Some((cert, key)) = identity {
-        tls = tls.identity(Identity::from_pem(cert.bytes, key.bytes));
-    }
-    Ok(options.with_tls(tls))
-}
-
-#[cfg(not(feature = "_tls"))]
-fn with_tls(options: ConnectOptions, config: &EtcdConfig) -> Result<ConnectOptions, EtcdConfigError> {
-    if config.tls.is_some() { Err(EtcdConfigError::TlsNotBuilt) } else { Ok(options) }
 }

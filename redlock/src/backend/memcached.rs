@@ -15,7 +15,6 @@ mod link;
 mod marking;
 mod operations;
 mod shard;
-mod stream;
 mod url;
 mod version;
 
@@ -114,12 +113,12 @@ impl MemcachedNode {
         protections: Protections,
     ) -> Result<Arc<Self>, MemcachedConfigError> {
         config.validate()?;
-        let tls = stream::load_tls(&config)?;
+        let dialer = config.dialer(&env)?;
         let address: Arc<str> = config.address().into();
         let config = Arc::new(config);
         let servers = config.servers.iter().cloned();
         let shards: Vec<_> = servers
-            .map(|server| Shard::new(&address, server, &config, tls.clone(), &env, protections))
+            .map(|server| Shard::new(&address, server, &config, Arc::clone(&dialer), &env, protections))
             .collect();
         let tasks = shards.iter().map(|shard| Task::start(&*env, link::keep(Arc::clone(shard)))).collect();
         let dispatch = Dispatch::new(&address, &env);

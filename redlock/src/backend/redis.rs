@@ -22,14 +22,13 @@ mod keys;
 mod link;
 mod list;
 mod log;
+mod login;
 mod marking;
 mod operation;
 mod reply;
 mod request;
 mod scripts;
 mod sentinel;
-#[cfg(feature = "_tls")]
-mod tls;
 mod topology;
 mod url;
 mod wake;
@@ -44,10 +43,10 @@ pub use config::{RedisConfig, RedisConfigError, TlsFiles};
 #[cfg(fuzzing)]
 pub use connection::fuzz;
 
-use connection::Tls;
 use link::{Session, Shared};
 use wake::Wakeups;
 
+use crate::backend::shared::dial::Dialer;
 use crate::backend::shared::lock;
 use crate::backend::shared::reconnect::{ConnectionState, Connectivity};
 use crate::backend::shared::task::Task;
@@ -125,16 +124,21 @@ impl RedisNode {
                 expected: "one master; a Cluster is a RedisClusterNode",
             });
         }
-        let tls = load_tls(&config)?;
-        Ok(Self::launch(config, tls, env, protections))
+        let dialer = config.dialer(&env)?;
+        Ok(Self::launch(config, dialer, env, protections))
     }
 
     /// Begins to connect, with a configuration that has been checked.
-    fn launch(config: RedisConfig, tls: Tls, env: Arc<dyn Env>, protections: Protections) -> Arc<Self> {
+    fn launch(
+        config: RedisConfig,
+        dialer: Arc<Dialer>,
+        env: Arc<dyn Env>,
+        protections: Protections,
+    ) -> Arc<Self> {
         let address: Arc<str> = config.address().into();
         let shared = Arc::new(Shared {
             config,
-            tls,
+            dialer,
             protections,
             env,
             clock: Mutex::new(NodeClock::default()),
@@ -284,14 +288,4 @@ pub(crate) fn start(
     } else {
         Ok(RedisNode::start(config, env, protections)?)
     }
-}
-
-#[cfg(feature = "_tls")]
-fn load_tls(config: &RedisConfig) -> Result<Tls, RedisConfigError> {
-    Tls::load(config)
-}
-
-#[cfg(not(feature = "_tls"))]
-fn load_tls(config: &RedisConfig) -> Result<Tls, RedisConfigError> {
-    if config.has_tls() { Err(RedisConfigError::TlsNotBuilt) } else { Ok(Tls) }
 }

@@ -13,12 +13,17 @@
     allow(dead_code, unused_imports, unused_macros, unreachable_pub, reason = "no backend needs all of it")
 )]
 
+pub(crate) mod access;
+pub(crate) mod credentials;
 #[cfg(feature = "_tls")]
 pub(crate) mod crypto;
+#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+pub(crate) mod dial;
 pub(crate) mod dispatch;
 pub(crate) mod endpoint;
 pub(crate) mod failure;
 pub(crate) mod handshake;
+pub(crate) mod login;
 pub(crate) mod main_key;
 pub(crate) mod marker_change;
 pub(crate) mod marker_text;

@@ -4,6 +4,7 @@
 mod change;
 mod clash;
 mod config;
+mod connect;
 mod examine;
 mod failure;
 mod four_letter_words;
@@ -27,7 +28,9 @@ use std::sync::Arc;
 
 pub use config::{ZooKeeperConfig, ZooKeeperConfigError};
 
+use crate::backend::shared::dial::Dialer;
 use crate::backend::shared::task::Task;
+use crate::backend::shared::tls_files::TlsProfile;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
@@ -122,10 +125,11 @@ impl ZooKeeperNode {
     ) -> Result<Arc<Self>, ZooKeeperConfigError> {
         config.validate()?;
         #[cfg(feature = "_tls")]
-        if let Some(files) = &config.tls {
+        if let Some(files) = &config.access.tls {
             tls::check(files, &config.members)?;
         }
-        let shared = Arc::new(Shared::new(config, env, protections));
+        let dialer = Dialer::new(&config.access, TlsProfile::default(), &env)?;
+        let shared = Arc::new(Shared::new(config, dialer, protections));
         let tasks = [
             Task::start(&*shared.env, keeper::keep(Arc::clone(&shared))),
             Task::start(&*shared.env, release::end_in_time(Arc::clone(&shared))),

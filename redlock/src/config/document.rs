@@ -10,6 +10,7 @@ use toml::de::DeTable;
 use super::duration;
 use super::value::{Integer, Item, Lines, Value};
 use super::{ConfigError, ConfigErrorKind};
+use crate::backend::shared::login::Password;
 use crate::backend::shared::spelling;
 
 /// The source of a configuration.
@@ -20,7 +21,7 @@ pub(super) struct Document<'a> {
         not(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd")),
         allow(dead_code, reason = "a build without servers logs in nowhere")
     )]
-    pub(super) password: Option<&'a str>,
+    pub(super) password: Option<&'a Password>,
 }
 
 impl Document<'_> {
@@ -83,19 +84,9 @@ impl<'a> Table<'a> {
         self.entries().find(|entry| entry.key == key && entry.is_set())
     }
 
-    /// The password in the table. If there is none and `is_wanted`, the one from
-    /// [`Reader::password`](super::Reader::password).
-    #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
-    pub(super) fn password(&self, is_wanted: bool) -> Result<Option<(Option<Entry<'_>>, &str)>, ConfigError> {
-        Ok(match self.filled("password")? {
-            Some((entry, password)) => Some((Some(entry), password)),
-            None => self.document.password.filter(|_| is_wanted).map(|password| (None, password)),
-        })
-    }
-
     /// The password from [`Reader::password`](super::Reader::password).
-    #[cfg(feature = "redis")]
-    pub(super) fn other_password(&self) -> Option<&str> {
+    #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+    pub(super) fn other_password(&self) -> Option<&Password> {
         self.document.password
     }
 

@@ -13,6 +13,7 @@ use crate::api::builder::NodeConfig;
 use crate::api::builder::backend_of;
 #[cfg(feature = "redis")]
 use crate::backend::redis::RedisConfig;
+use crate::backend::shared::login::Password;
 
 const CONFIG: &str = "REDLOCK_CONFIG";
 const MAX_EXPIRATION: &str = "REDLOCK_MAX_EXPIRATION";
@@ -71,7 +72,11 @@ fn load_nodes(
 }
 
 /// Reads a list of nodes. `origin` names its source in error messages.
-pub(super) fn from_nodes(text: &str, origin: &str, password: Option<&str>) -> Result<Config, ConfigError> {
+pub(super) fn from_nodes(
+    text: &str,
+    origin: &str,
+    password: Option<&Password>,
+) -> Result<Config, ConfigError> {
     Ok(Config {
         nodes: nodes(text, origin, password)?,
         settings: timing::defaults(Backend::Redlock),
@@ -80,11 +85,12 @@ pub(super) fn from_nodes(text: &str, origin: &str, password: Option<&str>) -> Re
 }
 
 #[cfg(feature = "redis")]
-fn nodes(text: &str, origin: &str, password: Option<&str>) -> Result<Vec<NodeConfig>, ConfigError> {
+fn nodes(text: &str, origin: &str, password: Option<&Password>) -> Result<Vec<NodeConfig>, ConfigError> {
     let urls = urls(text);
     let urls = urls.iter().map(String::as_str);
     // A template for the settings that all nodes share. Its address is not used.
-    let defaults = password.into_iter().fold(RedisConfig::new("localhost"), RedisConfig::password);
+    let mut defaults = RedisConfig::new("localhost");
+    defaults.access.login.password = password.cloned();
     redis::nodes::parse(urls, &defaults, password)
         .map_err(|refused| ConfigError::new(refused.kind, origin, refused.problem))
 }
@@ -113,7 +119,7 @@ fn urls(text: &str) -> Vec<String> {
 }
 
 #[cfg(not(feature = "redis"))]
-fn nodes(_: &str, _: &str, _: Option<&str>) -> Result<Vec<NodeConfig>, ConfigError> {
+fn nodes(_: &str, _: &str, _: Option<&Password>) -> Result<Vec<NodeConfig>, ConfigError> {
     Ok(vec![NodeConfig::NotBuilt("redis")])
 }
 

@@ -2,10 +2,12 @@
 
 use std::path::Path;
 
+use super::access;
 use super::document::{Entry, Table};
 use super::tls;
 use super::{ConfigError, ConfigErrorKind};
 use crate::backend::etcd::{EtcdConfig, EtcdConfigError};
+use crate::backend::shared::login::Login;
 
 /// The default prefix of due.
 const DUE_PREFIX: &str = "due:lock";
@@ -20,10 +22,12 @@ pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<EtcdConfig, Confi
         config.validate().map_err(|problem| entry.invalid(problem.to_string()))?;
     }
     let username = table.filled("username")?;
-    let password = table.password(username.is_some())?;
-    config = match (username, password) {
-        (None, None | Some((None, _))) => config,
-        (Some((_, username)), Some((_, password))) => config.username(username).password(password),
+    let password = access::password(table, username.is_some(), folder)?;
+    config.access.login = match (username, password) {
+        (None, None | Some((None, _))) => Login::default(),
+        (Some((_, user)), Some((_, password))) => {
+            Login { username: Some(user.to_owned()), password: Some(password) }
+        }
         (Some((entry, _)), None) => return Err(lonely(&entry, "password")),
         (None, Some((Some(entry), _))) => return Err(lonely(&entry, "username")),
     };

@@ -2,10 +2,12 @@
 
 use std::path::Path;
 
+use super::access;
 use super::document::{Entry, Table};
 use super::tls;
 use super::{ConfigError, ConfigErrorKind};
 use crate::backend::memcached::{MemcachedConfig, MemcachedConfigError};
+use crate::backend::shared::login::Login;
 
 /// The default prefix of due.
 const DUE_PREFIX: &str = "due:lock";
@@ -27,8 +29,8 @@ pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<MemcachedConfig, 
         config = config.prefix(entry.text()?);
         config.validate().map_err(|problem| entry.invalid(problem.to_string()))?;
     }
-    if let Some((entry, user, password)) = login(table)? {
-        config = config.login(user, password);
+    if let Some((entry, login)) = login(table, folder)? {
+        config.access.login = login;
         config
             .validate()
             .map_err(|problem| entry.error(ConfigErrorKind::InvalidValue, problem.to_string()))?;
@@ -64,17 +66,20 @@ fn refuse_guard(table: &Table<'_>) -> Result<(), ConfigError> {
 }
 
 /// The user and the password, which memcached requires together, with the entry of the password.
-fn login<'t>(table: &'t Table<'_>) -> Result<Option<(Entry<'t>, &'t str, &'t str)>, ConfigError> {
+fn login<'t>(table: &'t Table<'_>, folder: &Path) -> Result<Option<(Entry<'t>, Login)>, ConfigError> {
     let lonely = |entry: &Entry<'_>, missing: &str| {
         let problem = format!("{} is set but {missing} is not; memcached needs both", entry.key);
         entry.error(ConfigErrorKind::Incomplete, problem)
     };
     let username = table.filled("username")?;
-    let password = table.password(username.is_some())?;
+    let password = access::password(table, username.is_some(), folder)?;
     match (username, password) {
         (None, None | Some((None, _))) => Ok(None),
         (Some((entry, _)), None) => Err(lonely(&entry, "password")),
         (None, Some((Some(entry), _))) => Err(lonely(&entry, "username")),
-        (Some((named, user)), Some((entry, password))) => Ok(Some((entry.unwrap_or(named), user, password))),
+        (Some((named, user)), Some((entry, password))) => Ok(Some((
+            entry.unwrap_or(named),
+            Login { username: Some(user.to_owned()), password: Some(password) },
+        ))),
     }
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 use super::document::Document;
 use super::{Config, environment, from_document};
 use super::{ConfigError, ConfigErrorKind};
+use crate::backend::shared::login::{Password, PasswordFile};
 use crate::backend::shared::small_file;
 
 /// Reads a [`Config`] whose password is stored elsewhere, for example in a file of its own or a secret store.
@@ -25,7 +26,7 @@ use crate::backend::shared::small_file;
 /// ```
 #[derive(Clone, Default)]
 pub struct Reader {
-    password: Option<String>,
+    password: Option<Password>,
 }
 
 impl Reader {
@@ -37,7 +38,19 @@ impl Reader {
     /// Sets the password.
     #[must_use]
     pub fn password(self, password: impl Into<String>) -> Self {
-        Self { password: Some(password.into()) }
+        Self { password: Some(Password::Text(password.into())) }
+    }
+
+    /// Takes the password from a file, as [`LocksBuilder::password_file`](crate::LocksBuilder::password_file)
+    /// does. Blocks the thread while it validates the file.
+    ///
+    /// # Errors
+    /// [`ConfigError`] if the file cannot be read, or does not have exactly one line.
+    pub fn password_file(self, path: impl AsRef<Path>) -> Result<Self, ConfigError> {
+        let file = PasswordFile::new(path.as_ref());
+        let origin = path.as_ref().display().to_string();
+        file.read().map_err(|unusable| ConfigError::new(ConfigErrorKind::File, &origin, unusable.reason))?;
+        Ok(Self { password: Some(Password::File(file)) })
     }
 
     /// As [`Config::from_file`].
@@ -75,7 +88,7 @@ impl Reader {
     }
 
     fn document<'a>(&'a self, origin: &'a str) -> Document<'a> {
-        Document { origin, password: self.password.as_deref() }
+        Document { origin, password: self.password.as_ref() }
     }
 
     /// As [`Config::from_nodes`].
@@ -87,7 +100,7 @@ impl Reader {
         #[cfg(feature = "redis")]
         crate::backend::redis::RedisConfig::refuse_foreign_format(list)
             .map_err(|error| ConfigError::new(ConfigErrorKind::InvalidValue, origin, error.to_string()))?;
-        environment::from_nodes(list, origin, self.password.as_deref())
+        environment::from_nodes(list, origin, self.password.as_ref())
     }
 
     /// As [`Config::from_env`]. The password of this reader takes precedence over `REDLOCK_PASSWORD`.

@@ -4,11 +4,13 @@ pub(super) mod nodes;
 
 use std::path::Path;
 
+use super::access;
 use super::document::{Entry, Table};
 use super::tls;
 use super::{ConfigError, ConfigErrorKind};
 use crate::api::builder::NodeConfig;
 use crate::backend::redis::{RedisConfig, RedisConfigError};
+use crate::backend::shared::login::Login;
 
 /// The default prefix of due.
 const DUE_PREFIX: &str = "due:lock";
@@ -28,7 +30,7 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
     table.get("maxRetries").map(|entry| entry.integer()).transpose()?;
     let common = read_common(table, DUE_PREFIX, folder)?;
     let master_name = table.filled("masterName")?;
-    let login = sentinel_login(table, master_name.is_some())?;
+    let login = sentinel_login(table, master_name.is_some(), folder)?;
     let Some(entry) = table.get("addrs") else {
         return match master_name {
             None => Ok(common),
@@ -44,11 +46,12 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
     let refused = |problem: RedisConfigError| entry.error(ConfigErrorKind::InvalidValue, problem.to_string());
     match (master_name, addresses.as_slice()) {
         (Some((name_entry, name)), _) => {
-            let node = RedisConfig::sentinel(name, several()).map_err(|problem| match problem {
+            let mut node = RedisConfig::sentinel(name, several()).map_err(|problem| match problem {
                 RedisConfigError::MasterName => name_entry.invalid(problem.to_string()),
                 problem => refused(problem),
             })?;
-            Ok(login.into_iter().fold(node.completed_by(&common), |node, (set, text)| set(node, text)))
+            node.sentinel_login = login;
+            Ok(node.completed_by(&common))
         }
         (None, [one]) => Ok(one.clone().completed_by(&common)),
         // A Cluster only has database 0, so `db` is ignored, as in due.
@@ -71,24 +74,16 @@ fn refuse_guard(table: &Table<'_>) -> Result<(), ConfigError> {
     }
 }
 
-type Setter = fn(RedisConfig, String) -> RedisConfig;
-
 /// The credentials for the sentinels.
-fn sentinel_login(table: &Table<'_>, has_master: bool) -> Result<Vec<(Setter, String)>, ConfigError> {
-    let keys: [(&str, Setter); 2] = [
-        ("sentinelUsername", RedisConfig::sentinel_username),
-        ("sentinelPassword", RedisConfig::sentinel_password),
-    ];
-    let mut login = Vec::new();
-    for (key, set) in keys {
-        let Some((entry, text)) = table.filled(key)? else { continue };
-        if !has_master {
-            let problem = format!("{key} is set but masterName is not; without it addrs are no sentinels");
-            return Err(entry.error(ConfigErrorKind::Incomplete, problem));
-        }
-        login.push((set, text.to_owned()));
+fn sentinel_login(table: &Table<'_>, has_master: bool, folder: &Path) -> Result<Login, ConfigError> {
+    let (user_entry, username) = table.filled("sentinelUsername")?.unzip();
+    let (password_entry, password) = access::text_or_file(table, "sentinelPassword", folder)?.unzip();
+    if let Some(entry) = user_entry.or(password_entry).filter(|_| !has_master) {
+        let problem =
+            format!("{} is set but masterName is not; without it addrs are no sentinels", entry.key);
+        return Err(entry.error(ConfigErrorKind::Incomplete, problem));
     }
-    Ok(login)
+    Ok(Login { username: username.map(str::to_owned), password })
 }
 
 /// Reads `addrs` as separate servers. There must be at least one.
@@ -123,7 +118,7 @@ fn read_common(table: &Table<'_>, prefix: &str, folder: &Path) -> Result<RedisCo
         let expected = || entry.invalid(format!("expected the number of a database, 0 to {}", u32::MAX));
         common = common.db(u32::try_from(entry.integer()?).map_err(|_| expected())?);
     }
-    let (username, password) = (table.filled("username")?, table.password(true)?);
+    let (username, password) = (table.filled("username")?, access::password(table, true, folder)?);
     if let (Some((entry, _)), None) = (&username, &password) {
         return Err(entry.error(
             ConfigErrorKind::Incomplete,
@@ -135,7 +130,7 @@ fn read_common(table: &Table<'_>, prefix: &str, folder: &Path) -> Result<RedisCo
         common = common.username(username);
     }
     if let Some((_, password)) = password {
-        common = common.password(password);
+        common.access.login.password = Some(password);
     }
     Ok(match tls::read(table, folder)? {
         Some(files) => common.tls(files),

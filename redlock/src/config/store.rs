@@ -52,28 +52,61 @@ impl Backend {
     pub(super) const fn own_keys(self) -> &'static [&'static str] {
         match self {
             Self::Redlock => &[
-                "nodes", "db", "username", "password", "caFile", "certFile", "keyFile", "trustAof", "nodeSet",
+                "nodes",
+                "db",
+                "username",
+                "password",
+                "passwordFile",
+                "connectTimeout",
+                "caFile",
+                "certFile",
+                "keyFile",
+                "trustAof",
+                "nodeSet",
             ],
             Self::Redis => &[
                 "addrs",
                 "masterName",
                 "sentinelUsername",
                 "sentinelPassword",
+                "sentinelPasswordFile",
                 "db",
                 "username",
                 "password",
+                "passwordFile",
+                "connectTimeout",
                 "caFile",
                 "certFile",
                 "keyFile",
                 "maxRetries",
                 "trustAof",
             ],
-            Self::Memcache => &["addrs", "username", "password", "caFile", "certFile", "keyFile"],
-            Self::Etcd => &["addrs", "username", "password", "caFile", "certFile", "keyFile"],
+            Self::Memcache => &[
+                "addrs",
+                "username",
+                "password",
+                "passwordFile",
+                "connectTimeout",
+                "caFile",
+                "certFile",
+                "keyFile",
+            ],
+            Self::Etcd => &[
+                "addrs",
+                "username",
+                "password",
+                "passwordFile",
+                "connectTimeout",
+                "caFile",
+                "certFile",
+                "keyFile",
+            ],
             Self::ZooKeeper => &[
                 "addrs",
                 "username",
                 "password",
+                "passwordFile",
+                "connectTimeout",
                 "caFile",
                 "certFile",
                 "keyFile",
@@ -87,12 +120,20 @@ impl Backend {
 }
 
 /// Reads the nodes from the table of `backend`. Relative paths start in `folder`.
-#[allow(unused_variables, reason = "a build without backends reads nothing")]
 pub(super) fn read(
     table: &Table<'_>,
     backend: Backend,
     folder: &Path,
 ) -> Result<Vec<NodeConfig>, ConfigError> {
+    #[allow(unused_mut, reason = "a build without servers connects to nothing")]
+    let mut nodes = read_nodes(table, backend, folder)?;
+    #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+    super::access::apply_connect_timeout(table, &mut nodes)?;
+    Ok(nodes)
+}
+
+#[allow(unused_variables, reason = "a build without backends reads nothing")]
+fn read_nodes(table: &Table<'_>, backend: Backend, folder: &Path) -> Result<Vec<NodeConfig>, ConfigError> {
     match backend {
         #[cfg(feature = "redis")]
         Backend::Redlock => redis::read_nodes(table, folder),

@@ -1,6 +1,7 @@
 //! Tests complete files and environments: their meaning, and the errors.
 
 mod accepted;
+mod access;
 #[cfg(feature = "serde")]
 mod deserialize;
 #[cfg(feature = "etcd")]

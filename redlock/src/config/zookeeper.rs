@@ -2,8 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use super::access;
 use super::document::{Entry, Table};
 use super::{ConfigError, ConfigErrorKind};
+use crate::backend::shared::login::Login;
 use crate::backend::zookeeper::{ZooKeeperConfig, ZooKeeperConfigError};
 
 /// The default prefix, as in the other tables of a single store.
@@ -31,10 +33,13 @@ pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<ZooKeeperConfig, 
         }
     }
     let username = table.filled("username")?;
-    let password = table.password(username.is_some())?;
+    let password = access::password(table, username.is_some(), folder)?;
     match (username, password) {
         (None, None | Some((None, _))) => {}
-        (Some((entry, user)), Some((_, password))) => config = at(&entry, config.login(user, password))?,
+        (Some((entry, user)), Some((_, password))) => {
+            config.access.login = Login { username: Some(user.to_owned()), password: Some(password) };
+            config = at(&entry, config)?;
+        }
         (Some((entry, _)), None) | (None, Some((Some(entry), _))) => {
             let problem = "username and password are needed together (digest authentication)";
             return Err(entry.error(ConfigErrorKind::Incomplete, problem));

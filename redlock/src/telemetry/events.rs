@@ -24,7 +24,7 @@ pub(super) fn node_up_again(node: &str) {
 }
 
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
-pub(super) fn connection_attempt_failed(node: &str, reason: &str) {
+pub(crate) fn connection_attempt_failed(node: &str, reason: &str) {
     debug!(target: NODE, node, reason, "connection attempt failed");
 }
 
@@ -46,6 +46,10 @@ pub(crate) fn sharded_unguarded(node: &str) {
 #[cfg(feature = "redis")]
 pub(crate) fn cluster_unguarded(node: &str) {
     warn!(target: NODE, node, "node is a Cluster, which the restart guard does not cover");
+}
+
+pub(crate) fn setting_ignored(setting: &str, reason: &str, advice: &str) {
+    warn!(target: LOCKS, setting, reason, advice, "setting has no effect");
 }
 
 /// `nodes` lists the nodes that the finding concerns. It is empty if it concerns all of them together.

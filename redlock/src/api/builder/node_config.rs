@@ -4,6 +4,9 @@
 use std::sync::Arc;
 
 use super::error::BuildError;
+use crate::backend::shared::access::Access;
+use crate::backend::shared::login::{Login, Password};
+use crate::backend::shared::url::{ServerUrl, decode};
 use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::node::Node;
@@ -90,6 +93,68 @@ impl NodeConfig {
         })
     }
 
+    /// As [`from_url`](Self::from_url). `password` completes a URL that has a user but no password.
+    pub(crate) fn from_url_with(url: &str, password: Option<&Password>) -> Result<Self, BuildError> {
+        let login = ServerUrl::parse(url).ok().and_then(|url| url.login);
+        let user = login.and_then(|(user, own)| (own.is_none() && !user.is_empty()).then_some(user));
+        let (Some(user), Some(username), Some(password)) = (user, user.and_then(decode), password) else {
+            return Self::from_url(url);
+        };
+        let mut config = Self::from_url(&url.replacen(&format!("//{user}@"), "//", 1))?;
+        let Some(access) = config.access_mut() else { return Self::from_url(url) };
+        access.login = Login { username: Some(username), password: Some(password.clone()) };
+        Ok(config)
+    }
+
+    /// The connection settings, if the node is a server.
+    pub(crate) fn access_mut(&mut self) -> Option<&mut Access> {
+        match self {
+            #[cfg(feature = "redis")]
+            Self::Redis(config) => Some(&mut config.access),
+            #[cfg(feature = "memcached")]
+            Self::Memcached(config) => Some(&mut config.access),
+            #[cfg(feature = "etcd")]
+            Self::Etcd(config) => Some(&mut config.access),
+            #[cfg(feature = "zookeeper")]
+            Self::ZooKeeper(config) => Some(&mut config.access),
+            _ => None,
+        }
+    }
+
+    /// Whether a password without a user is a login.
+    pub(super) fn has_default_user(&self) -> bool {
+        match self {
+            #[cfg(feature = "redis")]
+            Self::Redis(_) => true,
+            _ => false,
+        }
+    }
+
+    pub(super) fn is_socket(&self) -> bool {
+        match self {
+            #[cfg(feature = "redis")]
+            Self::Redis(config) => config.socket.is_some(),
+            _ => false,
+        }
+    }
+
+    /// The prefix of the keys, for kinds of nodes that have one.
+    pub(super) fn key_prefix(&self) -> Option<&str> {
+        match self {
+            #[cfg(feature = "redis")]
+            Self::Redis(config) => Some(&config.prefix),
+            #[cfg(feature = "memcached")]
+            Self::Memcached(config) => Some(&config.prefix),
+            #[cfg(feature = "etcd")]
+            Self::Etcd(config) => Some(&config.prefix),
+            #[cfg(feature = "zookeeper")]
+            Self::ZooKeeper(config) => Some(&config.prefix),
+            #[cfg(feature = "file")]
+            Self::File(config) => Some(config.key_prefix()),
+            _ => None,
+        }
+    }
+
     /// Sets the prefix of the keys, for kinds of nodes that have one.
     #[allow(unused_variables, reason = "a build without backends has no keys")]
     pub(crate) fn prefix(self, prefix: &str) -> Self {
@@ -110,18 +175,17 @@ impl NodeConfig {
         }
     }
 
-    /// Takes missing credentials and TLS settings from another configuration, if both are for Redis.
-    #[allow(unused_variables, reason = "a build without Redis or configuration has nothing to complete")]
+    /// Takes the prefix from another configuration. If both are for Redis, also takes the TLS settings and
+    /// missing credentials.
     pub(crate) fn completed_by(self, other: &Self) -> Self {
         match (self, other) {
-            #[cfg(all(feature = "redis", feature = "config"))]
+            #[cfg(feature = "redis")]
             (Self::Redis(config), Self::Redis(other)) => Self::Redis(Box::new(config.completed_by(other))),
-            (config, _) => config,
+            (config, _) => other.key_prefix().into_iter().fold(config, Self::prefix),
         }
     }
 
     /// The address, without credentials.
-    #[cfg(all(feature = "config", feature = "redis"))]
     pub(crate) fn address(&self) -> String {
         match self {
             #[cfg(feature = "redis")]
@@ -154,7 +218,11 @@ impl NodeConfig {
         protections: Protections,
     ) -> Result<Arc<dyn Node>, BuildError> {
         let env = Arc::clone(env);
-        Ok(match self {
+        let mut node = self.clone();
+        if let Some(access) = node.access_mut() {
+            access.resolve_within(settings.max_ttl.get());
+        }
+        Ok(match &node {
             #[cfg(feature = "redis")]
             Self::Redis(config) => redis::start(guarded((**config).clone(), settings), env, protections)?,
             #[cfg(feature = "memcached")]

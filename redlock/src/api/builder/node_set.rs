@@ -40,7 +40,7 @@ impl LocksBuilder {
         let mut sources = self.nodes.clone();
         let mut place = nodes.iter().position(|node| node.address() == text);
         if place.is_none() {
-            let config = self.complete(NodeConfig::from_url(text)?);
+            let config = self.complete(self.config_of_url(text)?);
             let node = config.start(nodes.len(), &env, &settings, self.protections)?;
             place = nodes.iter().position(|known| known.address() == node.address());
             if place.is_none() {
@@ -76,11 +76,7 @@ impl LocksBuilder {
 
     /// Takes credentials and TLS settings from the first node, where the URL has none.
     fn complete(&self, config: NodeConfig) -> NodeConfig {
-        let first = self.nodes.iter().find_map(|source| match source {
-            Source::Config(config) => Some(config.clone()),
-            Source::Url(url) => NodeConfig::from_url(url).ok(),
-            Source::Ready(_) => None,
-        });
+        let first = self.node_configs().next();
         first.iter().fold(config, NodeConfig::completed_by)
     }
 }

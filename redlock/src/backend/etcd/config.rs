@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::url;
+use crate::backend::shared::access::{Access, DEFAULT_CONNECT_TIMEOUT};
 use crate::backend::shared::endpoint::{self, Endpoint, ListError};
+use crate::backend::shared::login::Password;
 pub use crate::backend::shared::tls_files::TlsFiles;
 
 /// How to reach one etcd ensemble.
@@ -20,11 +22,8 @@ pub use crate::backend::shared::tls_files::TlsFiles;
 #[derive(Clone, PartialEq, Eq)]
 pub struct EtcdConfig {
     pub(super) endpoints: Vec<Endpoint>,
-    pub(super) username: Option<String>,
-    pub(super) password: Option<String>,
-    pub(super) prefix: String,
-    pub(super) tls: Option<TlsFiles>,
-    pub(super) connect_timeout: Duration,
+    pub(crate) prefix: String,
+    pub(crate) access: Access,
 }
 
 impl EtcdConfig {
@@ -34,8 +33,8 @@ impl EtcdConfig {
     pub const DEFAULT_PREFIX: &'static str = "redlock";
     /// The port unless another is set.
     pub const DEFAULT_PORT: u16 = 2379;
-    /// How long a connection attempt may take unless another time is set.
-    pub const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+    /// How long each step of connecting may take unless another time is set.
+    pub const DEFAULT_CONNECT_TIMEOUT: Duration = DEFAULT_CONNECT_TIMEOUT;
 
     /// Names an ensemble by its members, each `host[:port]`, with defaults for everything else. Give all
     /// members: one that is not named is not asked when the others fail. This uses no network.
@@ -48,14 +47,7 @@ impl EtcdConfig {
             ListError::Invalid { number, .. } => EtcdConfigError::Endpoint { number },
             ListError::Duplicate { number, .. } => EtcdConfigError::Duplicate { number },
         })?;
-        Ok(Self {
-            endpoints,
-            username: None,
-            password: None,
-            prefix: Self::DEFAULT_PREFIX.to_owned(),
-            tls: None,
-            connect_timeout: Self::DEFAULT_CONNECT_TIMEOUT,
-        })
+        Ok(Self { endpoints, prefix: Self::DEFAULT_PREFIX.to_owned(), access: Access::default() })
     }
 
     /// Reads `etcd://[user:password@]host[:port],host2[:port]...`; `etcds://` for TLS, with the platform's roots unless
@@ -76,14 +68,16 @@ impl EtcdConfig {
 
     /// The user to log in as. Needs a password.
     #[must_use]
-    pub fn username(self, username: impl Into<String>) -> Self {
-        Self { username: Some(username.into()), ..self }
+    pub fn username(mut self, username: impl Into<String>) -> Self {
+        self.access.login.username = Some(username.into());
+        self
     }
 
     /// The user's password. It appears in no error message and in no log.
     #[must_use]
-    pub fn password(self, password: impl Into<String>) -> Self {
-        Self { password: Some(password.into()), ..self }
+    pub fn password(mut self, password: impl Into<String>) -> Self {
+        self.access.login.password = Some(Password::Text(password.into()));
+        self
     }
 
     /// Logs in as a user.
@@ -94,15 +88,17 @@ impl EtcdConfig {
 
     /// Speaks TLS, with these files. Needs the cargo feature `tls`, or [another for TLS](crate#tls).
     #[must_use]
-    pub fn tls(self, files: TlsFiles) -> Self {
-        Self { tls: Some(files), ..self }
+    pub fn tls(mut self, files: TlsFiles) -> Self {
+        self.access.tls = Some(files);
+        self
     }
 
-    /// How long a connection attempt may take, logging in included; [`DEFAULT_CONNECT_TIMEOUT`](Self::DEFAULT_CONNECT_TIMEOUT)
-    /// unless set, not zero.
+    /// Sets the timeout of each step of connecting (2 s); see
+    /// [`LocksBuilder::connect_timeout`](crate::LocksBuilder::connect_timeout).
     #[must_use]
-    pub fn connect_timeout(self, limit: Duration) -> Self {
-        Self { connect_timeout: limit, ..self }
+    pub fn connect_timeout(mut self, limit: Duration) -> Self {
+        self.access.connect_timeout = limit;
+        self
     }
 
     /// The node's address: the given members as `host:port,...`, without credentials.
@@ -115,10 +111,10 @@ impl EtcdConfig {
         if self.prefix.len() > Self::MAX_PREFIX {
             return Err(EtcdConfigError::PrefixTooLong { len: self.prefix.len() });
         }
-        if self.username.is_some() != self.password.is_some() {
+        if self.access.login.is_set() && !self.access.login.is_complete() {
             return Err(EtcdConfigError::LoginIncomplete);
         }
-        if self.connect_timeout.is_zero() {
+        if self.access.connect_timeout.is_zero() {
             return Err(EtcdConfigError::ZeroConnectTimeout);
         }
         Ok(())
@@ -130,11 +126,8 @@ impl fmt::Debug for EtcdConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EtcdConfig")
             .field("address", &self.address())
-            .field("username", &self.username)
-            .field("password", &self.password.as_ref().map(|_| "secret"))
             .field("prefix", &self.prefix)
-            .field("tls", &self.tls)
-            .field("connect_timeout", &self.connect_timeout)
+            .field("access", &self.access)
             .finish()
     }
 }
@@ -223,5 +216,4 @@ pub enum EtcdConfigError {
     },
 }
 
-#[cfg(feature = "_tls")]
-crate::backend::shared::tls::impl_from_tls_problem!(EtcdConfigError);
+crate::backend::shared::tls_files::impl_from_tls_problem!(EtcdConfigError);

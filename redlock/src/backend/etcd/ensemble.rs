@@ -63,6 +63,26 @@ impl Ensemble {
         &self.members
     }
 
+    /// Waits for the first connection to any member. Connecting has its own timeouts, and may take longer
+    /// than a request.
+    pub(super) async fn first_connection(&self) -> Result<()> {
+        if *self.health.borrow() != Health::Unknown {
+            return Ok(());
+        }
+        let connect = |(member, position): (Arc<Member>, u32)| async move {
+            sleep(&*self.env, FIRST_ROUND_TRIP * 3 * position).await;
+            member.client().await.map(drop)
+        };
+        let mut attempts: FuturesUnordered<_> = self.members.iter().cloned().zip(0..).map(connect).collect();
+        while let Some(Err(failure)) = attempts.next().await {
+            if !failure.elsewhere || attempts.is_empty() {
+                self.fails(&failure.detail);
+                return Err(failure);
+            }
+        }
+        Ok(())
+    }
+
     /// Who is asked first now, and how to learn when that changes.
     pub(super) fn preferred(&self) -> (Arc<Member>, watch::Receiver<usize>) {
         let mut changes = self.preferred.subscribe();

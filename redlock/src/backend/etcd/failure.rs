@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use etcd_client::Error;
 
+use crate::backend::shared::failure::Failure as DialFailure;
 use crate::node::{Effect, NodeError, NodeErrorKind};
 
 pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -61,6 +62,9 @@ impl Failure {
 
     /// What a member answered, or why it did not answer. `tls`: whether the connection is encrypted.
     pub(super) fn of(error: &Error, tls: bool) -> Self {
+        if let Some(failure) = dial_failure(error) {
+            return failure.clone().into();
+        }
         match error {
             Error::GRpcStatus(status) => {
                 let text = status.message();
@@ -76,6 +80,27 @@ impl Failure {
             other => Self::unexpected(&other.to_string()),
         }
     }
+}
+
+impl From<DialFailure> for Failure {
+    fn from(failure: DialFailure) -> Self {
+        match failure.kind {
+            NodeErrorKind::Unreachable => {
+                Self::unreachable(failure.kind, failure.about("cannot connect").detail)
+            }
+            kind => Self::unreachable(kind, failure.detail),
+        }
+    }
+}
+
+/// The failure to connect among the causes of an error. The request was not sent then.
+fn dial_failure(error: &Error) -> Option<&DialFailure> {
+    let outer: &(dyn std::error::Error + 'static) = match error {
+        Error::GRpcStatus(status) => status,
+        Error::TransportError(error) => error,
+        _ => return None,
+    };
+    std::iter::successors(Some(outer), |error| error.source()).find_map(|error| error.downcast_ref())
 }
 
 /// What etcd says of itself, and what it means.
@@ -107,7 +132,8 @@ fn of_server(said: &str) -> Failure {
         return told(Denied, "a user is configured: run `etcdctl auth enable`, or leave the user out");
     }
     if has("authentication failed") {
-        return told(Denied, "check user and password");
+        // The client renews its token with the password that it was built with. There may be a newer one.
+        return Failure { log_in_again: true, ..told(Denied, "check user and password") };
     }
     if has("too large lease TTL") || has("unknown method") {
         return told(Unsupported, "");
@@ -139,7 +165,8 @@ fn of_member(said: &str, told: impl Fn(NodeErrorKind, &str) -> Failure) -> Failu
     told(NotReady, "").elsewhere().with_unknown_effect()
 }
 
-/// A connection that could not be made, or broke during a request.
+/// A connection that broke during a request. With TLS 1.3 a refusal of the client's certificate comes only
+/// then.
 fn of_transport(text: &str, causes: &str, tls: bool) -> Failure {
     let all = format!("{text}: {causes}");
     let has = |part: &str| all.contains(part);
@@ -153,16 +180,6 @@ fn of_transport(text: &str, causes: &str, tls: bool) -> Failure {
         return Failure::unreachable(NodeErrorKind::Tls, crate::backend::shared::handshake::failed(causes));
         #[cfg(not(feature = "_tls"))]
         return Failure::unreachable(NodeErrorKind::Tls, format!("TLS failed: {causes}"));
-    }
-    if has("lookup address") || has("dns error") {
-        return Failure::unreachable(NodeErrorKind::Unreachable, "the host does not resolve");
-    }
-    if has("Connection refused")
-        || has("connect error")
-        || has("error trying to connect")
-        || has("deadline has elapsed")
-    {
-        return Failure::unreachable(NodeErrorKind::Unreachable, format!("cannot connect: {causes}"));
     }
     let speaks_otherwise = || {
         let detail = format!("the server does not speak etcd's protocol, 3.4 or later: {text}");

@@ -1,15 +1,16 @@
 //! One member of the ensemble. It is connected on demand, with growing pauses after failures.
 
 use std::fmt;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Weak};
 
-use etcd_client::{Client, ConnectOptions};
-use tokio::sync::watch;
+use etcd_client::Client;
+use tokio::sync::{Notify, watch};
 
+use super::channel::{self, Peer};
 use super::failure::{Failure, Result};
+use crate::backend::shared::dial::Dialer;
+use crate::backend::shared::endpoint::Endpoint;
 use crate::backend::shared::reconnect::longest_pause;
-use crate::backend::shared::task::within;
 use crate::env::{Env, jitter};
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
@@ -17,10 +18,10 @@ use crate::node::NodeErrorKind;
 /// How to reach one member.
 pub(super) struct Member {
     pub(super) address: String,
-    url: String,
-    options: ConnectOptions,
-    connect_timeout: Duration,
-    tls: bool,
+    server: Endpoint,
+    dialer: Arc<Dialer>,
+    /// Signals that the member's name has moved, so that open streams must end.
+    pub(super) moved: Notify,
     env: Arc<dyn Env>,
     state: watch::Sender<MemberState>,
 }
@@ -45,18 +46,17 @@ enum Connection {
 }
 
 impl Member {
-    pub(super) fn new(
-        address: String,
-        options: ConnectOptions,
-        connect_timeout: Duration,
-        tls: bool,
-        env: &Arc<dyn Env>,
-    ) -> Arc<Self> {
-        let url = format!("{}://{address}", if tls { "https" } else { "http" });
+    pub(super) fn new(server: Endpoint, dialer: &Arc<Dialer>) -> Arc<Self> {
         let rests_until = Instant::from_nanos(0);
         let state = MemberState { connection: Connection::Idle, latest: None, failures: 0, rests_until };
-        let (state, env) = (watch::Sender::new(state), Arc::clone(env));
-        Arc::new(Self { address, url, options, connect_timeout, tls, env, state })
+        Arc::new(Self {
+            address: server.to_string(),
+            server,
+            dialer: Arc::clone(dialer),
+            moved: Notify::new(),
+            env: Arc::clone(&dialer.env),
+            state: watch::Sender::new(state),
+        })
     }
 
     /// Whether the member has just failed and is left alone for now.
@@ -105,27 +105,45 @@ impl Member {
             is_due
         });
         if is_begun {
-            let member = Arc::clone(self);
-            self.env.spawn(Box::pin(async move { member.connect().await }));
+            self.env.spawn(Box::pin(Arc::clone(self).connect_and_follow()));
         }
     }
 
-    async fn connect(self: Arc<Self>) {
-        let attempt = Client::connect([&self.url], Some(self.options.clone()));
-        let result = match within(&*self.env, self.connect_timeout, attempt).await {
-            Some(result) => result.map_err(|error| Failure::of(&error, self.tls)),
-            None => {
-                Err(Failure::unreachable(NodeErrorKind::Unreachable, "cannot connect: no answer in time"))
+    /// Connects, and connects again whenever the name has moved. The old client serves until the attempt has
+    /// ended, so another address of the same member disturbs no request.
+    async fn connect_and_follow(self: Arc<Self>) {
+        let mut peer = self.connect().await;
+        let (dialer, server) = (Arc::clone(&self.dialer), self.server.clone());
+        let member = Arc::downgrade(&self);
+        drop(self);
+        while let Some(current) = &mut peer {
+            let known = Vec::from_iter(*current.borrow_and_update());
+            tokio::select! {
+                biased;
+                changed = current.changed() => match changed {
+                    Ok(()) => continue,
+                    Err(_) => return,
+                },
+                _ = dialer.until_moved(&server, known, |_| async { Ok(false) }) => {}
             }
-        };
-        match result {
-            Ok(client) => {
+            let Some(member) = Weak::upgrade(&member) else { return };
+            peer = member.connect().await;
+            member.moved.notify_waiters();
+        }
+    }
+
+    async fn connect(&self) -> Option<Peer> {
+        match Box::pin(channel::connect(&self.dialer, &self.server)).await {
+            Ok((client, peer)) => {
+                self.dialer.on_accepted();
                 let ready = Connection::Ready(Box::new(client), self.env.now());
                 self.state.send_modify(|state| state.connection = ready);
+                Some(peer)
             }
             Err(failure) => {
                 self.failed(&failure.harmless());
                 self.state.send_modify(|state| state.connection = Connection::Idle);
+                None
             }
         }
     }
@@ -164,7 +182,7 @@ impl Member {
     }
 
     pub(super) fn has_tls(&self) -> bool {
-        self.tls
+        self.dialer.access.tls.is_some()
     }
 }
 

@@ -21,7 +21,8 @@ pub(super) fn parse(text: &str) -> Result<EtcdConfig, EtcdConfigError> {
     if url.endpoints.is_empty() {
         return Err(EtcdConfigError::NoEndpoints);
     }
-    let config = EtcdConfig { tls, ..EtcdConfig::new(url.endpoints.split(','))? };
+    let mut config = EtcdConfig::new(url.endpoints.split(','))?;
+    config.access.tls = tls;
     let decode = |text, part| decode(text).ok_or(EtcdConfigError::Encoding { part });
     match url.login.map(|(user, password)| (user, password.unwrap_or_default())) {
         None | Some(("", "")) => Ok(config),

@@ -123,6 +123,7 @@ async fn serve_until_failure(
     waiting: &mut HashMap<i64, Waiter>,
 ) -> Failure {
     let (member, mut moves) = core.ensemble.preferred();
+    let mut name_moved = std::pin::pin!(member.moved.notified());
     let mut stream: Option<WatchStream> = None;
     // When the stream was opened, and whether it has a fresh token that has not served yet.
     let (mut opened, mut is_fresh) = (core.env.now(), false);
@@ -135,6 +136,7 @@ async fn serve_until_failure(
             order = orders.recv() => Next::WatchOrder(order),
             message = next_message(&mut stream) => Next::Message(message),
             _ = moves.changed() => return ended("another member is asked from now on"),
+            () = &mut name_moved => return ended("the member has another address"),
             () = idle => return ended("nobody needed it"),
         };
         match next {

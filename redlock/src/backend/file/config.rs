@@ -143,7 +143,7 @@ impl FileConfig {
         std::path::absolute(directory).map_err(|error| refused(error.to_string()))
     }
 
-    pub(super) fn key_prefix(&self) -> &str {
+    pub(crate) fn key_prefix(&self) -> &str {
         &self.prefix
     }
 

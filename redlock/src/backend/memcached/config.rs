@@ -2,12 +2,18 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::url;
+use crate::backend::shared::access::Access;
+use crate::backend::shared::dial::Dialer;
 use crate::backend::shared::endpoint::{self, Endpoint, ListError};
+use crate::backend::shared::login::Login;
 use crate::backend::shared::spelling;
 pub use crate::backend::shared::tls_files::TlsFiles;
+use crate::backend::shared::tls_files::TlsProfile;
+use crate::env::Env;
 
 /// How to reach one memcached, or several over which locks are spread as due spreads them. Neither errors nor
 /// `Debug` show a password.
@@ -15,10 +21,8 @@ pub use crate::backend::shared::tls_files::TlsFiles;
 pub struct MemcachedConfig {
     /// At least one.
     pub(super) servers: Vec<Endpoint>,
-    pub(super) prefix: String,
-    pub(super) login: Option<(String, String)>,
-    pub(super) tls: Option<TlsFiles>,
-    pub(super) connect_timeout: Duration,
+    pub(crate) prefix: String,
+    pub(crate) access: Access,
     pub(super) restart_guard: bool,
 }
 
@@ -39,9 +43,7 @@ impl MemcachedConfig {
         Self {
             servers,
             prefix: Self::DEFAULT_PREFIX.to_owned(),
-            login: None,
-            tls: None,
-            connect_timeout: Duration::from_secs(1),
+            access: Access::default(),
             restart_guard: true,
         }
     }
@@ -95,8 +97,9 @@ impl MemcachedConfig {
 
     /// Logs in on every server (ASCII authentication, `memcached -Y`).
     #[must_use]
-    pub fn login(self, user: impl Into<String>, password: impl Into<String>) -> Self {
-        Self { login: Some((user.into(), password.into())), ..self }
+    pub fn login(mut self, user: impl Into<String>, password: impl Into<String>) -> Self {
+        self.access.login = Login::new(user, password);
+        self
     }
 
     /// As [`login`](Self::login), which all stores have.
@@ -108,14 +111,17 @@ impl MemcachedConfig {
 
     /// Speaks TLS with every server.
     #[must_use]
-    pub fn tls(self, files: TlsFiles) -> Self {
-        Self { tls: Some(files), ..self }
+    pub fn tls(mut self, files: TlsFiles) -> Self {
+        self.access.tls = Some(files);
+        self
     }
 
-    /// How long an attempt to connect and to set up a connection may take; 1 s by default.
+    /// Sets the timeout of each step of connecting (2 s); see
+    /// [`LocksBuilder::connect_timeout`](crate::LocksBuilder::connect_timeout).
     #[must_use]
-    pub fn connect_timeout(self, limit: Duration) -> Self {
-        Self { connect_timeout: limit, ..self }
+    pub fn connect_timeout(mut self, limit: Duration) -> Self {
+        self.access.connect_timeout = limit;
+        self
     }
 
     /// Whether a server that may have forgotten locks is kept from granting: see
@@ -144,23 +150,32 @@ impl MemcachedConfig {
         if self.prefix.len() > Self::MAX_PREFIX {
             return Err(MemcachedConfigError::PrefixTooLong { len: self.prefix.len() });
         }
-        if self.connect_timeout.is_zero() {
+        if self.access.connect_timeout.is_zero() {
             return Err(MemcachedConfigError::ZeroConnectTimeout);
         }
-        if let Some((user, password)) = &self.login {
-            // User and password are sent as one line, with a blank between them.
-            let cannot_be_sent = |c: char| c == ' ' || c.is_control();
-            if user.is_empty() || user.contains(cannot_be_sent) || user.contains(':') {
-                return Err(MemcachedConfigError::Login { part: "user" });
-            }
-            if password.is_empty() || password.contains(cannot_be_sent) {
-                return Err(MemcachedConfigError::Login { part: "password" });
-            }
+        // User and password are sent as one line, with a blank between them.
+        let is_invalid = |text: &str| text.is_empty() || text.contains(|c: char| c == ' ' || c.is_control());
+        let login = &self.access.login;
+        if login.username.as_deref().is_some_and(|user| is_invalid(user) || user.contains(':')) {
+            return Err(MemcachedConfigError::Login { part: "user" });
         }
-        match self.tls.as_ref().and_then(TlsFiles::incomplete) {
+        if login.fixed_password().is_some_and(is_invalid) {
+            return Err(MemcachedConfigError::Login { part: "password" });
+        }
+        match self.access.tls.as_ref().and_then(TlsFiles::incomplete) {
             Some((given, missing)) => Err(MemcachedConfigError::TlsIncomplete { given, missing }),
             None => Ok(()),
         }
+    }
+
+    /// Blocks the thread while it reads the TLS files.
+    pub(super) fn dialer(&self, env: &Arc<dyn Env>) -> Result<Arc<Dialer>, MemcachedConfigError> {
+        #[cfg(feature = "_tls")]
+        for server in self.servers.iter().filter(|_| self.access.tls.is_some()) {
+            crate::backend::shared::tls::server_name(&server.host)?;
+        }
+        // A memcached that verifies clients sets no session id context, and so refuses resumed sessions.
+        Ok(Dialer::new(&self.access, TlsProfile { no_resumption: true, ..TlsProfile::default() }, env)?)
     }
 
     /// Whether a marker is kept.
@@ -173,11 +188,8 @@ impl fmt::Debug for MemcachedConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MemcachedConfig")
             .field("address", &self.address())
-            .field("user", &self.login.as_ref().map(|(user, _)| user))
-            .field("password", &self.login.as_ref().map(|_| "secret"))
             .field("prefix", &self.prefix)
-            .field("tls", &self.tls)
-            .field("connect_timeout", &self.connect_timeout)
+            .field("access", &self.access)
             .field("restart_guard", &self.restart_guard)
             .finish()
     }
@@ -219,7 +231,7 @@ pub enum MemcachedConfigError {
         len: usize,
     },
     /// The time for a connection attempt is zero.
-    #[error("the connect timeout is zero; no connection could ever be made (1 s is the default)")]
+    #[error("the connect timeout is zero; no connection could ever be made (2 s is the default)")]
     ZeroConnectTimeout,
     /// User or password cannot be those of a memcached.
     #[error(
@@ -258,5 +270,4 @@ pub enum MemcachedConfigError {
     },
 }
 
-#[cfg(feature = "_tls")]
-crate::backend::shared::tls::impl_from_tls_problem!(MemcachedConfigError);
+crate::backend::shared::tls_files::impl_from_tls_problem!(MemcachedConfigError);

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::codec::{Answer, Decoder, Pipeline};
 use super::failure;
-use super::stream::Stream;
+use crate::backend::shared::dial::Stream;
 use crate::backend::shared::failure::Failure;
 use crate::backend::shared::reconnect::Control;
 use crate::env::Env;
@@ -128,7 +128,7 @@ impl Connection {
 impl Inbox {
     /// Writes requests and reads answers until the connection ends; returns why it did.
     pub(super) async fn serve(&mut self, stream: Stream, env: &dyn Env) -> Failure {
-        let (mut reader, mut writer) = tokio::io::split(stream);
+        let (mut reader, mut writer) = stream.split();
         let mut decoder = Decoder::default();
         let mut input = vec![0; READ_AT_ONCE];
         let (mut output, mut written, mut flushed) = (Vec::new(), 0, true);

@@ -24,7 +24,7 @@ impl Shard {
             return Err(protocol_error("its answer to stats makes no sense"));
         };
         let host = &self.server.host;
-        let has_tls = self.config.tls.is_some();
+        let has_tls = self.config.access.tls.is_some();
         let mut examination = Examination::new(judge(stats, settings, host, has_tls, &session.version));
         examination.host = Some(host.clone());
         examination.clock = self.clock().reading();

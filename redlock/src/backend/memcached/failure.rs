@@ -3,37 +3,17 @@
 use std::io;
 
 use super::codec::SETTINGS;
-use crate::backend::shared::failure::Failure;
+use crate::backend::shared::failure::{Failure, io_message};
+use crate::backend::shared::handshake;
 use crate::node::NodeErrorKind;
 
 const HINT: &str = "is it memcached 1.6 or later, and do both sides agree on TLS?";
 
-/// No connection could be opened.
-pub(super) fn of_connect(error: &io::Error, host: &str) -> Failure {
-    let detail = if error.to_string().contains("failed to lookup address") {
-        format!("the host {host} does not resolve ({error})")
-    } else {
-        lower(error)
-    };
-    Failure::new(NodeErrorKind::Unreachable, detail)
-}
-
-/// No TLS could be spoken. A refusal by rustls comes as invalid data, the end of the connection as another error.
-#[cfg(feature = "_tls")]
-pub(super) fn of_handshake(error: &io::Error) -> Failure {
-    let kind = match error.kind() {
-        io::ErrorKind::InvalidData => NodeErrorKind::Tls,
-        _ => NodeErrorKind::Unreachable,
-    };
-    Failure::new(kind, crate::backend::shared::handshake::failed(&lower(error)))
-}
-
 /// The connection broke. rustls may tell of a certificate that was refused only now.
 pub(super) fn of_io(error: &io::Error, has_answered: bool) -> Failure {
     match error.kind() {
-        #[cfg(feature = "_tls")]
-        io::ErrorKind::InvalidData => of_handshake(error),
-        _ => closed(&lower(error), has_answered),
+        io::ErrorKind::InvalidData => handshake::of_io(error),
+        _ => closed(&io_message(error), has_answered),
     }
 }
 
@@ -75,12 +55,4 @@ pub(super) fn unsupported(text: &str, command: &str) -> Failure {
         _ => (NodeErrorKind::Protocol, format!("the server refused a command: {text}")),
     };
     Failure::new(kind, detail)
-}
-
-fn lower(error: &io::Error) -> String {
-    let mut text = error.to_string();
-    if let Some(first) = text.get_mut(..1) {
-        first.make_ascii_lowercase();
-    }
-    text
 }

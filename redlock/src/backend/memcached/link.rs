@@ -1,5 +1,7 @@
 //! Keeps a server connected. One task per server connects, watches the connection, and connects again.
 
+use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::FutureExt;
@@ -11,13 +13,16 @@ use super::connection::{self, Answered, Connection, Outcome};
 use super::failure::protocol_error;
 use super::shard::{Marker, Session, Shard};
 use super::version::{self, Quirks};
-use super::{canary, keys, stream};
+use super::{canary, keys};
+use crate::backend::shared::credentials::Credentials;
+use crate::backend::shared::dial::Stream;
 use crate::backend::shared::failure::Failure;
 use crate::backend::shared::marker_text;
 use crate::backend::shared::reconnect::{ConnectionState, ControlRequest, keep_connected, until_silent};
-use crate::backend::shared::task::within;
 use crate::env::random_number;
 use crate::node::NodeErrorKind;
+
+const READ_MARKER: &str = "the read of the marker";
 
 /// Why a connection ended.
 enum End {
@@ -34,41 +39,59 @@ impl From<Failure> for End {
 
 /// Stays connected until it is dropped.
 pub(super) async fn keep(shard: Arc<Shard>) {
-    let timeout = shard.config.connect_timeout;
+    let timeout = shard.config.access.connect_timeout;
     keep_connected(&*shard.env, timeout, &shard.telemetry, &shard.state, || connect(&shard)).await;
 }
 
 /// Connects and stays connected; returns why no longer.
 async fn connect(shard: &Arc<Shard>) -> Failure {
+    let Err(failure) = try_connect(shard).await;
+    let failure = shard.dialer.on_failure(failure);
+    if shard.config.is_sharded() { failure.about(&shard.server.to_string()) } else { failure }
+}
+
+async fn try_connect(shard: &Arc<Shard>) -> Result<Infallible, Failure> {
+    let credentials = credentials(shard).await?;
+    let mut addresses = shard.dialer.resolve(&shard.server).await?;
     let mut met = None;
     loop {
-        match connect_once(shard, met).await {
+        let (stream, peer) = shard.dialer.open_at(&shard.server, addresses).await?;
+        match serve(shard, stream, Attempt { peer, credentials: credentials.as_ref(), met }).await {
             End::NewProcess(process) => met = Some(process),
-            End::Failed(failure) if shard.config.is_sharded() => {
-                return failure.about(&shard.server.to_string());
-            }
-            End::Failed(failure) => return failure,
+            End::Failed(failure) => return Err(failure.of_login(credentials.as_ref())),
         }
+        addresses = vec![peer];
     }
 }
 
-/// Opens one connection and serves it. `met` is the process that the connection before has met.
-async fn connect_once(shard: &Arc<Shard>, met: Option<Process>) -> End {
-    let stream = match in_time(shard, stream::open(&shard.server, &shard.tls)).await {
-        Ok(stream) => stream,
-        Err(failure) => return End::Failed(failure),
-    };
+async fn credentials(shard: &Shard) -> Result<Option<Credentials>, Failure> {
+    shard.dialer.credentials(&shard.config.access.login, &shard.server.to_string()).await
+}
+
+/// The inputs for setting up one connection.
+#[derive(Clone, Copy)]
+struct Attempt<'a> {
+    peer: SocketAddr,
+    credentials: Option<&'a Credentials>,
+    /// The process that the previous connection has met.
+    met: Option<Process>,
+}
+
+/// Sets one connection up, and serves it until it ends.
+async fn serve(shard: &Arc<Shard>, stream: Stream, attempt: Attempt<'_>) -> End {
     let (connection, mut inbox) = connection::pair();
     let end = {
         let serving = std::pin::pin!(inbox.serve(stream, &*shard.env).map(End::Failed));
-        let using = std::pin::pin!(use_connection(shard, &connection, met));
+        let using = std::pin::pin!(use_connection(shard, &connection, attempt));
         select(serving, using).await.factor_first().0
     };
     let failure = match &end {
         End::Failed(failure) => {
             // The state changes before the waiting requests fail, so that a repeated request does not find
             // the dead connection.
-            shard.state.set(ConnectionState::Disconnected(failure.clone()));
+            if shard.state.now().session().is_some() {
+                shard.state.set(ConnectionState::Disconnected(failure.clone()));
+            }
             failure.clone()
         }
         End::NewProcess(_) => Failure::new(NodeErrorKind::Unreachable, "another connection is opened"),
@@ -77,39 +100,63 @@ async fn connect_once(shard: &Arc<Shard>, met: Option<Process>) -> End {
     end
 }
 
-async fn use_connection(shard: &Shard, connection: &Arc<Connection>, met: Option<Process>) -> End {
-    match in_time(shard, set_up(shard, connection, met)).await {
-        Ok(session) => {
-            shard.state.set(ConnectionState::Connected(Arc::new(session)));
-            let _up = shard.telemetry.up();
-            End::Failed(watch_over(shard, connection).await)
-        }
-        Err(end) => end,
-    }
+async fn use_connection(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_>) -> End {
+    let session = match set_up(shard, connection, attempt).await {
+        Ok(session) => session,
+        Err(end) => return end,
+    };
+    let (process, id) = (session.process, session.id.clone());
+    shard.dialer.on_accepted();
+    shard.state.set(ConnectionState::Connected(Arc::new(session)));
+    let _up = shard.telemetry.up();
+    let is_same = |addresses| is_same_server(shard, addresses, process, id.as_deref());
+    let moved = Box::pin(shard.dialer.until_moved(&shard.server, vec![attempt.peer], is_same));
+    End::Failed(select(std::pin::pin!(watch_over(shard, connection)), moved).await.factor_first().0)
 }
 
-async fn in_time<T, E: From<Failure>>(
+/// Whether the addresses lead to this process. Two containers can have the same pid and start time, so the
+/// random id is compared too if the server has one.
+async fn is_same_server(
     shard: &Shard,
-    attempt: impl Future<Output = Result<T, E>>,
-) -> Result<T, E> {
-    let limit = shard.config.connect_timeout;
-    within(&*shard.env, limit, attempt).await.unwrap_or_else(|| {
-        // If only one side speaks TLS, both wait: the server takes a handshake for an unfinished command, or
-        // the other way round.
-        let detail = format!("no answer within {limit:?}; do both sides agree on TLS?");
-        Err(Failure::new(NodeErrorKind::Unreachable, detail).into())
-    })
+    addresses: Vec<SocketAddr>,
+    process: Process,
+    id: Option<&str>,
+) -> Result<bool, Failure> {
+    let credentials = credentials(shard).await?;
+    let (stream, _) = shard.dialer.open_at(&shard.server, addresses).await?;
+    let (connection, mut inbox) = connection::pair();
+    let compare = std::pin::pin!(async {
+        log_in(shard, &connection, credentials.as_ref()).await?;
+        let read = call(shard, &connection, Pipeline::default().stats().settings().get(keys::ID)).await?;
+        let [Answer::Stats(stats), Answer::Stats(settings), stored] = read.answers.as_slice() else {
+            return Ok(false);
+        };
+        let has_id = id.is_none_or(|id| stored.stored().as_deref() == Some(id.as_bytes()));
+        Ok(has_id && judge(stats, settings)?.0 == process)
+    });
+    select(std::pin::pin!(inbox.serve(stream, &*shard.env).map(Err)), compare).await.factor_first().0
+}
+
+async fn log_in(
+    shard: &Shard,
+    connection: &Connection,
+    credentials: Option<&Credentials>,
+) -> Result<(), Failure> {
+    let Some(credentials) = credentials else { return Ok(()) };
+    let login =
+        call(shard, connection, Pipeline::default().log_in(credentials.user(), &credentials.password));
+    if shard.dialer.step("the login; do both sides agree on TLS?", login).await?.answers != [Answer::Stored] {
+        return Err(protocol_error("its answer to a user and a password makes no sense"));
+    }
+    Ok(())
 }
 
 /// Logs in, judges the server, reads its clock and its marker.
-async fn set_up(shard: &Shard, connection: &Arc<Connection>, met: Option<Process>) -> Result<Session, End> {
-    if let Some((user, password)) = &shard.config.login {
-        let answered = call(shard, connection, Pipeline::default().log_in(user, password)).await?;
-        if answered.answers != [Answer::Stored] {
-            return Err(protocol_error("its answer to a user and a password makes no sense").into());
-        }
-    }
-    let answered = call(shard, connection, Pipeline::default().stats().settings()).await?;
+async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_>) -> Result<Session, End> {
+    log_in(shard, connection, attempt.credentials).await?;
+    let stats = call(shard, connection, Pipeline::default().stats().settings());
+    // A server with TLS takes a command for an unfinished handshake, and waits for its end.
+    let answered = shard.dialer.step("the first command (stats); do both sides agree on TLS?", stats).await?;
     let [Answer::Stats(stats), Answer::Stats(settings)] = answered.answers.as_slice() else {
         return Err(protocol_error("its answer to stats makes no sense").into());
     };
@@ -123,7 +170,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, met: Option<Process
     if shard.clock().knows(process) {
         shard.note_time(shown, &answered);
     } else {
-        if met != Some(process) {
+        if attempt.met != Some(process) {
             return Err(End::NewProcess(process));
         }
         let round_trip = answered.received.saturating_since(answered.sent);
@@ -134,7 +181,8 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, met: Option<Process
         }
         shard.clock().begin(process, shown, answered.sent, answered.received);
     }
-    let (marker, id) = read_marker(shard, connection, process, quirks).await?;
+    let (marker, id) =
+        shard.dialer.step(READ_MARKER, read_marker(shard, connection, process, quirks)).await?;
     let (connection, number) = (Arc::clone(connection), shard.next_connection());
     Ok(Session { connection, number, process, version, quirks, id, marker })
 }
@@ -255,7 +303,7 @@ async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
         let Some(old) = shard.state.now().session().cloned() else {
             return Failure::new(NodeErrorKind::NotReady, "the connection was not in use");
         };
-        match in_time(shard, read_marker(shard, connection, old.process, old.quirks)).await {
+        match shard.dialer.step(READ_MARKER, read_marker(shard, connection, old.process, old.quirks)).await {
             Ok((marker, id)) => {
                 let session = Session { marker, id, ..Session::clone(&old) };
                 shard.state.set(ConnectionState::Connected(Arc::new(session)));

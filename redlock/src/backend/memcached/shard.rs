@@ -10,8 +10,8 @@ use super::clock::{LATEST_END, Process, ServerClock};
 use super::codec::Pipeline;
 use super::config::MemcachedConfig;
 use super::connection::{Answered, Connection, Outcome};
-use super::stream::Tls;
 use super::version::Quirks;
+use crate::backend::shared::dial::Dialer;
 use crate::backend::shared::endpoint::Endpoint;
 use crate::backend::shared::lock;
 use crate::backend::shared::marker_text::MarkerState;
@@ -34,7 +34,7 @@ pub(super) struct Shard {
     pub(super) node: Arc<str>,
     pub(super) server: Endpoint,
     pub(super) config: Arc<MemcachedConfig>,
-    pub(super) tls: Tls,
+    pub(super) dialer: Arc<Dialer>,
     pub(super) protections: Protections,
     pub(super) env: Arc<dyn Env>,
     clock: Mutex<ServerClock>,
@@ -96,7 +96,7 @@ impl Shard {
         node: &Arc<str>,
         server: Endpoint,
         config: &Arc<MemcachedConfig>,
-        tls: Tls,
+        dialer: Arc<Dialer>,
         env: &Arc<dyn Env>,
         protections: Protections,
     ) -> Arc<Self> {
@@ -105,7 +105,7 @@ impl Shard {
             telemetry: telemetry::Link::new(&server.to_string().into()),
             server,
             config: Arc::clone(config),
-            tls,
+            dialer,
             protections,
             env: Arc::clone(env),
             clock: Mutex::default(),

@@ -1,7 +1,9 @@
 //! `memcached://` URLs.
 
 use super::config::{MemcachedConfig, MemcachedConfigError, TlsFiles};
+use crate::backend::shared::access::Access;
 use crate::backend::shared::endpoint::Endpoint;
+use crate::backend::shared::login::Login;
 use crate::backend::shared::url::{ServerUrl, decode};
 
 /// No error repeats the input: whatever is misplaced in it may be a password.
@@ -18,14 +20,17 @@ pub(super) fn parse(text: &str) -> Result<MemcachedConfig, MemcachedConfigError>
         return Err(bad("something follows the host and the port"));
     }
     let login = match url.login.map(|(user, password)| (user, password.unwrap_or_default())) {
-        None | Some(("", "")) => None,
+        None | Some(("", "")) => Login::default(),
         Some(("", _) | (_, "")) => return Err(bad("a user needs a password, and a password a user")),
         Some((user, password)) => {
-            let login = decode(user).zip(decode(password));
-            Some(login.ok_or_else(|| bad("user or password is not percent-encoded UTF-8"))?)
+            let login = decode(user).zip(decode(password)).map(|(user, password)| Login::new(user, password));
+            login.ok_or_else(|| bad("user or password is not percent-encoded UTF-8"))?
         }
     };
-    Ok(MemcachedConfig { login, tls, ..MemcachedConfig::of(vec![server]) })
+    Ok(MemcachedConfig {
+        access: Access { login, tls, ..Access::default() },
+        ..MemcachedConfig::of(vec![server])
+    })
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ pub(super) fn rule(config: &RedisConfig) -> String {
 /// Whether the user probably has this right. Trying it would leave an entry in the server's `ACL LOG`, where
 /// security alarms look. The default user usually has all rights, and other users those of [`rule`].
 pub(super) fn is_expected(right: &str, config: &RedisConfig) -> bool {
-    let is_default = config.username.as_deref().is_none_or(|user| user == "default");
+    let is_default = config.access.login.username.as_deref().is_none_or(|user| user == "default");
     is_default || rule(config).split(' ').any(|word| word == right)
 }
 

@@ -1,29 +1,27 @@
-//! One question to one server, on a connection that lives no longer.
-
-use std::sync::Arc;
+//! One query to one server, on a connection that lives no longer.
 
 use fred::interfaces::Resp3Frame;
 use fred::types::{RespVersion, Value};
 
 use super::client::Running;
 use super::config::RedisConfig;
-use super::connection::Tls;
-use super::link::in_time;
+use super::connection::Peer;
+use crate::backend::shared::dial::Dialer;
 use crate::backend::shared::failure::Failure;
-use crate::env::Env;
 
-/// Connects, logs in, asks and closes, all within the time for a connection attempt. An error reply is a failure.
+/// Connects, logs in, sends the command and closes. An error reply is a failure.
 pub(super) async fn ask(
     config: &RedisConfig,
-    tls: &Tls,
-    env: &Arc<dyn Env>,
+    dialer: &Dialer,
     name: &'static str,
     arguments: Vec<Value>,
 ) -> Result<Resp3Frame, Failure> {
-    let mut running = Running::new(config, tls.clone(), RespVersion::RESP2);
-    let answer = async {
-        running.connect(config).await?;
-        running.client.command(name, arguments).await
+    let addresses = dialer.resolve(&config.endpoint()).await?;
+    let address = match addresses[..] {
+        [only] => only,
+        // fred would never get past an address that drops packets.
+        _ => dialer.open_tcp(addresses).await?.1,
     };
-    in_time(config, &**env, answer).await
+    let running = Running::connect(config, dialer, &Peer::Tcp(address), RespVersion::RESP2).await?;
+    dialer.step(name, running.client.command(name, arguments)).await
 }

@@ -4,9 +4,12 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use fred::clients::Client as FredClient;
 use fred::interfaces::{ClientLike, Resp3Frame};
+#[cfg(feature = "_tls")]
+use fred::types::config::TlsConnector;
 use fred::types::config::{Config, ConnectionConfig, PerformanceConfig, ServerConfig, TcpConfig};
 use fred::types::config::{Server as Address, UnresponsiveConfig};
 use fred::types::{ConnectHandle, CustomCommand, RespVersion, Value};
@@ -14,8 +17,9 @@ use futures::future::{Either, FutureExt, select};
 use tokio::sync::Notify;
 
 use super::config::RedisConfig;
-use super::connection::{MOST_WAITING, Outcome, Tls};
-use super::failure;
+use super::connection::{MAX_PENDING, Outcome, Peer};
+use super::{failure, login, reply};
+use crate::backend::shared::dial::Dialer;
 use crate::backend::shared::failure::Failure;
 use crate::backend::shared::reconnect::{Control, ControlRequest};
 use crate::node::NodeErrorKind;
@@ -33,44 +37,67 @@ pub(super) struct Client {
 /// fred's task for a connection. Dropping this closes it, whatever is in its queue.
 pub(super) struct Running {
     pub(super) client: Arc<Client>,
-    pub(super) task: Option<ConnectHandle>,
+    pub(super) task: ConnectHandle,
+    /// How long the token of the login is valid.
+    pub(super) valid_for: Option<Duration>,
 }
 
 impl Running {
-    /// Connects to nothing yet.
-    pub(super) fn new(config: &RedisConfig, tls: Tls, version: RespVersion) -> Self {
-        let client = Client {
-            fred: fred_client(config, tls, version),
+    /// Connects to `peer` and logs in, with the current certificates and credentials.
+    pub(super) async fn connect(
+        config: &RedisConfig,
+        dialer: &Dialer,
+        peer: &Peer,
+        version: RespVersion,
+    ) -> Result<Self, Failure> {
+        let credentials = login::credentials(dialer, config).await?;
+        #[cfg(feature = "_tls")]
+        let tls = dialer.current_tls().await.map(|tls| TlsConnector::from((*tls.config).clone()).into());
+        let settings = Config {
+            fail_fast: true,
+            username: credentials.as_ref().and_then(|credentials| credentials.username.clone()),
+            password: credentials.as_ref().map(|credentials| credentials.password.clone()),
+            server: server(config, peer),
+            version,
+            #[cfg(feature = "_tls")]
+            tls,
+            ..Config::default()
+        };
+        let client = Arc::new(Client {
+            fred: fred_client(settings, config.access.connect_timeout),
             sent: AtomicU64::new(0),
             answered: AtomicU64::new(0),
             closed: OnceLock::new(),
             closing: Notify::new(),
             control: Control::default(),
+        });
+        // fred only notifies listeners that are registered already.
+        let mut connected = Box::pin(client.fred.wait_for_connect());
+        let early = connected.as_mut().now_or_never();
+        let valid_for = credentials.as_ref().and_then(|credentials| credentials.valid_for);
+        let running = Self { client: Arc::clone(&client), task: client.fred.connect(), valid_for };
+        let connecting = async {
+            let result = match early {
+                Some(result) => result,
+                None => connected.await,
+            };
+            result
+                .map_err(|error| failure::of_attempt(&error, config.has_tls()).of_login(credentials.as_ref()))
         };
-        Self { client: Arc::new(client), task: None }
-    }
-
-    /// Has fred connect and log in.
-    pub(super) async fn connect(&mut self, config: &RedisConfig) -> Result<(), Failure> {
-        let mut connected = Box::pin(self.client.fred.wait_for_connect());
-        // fred only tells listeners that are there already.
-        let result = match connected.as_mut().now_or_never() {
-            Some(result) => result,
-            None => {
-                self.task = Some(self.client.fred.connect());
-                connected.await
-            }
+        // fred does not report its progress, so these steps share a timeout.
+        let (factor, steps) = match config.has_tls() {
+            true => (2, "the connect, the TLS handshake or the login; does the server speak TLS?"),
+            false => (1, "the connect or the login"),
         };
-        result.map_err(|error| failure::of_attempt(&error, config.has_tls(), &config.host))
+        dialer.long_step(factor, steps, connecting).await?;
+        Ok(running)
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
         self.client.close(Failure::new(NodeErrorKind::Disconnected, "the node was dropped"));
-        if let Some(task) = &self.task {
-            task.abort();
-        }
+        self.task.abort();
     }
 }
 
@@ -83,7 +110,7 @@ impl Client {
             return Outcome::NotSent(why.clone());
         }
         let number = self.sent.fetch_add(1, Ordering::AcqRel) + 1;
-        if number - self.answered().min(number) > MOST_WAITING as u64 {
+        if number - self.answered().min(number) > MAX_PENDING as u64 {
             self.control.ask(ControlRequest::Close);
             let detail = "too many commands in a row were not answered";
             return Outcome::NotSent(Failure::new(NodeErrorKind::Overloaded, detail));
@@ -94,6 +121,10 @@ impl Client {
         let why = match select(answer, closing).await {
             Either::Left((Ok(frame), _)) => {
                 self.answered.fetch_max(number, Ordering::AcqRel);
+                if reply::error(&frame).is_some_and(|text| failure::is_for(&text, "NOAUTH")) {
+                    // The next connection logs in again.
+                    self.control.ask(ControlRequest::Close);
+                }
                 return Outcome::Answered(frame);
             }
             Either::Left((Err(error), _)) => error.details().to_owned(),
@@ -122,33 +153,29 @@ impl Client {
     }
 }
 
-/// A fred client that connects once and writes every command at most once.
-fn fred_client(config: &RedisConfig, tls: Tls, version: RespVersion) -> FredClient {
+#[cfg_attr(not(feature = "_tls"), expect(unused_variables, reason = "only TLS needs the host name"))]
+fn server(config: &RedisConfig, peer: &Peer) -> ServerConfig {
+    let address = match peer {
+        Peer::Unix(path) => return ServerConfig::Unix { path: path.clone() },
+        Peer::Tcp(address) => address,
+    };
+    // fred parses "host:port" as one text, so an IPv6 address keeps its brackets.
+    let text = address.to_string();
     let server = Address {
-        // fred resolves "host:port" as one text.
-        host: config.bracketed_host().into(),
-        port: config.port,
+        host: text.rsplit_once(':').map_or("", |(host, _)| host).into(),
+        port: address.port(),
         #[cfg(feature = "_tls")]
         tls_server_name: Some(config.host.as_str().into()),
     };
-    // An ACL user without a password still has to log in.
-    let password = config.password.clone().or_else(|| config.username.as_ref().map(|_| String::new()));
-    let client = Config {
-        fail_fast: true,
-        username: config.username.clone(),
-        password,
-        server: ServerConfig::Centralized { server },
-        version,
-        #[cfg(feature = "_tls")]
-        tls: tls.config,
-        ..Config::default()
-    };
-    #[cfg(not(feature = "_tls"))]
-    let Tls = tls;
+    ServerConfig::Centralized { server }
+}
+
+/// A fred client that connects once and writes every command at most once.
+fn fred_client(client: Config, connect_timeout: Duration) -> FredClient {
     let connection = ConnectionConfig {
         // Our own timer ends an attempt first. fred's error would say less.
-        connection_timeout: config.connect_timeout.saturating_mul(2),
-        internal_command_timeout: config.connect_timeout.saturating_mul(2),
+        connection_timeout: connect_timeout.saturating_mul(3),
+        internal_command_timeout: connect_timeout.saturating_mul(3),
         // Without a reconnect policy, a command whose connection broke fails instead of being kept for the
         // next connection.
         max_command_attempts: 1,
@@ -164,9 +191,7 @@ fn fred_client(config: &RedisConfig, tls: Tls, version: RespVersion) -> FredClie
     };
     // Without a default timeout a command needs no timer, so any executor can poll it. It also keeps fred
     // from skipping queued commands whose callers are gone.
-    let performance = PerformanceConfig {
-        default_command_timeout: std::time::Duration::ZERO,
-        ..PerformanceConfig::default()
-    };
+    let performance =
+        PerformanceConfig { default_command_timeout: Duration::ZERO, ..PerformanceConfig::default() };
     FredClient::new(client, Some(performance), Some(connection), None)
 }

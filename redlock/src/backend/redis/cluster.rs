@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 
 use super::config::{RedisConfig, RedisConfigError};
 use super::topology::Topology;
-use super::{RedisNode, keys, load_tls};
+use super::{RedisNode, keys};
 use crate::backend::shared::endpoint::Endpoint;
 use crate::backend::shared::lock;
 use crate::backend::shared::task::{Task, within};
@@ -61,11 +61,11 @@ impl RedisClusterNode {
         let Topology::Cluster { seeds } = config.topology.clone() else {
             return Err(RedisConfigError::Topology { expected: "a Cluster; one master is a RedisNode" });
         };
-        let tls = load_tls(&config)?;
+        let dialer = config.dialer(&env)?;
         let address = config.address().into();
         let shared = Arc::new(Shared {
             config,
-            tls,
+            dialer,
             protections,
             env,
             seeds,
@@ -108,7 +108,7 @@ impl RedisClusterNode {
     async fn after(&self, old: &Arc<Map>, slot: u16) -> Option<Arc<RedisNode>> {
         let mut view = self.shared.view.subscribe();
         let newer = |view: &View| matches!(view, View::Known(map) if !Arc::ptr_eq(map, old));
-        let limit = self.shared.config.connect_timeout;
+        let limit = self.shared.config.access.connect_timeout;
         let changed = within(&*self.shared.env, limit, view.wait_for(newer)).await?.ok()?;
         match &*changed {
             View::Known(map) => map.master(slot).cloned(),
@@ -186,7 +186,7 @@ impl RedisClusterNode {
 impl RedisNode {
     /// Where it connects to.
     fn server(&self) -> Endpoint {
-        Endpoint { host: self.shared.config.host.clone(), port: self.shared.config.port }
+        self.shared.config.endpoint()
     }
 }
 

@@ -1,14 +1,23 @@
 //! How to reach one Redis: plain data.
 
+mod error;
+
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::topology::Topology;
 use super::{acl, url};
+use crate::backend::shared::access::{Access, DEFAULT_CONNECT_TIMEOUT};
+use crate::backend::shared::dial::Dialer;
 use crate::backend::shared::endpoint::{Endpoint, join};
+use crate::backend::shared::login::{Login, Password, PasswordFile};
 use crate::backend::shared::spelling;
 pub use crate::backend::shared::tls_files::TlsFiles;
+use crate::backend::shared::tls_files::TlsProfile;
+use crate::env::Env;
+pub use error::RedisConfigError;
 
 /// How to reach one Redis master: by its address, through [sentinels](RedisConfig::sentinel), or as a whole
 /// [Cluster](RedisConfig::cluster). The last two guarantee less.
@@ -24,16 +33,14 @@ pub use crate::backend::shared::tls_files::TlsFiles;
 pub struct RedisConfig {
     pub(super) host: String,
     pub(super) port: u16,
+    /// A Unix socket, which replaces host and port.
+    pub(crate) socket: Option<PathBuf>,
     /// `None`: nobody has named one, which means 0.
     pub(super) db: Option<u32>,
-    pub(super) username: Option<String>,
-    pub(super) password: Option<String>,
-    pub(super) prefix: String,
-    pub(super) tls: Option<TlsFiles>,
-    pub(super) connect_timeout: Duration,
+    pub(crate) prefix: String,
+    pub(crate) access: Access,
     pub(super) topology: Topology,
-    pub(super) sentinel_username: Option<String>,
-    pub(super) sentinel_password: Option<String>,
+    pub(crate) sentinel_login: Login,
     pub(super) restart_guard: bool,
     pub(super) trust_aof: bool,
 }
@@ -45,26 +52,28 @@ impl RedisConfig {
     pub const DEFAULT_PREFIX: &'static str = "redlock";
     /// The port unless another is set.
     pub const DEFAULT_PORT: u16 = 6379;
-    /// How long a connection attempt may take unless another time is set.
-    pub const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+    /// How long each step of connecting may take unless another time is set.
+    pub const DEFAULT_CONNECT_TIMEOUT: Duration = DEFAULT_CONNECT_TIMEOUT;
 
     /// A Redis on `host` (a name or an IP address, IPv6 without brackets), with defaults for everything else.
     pub fn new(host: impl Into<String>) -> Self {
         Self {
             host: host.into(),
             port: Self::DEFAULT_PORT,
+            socket: None,
             db: None,
-            username: None,
-            password: None,
             prefix: Self::DEFAULT_PREFIX.to_owned(),
-            tls: None,
-            connect_timeout: Self::DEFAULT_CONNECT_TIMEOUT,
+            access: Access::default(),
             topology: Topology::Fixed,
-            sentinel_username: None,
-            sentinel_password: None,
+            sentinel_login: Login::default(),
             restart_guard: false,
             trust_aof: false,
         }
+    }
+
+    /// A Redis on this machine, by the path of its Unix socket.
+    pub fn unix(path: impl Into<PathBuf>) -> Self {
+        Self { socket: Some(path.into()), ..Self::new("localhost") }
     }
 
     /// The master that Redis Sentinel calls `master_name`. `sentinels` are `host[:port]`, with 26379 as the
@@ -128,7 +137,8 @@ impl RedisConfig {
 
     /// Reads `redis://[user[:password]@]host[:port][/db]`, or `rediss://...` for TLS. `redis://:password@host` is the
     /// default user. Characters that have a meaning in URLs are percent-encoded in user and password. The host becomes
-    /// lower case. `valkey://` and `valkeys://` mean the same.
+    /// lower case. `valkey://` and `valkeys://` mean the same. A Unix socket is
+    /// `unix://[user[:password]@]/path[?db=N]`.
     ///
     /// # Errors
     /// [`RedisConfigError`] says what is wrong with it; no error repeats any part of the URL that may be a secret.
@@ -154,14 +164,24 @@ impl RedisConfig {
 
     /// Sets the ACL user; without one it is Redis's `default` user.
     #[must_use]
-    pub fn username(self, username: impl Into<String>) -> Self {
-        Self { username: Some(username.into()), ..self }
+    pub fn username(mut self, username: impl Into<String>) -> Self {
+        self.access.login.username = Some(username.into());
+        self
     }
 
     /// Sets the password.
     #[must_use]
-    pub fn password(self, password: impl Into<String>) -> Self {
-        Self { password: Some(password.into()), ..self }
+    pub fn password(mut self, password: impl Into<String>) -> Self {
+        self.access.login.password = Some(Password::Text(password.into()));
+        self
+    }
+
+    /// Reads the password from a file; see
+    /// [`LocksBuilder::password_file`](crate::LocksBuilder::password_file).
+    #[must_use]
+    pub fn password_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.access.login.password = Some(Password::File(PasswordFile::new(path)));
+        self
     }
 
     /// Logs in as an ACL user.
@@ -172,14 +192,23 @@ impl RedisConfig {
 
     /// Sets the ACL user at the sentinels, for a node given by [`sentinel`](RedisConfig::sentinel).
     #[must_use]
-    pub fn sentinel_username(self, username: impl Into<String>) -> Self {
-        Self { sentinel_username: Some(username.into()), ..self }
+    pub fn sentinel_username(mut self, username: impl Into<String>) -> Self {
+        self.sentinel_login.username = Some(username.into());
+        self
     }
 
     /// Sets the password at the sentinels, for a node given by [`sentinel`](RedisConfig::sentinel).
     #[must_use]
-    pub fn sentinel_password(self, password: impl Into<String>) -> Self {
-        Self { sentinel_password: Some(password.into()), ..self }
+    pub fn sentinel_password(mut self, password: impl Into<String>) -> Self {
+        self.sentinel_login.password = Some(Password::Text(password.into()));
+        self
+    }
+
+    /// As [`password_file`](RedisConfig::password_file), for the password at the sentinels.
+    #[must_use]
+    pub fn sentinel_password_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.sentinel_login.password = Some(Password::File(PasswordFile::new(path)));
+        self
     }
 
     /// Sets what comes before `:name` in a key (`redlock`), up to [`RedisConfig::MAX_PREFIX`] bytes. With an empty
@@ -191,14 +220,17 @@ impl RedisConfig {
 
     /// Speaks TLS, with these files. Needs the cargo feature `tls`, or [another for TLS](crate#tls).
     #[must_use]
-    pub fn tls(self, files: TlsFiles) -> Self {
-        Self { tls: Some(files), ..self }
+    pub fn tls(mut self, files: TlsFiles) -> Self {
+        self.access.tls = Some(files);
+        self
     }
 
-    /// Sets how long one connection attempt may take, up to and including log-in and the loading of the scripts (1 s).
+    /// Sets the timeout of each step of connecting (2 s); see
+    /// [`LocksBuilder::connect_timeout`](crate::LocksBuilder::connect_timeout).
     #[must_use]
-    pub fn connect_timeout(self, connect_timeout: Duration) -> Self {
-        Self { connect_timeout, ..self }
+    pub fn connect_timeout(mut self, connect_timeout: Duration) -> Self {
+        self.access.connect_timeout = connect_timeout;
+        self
     }
 
     /// Whether the server keeps a marker of its memory, and grants nothing without it (no). This is for nodes
@@ -229,18 +261,12 @@ impl RedisConfig {
         acl::rule(self)
     }
 
-    /// What the keys of locks begin with.
-    #[cfg(feature = "config")]
-    pub(crate) fn get_prefix(&self) -> &str {
-        &self.prefix
-    }
-
     /// The node's address: `host:port` or `host:port/db`, without credentials. An IPv6 host is in brackets.
     /// With sentinels it is `sentinel:NAME@host:port,...`, and for a Cluster `cluster:host:port,...`, with
-    /// the given addresses. So it does not depend on who is the master.
+    /// the given addresses. So it does not depend on who is the master. A Unix socket has its URL.
     pub fn address(&self) -> String {
         let server = match &self.topology {
-            Topology::Fixed => format!("{}:{}", self.bracketed_host(), self.port),
+            Topology::Fixed => self.server_address(),
             Topology::Sentinel { master_name, sentinels } => {
                 format!("sentinel:{master_name}@{}", join(sentinels))
             }
@@ -248,6 +274,7 @@ impl RedisConfig {
         };
         match self.database() {
             0 => server,
+            db if self.socket.is_some() => format!("{server}?db={db}"),
             db => format!("{server}/{db}"),
         }
     }
@@ -255,14 +282,13 @@ impl RedisConfig {
     /// The same for the one server at `endpoint`, however that was found.
     pub(super) fn at(&self, endpoint: &Endpoint) -> Self {
         let Endpoint { host, port } = endpoint.clone();
-        let (sentinel_username, sentinel_password) = (None, None);
-        Self { host, port, topology: Topology::Fixed, sentinel_username, sentinel_password, ..self.clone() }
+        Self { host, port, topology: Topology::Fixed, sentinel_login: Login::default(), ..self.clone() }
     }
 
     /// How to reach the sentinel at `endpoint`.
     pub(super) fn at_sentinel(&self, endpoint: &Endpoint) -> Self {
-        let (username, password) = (self.sentinel_username.clone(), self.sentinel_password.clone());
-        Self { username, password, db: None, ..self.at(endpoint) }
+        let access = Access { login: self.sentinel_login.clone(), ..self.access.clone() };
+        Self { access, db: None, ..self.at(endpoint) }
     }
 
     /// Whether it is a Cluster, which is more than one master.
@@ -275,28 +301,36 @@ impl RedisConfig {
         self.db.unwrap_or(0)
     }
 
-    /// The host as it stands before a colon and a port.
-    pub(super) fn bracketed_host(&self) -> String {
-        if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() }
+    pub(super) fn endpoint(&self) -> Endpoint {
+        Endpoint { host: self.host.clone(), port: self.port }
+    }
+
+    /// The address of a single server, without the database.
+    pub(super) fn server_address(&self) -> String {
+        self.socket.as_deref().map_or_else(|| self.endpoint().to_string(), url::of_socket)
+    }
+
+    /// Blocks the thread while it reads the TLS files.
+    pub(super) fn dialer(&self, env: &Arc<dyn Env>) -> Result<Arc<Dialer>, RedisConfigError> {
+        // Sentinels and members of a Cluster report IP addresses, while certificates have names.
+        let aliases = self.topology.named_hosts().map(|server| server.host.clone()).collect();
+        Ok(Dialer::new(&self.access, TlsProfile { aliases, ..TlsProfile::default() }, env)?)
     }
 
     /// Completes a URL with settings for all nodes: always the prefix and the TLS files, and the database and
     /// the login if the URL has none. User and password come from the same place.
-    #[cfg(feature = "config")]
     pub(crate) fn completed_by(self, common: &Self) -> Self {
-        let logs_in = self.username.is_some() || self.password.is_some();
-        let (username, password) = match logs_in {
-            true => (self.username, self.password),
-            false => (common.username.clone(), common.password.clone()),
-        };
-        let (db, prefix) = (self.db.or(common.db), common.prefix.clone());
-        let tls = common.tls.clone().or(self.tls);
-        Self { db, username, password, prefix, tls, ..self }
+        let mut access = common.access.clone();
+        if self.access.login.is_set() {
+            access.login = self.access.login;
+        }
+        access.tls = access.tls.or(self.access.tls).filter(|_| self.socket.is_none());
+        Self { db: self.db.or(common.db), prefix: common.prefix.clone(), access, ..self }
     }
 
     /// Whether it speaks TLS.
     pub(crate) fn has_tls(&self) -> bool {
-        self.tls.is_some()
+        self.access.tls.is_some()
     }
 
     /// Checks what the setters could not.
@@ -308,15 +342,18 @@ impl RedisConfig {
                 return Err(RedisConfigError::ClusterDatabase { db: self.database() });
             }
             Topology::Sentinel { .. } => {}
-            _ if self.sentinel_username.is_some() || self.sentinel_password.is_some() => {
+            _ if self.sentinel_login.is_set() => {
                 return Err(RedisConfigError::NoSentinels);
             }
             _ => {}
         }
+        if self.socket.is_some() && self.has_tls() {
+            return Err(RedisConfigError::UnixSocket);
+        }
         if self.prefix.len() > Self::MAX_PREFIX {
             return Err(RedisConfigError::PrefixTooLong { len: self.prefix.len() });
         }
-        if self.connect_timeout.is_zero() {
+        if self.access.connect_timeout.is_zero() {
             return Err(RedisConfigError::ZeroConnectTimeout);
         }
         Ok(())
@@ -327,157 +364,12 @@ impl fmt::Debug for RedisConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RedisConfig")
             .field("address", &self.address())
-            .field("username", &self.username)
-            .field("password", &self.password.as_ref().map(|_| "secret"))
             .field("prefix", &self.prefix)
-            .field("tls", &self.tls)
-            .field("connect_timeout", &self.connect_timeout)
-            .field("sentinel_username", &self.sentinel_username)
-            .field("sentinel_password", &self.sentinel_password.as_ref().map(|_| "secret"))
+            .field("access", &self.access)
+            .field("sentinel_login", &self.sentinel_login)
             .finish()
     }
 }
-
-/// Why a [`RedisConfig`] cannot be used.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum RedisConfigError {
-    /// It is no URL at all.
-    #[error(
-        "not a Redis URL: {reason}; expected redis://[user[:password]@]host[:port][/db], with characters like / # @ percent-encoded in user and password, and an IPv6 host in brackets"
-    )]
-    Malformed {
-        /// What the parser stumbled over; no part of the URL.
-        reason: String,
-    },
-    /// It begins with something else.
-    #[error("a Redis URL must begin with redis:// or rediss://")]
-    Scheme,
-    /// It names a Unix socket.
-    #[error("Unix sockets are not supported; the server must listen on TCP: redis://host:port")]
-    UnixSocket,
-    /// The text is an address in the format of another client.
-    #[error("this is {format}, not a URL; write {url}")]
-    ForeignFormat {
-        /// The name of that format.
-        format: &'static str,
-        /// The equivalent URL, with `PASSWORD` in place of the password.
-        url: String,
-    },
-    /// There is no host.
-    #[error(
-        "the host of the Redis server is missing; expected redis://host:port, with an IPv6 host in brackets"
-    )]
-    MissingHost,
-    /// What follows the host is no database number.
-    #[error(
-        "what follows the host in a Redis URL must be the number of a database, as in redis://host:6379/2"
-    )]
-    Database,
-    /// User or password do not decode.
-    #[error("the {part} in the Redis URL is not percent-encoded UTF-8")]
-    Encoding {
-        /// `user` or `password`.
-        part: &'static str,
-    },
-    /// The URL goes on after the database.
-    #[error(
-        "a Redis URL takes no {part}; remove it. Write rediss:// for TLS, and /2 for database 2. Certificates \
-         are always verified: name a private authority or a self-signed certificate in caFile"
-    )]
-    Trailing {
-        /// `query (?)` or `fragment (#)`.
-        part: &'static str,
-    },
-    /// A Cluster member or a sentinel is given by something that is no address.
-    #[error(
-        "address {number} of the {of} is not host:port; an IPv6 address is in brackets as in [::1]:6379, and user and password do not belong into it"
-    )]
-    Address {
-        /// Which one, counted from 1.
-        number: usize,
-        /// `sentinels` or `Cluster members`.
-        of: &'static str,
-    },
-    /// There is no address of a Cluster member or sentinel.
-    #[error("there are no addresses of {of}; expected at least one host:port")]
-    NoAddresses {
-        /// `sentinels` or `Cluster members`.
-        of: &'static str,
-    },
-    /// A Cluster member or a sentinel is given twice.
-    #[error("{address} is twice among the addresses of the {of}; name every server once")]
-    DuplicateAddress {
-        /// The address.
-        address: String,
-        /// `sentinels` or `Cluster members`.
-        of: &'static str,
-    },
-    /// Sentinel could not have a master of this name.
-    #[error(
-        "the name of the master is not one that Sentinel allows; expected the name in the sentinels' own configuration (`sentinel monitor NAME ...`), of letters, digits and . - _"
-    )]
-    MasterName,
-    /// A user or password for sentinels, and no sentinels.
-    #[error("a user or password for sentinels is given, but no sentinels; see RedisConfig::sentinel")]
-    NoSentinels,
-    /// A Cluster has no databases.
-    #[error("database {db} is asked for, but a Redis Cluster has database 0 alone")]
-    ClusterDatabase {
-        /// The database.
-        db: u32,
-    },
-    /// A Cluster keeps no marker of its memory, since every master would need one.
-    #[error(
-        "the restart guard is asked for, but a Redis Cluster keeps no marker of its memory; use independent masters, or a master behind Sentinel"
-    )]
-    ClusterGuard,
-    /// A Cluster is given where one master is wanted, or the other way round.
-    #[error("expected the configuration of {expected}")]
-    Topology {
-        /// What was wanted, and where the other belongs.
-        expected: &'static str,
-    },
-    /// The prefix is longer than [`RedisConfig::MAX_PREFIX`].
-    #[error("the prefix has {len} bytes; at most {} are allowed", RedisConfig::MAX_PREFIX)]
-    PrefixTooLong {
-        /// Its length in bytes.
-        len: usize,
-    },
-    /// The time for a connection attempt is zero.
-    #[error("the connect timeout is zero; no connection could ever be made (1 s is the default)")]
-    ZeroConnectTimeout,
-    /// TLS is asked for and not built in.
-    #[error("TLS is asked for, but this program was built without the cargo feature `tls` of redlock-quorum")]
-    TlsNotBuilt,
-    /// A TLS file cannot be used.
-    #[error("{path}: {reason}; expected {expected} in PEM form", path = .path.display())]
-    TlsFile {
-        /// The file.
-        path: PathBuf,
-        /// What should be in it.
-        expected: &'static str,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// The client's certificate comes without its key, or the other way round.
-    #[error("the client's {given} is given without its {missing}; mutual TLS needs both")]
-    TlsIncomplete {
-        /// The one that is there.
-        given: &'static str,
-        /// The one that is not.
-        missing: &'static str,
-    },
-    /// Certificates, key and the platform do not go together.
-    #[error("TLS cannot be set up: {reason}")]
-    Tls {
-        /// Why.
-        reason: String,
-    },
-}
-
-#[cfg(feature = "_tls")]
-crate::backend::shared::tls::impl_from_tls_problem!(RedisConfigError);
 
 #[cfg(all(test, not(feature = "_tls")))]
 mod tests {
@@ -486,6 +378,7 @@ mod tests {
     #[test]
     fn tls_is_refused_where_it_is_not_built_in() {
         let config = RedisConfig::from_url("rediss://h").unwrap();
-        assert_eq!(super::super::load_tls(&config).unwrap_err(), RedisConfigError::TlsNotBuilt);
+        let env: Arc<dyn Env> = Arc::new(crate::env::RealEnv::start(|_| ()).unwrap());
+        assert_eq!(config.dialer(&env).err(), Some(RedisConfigError::TlsNotBuilt));
     }
 }

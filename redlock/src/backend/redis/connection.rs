@@ -14,23 +14,25 @@ mod resp;
 
 use std::fmt;
 use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::io::AsyncWrite as _;
 use tokio::sync::{Notify, oneshot};
 
 use super::config::RedisConfig;
-use super::failure::{closed_early, is_for, of_io, refused_command};
+use super::failure::{closed_early, is_for, refused_command};
 use super::operation::Operation;
 use super::reply::{self, ScriptReply};
 use super::scripts::Hashes;
+use crate::backend::shared::dial::{Dialer, Stream, WriteHalf};
 use crate::backend::shared::failure::Failure;
 use crate::backend::shared::lock;
 use crate::backend::shared::reconnect::{Control, ControlRequest};
@@ -38,35 +40,30 @@ use crate::env::{Env, Process, when_idle};
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 use queue::{Awaited, SendQueue};
-pub(super) use queue::{MOST_WAITING, Waiting};
+pub(super) use queue::{MAX_PENDING, Waiting};
 pub(super) use reader::Reader;
 
-#[cfg(feature = "_tls")]
-pub(super) use super::tls::Tls;
-/// Nothing: this build cannot speak it.
-#[cfg(not(feature = "_tls"))]
-#[derive(Debug, Clone, Default)]
-pub(super) struct Tls;
-
-#[cfg(not(feature = "_tls"))]
-impl Tls {
-    pub(super) fn set_names(&self, _: Vec<(std::net::IpAddr, String)>) {}
+/// The socket at which a server was reached.
+#[derive(Debug, Clone)]
+pub(super) enum Peer {
+    Tcp(SocketAddr),
+    Unix(PathBuf),
 }
-
-type Input = Box<dyn AsyncRead + Send + Unpin>;
-type Stream = Box<dyn AsyncWrite + Send + Unpin>;
 
 /// A connection to one server.
 pub(super) struct Connection {
     env: Arc<dyn Env>,
     process: Process,
+    pub(super) peer: Peer,
+    /// The server has accepted a login, so NOAUTH means that the login has expired.
+    is_logged_in: AtomicBool,
     output: Mutex<Output>,
     /// The reader has to send what was collected, or to write what the socket did not take.
-    has_rest: Notify,
-    /// The reader has to watch the time for those who wait.
-    has_timed: Notify,
-    /// The reader has to see that what is left to callers goes out.
-    has_put_off: Notify,
+    flush_needed: Notify,
+    /// The reader has to start the timer of a request.
+    timer_needed: Notify,
+    /// A flush was deferred to a caller's thread. The reader does it if that thread is blocked.
+    flush_deferred: Notify,
     /// How many answers have come; tells a slow server from a silent one.
     answered: AtomicU64,
     /// Why the server refused the last script, if it did.
@@ -79,7 +76,7 @@ pub(super) struct Connection {
 
 struct Output {
     /// `None`: it is closed.
-    stream: Option<Stream>,
+    stream: Option<WriteHalf>,
     unsent: Vec<u8>,
     /// How much of `unsent` was written.
     written: usize,
@@ -106,28 +103,18 @@ pub(super) enum Outcome<T = Resp3Frame> {
 /// Connects, with TLS if that is configured. Does not log in.
 pub(super) async fn open(
     config: &RedisConfig,
-    tls: &Tls,
-    env: &Arc<dyn Env>,
+    dialer: &Dialer,
 ) -> Result<(Arc<Connection>, Reader), Failure> {
-    let failed = |error: io::Error| of_io(&format!("{error:?}"), config.has_tls(), &config.host);
-    let connecting = TcpStream::connect((config.host.as_str(), config.port)).await;
-    let stream = connecting.and_then(|stream| stream.set_nodelay(true).map(|()| stream)).map_err(failed)?;
-    #[cfg(not(feature = "_tls"))]
-    let (plain, Tls) = (stream, tls);
-    #[cfg(feature = "_tls")]
-    let plain = match tls.connect(&config.host, stream) {
-        Ok(connecting) => {
-            let (input, output) = tokio::io::split(connecting.await.map_err(failed)?);
-            return Ok(Connection::new(config, env, Box::new(input), Box::new(output)));
-        }
-        Err(plain) => plain,
-    };
-    let (input, output) = plain.into_split();
-    Ok(Connection::new(config, env, Box::new(input), Box::new(output)))
+    if let Some(path) = &config.socket {
+        return Ok(Connection::new(dialer, dialer.open_unix(path).await?, Peer::Unix(path.clone())));
+    }
+    let (stream, address) = dialer.open(&config.endpoint()).await?;
+    Ok(Connection::new(dialer, stream, Peer::Tcp(address)))
 }
 
 impl Connection {
-    fn new(config: &RedisConfig, env: &Arc<dyn Env>, input: Input, stream: Stream) -> (Arc<Self>, Reader) {
+    pub(super) fn new(dialer: &Dialer, stream: Stream, peer: Peer) -> (Arc<Self>, Reader) {
+        let (input, stream) = stream.split();
         let output = Output {
             stream: Some(stream),
             unsent: Vec::new(),
@@ -137,20 +124,26 @@ impl Connection {
             queue: SendQueue::default(),
         };
         let connection = Arc::new(Self {
-            env: Arc::clone(env),
+            env: Arc::clone(&dialer.env),
+            peer,
+            is_logged_in: AtomicBool::new(false),
             process: Process::current(),
             output: Mutex::new(output),
-            has_rest: Notify::new(),
-            has_timed: Notify::new(),
-            has_put_off: Notify::new(),
+            flush_needed: Notify::new(),
+            timer_needed: Notify::new(),
+            flush_deferred: Notify::new(),
             answered: AtomicU64::new(0),
             script_refusal: Mutex::default(),
             closed: OnceLock::new(),
             closing: Notify::new(),
             control: Control::default(),
         });
-        let reader = Reader::new(Arc::clone(&connection), input, config);
+        let reader = Reader::new(Arc::clone(&connection), input, dialer.access.tls.is_some());
         (connection, reader)
+    }
+
+    pub(super) fn on_login(&self) {
+        self.is_logged_in.store(true, Ordering::Release);
     }
 
     /// Sends a command at the first poll, behind all earlier requests.
@@ -158,32 +151,32 @@ impl Connection {
         if lock(&self.output).queue.is_full() {
             return Outcome::NotSent(too_many());
         }
-        self.ping(command, arguments).await
+        self.call_unbounded(command, arguments).await
     }
 
     /// The same, however many requests wait.
-    pub(super) async fn ping(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {
-        let (tell, told) = oneshot::channel();
+    pub(super) async fn call_unbounded(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {
+        let (sender, receiver) = oneshot::channel();
         match self.output() {
             Ok(mut output) => {
-                let sent = Awaited::Command(tell);
-                let needs = output.send(self.env.now(), command, &arguments, sent);
-                self.see_to(output, needs);
+                let sent = Awaited::Command(sender);
+                let flush_needed = output.send(self.env.now(), command, &arguments, sent);
+                self.wake_writer(output, flush_needed);
             }
             Err(why) => return Outcome::NotSent(why),
         }
         drop(arguments);
         // The reader drops nothing without a word.
-        told.await.unwrap_or_else(|_| Outcome::Lost(String::new()))
+        receiver.await.unwrap_or_else(|_| Outcome::Lost(String::new()))
     }
 
     /// Calls a script that is about no name.
     pub(super) async fn call_script(&self, arguments: Vec<Value>) -> Outcome<ScriptReply> {
         match self.call("EVALSHA", arguments).await {
             Outcome::Answered(frame) => {
-                let told = ScriptReply::of_one(&frame);
-                self.handle(&told);
-                Outcome::Answered(told)
+                let reply = ScriptReply::of_one(&frame);
+                self.handle(&reply);
+                Outcome::Answered(reply)
             }
             Outcome::NotSent(why) => Outcome::NotSent(why),
             Outcome::Lost(why) => Outcome::Lost(why),
@@ -210,7 +203,7 @@ impl Connection {
         };
         let now = self.env.now();
         let (is_timed, waiting) = (waiting.is_timed(), waiting.since(now));
-        let needs = if output.queue.is_free(now) {
+        let flush_needed = if output.queue.is_free(now) {
             let script = operation.script();
             let arguments = operation.alone(hashes.of(script), key, hashes.guard_keys(script));
             output.send(now, "EVALSHA", &arguments, Awaited::Alone(waiting))
@@ -221,31 +214,31 @@ impl Connection {
             is_first && output.queue.has_room() && !(output.queue.is_busy(now) && self.send_when_idle())
         };
         if is_timed && !std::mem::replace(&mut output.is_timed, true) {
-            self.has_timed.notify_one();
+            self.timer_needed.notify_one();
         }
-        self.see_to(output, needs);
+        self.wake_writer(output, flush_needed);
     }
 
     /// Leaves it to the caller's thread to send what is collected, once its other tasks have added their requests. Says
     /// whether it has a runtime for that.
     fn send_when_idle(self: &Arc<Self>) -> bool {
         let connection = Arc::clone(self);
-        let is_put_off = when_idle(move || {
+        let is_deferred = when_idle(move || {
             // In a forked child the socket is the parent's.
             if !connection.process.was_left() {
                 connection.send_collected();
             }
         });
-        if is_put_off {
-            self.has_put_off.notify_one();
+        if is_deferred {
+            self.flush_deferred.notify_one();
         }
-        is_put_off
+        is_deferred
     }
 
     fn send_collected(&self) {
         let mut output = lock(&self.output);
-        let has_rest = output.send_collected(self.env.now());
-        self.see_to(output, has_rest);
+        let flush_needed = output.send_collected(self.env.now());
+        self.wake_writer(output, flush_needed);
     }
 
     /// The output, unless the connection has ended. It stays open for as long as this is locked.
@@ -257,10 +250,10 @@ impl Connection {
         }
     }
 
-    fn see_to(&self, output: MutexGuard<'_, Output>, has_rest: bool) {
+    fn wake_writer(&self, output: MutexGuard<'_, Output>, flush_needed: bool) {
         drop(output);
-        if has_rest {
-            self.has_rest.notify_one();
+        if flush_needed {
+            self.flush_needed.notify_one();
         }
     }
 
@@ -269,9 +262,9 @@ impl Connection {
         lock(&self.output).queue.allow_batches(allow);
     }
 
-    /// Sees to what an answer requires of the connection.
-    fn handle(&self, told: &ScriptReply) {
-        match told {
+    /// Sets the connection up again, or closes it, if a reply requires that.
+    fn handle(&self, reply: &ScriptReply) {
+        match reply {
             // The process is another one, or has become a replica.
             ScriptReply::Refused(text) if is_for(text, "NOSCRIPT") || is_for(text, "READONLY") => {
                 self.control.ask(ControlRequest::SetUp);
@@ -408,7 +401,7 @@ impl Output {
 }
 
 fn too_many() -> Failure {
-    let detail = format!("{MOST_WAITING} requests are waiting for this node's answers already");
+    let detail = format!("{MAX_PENDING} requests are waiting for this node's answers already");
     Failure::new(NodeErrorKind::Overloaded, detail)
 }
 

@@ -47,10 +47,10 @@ pub(super) async fn examine(shared: &Shared, session: &Session) -> Result<Examin
     let readings = readings?;
 
     let client = Client {
-        user: shared.config.username.as_deref().unwrap_or("default"),
+        user: shared.config.access.login.username.as_deref().unwrap_or("default"),
         host: &session.config.host,
         has_tls: shared.config.has_tls(),
-        has_password: shared.config.password.is_some(),
+        has_password: shared.config.access.login.password.is_some(),
         has_guard: shared.config.restart_guard,
     };
     let mut examination = Examination::new(judge::judge(&readings, &client));
@@ -110,8 +110,8 @@ async fn read(shared: &Shared, session: &Session) -> Result<Readings, Failure> {
     let pauses = setting(connection, "no-appendfsync-on-rewrite", may_read.clone());
     let asks_for_default = judge::asks_for_default_user(
         &session.config.host,
-        shared.config.username.as_deref(),
-        shared.config.password.is_some(),
+        shared.config.access.login.username.as_deref(),
+        shared.config.access.login.password.is_some(),
     );
     let open = async {
         match asks_for_default {

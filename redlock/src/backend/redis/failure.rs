@@ -1,14 +1,16 @@
 //! What goes wrong with a connection or a command, put into the words and kinds of a node.
 
+use std::io;
 use std::sync::Arc;
 
 use fred::error::{Error, ErrorKind};
 
-use crate::backend::shared::failure::Failure;
+use crate::backend::shared::failure::{Failure, io_message};
+use crate::backend::shared::handshake;
 use crate::node::{NodeError, NodeErrorKind};
 
-/// A failed connection attempt of fred. `tls`: whether it used TLS. `host`: the host of the server.
-pub(super) fn of_attempt(error: &Error, tls: bool, host: &str) -> Failure {
+/// A failed connection attempt of fred. `tls`: whether it used TLS.
+pub(super) fn of_attempt(error: &Error, tls: bool) -> Failure {
     let text = error.details();
     match error.kind() {
         ErrorKind::Auth => Failure::new(NodeErrorKind::Denied, text),
@@ -16,7 +18,7 @@ pub(super) fn of_attempt(error: &Error, tls: bool, host: &str) -> Failure {
             not_redis(&format!("its answer makes no sense: {text}"))
         }
         ErrorKind::Timeout => Failure::new(NodeErrorKind::Unreachable, "no answer in time"),
-        ErrorKind::IO => of_io(text, tls, host),
+        ErrorKind::IO => of_io(&restore_io_error(text), tls),
         #[cfg(feature = "_tls")]
         ErrorKind::Tls => Failure::new(NodeErrorKind::Tls, text),
         // The disk is full. Unlike a replica, the server works again once it can write.
@@ -46,28 +48,33 @@ pub(super) fn closed_early(why: &str) -> Failure {
     Failure::new(NodeErrorKind::Unreachable, detail)
 }
 
-/// `text` is the Debug text of an [`std::io::Error`], as fred passes it on.
-pub(super) fn of_io(text: &str, tls: bool, host: &str) -> Failure {
-    let mut message = message(text).to_owned();
-    if text.contains("failed to lookup address") {
-        let detail = format!("the host {host} does not resolve ({message})");
-        return Failure::new(NodeErrorKind::Unreachable, detail);
+/// The kinds of I/O errors that mean that the server has closed the connection.
+const CLOSED: [io::ErrorKind; 4] = [
+    io::ErrorKind::ConnectionReset,
+    io::ErrorKind::ConnectionAborted,
+    io::ErrorKind::BrokenPipe,
+    io::ErrorKind::UnexpectedEof,
+];
+
+pub(super) fn of_io(error: &io::Error, tls: bool) -> Failure {
+    match error.kind() {
+        io::ErrorKind::InvalidData if tls => handshake::of_io(error),
+        _ if is_closed(error) => closed_early(&io_message(error)),
+        _ => Failure::new(NodeErrorKind::Unreachable, io_message(error)),
     }
-    // rustls hands its errors on under this kind.
-    #[cfg(feature = "_tls")]
-    if tls && text.contains("InvalidData") {
-        return Failure::new(NodeErrorKind::Tls, crate::backend::shared::handshake::failed(&message));
-    }
-    #[cfg(not(feature = "_tls"))]
-    let _ = tls;
-    if let Some(first) = message.get_mut(..1) {
-        first.make_ascii_lowercase();
-    }
-    let closed = ["ConnectionReset", "ConnectionAborted", "BrokenPipe", "UnexpectedEof", "Connection closed"];
-    if closed.iter().any(|kind| text.contains(kind)) {
-        return closed_early(&message);
-    }
-    Failure::new(NodeErrorKind::Unreachable, message)
+}
+
+/// Whether the error means that the server has closed the connection.
+pub(super) fn is_closed(error: &io::Error) -> bool {
+    CLOSED.contains(&error.kind())
+}
+
+/// fred passes on only the Debug text of an I/O error, or a text of its own at the end of the stream.
+fn restore_io_error(text: &str) -> io::Error {
+    let mut kinds = CLOSED.into_iter().chain([io::ErrorKind::InvalidData]);
+    let kind = kinds.find(|kind| text.contains(&format!("{kind:?}")));
+    let kind = kind.or(text.contains("Connection closed").then_some(io::ErrorKind::UnexpectedEof));
+    io::Error::new(kind.unwrap_or(io::ErrorKind::Other), message(text))
 }
 
 /// The last field of `Os { .., message: "..." }` or `Custom { .., error: ... }`; the text itself if it is neither.
@@ -217,7 +224,7 @@ mod tests {
     use crate::node::Effect;
 
     fn io(text: &str, tls: bool) -> Failure {
-        of_attempt(&Error::new(ErrorKind::IO, text.to_owned()), tls, "node1")
+        of_attempt(&Error::new(ErrorKind::IO, text.to_owned()), tls)
     }
 
     #[test]
@@ -225,14 +232,6 @@ mod tests {
         let refused =
             io(r#"Os { code: 111, kind: ConnectionRefused, message: "Connection refused" }"#, false);
         assert_eq!(refused, Failure::new(NodeErrorKind::Unreachable, "connection refused"));
-        let lookup = r#"Custom { kind: Uncategorized, error: "failed to lookup address information: Name or service not known" }"#;
-        let unknown = io(lookup, false);
-        assert_eq!(unknown.kind, NodeErrorKind::Unreachable);
-        assert!(
-            unknown.detail.contains("node1") && unknown.detail.contains("not known"),
-            "{}",
-            unknown.detail
-        );
         let handshake = "Custom { kind: InvalidData, error: InvalidCertificate(UnknownIssuer) }";
         let untrusted = io(handshake, true);
         assert_eq!(untrusted.kind, NodeErrorKind::Tls);

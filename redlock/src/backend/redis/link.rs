@@ -1,27 +1,29 @@
 //! Keeps a node connected: one task per node that connects, watches the connection, and connects again.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fred::bytes_utils::Str;
-use fred::types::Value;
-use futures::future::{Either, FutureExt, join, join3, select, try_join_all};
+use futures::future::{Either, FutureExt as _, join, join3, pending, select, try_join_all};
 
 use super::carry_over::carry_over;
 use super::config::RedisConfig;
-use super::connection::{self, Connection, Outcome, Tls};
-use super::failure::{NO_PASSWORD, not_redis};
+use super::connection::{self, Connection, Outcome, Peer, Reader};
+use super::failure::not_redis;
 use super::identity::Server;
 use super::scripts::{Guard, Hashes, Script};
 use super::topology::Topology;
-use super::{acl, keys, log, reply, sentinel};
+use super::{acl, keys, log, login, reply, sentinel};
+use crate::backend::shared::credentials::Credentials;
+use crate::backend::shared::dial::Dialer;
 use crate::backend::shared::failure::Failure;
 use crate::backend::shared::lock;
 use crate::backend::shared::marker_text::{self, MarkerState, Text};
 use crate::backend::shared::reconnect::{
     ConnectionState, Connectivity, ControlRequest, keep_connected, until_silent,
 };
-use crate::backend::shared::task::{Task, within};
+use crate::backend::shared::task::Task;
 use crate::env::Env;
 use crate::id::{Incarnation, Instant};
 use crate::node::NodeErrorKind;
@@ -32,7 +34,7 @@ use crate::telemetry;
 /// What the node and its task share.
 pub(super) struct Shared {
     pub(super) config: RedisConfig,
-    pub(super) tls: Tls,
+    pub(super) dialer: Arc<Dialer>,
     pub(super) protections: Protections,
     pub(super) env: Arc<dyn Env>,
     pub(super) clock: Mutex<NodeClock>,
@@ -88,8 +90,9 @@ impl Shared {
 
 /// Runs until the node is dropped.
 pub(super) async fn keep(shared: Arc<Shared>) {
-    let timeout = shared.config.connect_timeout;
-    keep_connected(&*shared.env, timeout, &shared.telemetry, &shared.state, || live(&shared)).await;
+    let timeout = shared.config.access.connect_timeout;
+    let connection = || async { shared.dialer.on_failure(Box::pin(live(&shared)).await) };
+    keep_connected(&*shared.env, timeout, &shared.telemetry, &shared.state, connection).await;
 }
 
 /// Connects and stays connected; returns why no longer.
@@ -102,12 +105,13 @@ async fn live(shared: &Arc<Shared>) -> Failure {
         lock(&shared.clock).begin_anew();
     }
     let opened = async {
-        let (connection, reader) = connection::open(&config, &shared.tls, &shared.env).await?;
+        let credentials = login::credentials(&shared.dialer, &config).await?;
+        let (connection, reader) = connection::open(&config, &shared.dialer).await?;
         let noted = Arc::clone(shared);
-        let reading = reader.run(move |micros, sent| noted.sample(micros, sent));
-        let opened = Opened { _reader: Task::start(&*shared.env, reading), connection };
+        let opened =
+            Opened::start(shared, connection, reader, move |micros, sent| noted.sample(micros, sent));
         let session = async {
-            log_in(&config, &opened.connection).await?;
+            opened.log_in(shared, credentials.as_ref()).await?;
             set_up(shared, &config, &opened.connection).await
         };
         let session = session.await.map_err(|failure| match opened.connection.end() {
@@ -115,13 +119,17 @@ async fn live(shared: &Arc<Shared>) -> Failure {
             Some(why) if failure.kind == NodeErrorKind::Unreachable => why.clone(),
             _ => failure,
         })?;
-        Ok((opened, session))
+        if credentials.is_some() {
+            opened.connection.on_login();
+        }
+        Ok((opened, session, credentials.and_then(|credentials| credentials.valid_for)))
     };
-    let mut failure = match in_time(&config, &*shared.env, opened).await {
-        Ok((opened, session)) => {
+    let mut failure = match opened.await {
+        Ok((opened, session, valid_for)) => {
+            shared.dialer.on_accepted();
             shared.state.set(ConnectionState::Connected(Arc::new(session)));
             let _up = shared.telemetry.up();
-            let failure = watch_over(shared, &config, &opened.connection).await;
+            let failure = watch_over(shared, &config, &opened.connection, valid_for).await;
             // The connection is closed before its state changes, so that nobody waits on it.
             opened.connection.close(failure.clone());
             failure
@@ -140,39 +148,51 @@ struct Opened {
     _reader: Task,
 }
 
+impl Opened {
+    fn start(
+        shared: &Shared,
+        connection: Arc<Connection>,
+        reader: Reader,
+        on_clock: impl Fn(u64, Instant) + Send + 'static,
+    ) -> Self {
+        Self { connection, _reader: Task::start(&*shared.env, reader.run(on_clock)) }
+    }
+
+    async fn log_in(&self, shared: &Shared, credentials: Option<&Credentials>) -> Result<(), Failure> {
+        let Some(credentials) = credentials else { return Ok(()) };
+        login::log_in(&shared.dialer, credentials, |arguments| self.connection.command("AUTH", arguments))
+            .await
+    }
+}
+
 impl Drop for Opened {
     fn drop(&mut self) {
         self.connection.close(Failure::new(NodeErrorKind::Disconnected, "the node was dropped"));
     }
 }
 
-/// Makes an attempt to connect, within the time for it.
-pub(super) async fn in_time<T>(
+/// Completes when the host name means another server than the one of this connection.
+async fn until_moved(shared: &Shared, config: &RedisConfig, connection: &Connection) -> Failure {
+    let Peer::Tcp(address) = connection.peer else { return pending().await };
+    let is_same = |addresses| is_current_server(shared, config, addresses);
+    shared.dialer.until_moved(&config.endpoint(), vec![address], is_same).await
+}
+
+async fn is_current_server(
+    shared: &Shared,
     config: &RedisConfig,
-    env: &dyn Env,
-    attempt: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
-    let limit = config.connect_timeout;
-    within(env, limit, attempt).await.unwrap_or_else(|| {
-        // A server without TLS takes the handshake for an unfinished command, and waits for its end.
-        let hint = if config.has_tls() { "; does the server speak TLS?" } else { "" };
-        Err(Failure::new(NodeErrorKind::Unreachable, format!("no answer within {limit:?}{hint}")))
-    })
+    addresses: Vec<SocketAddr>,
+) -> Result<bool, Failure> {
+    let credentials = login::credentials(&shared.dialer, config).await?;
+    let (stream, address) = shared.dialer.open_at(&config.endpoint(), addresses).await?;
+    let (connection, reader) = Connection::new(&shared.dialer, stream, Peer::Tcp(address));
+    let opened = Opened::start(shared, connection, reader, |_, _| ());
+    opened.log_in(shared, credentials.as_ref()).await?;
+    let server = judge(&opened.connection).await?;
+    Ok(shared.state.now().session().is_some_and(|session| session.server.is_same(&server)))
 }
 
-async fn log_in(config: &RedisConfig, connection: &Arc<Connection>) -> Result<(), Failure> {
-    // An ACL user without a password still has to log in.
-    let password = config.password.clone().or_else(|| config.username.as_ref().map(|_| String::new()));
-    let Some(password) = password else { return Ok(()) };
-    let arguments = config.username.clone().into_iter().chain([password]).map(Value::from).collect();
-    match connection.command("AUTH", arguments).await {
-        // Preflight warns of it.
-        Err(failure) if failure.detail.contains(NO_PASSWORD) => Ok(()),
-        result => result.map(drop),
-    }
-}
-
-/// Judges the server, loads the scripts and looks at its clock: two round trips.
+/// Judges the server, loads the scripts and looks at its clock. Each step has its own timeout.
 async fn set_up(
     shared: &Shared,
     config: &RedisConfig,
@@ -185,18 +205,23 @@ async fn set_up(
         shared.sample(micros, sent);
         Ok::<_, Failure>(())
     };
-    let (selected, server, time) = join3(select_database(shared, connection), judge(connection), time).await;
-    // The server's identity comes first, since it explains why other commands fail.
-    let server = server?;
-    selected?;
-    time?;
+    let identify = async {
+        let (selected, server, time) =
+            join3(select_database(shared, connection), judge(connection), time).await;
+        // The server's identity comes first, since it explains why other commands fail.
+        let server = server?;
+        selected.and(time).map(|()| server)
+    };
+    let server = shared.dialer.step("the first commands (INFO, TIME)", identify).await?;
     shared.note_judged();
-    let (mut marker, mut durable) = read_marker(shared, connection, &server).await?;
-    if carry_over(shared, connection, &server, &marker, durable).await? {
-        (marker, durable) = read_marker(shared, connection, &server).await?;
+    let read = || shared.dialer.step("the read of the marker", read_marker(shared, connection, &server));
+    let (mut marker, mut durable) = read().await?;
+    let update = "the update of the marker";
+    if shared.dialer.step(update, carry_over(shared, connection, &server, &marker, durable)).await? {
+        (marker, durable) = read().await?;
     }
     if durable && marker.marker().is_some() {
-        log::sign(connection, &server).await;
+        shared.dialer.step(update, log::sign(connection, &server).map(Ok::<_, Failure>)).await?;
     }
     connection.allow_batches(!server.is_member);
     let load = |script: Script| {
@@ -204,7 +229,8 @@ async fn set_up(
         load(connection, server.bind(text))
     };
     let again = connection.command("INFO", vec!["server".into()]);
-    let (hashes, again) = join(try_join_all(Script::ALL.map(load)), again).await;
+    let loading = join(try_join_all(Script::ALL.map(load)), again).map(Ok::<_, Failure>);
+    let (hashes, again) = shared.dialer.step("SCRIPT LOAD", loading).await?;
     // A proxy may have led the connection to another server meanwhile, and that one would know the scripts.
     if !reply::text(&again?).is_some_and(|info| server.is_described_by(info)) {
         let detail = "another server took over while the connection was being set up";
@@ -240,7 +266,7 @@ pub(super) async fn load(connection: &Arc<Connection>, text: String) -> Result<S
 /// Reads the server's clock, however many requests wait. A failure shows with the next request.
 pub(super) async fn read_clock(shared: &Shared, connection: &Connection) {
     let sent = shared.env.now();
-    if let Outcome::Answered(frame) = connection.ping("TIME", Vec::new()).await {
+    if let Outcome::Answered(frame) = connection.call_unbounded("TIME", Vec::new()).await {
         reply::time(&frame).into_iter().for_each(|micros| shared.sample(micros, sent));
     }
 }
@@ -304,30 +330,39 @@ pub(super) async fn judge(connection: &Arc<Connection>) -> Result<Server, Failur
 }
 
 /// Lets the connection to the server of `config` be used until it ends; returns why it did.
-async fn watch_over(shared: &Shared, config: &RedisConfig, connection: &Arc<Connection>) -> Failure {
+async fn watch_over(
+    shared: &Shared,
+    config: &RedisConfig,
+    connection: &Arc<Connection>,
+    valid_for: Option<Duration>,
+) -> Failure {
     let ping = || async {
         // When the connection has ended, others say why.
         read_clock(shared, connection).await;
         Ok(())
     };
     let (has_waiting, answers) = (|| connection.is_waited_for(), || connection.answered());
-    let silence = std::pin::pin!(until_silent(&*shared.env, has_waiting, answers, ping));
-    let moved = std::pin::pin!(sentinel::moved(shared, config));
-    let other = select(silence, moved).map(|reason| reason.factor_first().0);
-    let ended = std::pin::pin!(connection.ended());
-    let mut reason = select(ended, other).map(|reason| reason.factor_first().0);
+    let auth = |arguments| connection.command("AUTH", arguments);
+    let mut reason = Box::pin(async {
+        tokio::select! {
+            biased;
+            why = connection.ended() => why,
+            why = until_silent(&*shared.env, has_waiting, answers, ping) => why,
+            why = sentinel::moved(shared, config) => why,
+            why = until_moved(shared, config, connection) => why,
+            never = login::stay_logged_in(&shared.dialer, config, valid_for, auth) => match never {},
+        }
+    });
     loop {
         match select(std::pin::pin!(connection.control.next()), &mut reason).await {
             Either::Left((ControlRequest::Close, _)) => {
                 let detail = "the connection was closed after an answer that makes no sense";
                 return Failure::new(NodeErrorKind::Protocol, detail);
             }
-            Either::Left((ControlRequest::SetUp, _)) => {
-                match in_time(config, &*shared.env, set_up(shared, config, connection)).await {
-                    Ok(session) => shared.state.set(ConnectionState::Connected(Arc::new(session))),
-                    Err(failure) => return failure,
-                }
-            }
+            Either::Left((ControlRequest::SetUp, _)) => match set_up(shared, config, connection).await {
+                Ok(session) => shared.state.set(ConnectionState::Connected(Arc::new(session))),
+                Err(failure) => return failure,
+            },
             Either::Right((reason, _)) => return reason,
         }
     }

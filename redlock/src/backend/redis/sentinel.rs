@@ -42,9 +42,13 @@ pub(super) async fn moved(shared: &Shared, current: &RedisConfig) -> Failure {
     let Topology::Sentinel { master_name, sentinels } = &shared.config.topology else {
         return pending().await;
     };
-    let current = Endpoint { host: current.host.clone(), port: current.port };
+    let current = current.endpoint();
     for turn in jitter(&*shared.env) % 64.. {
-        let pause = LOOK_EVERY / 2 + Duration::from_nanos(jitter(&*shared.env) % 2_500_000_000);
+        let mut pause = LOOK_EVERY / 2 + Duration::from_nanos(jitter(&*shared.env) % 2_500_000_000);
+        if sentinels.iter().any(Endpoint::is_name) {
+            // Each query resolves the name again, and so notices that it has moved to other sentinels.
+            pause = pause.min(shared.config.access.resolve_interval);
+        }
         shared.env.sleep_until(shared.env.now().saturating_add(pause)).await;
         // One sentinel is asked at a time. The others are asked only if it names another master.
         let Some(one) = sentinels.get(usize::try_from(turn).unwrap_or(0) % sentinels.len().max(1)) else {
@@ -91,7 +95,12 @@ async fn ask_one(
 ) -> Result<Option<Endpoint>, Failure> {
     let arguments = vec!["get-master-addr-by-name".into(), master_name.into()];
     let config = shared.config.at_sentinel(sentinel);
-    let frame = ask(&config, &shared.tls, &shared.env, "SENTINEL", arguments).await?;
+    let frame = ask(&config, &shared.dialer, "SENTINEL", arguments).await.map_err(|mut failure| {
+        if failure.kind == NodeErrorKind::Denied {
+            failure.detail += " (sentinels have their own login: sentinelPassword or sentinelPasswordFile)";
+        }
+        failure
+    })?;
     read(&frame)
 }
 

@@ -15,6 +15,15 @@ pub(super) enum Topology {
 }
 
 impl Topology {
+    /// The sentinels or seeds that are given by name.
+    pub(super) fn named_hosts(&self) -> impl Iterator<Item = &Endpoint> {
+        let hosts = match self {
+            Self::Fixed => &[][..],
+            Self::Sentinel { sentinels: hosts, .. } | Self::Cluster { seeds: hosts } => hosts,
+        };
+        hosts.iter().filter(|host| host.is_name())
+    }
+
     pub(super) fn sentinel(
         master_name: String,
         sentinels: Vec<impl AsRef<str>>,

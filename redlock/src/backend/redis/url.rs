@@ -2,8 +2,14 @@
 
 mod foreign;
 
+use std::path::Path;
+
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
 use super::config::{RedisConfig, RedisConfigError, TlsFiles};
+use crate::backend::shared::access::Access;
 use crate::backend::shared::endpoint::{Endpoint, MISSING_HOST};
+use crate::backend::shared::login::{Login, Password};
 use crate::backend::shared::url::{self, ServerUrl};
 
 /// No error repeats the input: whatever is misplaced in it may be a password.
@@ -13,7 +19,7 @@ pub(super) fn parse(text: &str) -> Result<RedisConfig, RedisConfigError> {
     let tls = match url.scheme.as_str() {
         "redis" | "valkey" => None,
         "rediss" | "valkeys" => Some(TlsFiles::platform()),
-        "unix" | "redis+unix" | "redis+socket" => return Err(RedisConfigError::UnixSocket),
+        "unix" | "redis+unix" | "redis+socket" => return socket(text, &url),
         _ => return Err(RedisConfigError::Scheme),
     };
     let endpoint =
@@ -24,19 +30,40 @@ pub(super) fn parse(text: &str) -> Result<RedisConfig, RedisConfigError> {
     if let Some(part) = url.trailing {
         return Err(RedisConfigError::Trailing { part });
     }
+    Ok(RedisConfig {
+        db: database(url.path)?,
+        access: Access { login: login(&url)?, tls, ..Access::default() },
+        port: endpoint.port,
+        ..RedisConfig::new(endpoint.host)
+    })
+}
+
+fn socket(text: &str, url: &ServerUrl<'_>) -> Result<RedisConfig, RedisConfigError> {
+    // An `@` in the path is the sign of a password with a slash, which must not become part of the address.
+    let is_path = url.endpoints.is_empty() && url.path.len() > 1 && !url.path.contains('@');
+    let path = url::decode(url.path).filter(|_| is_path).ok_or(RedisConfigError::UnixSocket)?;
+    let db = text.find(['?', '#']).map(|start| {
+        let number = text[start..].trim_end().strip_prefix("?db=");
+        number.and_then(|number| number.parse().ok()).ok_or(RedisConfigError::UnixSocket)
+    });
+    let access = Access { login: login(url)?, ..Access::default() };
+    Ok(RedisConfig { db: db.transpose()?, access, ..RedisConfig::unix(path) })
+}
+
+/// The URL of a Unix socket.
+pub(super) fn of_socket(path: &Path) -> String {
+    const RESERVED: &AsciiSet = &CONTROLS.add(b' ').add(b'#').add(b'%').add(b',').add(b'?').add(b'@');
+    format!("unix://{}", utf8_percent_encode(&path.to_string_lossy(), RESERVED))
+}
+
+fn login(url: &ServerUrl<'_>) -> Result<Login, RedisConfigError> {
     let decode = |text: Option<&str>, part| match text {
         None | Some("") => Ok(None),
         Some(text) => url::decode(text).map(Some).ok_or(RedisConfigError::Encoding { part }),
     };
     let (user, password) = url.login.unzip();
-    Ok(RedisConfig {
-        db: database(url.path)?,
-        username: decode(user, "user")?,
-        password: decode(password.flatten(), "password")?,
-        tls,
-        port: endpoint.port,
-        ..RedisConfig::new(endpoint.host)
-    })
+    let username = decode(user, "user")?;
+    Ok(Login { username, password: decode(password.flatten(), "password")?.map(Password::Text) })
 }
 
 impl RedisConfig {
@@ -86,6 +113,13 @@ mod tests {
     }
 
     #[test]
+    fn a_socket_has_a_path_a_login_and_a_database() {
+        let config = parse("unix://u:p@/run/a%20b.sock?db=2").unwrap();
+        assert_eq!(config, RedisConfig::unix("/run/a b.sock").login("u", "p").db(2));
+        assert_eq!(config.address(), "unix:///run/a%20b.sock?db=2");
+    }
+
+    #[test]
     fn one_server_has_one_spelling() {
         for (url, address) in [
             ("redis://Redis-1.Example.COM", "redis-1.example.com:6379"),
@@ -114,8 +148,8 @@ mod tests {
     fn each_mistake_has_an_error_of_its_own() {
         for (url, error) in [
             ("http://h", RedisConfigError::Scheme),
-            ("unix:///tmp/redis.sock", RedisConfigError::UnixSocket),
-            ("redis+unix:///tmp/redis.sock", RedisConfigError::UnixSocket),
+            ("unix://tmp/redis.sock", RedisConfigError::UnixSocket),
+            ("unix:///tmp/redis.sock?password=x", RedisConfigError::UnixSocket),
             ("redis:///tmp/redis.sock", RedisConfigError::MissingHost),
             ("redis://:6379", RedisConfigError::MissingHost),
             ("redis:h", RedisConfigError::MissingHost),

@@ -29,7 +29,8 @@ use super::client::{Client, Running};
 use super::config::RedisConfig;
 use super::connection::{Connection, Outcome};
 use super::failure::closed_early;
-use super::link::{self, Shared};
+use super::link::Shared;
+use super::login;
 use crate::backend::shared::failure::Failure;
 use crate::backend::shared::reconnect::{ConnectionState, not_yet, pause};
 use crate::backend::shared::watchers::Watchers;
@@ -181,7 +182,7 @@ impl WakeupConnection {
         // Where the other connection has found the server.
         let found = match &*self.shared.state.now() {
             ConnectionState::Connected(session) => {
-                Ok((session.config.clone(), Arc::downgrade(&session.connection)))
+                Ok((session.config.clone(), Arc::clone(&session.connection)))
             }
             ConnectionState::Disconnected(failure) => Err(failure.clone()),
             ConnectionState::Connecting => Err(not_yet()),
@@ -189,10 +190,10 @@ impl WakeupConnection {
         let (failure, other) = match found {
             Err(failure) => (Some(failure), None),
             Ok((config, other)) => {
-                let life = std::pin::pin!(self.live(&config));
+                let life = std::pin::pin!(self.live(&config, &other));
                 match select(std::pin::pin!(self.stop.notified()), life).await {
                     Either::Left(_) => return,
-                    Either::Right((failure, _)) => (failure, Some(other)),
+                    Either::Right((failure, _)) => (failure, Some(Arc::downgrade(&other))),
                 }
             }
         };
@@ -225,22 +226,33 @@ impl WakeupConnection {
 
     /// Connects, and passes notifications on until the connection ends. Returns why it ended, or `None` if
     /// nobody has waited for a while.
-    async fn live(&self, config: &RedisConfig) -> Option<Failure> {
+    async fn live(&self, config: &RedisConfig, votes: &Connection) -> Option<Failure> {
         let shared = &*self.shared;
-        let mut running = Running::new(config, shared.tls.clone(), RespVersion::RESP3);
+        let mut running =
+            match Running::connect(config, &shared.dialer, &votes.peer, RespVersion::RESP3).await {
+                Ok(running) => running,
+                Err(failure) => return Some(acl::with_rule(failure, &shared.config)),
+            };
         let client = Arc::clone(&running.client);
         let told = client.fred.invalidation_rx();
         let opened = async {
-            running.connect(config).await?;
             if config.database() != 0 {
                 client.command("SELECT", vec![i64::from(config.database()).into()]).await?;
             }
             client.command("CLIENT", vec!["TRACKING".into(), "ON".into()]).await
         };
-        let ended = match link::in_time(config, &*shared.env, opened).await {
+        let ended = match shared.dialer.step("CLIENT TRACKING", opened).await {
             Ok(_) => {
                 self.state.send_replace(WakeupState::Up(Arc::clone(&client)));
-                self.listen(&mut running, told).await
+                let auth = |arguments| client.command("AUTH", arguments);
+                let logins = login::stay_logged_in(&shared.dialer, config, running.valid_for, auth);
+                tokio::select! {
+                    biased;
+                    ended = self.listen(&mut running, told) => ended,
+                    // The node may be another server from now on.
+                    why = votes.ended() => Some(Failure::new(NodeErrorKind::Unreachable, why.detail)),
+                    never = logins => match never {},
+                }
             }
             Err(failure) => Some(acl::with_rule(failure, &shared.config)),
         };
@@ -252,7 +264,7 @@ impl WakeupConnection {
     /// Passes on what the server tells.
     async fn listen(&self, running: &mut Running, mut told: Receiver<Invalidation>) -> Option<Failure> {
         let client = Arc::clone(&running.client);
-        let Some(task) = running.task.as_mut() else { return Some(closed_early("fred has no task")) };
+        let task = &mut running.task;
         let mut idle = Box::pin(self.idle());
         let mut pace = Pace::new(PROMPT_LOOKS_AT_ONCE, PROMPT_LOOK_SPACING);
         let mut looks = FuturesUnordered::new();

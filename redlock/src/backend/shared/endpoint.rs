@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 use std::fmt;
-use std::net::Ipv6Addr;
+use std::net::{IpAddr, Ipv6Addr};
 
 /// A host and a port.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -57,6 +57,11 @@ impl Endpoint {
             Some(_) => return Err("the port is no number"),
         };
         Ok(Self { host, port })
+    }
+
+    /// Whether the host is a name, and not an IP address.
+    pub(crate) fn is_name(&self) -> bool {
+        self.host.parse::<IpAddr>().is_err()
     }
 
     /// Where a server says that another one listens. `None`: nothing could listen there.

@@ -1,5 +1,10 @@
 //! Explains failed TLS handshakes to people.
 
+use std::io;
+
+use super::failure::Failure;
+use crate::node::NodeErrorKind;
+
 /// What rustls' errors mean. Each is known by a part of its text or its name, since clients pass on either.
 const MEANINGS: &[(&[&str], &str)] = &[
     (
@@ -16,11 +21,15 @@ const MEANINGS: &[(&[&str], &str)] = &[
         &["UnknownIssuer", "BadSignature"],
         "an authority that is not trusted here has issued the server's certificate; name that authority's file (caFile)",
     ),
-    (&["CaUsedAsEndEntity"], "the server shows the certificate of an authority; issue one for the server"),
+    (
+        &["CaUsedAsEndEntity"],
+        "the server shows a self-signed certificate, or that of an authority; add it to caFile, or issue one for the server",
+    ),
     (&["NotValidYet", "not valid yet"], "the server's certificate is not valid yet; compare the clocks"),
+    (&["alert: CertificateExpired"], "the certificate of this client has expired (certFile)"),
     (&["Expired", "certificate expired"], "the server's certificate has expired"),
     (
-        &["CertificateRequired", "BadCertificate", "UnknownCa", "UnknownCA"],
+        &["CertificateRequired", "BadCertificate", "UnknownCa", "UnknownCA", "alert: DecryptError"],
         "the server wants a certificate of this client that it trusts (certFile, keyFile)",
     ),
     (&["InvalidContentType", "corrupt message"], "the server does not speak TLS on this port"),
@@ -35,4 +44,13 @@ pub(crate) fn failed(error: &str) -> String {
             "TLS failed: {error}; does the server speak TLS, and do both sides trust each other's certificates?"
         ),
     }
+}
+
+/// Classifies an error of a TLS stream. rustls reports a refusal as invalid data.
+pub(crate) fn of_io(error: &io::Error) -> Failure {
+    let kind = match error.kind() {
+        io::ErrorKind::InvalidData => NodeErrorKind::Tls,
+        _ => NodeErrorKind::Unreachable,
+    };
+    Failure::new(kind, failed(&error.to_string()))
 }

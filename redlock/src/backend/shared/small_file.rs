@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The longest file, in bytes. Bundles of certificates have some 200 KB.
 pub(crate) const LONGEST: u64 = 4 << 20;
@@ -18,6 +18,16 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     }
     let problem = format!("it has more than {} MiB, which no such file has", LONGEST >> 20);
     Err(io::Error::new(io::ErrorKind::FileTooLarge, problem))
+}
+
+/// Whether the path is a pipe or a device, which cannot be read a second time.
+pub(crate) fn is_stream(path: &Path) -> bool {
+    path.metadata().is_ok_and(|data| !data.is_file())
+}
+
+/// A path that means the same file after the working directory has changed.
+pub(crate) fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
 /// Reads text in UTF-8, or in UTF-16 with a byte order mark, as some editors write it.

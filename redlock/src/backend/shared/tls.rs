@@ -1,71 +1,109 @@
 //! From the files of TLS to a client's configuration.
 
+mod verifier;
+
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
-use rustls::client::WebPkiServerVerifier;
+use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_native_certs::load_native_certs;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use super::crypto::provider;
-use super::small_file;
-use super::tls_files::TlsFiles;
-
-/// Why files cannot be used. Each backend has words of its own for it.
-pub(crate) enum TlsProblem {
-    /// A file.
-    File { path: PathBuf, expected: &'static str, reason: String },
-    /// The client's certificate comes without its key, or the other way round.
-    Incomplete { given: &'static str, missing: &'static str },
-    /// Certificates, key and the platform do not go together.
-    Unusable { reason: String },
-}
-
-/// Has a backend's configuration error say what a [`TlsProblem`] says.
-macro_rules! impl_from_tls_problem {
-    ($error:ty) => {
-        impl From<crate::backend::shared::tls::TlsProblem> for $error {
-            fn from(problem: crate::backend::shared::tls::TlsProblem) -> Self {
-                use crate::backend::shared::tls::TlsProblem::{File, Incomplete, Unusable};
-                match problem {
-                    File { path, expected, reason } => Self::TlsFile { path, expected, reason },
-                    Incomplete { given, missing } => Self::TlsIncomplete { given, missing },
-                    Unusable { reason } => Self::Tls { reason },
-                }
-            }
-        }
-    };
-}
-pub(crate) use impl_from_tls_problem;
+use super::failure::Failure;
+use super::tls_files::{TlsFiles, TlsProblem, TlsProfile};
+use super::{handshake, lock, small_file};
+use crate::node::NodeErrorKind;
+use verifier::{Aliases, Verifier};
 
 /// What the files should hold, for errors.
 pub(crate) const CA: &str = "certificates of the authorities to trust";
 pub(crate) const CERT: &str = "the client's certificate";
 pub(crate) const KEY: &str = "the private key of the client's certificate";
 
-/// What [`TlsFiles`] hold. Every file was read once and has what it should have.
-pub(crate) struct TlsPems<'a> {
-    pub(crate) ca: Option<PemFile<'a>>,
-    /// The client's certificate and its private key.
-    pub(crate) identity: Option<(PemFile<'a>, PemFile<'a>)>,
+/// The TLS settings of a node, which follow its files.
+pub(crate) struct Tls {
+    files: TlsFiles,
+    profile: TlsProfile,
+    pub(crate) aliases: Arc<Aliases>,
+    current: Mutex<Arc<LoadedTls>>,
 }
 
-pub(crate) struct PemFile<'a> {
-    path: &'a Path,
-    expected: &'static str,
-    pub(crate) bytes: Vec<u8>,
+/// One valid version of the files.
+pub(crate) struct LoadedTls {
+    pub(crate) pems: TlsPems,
+    pub(crate) config: Arc<ClientConfig>,
 }
 
-impl<'a> TlsPems<'a> {
+impl Tls {
     /// Reads the files; blocks the thread meanwhile.
-    pub(crate) fn read(files: &'a TlsFiles) -> Result<Self, TlsProblem> {
+    pub(crate) fn load(files: &TlsFiles, profile: TlsProfile) -> Result<Self, TlsProblem> {
+        let aliases = Arc::new(Aliases::new(profile.aliases.clone()));
+        let current = Mutex::new(TlsPems::read(files)?.load(&profile, &aliases)?);
+        let [ca, cert, key] = files.paths().map(|path| path.map(small_file::absolute));
+        Ok(Self { files: TlsFiles { ca, cert, key }, profile, aliases, current })
+    }
+
+    /// Reads the files again; blocks the thread meanwhile. After an error the last valid version stays.
+    pub(crate) fn reload(&self) -> Result<(), TlsProblem> {
+        if self.files.paths().into_iter().flatten().any(small_file::is_stream) {
+            return Ok(());
+        }
+        let pems = TlsPems::read(&self.files)?;
+        if pems != self.current().pems {
+            let loaded = pems.load(&self.profile, &self.aliases)?;
+            *lock(&self.current) = loaded;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn current(&self) -> Arc<LoadedTls> {
+        Arc::clone(&lock(&self.current))
+    }
+}
+
+pub(crate) fn server_name(host: &str) -> Result<ServerName<'static>, TlsProblem> {
+    ServerName::try_from(host.to_owned())
+        .map_err(|_| unusable("the host is neither an IP address nor a name that a certificate could have"))
+}
+
+pub(crate) async fn handshake(
+    config: Arc<ClientConfig>,
+    host: &str,
+    stream: TcpStream,
+) -> Result<TlsStream<TcpStream>, Failure> {
+    let name = server_name(host).map_err(|problem| Failure::new(NodeErrorKind::Tls, problem.to_string()))?;
+    Box::pin(TlsConnector::from(config).connect(name, stream)).await.map_err(|error| handshake::of_io(&error))
+}
+
+/// What [`TlsFiles`] hold. Every file was read once and has what it should have.
+#[derive(PartialEq)]
+pub(crate) struct TlsPems {
+    pub(crate) ca: Option<PemFile>,
+    /// The client's certificate and its private key.
+    pub(crate) identity: Option<(PemFile, PemFile)>,
+}
+
+#[derive(PartialEq)]
+pub(crate) struct PemFile {
+    path: PathBuf,
+    expected: &'static str,
+    bytes: Vec<u8>,
+}
+
+impl TlsPems {
+    /// Reads the files; blocks the thread meanwhile.
+    fn read(files: &TlsFiles) -> Result<Self, TlsProblem> {
         if let Some((given, missing)) = files.incomplete() {
             return Err(TlsProblem::Incomplete { given, missing });
         }
-        let read = |path: &'a Option<PathBuf>, expected| {
+        let read = |path: &Option<PathBuf>, expected| {
             path.as_deref().map(|path| PemFile::read(path, expected)).transpose()
         };
         let ca = read(&files.ca, CA)?;
@@ -76,25 +114,31 @@ impl<'a> TlsPems<'a> {
         Ok(Self { ca, identity: cert.zip(key) })
     }
 
-    pub(crate) fn client_config(&self) -> Result<ClientConfig, TlsProblem> {
-        let builder = ClientConfig::builder_with_provider(provider().map_err(unusable)?)
+    fn load(self, profile: &TlsProfile, aliases: &Arc<Aliases>) -> Result<Arc<LoadedTls>, TlsProblem> {
+        let provider = provider().map_err(unusable)?;
+        let webpki =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots()?), Arc::clone(&provider));
+        let verifier = Verifier {
+            inner: webpki.build().map_err(unusable)?,
+            pinned: self.ca.as_ref().map(PemFile::certificates).transpose()?.unwrap_or_default(),
+            aliases: Arc::clone(aliases),
+        };
+        let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
-            .with_root_certificates(self.roots()?);
-        match &self.identity {
-            None => Ok(builder.with_no_client_auth()),
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let mut config = match &self.identity {
+            None => builder.with_no_client_auth(),
             Some((cert, key)) => {
-                builder.with_client_auth_cert(cert.certificates()?, key.private_key()?).map_err(unusable)
+                builder.with_client_auth_cert(cert.certificates()?, key.private_key()?).map_err(unusable)?
             }
+        };
+        config.alpn_protocols.extend(profile.alpn.map(Vec::from));
+        if profile.no_resumption {
+            config.resumption = Resumption::disabled();
         }
-    }
-
-    /// What checks servers' certificates in such a configuration.
-    pub(crate) fn server_verifier(&self) -> Result<Arc<WebPkiServerVerifier>, TlsProblem> {
-        let provider = provider().map_err(unusable)?;
-        WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots()?), provider)
-            .build()
-            .map_err(unusable)
+        Ok(Arc::new(LoadedTls { pems: self, config: Arc::new(config) }))
     }
 
     fn roots(&self) -> Result<RootCertStore, TlsProblem> {
@@ -116,9 +160,9 @@ impl<'a> TlsPems<'a> {
     }
 }
 
-impl<'a> PemFile<'a> {
-    fn read(path: &'a Path, expected: &'static str) -> Result<Self, TlsProblem> {
-        let mut file = Self { path, expected, bytes: Vec::new() };
+impl PemFile {
+    fn read(path: &Path, expected: &'static str) -> Result<Self, TlsProblem> {
+        let mut file = Self { path: path.to_owned(), expected, bytes: Vec::new() };
         file.bytes = small_file::read(path).map_err(|error| file.problem(error))?;
         Ok(file)
     }
@@ -141,7 +185,7 @@ impl<'a> PemFile<'a> {
 
     /// The reason never repeats a byte of the file, which may be a key.
     fn problem(&self, reason: impl ToString) -> TlsProblem {
-        TlsProblem::File { path: self.path.to_owned(), expected: self.expected, reason: reason.to_string() }
+        TlsProblem::File { path: self.path.clone(), expected: self.expected, reason: reason.to_string() }
     }
 }
 

@@ -1,8 +1,10 @@
 //! The files of TLS towards servers, of whatever kind.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The PEM files for TLS. Without any of them the platform's roots judge the server, and the client shows no certificate.
+///
+/// The files are read for each new connection, so they can be replaced while the program runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsFiles {
@@ -20,7 +22,8 @@ impl TlsFiles {
         Self::default()
     }
 
-    /// Trusts the authorities in this file, and no others.
+    /// Trusts the authorities in this file, and no others. A server whose own certificate is in the file is
+    /// trusted too, under any name (except for ZooKeeper).
     #[must_use]
     pub fn ca(self, path: impl Into<PathBuf>) -> Self {
         Self { ca: Some(path.into()), ..self }
@@ -38,6 +41,10 @@ impl TlsFiles {
         Self { key: Some(path.into()), ..self }
     }
 
+    pub(crate) fn paths(&self) -> [Option<&Path>; 3] {
+        [self.ca.as_deref(), self.cert.as_deref(), self.key.as_deref()]
+    }
+
     /// Certificate and key belong together. If one of them is missing, this returns the given and the missing
     /// one.
     pub(crate) fn incomplete(&self) -> Option<(&'static str, &'static str)> {
@@ -48,3 +55,47 @@ impl TlsFiles {
         }
     }
 }
+
+/// The TLS options in which the kinds of servers differ.
+#[derive(Default)]
+pub(crate) struct TlsProfile {
+    /// The application protocol to negotiate.
+    pub(crate) alpn: Option<&'static str>,
+    pub(crate) no_resumption: bool,
+    /// Host names that are accepted for every server that is reached by its IP address.
+    pub(crate) aliases: Vec<String>,
+}
+
+/// Why files cannot be used. Each backend has words of its own for it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TlsProblem {
+    /// A file.
+    #[error("{}: {reason}", path.display())]
+    File { path: PathBuf, expected: &'static str, reason: String },
+    /// The client's certificate comes without its key, or the other way round.
+    #[error("the client's {given} is given without its {missing}")]
+    Incomplete { given: &'static str, missing: &'static str },
+    /// Certificates, key and the platform do not go together.
+    #[error("{reason}")]
+    Unusable { reason: String },
+    #[error("TLS is not built in")]
+    NotBuilt,
+}
+
+/// Has a backend's configuration error say what a [`TlsProblem`] says.
+macro_rules! impl_from_tls_problem {
+    ($error:ty) => {
+        impl From<crate::backend::shared::tls_files::TlsProblem> for $error {
+            fn from(problem: crate::backend::shared::tls_files::TlsProblem) -> Self {
+                use crate::backend::shared::tls_files::TlsProblem::{File, Incomplete, NotBuilt, Unusable};
+                match problem {
+                    File { path, expected, reason } => Self::TlsFile { path, expected, reason },
+                    Incomplete { given, missing } => Self::TlsIncomplete { given, missing },
+                    Unusable { reason } => Self::Tls { reason },
+                    NotBuilt => Self::TlsNotBuilt,
+                }
+            }
+        }
+    };
+}
+pub(crate) use impl_from_tls_problem;

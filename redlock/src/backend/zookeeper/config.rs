@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::url;
+use crate::backend::shared::access::Access;
 use crate::backend::shared::endpoint::{self, Endpoint, ListError};
-pub(super) use crate::backend::shared::tls_files::TlsFiles;
+use crate::backend::shared::login::Login;
+use crate::backend::shared::tls_files::TlsProblem;
 
 /// How to reach a ZooKeeper ensemble: all its members are one node. `Debug` shows no password.
 #[derive(Clone, PartialEq)]
@@ -14,20 +16,11 @@ pub struct ZooKeeperConfig {
     pub(super) members: Vec<Endpoint>,
     /// Everything lies below this path; empty: the root.
     pub(super) folder: String,
-    pub(super) prefix: String,
-    pub(super) login: Option<Login>,
-    pub(super) tls: Option<TlsFiles>,
+    pub(crate) prefix: String,
+    pub(crate) access: Access,
     pub(super) session_timeout: Option<Duration>,
     pub(super) touch_delay: Duration,
-    pub(super) connect_timeout: Duration,
     pub(super) longest_ttl: Duration,
-}
-
-/// User and password for ZooKeeper's scheme `digest`.
-#[derive(Clone, PartialEq)]
-pub(super) struct Login {
-    pub(super) user: String,
-    pub(super) password: String,
 }
 
 /// What is wrong with a [`ZooKeeperConfig`]. Never contains a secret.
@@ -112,6 +105,17 @@ pub enum ZooKeeperConfigError {
     NoTls,
 }
 
+impl From<TlsProblem> for ZooKeeperConfigError {
+    fn from(problem: TlsProblem) -> Self {
+        match problem {
+            TlsProblem::File { path, expected, reason } => Self::TlsFile { path, expected, reason },
+            TlsProblem::Incomplete { .. } => Self::TlsIncomplete,
+            TlsProblem::Unusable { reason } => Self::Tls { reason },
+            TlsProblem::NotBuilt => Self::NoTls,
+        }
+    }
+}
+
 impl ZooKeeperConfig {
     /// The port where none is named.
     pub const DEFAULT_PORT: u16 = 2181;
@@ -139,11 +143,9 @@ impl ZooKeeperConfig {
             members,
             folder: String::new(),
             prefix: Self::DEFAULT_PREFIX.to_owned(),
-            login: None,
-            tls: None,
+            access: Access { connect_timeout: Duration::from_secs(3), ..Access::default() },
             session_timeout: None,
             touch_delay: Self::DEFAULT_TOUCH_DELAY,
-            connect_timeout: Duration::from_secs(3),
             longest_ttl: Duration::from_secs(30),
         })
     }
@@ -167,8 +169,9 @@ impl ZooKeeperConfig {
     /// Authenticates by the scheme `digest`. Every znode that is created then belongs to this user alone (`CREATOR_ALL`);
     /// without it, znodes are open to everybody (`world:anyone`).
     #[must_use]
-    pub fn login(self, user: impl Into<String>, password: impl Into<String>) -> Self {
-        Self { login: Some(Login { user: user.into(), password: password.into() }), ..self }
+    pub fn login(mut self, user: impl Into<String>, password: impl Into<String>) -> Self {
+        self.access.login = Login::new(user, password);
+        self
     }
 
     /// Connects with TLS, and trusts the authorities whose certificates are in this PEM file. There is no default for it.
@@ -177,14 +180,14 @@ impl ZooKeeperConfig {
     /// rustls by the time the node starts, that of the cargo feature becomes it, and a later `install_default()` fails.
     #[must_use]
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.tls.get_or_insert_default().ca = Some(path.into());
+        self.access.tls.get_or_insert_default().ca = Some(path.into());
         self
     }
 
     /// Connects with TLS, and shows this client certificate: PEM files of the certificate and its private key.
     #[must_use]
     pub fn client_certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
-        let tls = self.tls.get_or_insert_default();
+        let tls = self.access.tls.get_or_insert_default();
         (tls.cert, tls.key) = (Some(certificate.into()), Some(key.into()));
         self
     }
@@ -212,8 +215,9 @@ impl ZooKeeperConfig {
 
     /// How long a member may take to answer until another one is tried: 3 s by default.
     #[must_use]
-    pub fn connect_timeout(self, timeout: Duration) -> Self {
-        Self { connect_timeout: timeout, ..self }
+    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
+        self.access.connect_timeout = timeout;
+        self
     }
 
     /// The longest TTL that will be asked for; sessions must last longer. 30 s by default.
@@ -246,7 +250,7 @@ impl ZooKeeperConfig {
             is_good.then_some(()).ok_or(ZooKeeperConfigError::Duration { what, expected })
         };
         let milli = Duration::from_millis(1);
-        within("connectTimeout", self.connect_timeout, milli * 10, "10 ms to 366 days")?;
+        within("connectTimeout", self.access.connect_timeout, milli * 10, "10 ms to 366 days")?;
         within("touchDelay", self.touch_delay, milli * 10, "10 ms to 366 days")?;
         let timeout = self.requested();
         // The protocol has 32 bits for milliseconds.
@@ -254,8 +258,9 @@ impl ZooKeeperConfig {
             let (what, expected) = ("the session timeout", "10 ms to 24 days");
             return Err(ZooKeeperConfigError::Duration { what, expected });
         }
-        if let Some(Login { user, password }) = &self.login
-            && (user.is_empty() || password.is_empty() || user.contains(':'))
+        let login = &self.access.login;
+        if login.username.as_ref().is_some_and(|user| user.is_empty() || user.contains(':'))
+            || login.fixed_password() == Some("")
         {
             return Err(ZooKeeperConfigError::Login);
         }
@@ -268,7 +273,7 @@ impl ZooKeeperConfig {
                 return Err(ZooKeeperConfigError::Path { part });
             }
         }
-        if let Some(tls) = &self.tls {
+        if let Some(tls) = &self.access.tls {
             if cfg!(not(feature = "_tls")) {
                 return Err(ZooKeeperConfigError::NoTls);
             }
@@ -288,11 +293,9 @@ impl fmt::Debug for ZooKeeperConfig {
         f.debug_struct("ZooKeeperConfig")
             .field("address", &self.address())
             .field("prefix", &self.prefix)
-            .field("user", &self.login.as_ref().map(|login| &login.user))
-            .field("tls", &self.tls)
+            .field("access", &self.access)
             .field("session_timeout", &self.session_timeout)
             .field("touch_delay", &self.touch_delay)
-            .field("connect_timeout", &self.connect_timeout)
             .field("longest_ttl", &self.longest_ttl)
             .finish_non_exhaustive()
     }

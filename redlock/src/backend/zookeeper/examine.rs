@@ -27,12 +27,12 @@ pub(super) async fn examine(shared: &Shared, session: &Session) -> Result<Examin
     findings.extend(sessions(shared, session));
     let hosts: Vec<_> = shared.config.members.iter().map(|member| &*member.host).collect();
     let is_local = hosts.iter().all(|host| is_this_machine(host));
-    match (&shared.config.tls, is_local) {
+    match (&shared.config.access.tls, is_local) {
         (Some(_), _) => findings.push(FindingKind::Encrypted),
         (None, false) => findings.push(FindingKind::PlainText),
         (None, true) => {}
     }
-    if shared.config.login.is_none() && !is_local {
+    if !shared.config.access.login.is_set() && !is_local {
         findings.push(FindingKind::Other {
             severity: Severity::Warning,
             what: "anybody who reaches it may change the locks".into(),

@@ -1,7 +1,6 @@
 //! What a member says to a four-letter word: a connection of its own, a word, and the answer until it closes.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use super::shared::Shared;
 use crate::backend::shared::endpoint::Endpoint;
@@ -13,15 +12,18 @@ const LONGEST: u64 = 64 * 1_024;
 /// The version of the first member that tells it.
 pub(super) async fn version(shared: &Shared) -> Result<String, String> {
     // The port takes nothing but TLS then.
-    if shared.config.tls.is_some() {
+    if shared.config.access.tls.is_some() {
         return Err("four-letter words are not asked for over TLS".to_owned());
     }
     let mut reason = String::new();
     for member in &shared.config.members {
-        let answer = match within(&*shared.env, shared.config.connect_timeout, ask(member, b"srvr")).await {
-            Some(answer) => answer.map_err(|error| error.to_string()),
-            None => Err("no answer in time".to_owned()),
-        };
+        let answer =
+            match within(&*shared.env, shared.config.access.connect_timeout, ask(shared, member, b"srvr"))
+                .await
+            {
+                Some(answer) => answer.map_err(|error| error.to_string()),
+                None => Err("no answer in time".to_owned()),
+            };
         match answer.and_then(|text| parse(&text)) {
             Ok(version) => return Ok(version),
             Err(problem) => reason = format!("{member}: {problem}"),
@@ -30,8 +32,8 @@ pub(super) async fn version(shared: &Shared) -> Result<String, String> {
     Err(reason)
 }
 
-async fn ask(member: &Endpoint, word: &[u8]) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect((member.host.as_str(), member.port)).await?;
+async fn ask(shared: &Shared, member: &Endpoint, word: &[u8]) -> std::io::Result<String> {
+    let mut stream = shared.dialer.open(member).await.map_err(std::io::Error::other)?.0.boxed();
     stream.write_all(word).await?;
     let mut answer = Vec::new();
     stream.take(LONGEST).read_to_end(&mut answer).await?;

@@ -1,11 +1,12 @@
 //! Keeps a session open as long as the node lives.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::select;
 use zookeeper_client::SessionState;
 
+use super::connect::{resolve, until_moved};
 use super::opening::open;
 use super::session::Session;
 use super::shared::Shared;
@@ -17,12 +18,14 @@ use crate::telemetry::Link;
 
 /// How long the closing of a session is waited for.
 const CLOSING: Duration = Duration::from_secs(3);
+/// How often the TLS files are read while a session has no connection.
+const RELOAD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs until the node is dropped.
 pub(super) async fn keep(shared: Arc<Shared>) {
     let _closing = CloseOnDrop(Arc::clone(&shared));
     let link = Link::new(&shared.address);
-    let timeout = shared.config.connect_timeout;
+    let timeout = shared.config.access.connect_timeout;
     keep_connected(&*shared.env, timeout, &link, &shared.state, || connect(&shared, &link)).await;
 }
 
@@ -51,20 +54,31 @@ impl Drop for CloseOnDrop {
 
 /// Opens a session and serves it until it has ended; returns why it did.
 async fn connect(shared: &Shared, link: &Link) -> Failure {
-    let session = match open(shared).await {
+    let addresses = resolve(shared).await;
+    let session = match open(shared, &addresses).await {
         Ok(session) => Arc::new(session),
-        Err(failure) => return failure.with_effect(Effect::None),
+        Err(failure) => return shared.dialer.on_failure(failure.with_effect(Effect::None)),
     };
+    shared.dialer.on_accepted();
     shared.leases.note_session(&session.id);
     shared.state.set(ConnectionState::Connected(Arc::clone(&session)));
-    let (life, heartbeats) =
-        (std::pin::pin!(follow(link, &session)), std::pin::pin!(send_heartbeats(shared, &session)));
-    let reason = select(life, heartbeats).await.factor_first().0;
-    Failure::new(NodeErrorKind::Disconnected, reason)
+    let moved = tokio::select! {
+        biased;
+        reason = follow(shared, link, &session) => return Failure::new(NodeErrorKind::Disconnected, reason),
+        never = send_heartbeats(shared, &session) => match never {},
+        moved = until_moved(shared, addresses) => moved,
+    };
+    // Closing the session would free its locks at once, while their holders still rely on them.
+    let expired = sleep(&*shared.env, session.timeout);
+    shared.env.spawn(Box::pin(async move {
+        expired.await;
+        drop(session);
+    }));
+    moved
 }
 
 /// Reports the state of the connection until the session has ended, and returns why it did.
-async fn follow(link: &Link, session: &Session) -> &'static str {
+async fn follow(shared: &Shared, link: &Link, session: &Session) -> &'static str {
     let mut states = session.client.state_watcher();
     let mut state = session.client.state();
     let mut up = None;
@@ -78,12 +92,19 @@ async fn follow(link: &Link, session: &Session) -> &'static str {
             _ if up.take().is_some() => link.failed("the connection broke; another member is tried"),
             _ => {}
         }
-        state = states.changed().await;
+        if up.is_some() {
+            state = states.changed().await;
+            continue;
+        }
+        // The earlier certificates stay in use if this fails.
+        #[cfg(feature = "_tls")]
+        drop(shared.certificates.refresh(&shared.dialer).await);
+        state = within(&*shared.env, RELOAD_INTERVAL, states.changed()).await.unwrap_or(state);
     }
 }
 
 /// Sends signs of life, so that there is always a recent one.
-async fn send_heartbeats(shared: &Shared, session: &Session) -> &'static str {
+async fn send_heartbeats(shared: &Shared, session: &Session) -> Infallible {
     loop {
         if session.is_connected() {
             session.send_heartbeat().await;

@@ -1,37 +1,33 @@
 //! Opens a session: connects, leaves its marker, and fences off what earlier sessions of this node still have under way.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures::future::join_all;
-use tokio::net::TcpStream;
 use zookeeper_client::{Client, CreateMode, Error};
 
 use super::clash;
+use super::connect::{self, Addresses};
 use super::heartbeats::Heartbeats;
 use super::session::{Session, found};
 use super::shared::Shared;
-#[cfg(feature = "_tls")]
-use super::tls;
-use crate::backend::shared::endpoint::Endpoint;
 use crate::backend::shared::failure::Failure;
-use crate::backend::shared::task::within;
 use crate::env::fresh_owner;
+use crate::id::Instant;
 use crate::node::{Identity, NodeErrorKind};
 
 /// Opens a session. The time is limited, since a member that stands still answers nothing.
-pub(super) async fn open(shared: &Shared) -> Result<Session, Failure> {
-    let config = &shared.config;
-    let tries = u32::try_from(config.members.len()).unwrap_or(u32::MAX).saturating_add(2);
-    let limit = config.connect_timeout.saturating_mul(tries.saturating_mul(2));
-    let limit = limit.saturating_add(Duration::from_secs(2));
-    within(&*shared.env, limit, establish(shared)).await.unwrap_or_else(|| Err(Error::Timeout.into()))
-}
-
-async fn establish(shared: &Shared) -> Result<Session, Failure> {
+pub(super) async fn open(shared: &Shared, addresses: &Addresses) -> Result<Session, Failure> {
+    /// The first session below a prefix takes about a dozen round trips.
+    const SET_UP_TIMEOUTS: u32 = 4;
+    let credentials = connect::credentials(shared).await?;
     // The session's life counts from here, before anything is sent.
     let opened = shared.env.now();
-    let client = connect(shared).await?;
+    let client = connect::connect(shared, addresses, credentials.as_ref()).await?;
+    let session =
+        shared.dialer.long_step(SET_UP_TIMEOUTS, "the set-up of the session", set_up(shared, client, opened));
+    session.await.map_err(|failure| failure.of_login(credentials.as_ref()))
+}
+
+async fn set_up(shared: &Shared, client: Client, opened: Instant) -> Result<Session, Failure> {
     let id = format!("{:016x}", client.session_id().0);
     let marker = shared.tree.session(&id);
     // The marker is noted first. If this session fails, the next one has to fence it off.
@@ -54,73 +50,6 @@ async fn establish(shared: &Shared) -> Result<Session, Failure> {
     identify(shared, &client).await?;
     let heartbeats = Heartbeats::new(opened, client.session_timeout(), shared.config.touch_delay);
     Ok(Session::new(client, Arc::clone(&shared.env), marker, id, shared.acls(), heartbeats))
-}
-
-async fn connect(shared: &Shared) -> Result<Client, Failure> {
-    let config = &shared.config;
-    let mut connector = Client::connector()
-        .with_session_timeout(config.requested())
-        .with_connection_timeout(config.connect_timeout)
-        .with_fail_eagerly();
-    if let Some(login) = &config.login {
-        connector = connector.with_auth("digest", format!("{}:{}", login.user, login.password).as_bytes());
-    }
-    #[cfg(feature = "_tls")]
-    if let Some(files) = &config.tls {
-        connector = connector.with_tls(tls::options(files)?);
-    }
-    let scheme = if config.tls.is_some() { "tcp+tls" } else { "tcp" };
-    let members: Vec<_> = config.members.iter().map(|member| format!("{scheme}://{member}")).collect();
-    // Each member is tried once, with one time limit to connect and one to answer.
-    let tries = u32::try_from(config.members.len()).unwrap_or(u32::MAX).saturating_mul(2);
-    let limit = config.connect_timeout.saturating_mul(tries).saturating_add(Duration::from_secs(1));
-    let cluster = members.join(",");
-    let connecting = connector.connect(&cluster);
-    let connected = within(&*shared.env, limit, connecting).await.unwrap_or(Err(Error::Timeout));
-    match connected {
-        Ok(client) => Ok(client),
-        Err(error @ (Error::NoHosts | Error::Timeout | Error::ConnectionLoss | Error::Custom(_))) => {
-            Err(why_not(shared, error).await)
-        }
-        Err(error) => Err(error.into()),
-    }
-}
-
-/// Finds out why no member could be reached, since the client does not say it.
-async fn why_not(shared: &Shared, error: Error) -> Failure {
-    let looks = shared.config.members.iter().map(|member| async move {
-        let looked = within(&*shared.env, shared.config.connect_timeout, look_at(shared, member)).await;
-        let reason = looked.unwrap_or_else(|| (NodeErrorKind::Timeout, "no answer in time".to_owned()));
-        (member, reason)
-    });
-    let looks = join_all(looks).await;
-    let kinds = [NodeErrorKind::Tls, NodeErrorKind::NotReady, NodeErrorKind::Timeout];
-    let kind = kinds.into_iter().find(|&kind| looks.iter().any(|(_, (found, _))| *found == kind));
-    let reasons: Vec<_> = looks.iter().map(|(member, (_, reason))| format!("{member}: {reason}")).collect();
-    let Failure { kind: otherwise, detail, .. } = Failure::from(error);
-    Failure::new(kind.unwrap_or(otherwise), format!("{detail} ({})", reasons.join("; ")))
-}
-
-async fn look_at(shared: &Shared, member: &Endpoint) -> (NodeErrorKind, String) {
-    let stream = match TcpStream::connect((member.host.as_str(), member.port)).await {
-        Ok(stream) => stream,
-        Err(error) => return (NodeErrorKind::Unreachable, error.to_string()),
-    };
-    #[cfg(feature = "_tls")]
-    if let Some(files) = &shared.config.tls {
-        match tls::shake_hands(files, member, stream).await {
-            Err(problem) => return (NodeErrorKind::Tls, problem),
-            Ok(()) => {
-                let detail = "TLS works, but no session was granted; has the ensemble a leader?";
-                return (NodeErrorKind::NotReady, detail.to_owned());
-            }
-        }
-    }
-    #[cfg(not(feature = "_tls"))]
-    let _ = shared;
-    drop(stream);
-    let detail = "it takes connections but grants no session; has the ensemble a leader, and is it ZooKeeper without TLS?";
-    (NodeErrorKind::NotReady, detail.to_owned())
 }
 
 /// Fences off earlier sessions: each of their writes checks the version of its session's marker, and so fails

@@ -90,7 +90,10 @@ impl Shared {
 
     /// When a request without a deadline of its own is given up.
     pub(super) fn patience(&self) -> Instant {
-        self.env.now().saturating_add(self.config.connect_timeout * 2).saturating_add(Duration::from_secs(5))
+        self.env
+            .now()
+            .saturating_add(self.config.access.connect_timeout * 2)
+            .saturating_add(Duration::from_secs(5))
     }
 
     /// Ends a lock whose time is up, unless it was extended meanwhile.

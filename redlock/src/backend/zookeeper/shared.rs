@@ -14,6 +14,7 @@ use super::paths::Tree;
 use super::queue::WokenWaiters;
 use super::session::Session;
 use super::sweep::UsedNames;
+use crate::backend::shared::dial::Dialer;
 use crate::backend::shared::dispatch::Dispatch;
 use crate::backend::shared::failure::Failure;
 use crate::backend::shared::lock;
@@ -27,6 +28,9 @@ pub(super) struct Shared {
     pub(super) address: Arc<str>,
     pub(super) env: Arc<dyn Env>,
     pub(super) config: ZooKeeperConfig,
+    pub(super) dialer: Arc<Dialer>,
+    #[cfg(feature = "_tls")]
+    pub(super) certificates: super::tls::Certificates,
     pub(super) protections: Protections,
     pub(super) tree: Tree,
     pub(super) dispatch: Arc<Dispatch>,
@@ -43,7 +47,8 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(config: ZooKeeperConfig, env: Arc<dyn Env>, protections: Protections) -> Self {
+    pub(super) fn new(config: ZooKeeperConfig, dialer: Arc<Dialer>, protections: Protections) -> Self {
+        let env = Arc::clone(&dialer.env);
         let address: Arc<str> = config.address().into();
         Self {
             dispatch: Dispatch::new(&address, &env),
@@ -59,6 +64,9 @@ impl Shared {
             address,
             env,
             config,
+            dialer,
+            #[cfg(feature = "_tls")]
+            certificates: super::tls::Certificates::default(),
             protections,
         }
     }
@@ -86,7 +94,7 @@ impl Shared {
     }
 
     pub(super) fn acls(&self) -> Acls<'static> {
-        if self.config.login.is_some() { Acls::creator_all() } else { Acls::anyone_all() }
+        if self.config.access.login.is_set() { Acls::creator_all() } else { Acls::anyone_all() }
     }
 
     /// Refuses a TTL that the session cannot outlast.

@@ -1,22 +1,22 @@
 //! TLS towards an ensemble. The client library only uses the default crypto provider of the process. If there
 //! is none, ours becomes the default.
 
-use std::sync::Arc;
+use std::sync::OnceLock;
 
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use zookeeper_client::TlsOptions;
+use zookeeper_client::{Error, TlsCa, TlsCerts, TlsDynamicCerts, TlsIdentity, TlsOptions};
 
-use super::config::{TlsFiles, ZooKeeperConfigError};
+use super::config::ZooKeeperConfigError;
+use crate::backend::shared::crypto;
+use crate::backend::shared::dial::Dialer;
 use crate::backend::shared::endpoint::Endpoint;
 use crate::backend::shared::failure::Failure;
-use crate::backend::shared::tls::{CA, CERT, KEY, TlsPems, TlsProblem};
-use crate::backend::shared::{crypto, handshake};
+use crate::backend::shared::tls::{CA, CERT, KEY, TlsPems};
+use crate::backend::shared::tls_files::TlsFiles;
 use crate::node::NodeErrorKind;
 
-/// Checks that the files can be used, and that the members' hosts can have certificates, which the client
+/// Checks that the files are regular, and that the members' hosts can have certificates, which the client
 /// library takes for granted. Sets the default provider of the process if there is none.
 pub(super) fn check(files: &TlsFiles, members: &[Endpoint]) -> Result<(), ZooKeeperConfigError> {
     if let Some(index) = members.iter().position(|member| ServerName::try_from(&*member.host).is_err()) {
@@ -38,44 +38,33 @@ pub(super) fn check(files: &TlsFiles, members: &[Endpoint]) -> Result<(), ZooKee
         // Another thread may set one first, which is as good.
         drop(CryptoProvider::clone(&provider).install_default());
     }
-    Ok(TlsPems::read(files)?.client_config().map(drop)?)
+    Ok(())
 }
 
-/// The files as the client library wants them.
-pub(super) fn options(files: &TlsFiles) -> Result<TlsOptions, Failure> {
-    let unusable = |problem: String| Failure::new(NodeErrorKind::Tls, problem);
-    let refused = |error: zookeeper_client::Error| unusable(format!("the TLS files are of no use: {error}"));
-    let TlsPems { ca, identity } =
-        TlsPems::read(files).map_err(|problem| unusable(ZooKeeperConfigError::from(problem).to_string()))?;
-    let mut options = TlsOptions::new();
-    if let Some(ca) = ca {
-        options = options.with_pem_ca(&ca.text()).map_err(refused)?;
+/// The certificates of the client library, which reconnects by itself within a session.
+#[derive(Default)]
+pub(super) struct Certificates(OnceLock<TlsDynamicCerts>);
+
+impl Certificates {
+    /// Reads the files again, for existing sessions too. Returns the options for a new session.
+    pub(super) async fn refresh(&self, dialer: &Dialer) -> Result<Option<TlsOptions>, Failure> {
+        let Some(tls) = dialer.current_tls().await else { return Ok(None) };
+        let certs = convert(&tls.pems).map_err(|error| {
+            Failure::new(NodeErrorKind::Tls, format!("cannot use the TLS files: {error}"))
+        })?;
+        let dynamic = self.0.get_or_init(|| TlsDynamicCerts::new(certs.clone()));
+        dynamic.update(certs);
+        Ok(Some(TlsOptions::new().with_certs(dynamic.clone())))
     }
-    if let Some((cert, key)) = identity {
-        options = options.with_pem_identity(&cert.text(), &key.text()).map_err(refused)?;
-    }
-    Ok(options)
 }
 
-/// Tries a handshake to learn its error, which the client library does not show.
-pub(super) async fn shake_hands(
-    files: &TlsFiles,
-    member: &Endpoint,
-    stream: TcpStream,
-) -> Result<(), String> {
-    let config = TlsPems::read(files).and_then(|pems| pems.client_config());
-    let config = config.map_err(|problem| ZooKeeperConfigError::from(problem).to_string())?;
-    let host = ServerName::try_from(member.host.clone()).map_err(|error| error.to_string())?;
-    let shaken = TlsConnector::from(Arc::new(config)).connect(host, stream).await;
-    shaken.map(drop).map_err(|error| handshake::failed(&error.to_string()))
-}
-
-impl From<TlsProblem> for ZooKeeperConfigError {
-    fn from(problem: TlsProblem) -> Self {
-        match problem {
-            TlsProblem::File { path, expected, reason } => Self::TlsFile { path, expected, reason },
-            TlsProblem::Incomplete { .. } => Self::TlsIncomplete,
-            TlsProblem::Unusable { reason } => Self::Tls { reason },
-        }
+fn convert(pems: &TlsPems) -> Result<TlsCerts, Error> {
+    let mut builder = TlsCerts::builder();
+    if let Some(ca) = &pems.ca {
+        builder = builder.with_ca(TlsCa::from_pem(&ca.text())?);
     }
+    if let Some((cert, key)) = &pems.identity {
+        builder = builder.with_identity(TlsIdentity::from_pem(&cert.text(), &key.text())?);
+    }
+    builder.build()
 }

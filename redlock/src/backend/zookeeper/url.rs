@@ -1,6 +1,8 @@
 //! `zookeeper://` URLs. No error repeats the input: whatever is misplaced in it may be a password.
 
-use super::config::{Login, TlsFiles, ZooKeeperConfig, ZooKeeperConfigError};
+use super::config::{ZooKeeperConfig, ZooKeeperConfigError};
+use crate::backend::shared::login::Login;
+use crate::backend::shared::tls_files::TlsFiles;
 use crate::backend::shared::url::{ServerUrl, UrlError, percent_decode};
 
 pub(super) fn parse(text: &str) -> Result<ZooKeeperConfig, ZooKeeperConfigError> {
@@ -17,14 +19,14 @@ pub(super) fn parse(text: &str) -> Result<ZooKeeperConfig, ZooKeeperConfigError>
         return Err(ZooKeeperConfigError::Trailing { part });
     }
     let login = match url.login {
-        None => None,
+        None => Login::default(),
         Some((_, None)) => return Err(ZooKeeperConfigError::Login),
-        Some((user, Some(password))) => {
-            Some(Login { user: decode(user, "user")?, password: decode(password, "password")? })
-        }
+        Some((user, Some(password))) => Login::new(decode(user, "user")?, decode(password, "password")?),
     };
     let folder = decode(url.path.trim_end_matches('/'), "path")?;
-    let config = ZooKeeperConfig { folder, login, tls, ..ZooKeeperConfig::new(url.endpoints.split(','))? };
+    let mut config = ZooKeeperConfig { folder, ..ZooKeeperConfig::new(url.endpoints.split(','))? };
+    config.access.login = login;
+    config.access.tls = tls;
     match config.validate() {
         // The CA file is named separately.
         Err(ZooKeeperConfigError::TlsWithoutCa) | Ok(()) => Ok(config),
@@ -49,8 +51,8 @@ mod tests {
         assert_eq!(plain.address(), "zk1:2181,10.0.0.2:7,[::1]:2181");
         let full = parse("zookeepers://u%40b:p%2F%3A@h/a/b/").unwrap();
         assert_eq!(full.address(), "h:2181/a/b");
-        assert!(full.login == Some(Login { user: "u@b".into(), password: "p/:".into() }));
-        assert!(full.tls.is_some());
+        assert_eq!(full.access.login, Login::new("u@b", "p/:"));
+        assert!(full.access.tls.is_some());
     }
 
     #[test]

@@ -1,12 +1,9 @@
 //! Reads the nodes of `[lock.redlock]`. They must be different servers, because each has a vote.
 
-use std::borrow::Cow;
-
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-
 use crate::Quorum;
 use crate::api::builder::{NodeConfig, backend_of};
 use crate::backend::redis::RedisConfig;
+use crate::backend::shared::login::Password;
 use crate::backend::shared::spelling;
 use crate::config::document::Table;
 use crate::config::{ConfigError, ConfigErrorKind};
@@ -23,7 +20,8 @@ pub(super) fn read(table: &Table<'_>, common: &RedisConfig) -> Result<Vec<NodeCo
         return Err(table.error(ConfigErrorKind::Incomplete, problem).at_key("nodes"));
     };
     let texts = entry.texts()?;
-    parse(texts.iter().map(|&(text, _)| text), common, table.other_password()).map_err(|refused| {
+    let file = common.access.login.password.as_ref().filter(|password| matches!(password, Password::File(_)));
+    parse(texts.iter().map(|&(text, _)| text), common, file.or(table.other_password())).map_err(|refused| {
         let error = entry.error(refused.kind, refused.problem);
         match texts.get(refused.index) {
             Some(&(_, line)) => error.on_line(line),
@@ -37,7 +35,7 @@ pub(super) fn read(table: &Table<'_>, common: &RedisConfig) -> Result<Vec<NodeCo
 pub(in crate::config) fn parse<'a>(
     texts: impl Iterator<Item = &'a str>,
     common: &RedisConfig,
-    password: Option<&str>,
+    password: Option<&Password>,
 ) -> Result<Vec<NodeConfig>, InvalidNodes> {
     let mut nodes: Vec<NodeConfig> = Vec::new();
     // Check the number first, because every node is compared with all before it.
@@ -47,8 +45,7 @@ pub(in crate::config) fn parse<'a>(
         return Err(InvalidNodes { kind, index, problem: error.to_string() });
     }
     for (index, text) in texts.into_iter().enumerate() {
-        let text = &*with_password(text, password);
-        let node = parse_node(text, common).map_err(|problem| InvalidNodes {
+        let node = parse_node(text, common, password).map_err(|problem| InvalidNodes {
             kind: ConfigErrorKind::InvalidValue,
             index,
             problem: format!("node {}: {problem}", index + 1),
@@ -64,18 +61,6 @@ pub(in crate::config) fn parse<'a>(
     Ok(nodes)
 }
 
-fn with_password<'a>(url: &'a str, password: Option<&str>) -> Cow<'a, str> {
-    let parts = url.split_once("://").filter(|(scheme, _)| !scheme.trim().contains(' '));
-    let parts = parts.and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?)));
-    match (parts, password) {
-        (Some((scheme, (user, rest))), Some(password)) if !user.is_empty() && !user.contains(':') => {
-            let password = utf8_percent_encode(password, NON_ALPHANUMERIC);
-            format!("{scheme}://{user}:{password}@{rest}").into()
-        }
-        _ => url.into(),
-    }
-}
-
 /// An error in a list of nodes. It does not contain the URL, which may have a password.
 pub(in crate::config) struct InvalidNodes {
     pub(in crate::config) kind: ConfigErrorKind,
@@ -86,26 +71,30 @@ pub(in crate::config) struct InvalidNodes {
 
 /// Reads a URL of any backend, or `host:port` of a Redis. Of the common settings, only the prefix applies to
 /// other backends.
-fn parse_node(text: &str, common: &RedisConfig) -> Result<NodeConfig, String> {
+fn parse_node(text: &str, common: &RedisConfig, password: Option<&Password>) -> Result<NodeConfig, String> {
     RedisConfig::refuse_foreign_format(text).map_err(|error| error.to_string())?;
-    read_node(text, common).map_err(|problem| spelling::mistake_in_url(text).unwrap_or(problem))
+    read_node(text, common, password).map_err(|problem| spelling::mistake_in_url(text).unwrap_or(problem))
 }
 
-fn read_node(text: &str, common: &RedisConfig) -> Result<NodeConfig, String> {
+fn read_node(text: &str, common: &RedisConfig, password: Option<&Password>) -> Result<NodeConfig, String> {
     match backend_of(text) {
-        Some("redis") | None => Ok(NodeConfig::Redis(Box::new(parse_redis(text, common)?))),
+        Some("redis") | None => Ok(NodeConfig::Redis(Box::new(parse_redis(text, common, password)?))),
         Some(_) => {
-            let node = NodeConfig::from_url(text).map_err(|error| error.to_string())?;
-            Ok(node.prefix(common.get_prefix()))
+            let node = NodeConfig::from_url_with(text, password).map_err(|error| error.to_string())?;
+            Ok(node.prefix(&common.prefix))
         }
     }
 }
 
 /// Reads a URL or `host:port`, and adds the common settings.
-fn parse_redis(text: &str, common: &RedisConfig) -> Result<RedisConfig, String> {
+fn parse_redis(text: &str, common: &RedisConfig, password: Option<&Password>) -> Result<RedisConfig, String> {
     let node = if text.contains("://") {
-        let node = RedisConfig::from_url(text).map_err(|error| error.to_string())?;
-        if common.has_tls() && !node.has_tls() {
+        let mut node = RedisConfig::from_url(text).map_err(|error| error.to_string())?;
+        let login = &mut node.access.login;
+        if login.username.is_some() && login.password.is_none() {
+            login.password = password.cloned();
+        }
+        if common.has_tls() && !node.has_tls() && node.socket.is_none() {
             let address = node.address();
             return Err(format!(
                 "redis://{address} asks for plain text, but caFile or certFile is set; write rediss:// or host:port"

@@ -1,6 +1,7 @@
 //! Each store on real servers.
 
 mod conformance;
+mod connecting;
 #[cfg(feature = "etcd")]
 mod etcd_node;
 mod file_node;

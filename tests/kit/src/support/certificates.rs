@@ -32,6 +32,18 @@ impl Certificates {
         Self::for_names(Vec::new())
     }
 
+    /// The server has a self-signed certificate without host names, as `openssl req -x509` makes it.
+    pub fn self_signed(expiry_year: i32) -> Self {
+        let made = Self::new();
+        let mut params = CertificateParams::new(Vec::new()).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_after = rcgen::date_time_ymd(expiry_year, 1, 1);
+        let key = KeyPair::generate().unwrap();
+        fs::write(made.path("server.crt"), params.self_signed(&key).unwrap().pem()).unwrap();
+        fs::write(made.path("server.key"), key.serialize_pem()).unwrap();
+        made
+    }
+
     fn for_names(names: Vec<String>) -> Self {
         let made = Self { directory: TempDir::new().unwrap() };
         let mut params = CertificateParams::new(Vec::new()).unwrap();

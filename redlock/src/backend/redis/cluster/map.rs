@@ -107,6 +107,7 @@ fn range(entry: &Resp3Frame, asked: &Endpoint) -> Result<Range<Endpoint>, Failur
 }
 
 /// The host names of masters that are listed by IP address. Their certificates may be for these names.
+#[cfg_attr(not(feature = "_tls"), allow(dead_code, reason = "only certificates need the names"))]
 pub(super) fn names(frame: &Resp3Frame, asked: &Endpoint) -> Vec<(IpAddr, String)> {
     let Resp3Frame::Array { data, .. } = frame else { return Vec::new() };
     let masters = data.iter().filter_map(|entry| match entry {

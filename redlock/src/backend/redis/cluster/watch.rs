@@ -3,14 +3,14 @@
 use std::sync::{Arc, Mutex};
 
 use futures::FutureExt;
-use futures::future::{pending, select, select_all};
+use futures::future::{join, join_all, pending, select, select_all};
 use tokio::sync::{Notify, watch};
 
 use super::super::RedisNode;
 use super::super::ask::ask;
 use super::super::config::RedisConfig;
-use super::super::connection::Tls;
-use super::map::{Map, Range, View, names, read};
+use super::map::{Map, Range, View, read};
+use crate::backend::shared::dial::Dialer;
 use crate::backend::shared::endpoint::Endpoint;
 use crate::backend::shared::failure::Failure;
 use crate::backend::shared::lock;
@@ -25,7 +25,7 @@ use crate::protections::Protections;
 /// What the node and its task share.
 pub(super) struct Shared {
     pub(super) config: RedisConfig,
-    pub(super) tls: Tls,
+    pub(super) dialer: Arc<Dialer>,
     pub(super) protections: Protections,
     pub(super) env: Arc<dyn Env>,
     pub(super) seeds: Vec<Endpoint>,
@@ -56,16 +56,35 @@ impl Shared {
 
 /// Runs until the node is dropped.
 pub(super) async fn keep(shared: Arc<Shared>) {
+    let seeds = shared.config.topology.named_hosts().map(|seed| follow_seed(&shared, seed));
+    join(follow_slots(&shared), join_all(seeds)).await;
+}
+
+/// Reads the slots from a seed whose name has moved to another Cluster. Masters are mostly known by their IP
+/// addresses, so their own connections would not notice.
+async fn follow_seed(shared: &Shared, seed: &Endpoint) {
+    let is_same_cluster = |_| async {
+        let ranges = read_slots(shared, seed).await?;
+        let masters = shared.masters();
+        Ok(ranges.iter().any(|range| masters.iter().any(|master| master.server() == range.master)))
+    };
+    loop {
+        shared.dialer.until_moved(seed, Vec::new(), is_same_cluster).await;
+        shared.look_at_slots(seed.clone());
+    }
+}
+
+async fn follow_slots(shared: &Shared) {
     let mut failures: u32 = 0;
     loop {
-        let helped = look(&shared).await;
+        let helped = look(shared).await;
         failures = if helped { 0 } else { failures.saturating_add(1) };
         // The pause is at least half of its length, so that members are not asked all the time.
         let longest = longest_pause(failures.saturating_add(1));
         let random = u32::try_from(jitter(&*shared.env) % 1_000).unwrap_or(0);
         sleep(&*shared.env, longest / 2 + longest / 2 * random / 1_000).await;
         if failures == 0 || !shared.masters().is_empty() {
-            reason(&shared).await;
+            reason(shared).await;
         }
     }
 }
@@ -122,7 +141,7 @@ async fn look(shared: &Shared) -> bool {
 
 fn begin(shared: &Shared, master: &Endpoint) -> Arc<RedisNode> {
     let config = shared.config.at(master);
-    RedisNode::launch(config, shared.tls.clone(), Arc::clone(&shared.env), shared.protections)
+    RedisNode::launch(config, Arc::clone(&shared.dialer), Arc::clone(&shared.env), shared.protections)
 }
 
 /// Notes how far the clock of a former master may be behind ours. It gets no new requests, but may still run
@@ -153,17 +172,22 @@ async fn ask_members(shared: &Shared) -> Result<Vec<Range<Endpoint>>, Failure> {
         if failed.iter().any(|(asked, _)| *asked == member) {
             continue;
         }
-        let config = shared.config.at(&member);
-        let answer = ask(&config, &shared.tls, &shared.env, "CLUSTER", vec!["SLOTS".into()]).await;
-        match answer.and_then(|frame| Ok((read(&frame, &member)?, names(&frame, &member)))) {
-            Ok((ranges, names)) => {
-                shared.tls.set_names(names);
-                return Ok(ranges);
-            }
+        match read_slots(shared, &member).await {
+            Ok(ranges) => return Ok(ranges),
             Err(failure) => failed.push((member, failure)),
         }
     }
     Err(no_map(&failed))
+}
+
+async fn read_slots(shared: &Shared, member: &Endpoint) -> Result<Vec<Range<Endpoint>>, Failure> {
+    let frame = ask(&shared.config.at(member), &shared.dialer, "CLUSTER", vec!["SLOTS".into()]).await?;
+    let ranges = read(&frame, member)?;
+    #[cfg(feature = "_tls")]
+    if let Some(tls) = &shared.dialer.tls {
+        tls.aliases.set_reported(super::map::names(&frame, member));
+    }
+    Ok(ranges)
 }
 
 fn no_map(failed: &[(Endpoint, Failure)]) -> Failure {

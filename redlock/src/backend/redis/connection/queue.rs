@@ -18,7 +18,7 @@ use crate::backend::redis::scripts::{Hashes, Script};
 use crate::id::Instant;
 
 /// The most requests that may wait on one node, unsent ones included.
-pub(in super::super) const MOST_WAITING: usize = 8_192;
+pub(in super::super) const MAX_PENDING: usize = 8_192;
 
 /// The most operations in one call. The server does nothing else meanwhile.
 const LARGEST_BATCH: usize = 128;
@@ -124,7 +124,7 @@ impl SendQueue {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.waiting >= MOST_WAITING
+        self.waiting >= MAX_PENDING
     }
 
     /// Whether something waits to be sent.

@@ -12,10 +12,10 @@ use futures::future::{Either, join3, select};
 use tokio::io::AsyncReadExt as _;
 
 use super::queue::{Awaited, Sent};
-use super::{Connection, Input, Outcome, resp};
-use crate::backend::redis::config::RedisConfig;
-use crate::backend::redis::failure::{closed_early, not_redis, of_io};
+use super::{Connection, Outcome, resp};
+use crate::backend::redis::failure::{closed_early, is_closed, is_for, not_redis, of_io};
 use crate::backend::redis::reply::{self, ScriptReply};
+use crate::backend::shared::dial::ReadHalf;
 use crate::backend::shared::failure::Failure;
 use crate::backend::shared::lock;
 use crate::id::Instant;
@@ -25,34 +25,38 @@ use crate::node::NodeErrorKind;
 const READ_AT_ONCE: usize = 16 * 1_024;
 
 /// How long a request waits at most for a caller that was to send it.
-const LONGEST_PUT_OFF: Duration = Duration::from_millis(2);
+const MAX_DEFERRAL: Duration = Duration::from_millis(2);
 
 /// The reading side of a connection, which works for as long as [`run`](Self::run) does.
 pub(in super::super) struct Reader {
     connection: Arc<Connection>,
-    input: Input,
-    host: String,
+    input: ReadHalf,
     has_tls: bool,
 }
 
 /// Why nothing more is read.
 enum End {
     Closed,
+    LoginExpired,
     Broken(io::Error),
     Nonsense(&'static str),
 }
 
 impl Reader {
-    pub(super) fn new(connection: Arc<Connection>, input: Input, config: &RedisConfig) -> Self {
-        Self { connection, input, host: config.host.clone(), has_tls: config.has_tls() }
+    pub(super) fn new(connection: Arc<Connection>, input: ReadHalf, has_tls: bool) -> Self {
+        Self { connection, input, has_tls }
     }
 
     /// Reads until the connection ends, and closes it then. `on_clock` gets the server's clock, in microseconds,
     /// with the time at which the question was sent.
     pub(in super::super) async fn run(mut self, on_clock: impl Fn(u64, Instant)) {
         let connection = Arc::clone(&self.connection);
-        let duties = pin!(join3(connection.write_rests(), connection.stand_in(), connection.give_up()));
+        let duties =
+            pin!(join3(connection.flush_on_demand(), connection.flush_overdue(), connection.give_up()));
         let end = match select(pin!(self.deliver(on_clock)), duties).await {
+            Either::Left((Err(End::Broken(error)), _)) if is_closed(&error) && connection.answered() > 0 => {
+                End::Closed
+            }
             Either::Left((Err(end), _)) => end,
             Either::Left((Ok(never), _)) => match never {},
             Either::Right((never, _)) => match never.0 {},
@@ -61,7 +65,10 @@ impl Reader {
             End::Nonsense(why) => not_redis(why),
             End::Closed if connection.answered() == 0 => closed_early("no answer to anything"),
             End::Closed => Failure::new(NodeErrorKind::Unreachable, "the server closed the connection"),
-            End::Broken(error) => of_io(&format!("{error:?}"), self.has_tls, &self.host),
+            End::Broken(error) => of_io(&error, self.has_tls),
+            End::LoginExpired => {
+                Failure::new(NodeErrorKind::Unreachable, "the login has expired (NOAUTH); logging in again")
+            }
         });
     }
 
@@ -74,9 +81,14 @@ impl Reader {
             let mut read = 0;
             while let Some((frame, length)) = resp::decode(&input[read..]).map_err(End::Nonsense)? {
                 read += length;
+                if reply::error(&frame).is_some_and(|text| is_for(&text, "NOAUTH"))
+                    && self.connection.is_logged_in.load(Ordering::Acquire)
+                {
+                    return Err(End::LoginExpired);
+                }
                 let sent = self.connection.take_answered();
                 let sent = sent.ok_or(End::Nonsense("it sent a reply to no command"))?;
-                self.connection.tell(sent, frame, &on_clock);
+                self.connection.dispatch(sent, frame, &on_clock);
             }
             input.drain(..read);
         }
@@ -90,13 +102,13 @@ impl Connection {
         let mut output = lock(&self.output);
         let had_room = output.queue.has_room();
         let answered = output.queue.answered();
-        let needs = !had_room && output.send_collected(self.env.now());
-        self.see_to(output, needs);
+        let flush_needed = !had_room && output.send_collected(self.env.now());
+        self.wake_writer(output, flush_needed);
         self.answered.fetch_add(1, Ordering::AcqRel);
         answered
     }
 
-    fn tell(&self, sent: Sent, frame: Resp3Frame, on_clock: impl Fn(u64, Instant)) {
+    fn dispatch(&self, sent: Sent, frame: Resp3Frame, on_clock: impl Fn(u64, Instant)) {
         match sent.awaited {
             // It fails if nobody waits any more.
             Awaited::Command(tell) => drop(tell.send(Outcome::Answered(frame))),
@@ -119,9 +131,9 @@ impl Connection {
     }
 
     /// Sends what was collected, and writes what the socket did not take at once.
-    async fn write_rests(&self) -> Infallible {
+    async fn flush_on_demand(&self) -> Infallible {
         loop {
-            self.has_rest.notified().await;
+            self.flush_needed.notified().await;
             lock(&self.output).send_collected(self.env.now());
             let written = std::future::poll_fn(|context| lock(&self.output).write(context)).await;
             if written.is_err() {
@@ -132,10 +144,10 @@ impl Connection {
     }
 
     /// Sends what a caller has put off, in case that its thread is blocked. Renewals may wait behind it.
-    async fn stand_in(&self) -> Infallible {
-        const STEP: u64 = LONGEST_PUT_OFF.as_nanos() as u64;
+    async fn flush_overdue(&self) -> Infallible {
+        const STEP: u64 = MAX_DEFERRAL.as_nanos() as u64;
         loop {
-            self.has_put_off.notified().await;
+            self.flush_deferred.notified().await;
             // All connections look at the same moments, so that the thread wakes up once.
             self.env.sleep_until(Instant::from_nanos(self.env.now().as_nanos().next_multiple_of(STEP))).await;
             self.send_collected();
@@ -145,7 +157,7 @@ impl Connection {
     /// Tells those whose time has passed.
     async fn give_up(&self) -> Infallible {
         loop {
-            self.has_timed.notified().await;
+            self.timer_needed.notified().await;
             while let Some(at) = self.next_give_up() {
                 self.env.sleep_until(at).await;
                 let late = lock(&self.output).queue.take_late(self.env.now());

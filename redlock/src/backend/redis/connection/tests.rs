@@ -17,7 +17,7 @@ fn unanswered() -> (Arc<Connection>, TcpListener) {
     let (tell, opened) = mpsc::channel();
     let of_task = Arc::clone(&env);
     env.spawn(Box::pin(async move {
-        let (connection, reader) = open(&config, &Tls::default(), &of_task).await.unwrap();
+        let (connection, reader) = open(&config, &config.dialer(&of_task).unwrap()).await.unwrap();
         tell.send(connection).unwrap();
         reader.run(|_, _| ()).await;
     }));
@@ -71,7 +71,7 @@ fn an_abandoned_command_counts_until_the_connection_ends_and_one_never_sent_does
 fn no_more_than_so_many_requests_wait_and_collected_ones_were_never_sent() {
     let (connection, _server) = unanswered();
     connection.allow_batches(true);
-    let all: Vec<_> = (0..MOST_WAITING).map(|_| request(&connection, None)).collect();
+    let all: Vec<_> = (0..MAX_PENDING).map(|_| request(&connection, None)).collect();
     let refused = |outcome| matches!(outcome, Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded);
     assert!(refused(request(&connection, None).recv().unwrap()));
     assert!(matches!(block_on(connection.call("TIME", vec![])), Outcome::NotSent(_)));

@@ -90,7 +90,7 @@ pub(super) fn may_ask(
     match checked.may().and_then(|may| may.get(index)) {
         Some(May::Yes | May::NoSuchCommand) => Ok(()),
         Some(May::No) => {
-            let user = config.username.as_deref().unwrap_or("default");
+            let user = config.access.login.username.as_deref().unwrap_or("default");
             Err(Unread::new(format!("user {user} has no right to ({right})")))
         }
         None if acl::is_expected(right, config) => Ok(()),

@@ -110,7 +110,7 @@ impl Look {
         self.watcher.skip_earlier();
         let shared = &self.user.0.shared;
         let looked = std::pin::pin!(look(&self.client, &self.key));
-        let patience = shared.config.connect_timeout;
+        let patience = shared.config.access.connect_timeout;
         let limit = shared.env.sleep_until(shared.env.now().saturating_add(patience));
         let outcome = match select(looked, limit).await {
             Either::Left((outcome, _)) => outcome,

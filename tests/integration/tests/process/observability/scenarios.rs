@@ -26,6 +26,7 @@ pub(crate) type Scenario = fn(&Stage);
 
 pub(crate) const ALL: &[Scenario] = &[
     a_lock_is_used,
+    a_prefix_has_no_effect,
     nobody_can_have_it,
     counters_are_behind,
     a_node_goes_and_comes_back,
@@ -596,6 +597,15 @@ fn a_node_is_a_cluster(stage: &Stage) {
     let node = config.address();
     let _locks = stage.build(Locks::builder().redis(config));
     stage.only("node is a Cluster, which the restart guard does not cover", "node", &node);
+}
+
+fn a_prefix_has_no_effect(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet).prefix("billing"));
+    let _guard = block_on(locks.lock("invoice").acquire()).unwrap();
+    assert_eq!(fleet.server(0).lock_keys().unwrap(), ["redlock:invoice"]);
+    let reason = format!("{} uses the keys redlock:NAME, not billing:NAME", fleet.server(0).address());
+    stage.only("setting has no effect", "reason", &reason);
 }
 
 fn a_cluster_is_not_there(stage: &Stage) {

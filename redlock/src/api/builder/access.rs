@@ -1,0 +1,177 @@
+//! Builder settings for all nodes: prefix, login, TLS and the connect timeout.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::{BuildError, LocksBuilder, NodeConfig, Source};
+use crate::backend::shared::credentials::{Credentials, Provider};
+use crate::backend::shared::login::{Login, Password, PasswordFile};
+use crate::backend::shared::tls_files::TlsFiles;
+use crate::telemetry::events;
+
+/// The connection settings that were given to the builder.
+#[derive(Clone, Default)]
+pub(super) struct CommonAccess {
+    login: Login,
+    tls: Option<TlsFiles>,
+    connect_timeout: Option<Duration>,
+}
+
+impl LocksBuilder {
+    /// The user on all servers that have none in their URL or configuration.
+    pub fn username(mut self, username: impl Into<String>) -> Self {
+        self.access.login.username = Some(username.into());
+        self
+    }
+
+    /// The password on all servers that have none in their URL or configuration. Other stores than Redis get
+    /// it only if there is a user too.
+    pub fn password(mut self, password: impl Into<String>) -> Self {
+        self.access.login.password = Some(Password::Text(password.into()));
+        self
+    }
+
+    /// Sets [`username`](LocksBuilder::username) and [`password`](LocksBuilder::password).
+    pub fn login(self, user: impl Into<String>, password: impl Into<String>) -> Self {
+        self.username(user).password(password)
+    }
+
+    /// As [`password`](LocksBuilder::password), from a file with one line. The file is read for each new
+    /// connection, so the password can change while the program runs. While the file is missing or empty,
+    /// the last password is used.
+    pub fn password_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.access.login.password = Some(Password::File(PasswordFile::new(path)));
+        self
+    }
+
+    /// Fetches the credentials for each login, on all servers without a password of their own. This suits
+    /// short-lived tokens, such as those of AWS IAM or Microsoft Entra.
+    ///
+    /// `provider` gets the server's address, `host:port`. If it states [how long](Credentials::valid_for) a
+    /// token is valid, connections to Redis log in again before that. The provider runs on the library's
+    /// tokio runtime, which also renews the locks, so **it must not block**. Failures are retried. Their text
+    /// appears in errors and logs, so it must not contain a secret.
+    ///
+    /// ```no_run
+    /// # async fn sign_token(_: &str) -> std::io::Result<String> { Ok(String::new()) }
+    /// # async fn example() -> Result<(), redlock::BuildError> {
+    /// use std::time::Duration;
+    /// use redlock::{Credentials, Locks};
+    ///
+    /// let locks = Locks::builder()
+    ///     .nodes(["rediss://locker@10.0.0.1"])
+    ///     .credentials_provider(|server| async move {
+    ///         let token = sign_token(&server).await?;
+    ///         std::io::Result::Ok(Credentials::new(token).valid_for(Duration::from_secs(15 * 60)))
+    ///     })
+    ///     .build()
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn credentials_provider<F, E>(
+        mut self,
+        provider: impl Fn(String) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<Credentials, E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        self.access.login.password = Some(Password::Provider(Provider::new(provider)));
+        self
+    }
+
+    /// Uses TLS with these files for all servers that have no files of their own, whatever the scheme of
+    /// their URL. Unix sockets are exempt. Needs the cargo feature `tls`, or [another for TLS](crate#tls).
+    pub fn tls(mut self, files: TlsFiles) -> Self {
+        self.access.tls = Some(files);
+        self
+    }
+
+    /// The timeout of each step of connecting (`connectTimeout`), for all servers: 2 s by default, 3 s for
+    /// ZooKeeper. The steps are the TCP connect, the TLS handshake, the login and each part of the set-up.
+    /// The DNS lookup and a [credentials provider](LocksBuilder::credentials_provider) get three times as
+    /// long.
+    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
+        self.access.connect_timeout = Some(timeout);
+        self
+    }
+
+    /// The settings of a node that is given by its URL.
+    pub(super) fn config_of_url(&self, url: &str) -> Result<NodeConfig, BuildError> {
+        let config = NodeConfig::from_url_with(url, self.access.login.password.as_ref())?;
+        Ok(self.with_access(self.prefix.iter().fold(config, |config, prefix| config.prefix(prefix))))
+    }
+
+    /// Fills in the connection settings that a node lacks.
+    pub(super) fn with_access(&self, mut config: NodeConfig) -> NodeConfig {
+        let common = &self.access;
+        let has_default_user = config.has_default_user();
+        let is_socket = config.is_socket();
+        let Some(access) = config.access_mut() else { return config };
+        let login = Login {
+            username: access.login.username.clone().or_else(|| common.login.username.clone()),
+            password: access.login.password.clone().or_else(|| common.login.password.clone()),
+        };
+        // A node's own password does not belong to the user of a complete login.
+        let has_own_login = access.login.password.is_some() && common.login.password.is_some();
+        if !has_own_login && (has_default_user || login.is_complete()) {
+            access.login = login;
+        }
+        let has_own_files = access.tls.as_ref().is_some_and(|files| *files != TlsFiles::platform());
+        if common.tls.is_some() && !has_own_files && !is_socket {
+            access.tls.clone_from(&common.tls);
+        }
+        access.connect_timeout = common.connect_timeout.unwrap_or(access.connect_timeout);
+        config
+    }
+
+    /// The complete settings of all nodes that the builder starts itself. Skips invalid URLs.
+    pub(super) fn node_configs(&self) -> impl Iterator<Item = NodeConfig> {
+        self.nodes.iter().filter_map(|source| match source {
+            Source::Ready(_) => None,
+            Source::Url(url) => self.config_of_url(url).ok(),
+            Source::Config(config) => Some(self.with_access(config.clone())),
+        })
+    }
+
+    /// Logs a warning for each setting that has no effect.
+    pub(super) fn warn_of_ignored_settings(&self) {
+        if let Some(prefix) = &self.prefix {
+            self.nodes.iter().for_each(|source| warn_of_other_prefix(source, prefix));
+        }
+        let used: Vec<_> =
+            self.node_configs().filter_map(|mut config| config.access_mut().cloned()).collect();
+        let CommonAccess { login: Login { username, password }, tls, .. } = &self.access;
+        let advice = "remove it from the builder, or from the URLs and configurations of the nodes";
+        if username.is_some() && used.iter().all(|access| access.login.username != *username) {
+            events::setting_ignored("username", "each node has its own login, or no password", advice);
+        }
+        if password.is_some() && used.iter().all(|access| access.login.password != *password) {
+            events::setting_ignored("password", "each node has its own password, or no user", advice);
+        }
+        if tls.is_some() && used.iter().all(|access| access.tls != *tls) {
+            events::setting_ignored("tls", "each node has its own TLS files, or is local", advice);
+        }
+    }
+}
+
+/// The prefix is not applied to such nodes, because clients of earlier versions would keep the old keys.
+fn warn_of_other_prefix(source: &Source, prefix: &str) {
+    let key = |prefix: &str| if prefix.is_empty() { "NAME".to_owned() } else { format!("{prefix}:NAME") };
+    let reason = match source {
+        Source::Url(_) => return,
+        Source::Ready(node) => format!("{} keeps the keys that it was started with", node.address()),
+        Source::Config(config) => match config.key_prefix() {
+            Some(own) if own != prefix => {
+                format!("{} uses the keys {}, not {}", config.address(), key(own), key(prefix))
+            }
+            _ => return,
+        },
+    };
+    let advice = "LocksBuilder::prefix applies only to nodes(); set the prefix in the node's own configuration \
+                  (such as RedisConfig::prefix, or prefix in the file). Clients with different keys do not \
+                  exclude each other, so stop all of them for the change";
+    events::setting_ignored("prefix", &reason, advice);
+}

@@ -1,0 +1,72 @@
+//! Builds an etcd client on connections of the shared [`Dialer`].
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use etcd_client::{Channel, Client, ConnectOptions, Error};
+use hyper_util::rt::TokioIo;
+use tokio::sync::watch;
+use tonic::transport::Uri;
+
+use super::failure::{Failure, Result};
+use crate::backend::shared::dial::Dialer;
+use crate::backend::shared::endpoint::Endpoint;
+use crate::backend::shared::failure::Failure as DialFailure;
+use crate::node::NodeErrorKind;
+
+/// How often a connection is tested while a request or a watch waits on it. etcd closes connections that are
+/// tested more often than every 5 s.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The address of a client's latest connection. The channel closes when the client is dropped.
+pub(super) type Peer = watch::Receiver<Option<SocketAddr>>;
+
+/// Connects and logs in. The client reconnects by itself, with the certificates of that moment.
+pub(super) async fn connect(dialer: &Arc<Dialer>, server: &Endpoint) -> Result<(Client, Peer)> {
+    let has_tls = dialer.access.tls.is_some();
+    let credentials = dialer.credentials(&dialer.access.login, &server.to_string()).await?;
+    let (channel, peer) = open(dialer, server).await.map_err(|error| Failure::of(&error, has_tls))?;
+    // A member that is cut off from its leader then says so at once, and ends its watches.
+    let mut options = ConnectOptions::new().with_require_leader(true).with_auto_token_refresh(true);
+    if let Some(credentials) = &credentials {
+        options = options.with_user(credentials.user(), &credentials.password);
+    }
+    let login = async {
+        Client::from_channel(channel, Some(options)).await.map_err(|error| Failure::of(&error, has_tls))
+    };
+    match dialer.step("the login", login).await {
+        Ok(client) => Ok((client, peer)),
+        Err(Failure {
+            kind: kind @ (NodeErrorKind::Denied | NodeErrorKind::Tls), detail, elsewhere, ..
+        }) => {
+            let failure = dialer.on_failure(DialFailure::new(kind, detail).of_login(credentials.as_ref()));
+            Err(Failure { elsewhere, ..failure.into() })
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+async fn open(dialer: &Arc<Dialer>, server: &Endpoint) -> Result<(Channel, Peer), Error> {
+    let scheme = if dialer.access.tls.is_some() { "https" } else { "http" };
+    // The dialer does the handshake. With `https` in the first URI tonic would do another one.
+    let endpoint = tonic::transport::Channel::builder(format!("http://{server}").parse()?)
+        .origin(format!("{scheme}://{server}").parse()?)
+        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .keep_alive_while_idle(false);
+    let (sender, peer) = watch::channel(None);
+    let target = Arc::new((Arc::clone(dialer), server.clone(), sender));
+    let connector = tower::service_fn(move |_: Uri| {
+        let target = Arc::clone(&target);
+        async move {
+            let (dialer, server, sender) = &*target;
+            let (stream, address) =
+                dialer.open(server).await.map_err(|failure| dialer.on_failure(failure))?;
+            sender.send_replace(Some(address));
+            Ok::<_, DialFailure>(TokioIo::new(stream.boxed()))
+        }
+    });
+    Ok((Channel::Tonic(endpoint.connect_with_connector(connector).await?), peer))
+}

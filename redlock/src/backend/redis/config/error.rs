@@ -1,0 +1,145 @@
+//! Errors in the configuration of a Redis node.
+
+use std::path::PathBuf;
+
+use super::RedisConfig;
+
+/// Why a [`RedisConfig`] cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RedisConfigError {
+    /// It is no URL at all.
+    #[error(
+        "not a Redis URL: {reason}; expected redis://[user[:password]@]host[:port][/db], with characters like / # @ percent-encoded in user and password, and an IPv6 host in brackets"
+    )]
+    Malformed {
+        /// What the parser stumbled over; no part of the URL.
+        reason: String,
+    },
+    /// It begins with something else.
+    #[error("a Redis URL must begin with redis:// or rediss://")]
+    Scheme,
+    /// A Unix socket has a host, no path, an unknown option, or TLS.
+    #[error("expected a Unix socket as unix://[user[:password]@]/absolute/path[?db=N], without TLS")]
+    UnixSocket,
+    /// The text is an address in the format of another client.
+    #[error("this is {format}, not a URL; write {url}")]
+    ForeignFormat {
+        /// The name of that format.
+        format: &'static str,
+        /// The equivalent URL, with `PASSWORD` in place of the password.
+        url: String,
+    },
+    /// There is no host.
+    #[error(
+        "the host of the Redis server is missing; expected redis://host:port, with an IPv6 host in brackets"
+    )]
+    MissingHost,
+    /// What follows the host is no database number.
+    #[error(
+        "what follows the host in a Redis URL must be the number of a database, as in redis://host:6379/2"
+    )]
+    Database,
+    /// User or password do not decode.
+    #[error("the {part} in the Redis URL is not percent-encoded UTF-8")]
+    Encoding {
+        /// `user` or `password`.
+        part: &'static str,
+    },
+    /// The URL goes on after the database.
+    #[error(
+        "a Redis URL takes no {part}; remove it. Write rediss:// for TLS, and /2 for database 2. Certificates \
+         are always verified: name a private authority or a self-signed certificate in caFile"
+    )]
+    Trailing {
+        /// `query (?)` or `fragment (#)`.
+        part: &'static str,
+    },
+    /// A Cluster member or a sentinel is given by something that is no address.
+    #[error(
+        "address {number} of the {of} is not host:port; an IPv6 address is in brackets as in [::1]:6379, and user and password do not belong into it"
+    )]
+    Address {
+        /// Which one, counted from 1.
+        number: usize,
+        /// `sentinels` or `Cluster members`.
+        of: &'static str,
+    },
+    /// There is no address of a Cluster member or sentinel.
+    #[error("there are no addresses of {of}; expected at least one host:port")]
+    NoAddresses {
+        /// `sentinels` or `Cluster members`.
+        of: &'static str,
+    },
+    /// A Cluster member or a sentinel is given twice.
+    #[error("{address} is twice among the addresses of the {of}; name every server once")]
+    DuplicateAddress {
+        /// The address.
+        address: String,
+        /// `sentinels` or `Cluster members`.
+        of: &'static str,
+    },
+    /// Sentinel could not have a master of this name.
+    #[error(
+        "the name of the master is not one that Sentinel allows; expected the name in the sentinels' own configuration (`sentinel monitor NAME ...`), of letters, digits and . - _"
+    )]
+    MasterName,
+    /// A user or password for sentinels, and no sentinels.
+    #[error("a user or password for sentinels is given, but no sentinels; see RedisConfig::sentinel")]
+    NoSentinels,
+    /// A Cluster has no databases.
+    #[error("database {db} is asked for, but a Redis Cluster has database 0 alone")]
+    ClusterDatabase {
+        /// The database.
+        db: u32,
+    },
+    /// A Cluster keeps no marker of its memory, since every master would need one.
+    #[error(
+        "the restart guard is asked for, but a Redis Cluster keeps no marker of its memory; use independent masters, or a master behind Sentinel"
+    )]
+    ClusterGuard,
+    /// A Cluster is given where one master is wanted, or the other way round.
+    #[error("expected the configuration of {expected}")]
+    Topology {
+        /// What was wanted, and where the other belongs.
+        expected: &'static str,
+    },
+    /// The prefix is longer than [`RedisConfig::MAX_PREFIX`].
+    #[error("the prefix has {len} bytes; at most {} are allowed", RedisConfig::MAX_PREFIX)]
+    PrefixTooLong {
+        /// Its length in bytes.
+        len: usize,
+    },
+    /// The time for a connection attempt is zero.
+    #[error("the connect timeout is zero; no connection could ever be made (2 s is the default)")]
+    ZeroConnectTimeout,
+    /// TLS is asked for and not built in.
+    #[error("TLS is asked for, but this program was built without the cargo feature `tls` of redlock-quorum")]
+    TlsNotBuilt,
+    /// A TLS file cannot be used.
+    #[error("{path}: {reason}; expected {expected} in PEM form", path = .path.display())]
+    TlsFile {
+        /// The file.
+        path: PathBuf,
+        /// What should be in it.
+        expected: &'static str,
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// The client's certificate comes without its key, or the other way round.
+    #[error("the client's {given} is given without its {missing}; mutual TLS needs both")]
+    TlsIncomplete {
+        /// The one that is there.
+        given: &'static str,
+        /// The one that is not.
+        missing: &'static str,
+    },
+    /// Certificates, key and the platform do not go together.
+    #[error("TLS cannot be set up: {reason}")]
+    Tls {
+        /// Why.
+        reason: String,
+    },
+}
+
+crate::backend::shared::tls_files::impl_from_tls_problem!(RedisConfigError);

@@ -1,0 +1,77 @@
+//! Logs in, and logs in again before a token expires.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use fred::interfaces::Resp3Frame;
+use fred::types::Value;
+
+use super::config::RedisConfig;
+use super::failure::NO_PASSWORD;
+use crate::backend::shared::credentials::Credentials;
+use crate::backend::shared::dial::Dialer;
+use crate::backend::shared::failure::Failure;
+use crate::backend::shared::task::sleep;
+use crate::telemetry::events;
+
+/// The shortest pause between two logins. A provider may return its cached token until that expires.
+const MIN_PAUSE: Duration = Duration::from_millis(250);
+/// The longest pause after a failed renewal of the login.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// The current credentials for the server of `config`.
+pub(super) async fn credentials(
+    dialer: &Dialer,
+    config: &RedisConfig,
+) -> Result<Option<Credentials>, Failure> {
+    dialer.credentials(&config.access.login, &config.server_address()).await
+}
+
+/// Logs in. `auth` sends AUTH with the given arguments.
+pub(super) async fn log_in<F: Future<Output = Result<Resp3Frame, Failure>>>(
+    dialer: &Dialer,
+    credentials: &Credentials,
+    auth: impl Fn(Vec<Value>) -> F,
+) -> Result<(), Failure> {
+    let arguments = credentials.username.iter().chain([&credentials.password]).map(Value::from).collect();
+    match dialer.step("the login", auth(arguments)).await {
+        // Preflight warns of it.
+        Err(failure) if failure.detail.contains(NO_PASSWORD) => Ok(()),
+        Err(failure) => Err(failure.of_login(Some(credentials))),
+        Ok(_) => Ok(()),
+    }
+}
+
+/// Logs in again whenever half of a token's time has passed. A refused AUTH leaves the earlier login in
+/// place, so failures are retried on the same connection.
+pub(super) async fn stay_logged_in<F: Future<Output = Result<Resp3Frame, Failure>>>(
+    dialer: &Dialer,
+    config: &RedisConfig,
+    valid_for: Option<Duration>,
+    auth: impl Fn(Vec<Value>) -> F,
+) -> Infallible {
+    let mut next_pause = valid_for.map(|time| time / 2);
+    while let Some(pause) = next_pause {
+        sleep(&*dialer.env, pause.max(MIN_PAUSE)).await;
+        let valid_for = loop {
+            match log_in_again(dialer, config, &auth).await {
+                Ok(valid_for) => break valid_for,
+                Err(failure) => events::connection_attempt_failed(&config.address(), &failure.detail),
+            }
+            sleep(&*dialer.env, (pause / 4).clamp(MIN_PAUSE, MAX_RETRY_PAUSE)).await;
+        };
+        next_pause = valid_for.map(|time| time / 2);
+    }
+    std::future::pending().await
+}
+
+/// Returns how long the new token is valid.
+async fn log_in_again<F: Future<Output = Result<Resp3Frame, Failure>>>(
+    dialer: &Dialer,
+    config: &RedisConfig,
+    auth: impl Fn(Vec<Value>) -> F,
+) -> Result<Option<Duration>, Failure> {
+    let Some(credentials) = credentials(dialer, config).await? else { return Ok(None) };
+    log_in(dialer, &credentials, auth).await?;
+    Ok(credentials.valid_for)
+}

@@ -1,0 +1,40 @@
+//! The connection settings that all kinds of servers have.
+
+use std::time::Duration;
+
+use super::login::Login;
+use super::tls_files::TlsFiles;
+
+/// The default timeout of one step of connecting.
+pub(crate) const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const MIN_RESOLVE_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_RESOLVE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Login, TLS and timeouts of a node. `Debug` shows no password.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Access {
+    pub(crate) login: Login,
+    pub(crate) tls: Option<TlsFiles>,
+    /// The timeout of each step of connecting.
+    pub(crate) connect_timeout: Duration,
+    /// How often the host name of an open connection is resolved again.
+    pub(crate) resolve_interval: Duration,
+}
+
+impl Default for Access {
+    fn default() -> Self {
+        Self {
+            login: Login::default(),
+            tls: None,
+            connect_timeout: DEFAULT_CONNECT_TIMEOUT,
+            resolve_interval: MAX_RESOLVE_INTERVAL,
+        }
+    }
+}
+
+impl Access {
+    /// Makes sure that a moved name is noticed long before the quarantine of its new server ends.
+    pub(crate) fn resolve_within(&mut self, max_ttl: Duration) {
+        self.resolve_interval = (max_ttl / 10).clamp(MIN_RESOLVE_INTERVAL, MAX_RESOLVE_INTERVAL);
+    }
+}

@@ -1,0 +1,92 @@
+//! Credentials that the application fetches, such as the short-lived tokens of cloud providers.
+
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
+
+/// The result of a [credentials provider](crate::LocksBuilder::credentials_provider). `Debug` shows no
+/// password.
+#[derive(Clone)]
+pub struct Credentials {
+    pub(crate) username: Option<String>,
+    pub(crate) password: String,
+    pub(crate) valid_for: Option<Duration>,
+}
+
+impl Credentials {
+    /// A password or token of the configured user.
+    pub fn new(password: impl Into<String>) -> Self {
+        Self { username: None, password: password.into(), valid_for: None }
+    }
+
+    /// Logs in as this user instead of the configured one.
+    #[must_use]
+    pub fn username(self, username: impl Into<String>) -> Self {
+        Self { username: Some(username.into()), ..self }
+    }
+
+    /// States how long the token is valid from now on. Connections to Redis log in again after half of that
+    /// time.
+    #[must_use]
+    pub fn valid_for(self, remaining: Duration) -> Self {
+        Self { valid_for: Some(remaining), ..self }
+    }
+
+    /// The user, for stores that have no default user.
+    pub(crate) fn user(&self) -> &str {
+        self.username.as_deref().unwrap_or_default()
+    }
+
+    /// A likely reason why a server refuses the password, to be appended to its error. Usually empty.
+    pub(crate) fn hint(&self) -> &'static str {
+        if self.password.ends_with(char::is_whitespace) {
+            "; the password ends with white space"
+        } else if self.password.starts_with(char::is_whitespace) {
+            "; the password begins with white space"
+        } else {
+            ""
+        }
+    }
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credentials")
+            .field("username", &self.username)
+            .field("valid_for", &self.valid_for)
+            .finish_non_exhaustive()
+    }
+}
+
+type Fetch = dyn Fn(String) -> BoxFuture<'static, Result<Credentials, String>> + Send + Sync;
+
+/// The application's callback. Its panics are caught, so configurations that contain it stay unwind safe.
+#[derive(Clone)]
+pub(crate) struct Provider(Arc<AssertUnwindSafe<Box<Fetch>>>);
+
+impl Provider {
+    pub(crate) fn new<F, E>(fetch: impl Fn(String) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Credentials, E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        let fetch = move |server| fetch(server).map_err(|error| error.to_string()).boxed();
+        Self(Arc::new(AssertUnwindSafe(Box::new(fetch))))
+    }
+
+    pub(crate) async fn fetch(&self, server: &str) -> Result<Credentials, String> {
+        let fetching = AssertUnwindSafe(async { (self.0.0)(server.to_owned()).await });
+        fetching.catch_unwind().await.unwrap_or_else(|_| Err("it panicked".to_owned()))
+    }
+}
+
+impl PartialEq for Provider {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Provider {}

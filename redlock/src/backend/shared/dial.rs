@@ -1,0 +1,180 @@
+//! Opens connections for every kind of server: name lookup, TCP and TLS, each with its own timeout.
+
+mod moves;
+mod secrets;
+mod stream;
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use tokio::net::{TcpStream, UnixStream};
+
+use super::access::Access;
+use super::endpoint::Endpoint;
+use super::failure::{Failure, io_message};
+use super::task::within;
+#[cfg(feature = "_tls")]
+use super::tls::Tls;
+use super::tls_files::{TlsProblem, TlsProfile};
+use crate::env::Env;
+use crate::node::NodeErrorKind;
+use secrets::Rotation;
+pub(crate) use stream::{ReadHalf, Stream, WriteHalf};
+
+/// The head start of one address before the next one is tried as well (RFC 8305).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// Lookups of names and credentials get this many connect timeouts. A resolver waits 5 s for a silent name
+/// server before it tries the next one.
+const LOOKUP_FACTOR: u32 = 3;
+
+/// Connects to the servers of one node.
+pub(crate) struct Dialer {
+    pub(crate) env: Arc<dyn Env>,
+    pub(crate) access: Access,
+    #[cfg(feature = "_tls")]
+    pub(crate) tls: Option<Arc<Tls>>,
+    /// Counts steps that timed out. The next attempt begins with another address, because a frozen server
+    /// still accepts connections.
+    timeouts: AtomicUsize,
+    rotation: Mutex<Rotation>,
+}
+
+impl Dialer {
+    /// Validates the TLS files. Blocks the thread while it reads them.
+    pub(crate) fn new(
+        access: &Access,
+        #[cfg_attr(not(feature = "_tls"), expect(unused_variables, reason = "no TLS"))] profile: TlsProfile,
+        env: &Arc<dyn Env>,
+    ) -> Result<Arc<Self>, TlsProblem> {
+        if cfg!(not(feature = "_tls")) && access.tls.is_some() {
+            return Err(TlsProblem::NotBuilt);
+        }
+        Ok(Arc::new(Self {
+            env: Arc::clone(env),
+            access: access.clone(),
+            #[cfg(feature = "_tls")]
+            tls: access.tls.as_ref().map(|files| Tls::load(files, profile).map(Arc::new)).transpose()?,
+            timeouts: AtomicUsize::new(0),
+            rotation: Mutex::default(),
+        }))
+    }
+
+    /// Runs one step of connecting within the connect timeout. `name` follows "no answer during".
+    pub(crate) fn step<T, E: From<Failure>>(
+        &self,
+        name: &str,
+        work: impl Future<Output = Result<T, E>>,
+    ) -> impl Future<Output = Result<T, E>> {
+        self.long_step(1, name, work)
+    }
+
+    /// As [`step`](Self::step), within `factor` connect timeouts.
+    pub(crate) fn long_step<T, E: From<Failure>>(
+        &self,
+        factor: u32,
+        name: &str,
+        work: impl Future<Output = Result<T, E>>,
+    ) -> impl Future<Output = Result<T, E>> {
+        let timeout = self.access.connect_timeout.saturating_mul(factor);
+        let work = within(&*self.env, timeout, work);
+        async move {
+            work.await.unwrap_or_else(|| {
+                self.timeouts.fetch_add(1, Ordering::Relaxed);
+                let times = if factor == 1 { String::new() } else { format!("{factor} x ") };
+                let detail = format!("no answer within {timeout:?} ({times}connectTimeout) during {name}");
+                Err(Failure::new(NodeErrorKind::Unreachable, detail).into())
+            })
+        }
+    }
+
+    /// The addresses of a server; at least one.
+    pub(crate) async fn resolve(&self, server: &Endpoint) -> Result<Vec<SocketAddr>, Failure> {
+        let Endpoint { host, port } = server;
+        if let Ok(ip) = host.parse::<IpAddr>() {
+            return Ok(vec![SocketAddr::new(ip, *port)]);
+        }
+        let lookup = async {
+            let reason = match self.env.resolve(host, *port).await {
+                Ok(addresses) if !addresses.is_empty() => return Ok(addresses),
+                Ok(_) => "it has no address".to_owned(),
+                Err(error) => io_message(&error),
+            };
+            let detail = format!("the host {host} does not resolve ({reason})");
+            Err(Failure::new(NodeErrorKind::Unreachable, detail))
+        };
+        self.long_step(LOOKUP_FACTOR, &format!("the DNS lookup of {host}"), lookup).await
+    }
+
+    /// Connects, with TLS if that is configured. Also returns the address that was reached.
+    pub(crate) async fn open(&self, server: &Endpoint) -> Result<(Stream, SocketAddr), Failure> {
+        self.open_at(server, self.resolve(server).await?).await
+    }
+
+    /// As [`open`](Self::open), for a name that is resolved already.
+    pub(crate) async fn open_at(
+        &self,
+        #[cfg_attr(not(feature = "_tls"), expect(unused_variables, reason = "no TLS"))] server: &Endpoint,
+        addresses: Vec<SocketAddr>,
+    ) -> Result<(Stream, SocketAddr), Failure> {
+        let (stream, peer) = self.open_tcp(addresses).await?;
+        #[cfg(feature = "_tls")]
+        if let Some(tls) = self.current_tls().await {
+            let handshake = super::tls::handshake(Arc::clone(&tls.config), &server.host, stream);
+            // A server without TLS takes the handshake for an unfinished command, and waits for its end.
+            let stream = self.step("the TLS handshake; does the server speak TLS?", handshake).await?;
+            return Ok((Stream::Tls(Box::new(stream)), peer));
+        }
+        Ok((Stream::Tcp(stream), peer))
+    }
+
+    /// Tries the addresses side by side, one shortly after the other. The first connection wins.
+    pub(crate) async fn open_tcp(
+        &self,
+        mut addresses: Vec<SocketAddr>,
+    ) -> Result<(TcpStream, SocketAddr), Failure> {
+        let count = addresses.len().max(1);
+        addresses.rotate_left(self.timeouts.load(Ordering::Relaxed) % count);
+        let delay = ATTEMPT_DELAY.min(self.access.connect_timeout / u32::try_from(count).unwrap_or(u32::MAX));
+        let race = async {
+            let mut untried = addresses.into_iter();
+            let mut attempts = FuturesUnordered::new();
+            let mut reasons = Vec::new();
+            loop {
+                attempts.extend(untried.next().map(connect));
+                match within(&*self.env, delay, attempts.next()).await {
+                    None => {}
+                    Some(Some(Ok(connected))) => return Ok(connected),
+                    Some(Some(Err(error))) => reasons.push(io_message(&error)),
+                    Some(None) => break,
+                }
+            }
+            reasons.dedup();
+            Err(Failure::new(NodeErrorKind::Unreachable, reasons.join(", ")))
+        };
+        self.step("the TCP connect", race).await
+    }
+
+    pub(crate) async fn open_unix(&self, path: &Path) -> Result<Stream, Failure> {
+        let failed = |error: io::Error| match error.kind() {
+            io::ErrorKind::PermissionDenied => Failure::new(
+                NodeErrorKind::Denied,
+                "permission denied; this user must be able to write to the socket",
+            ),
+            _ => Failure::new(NodeErrorKind::Unreachable, io_message(&error)),
+        };
+        let connecting = async { UnixStream::connect(path).await.map(Stream::Unix).map_err(failed) };
+        self.step("the connect to the socket", connecting).await
+    }
+}
+
+async fn connect(address: SocketAddr) -> io::Result<(TcpStream, SocketAddr)> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    Ok((stream, address))
+}

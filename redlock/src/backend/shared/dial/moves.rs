@@ -1,0 +1,49 @@
+//! Detects that a host name has moved to another server.
+//!
+//! An open connection outlives its DNS record. A holder that stayed on the old servers would renew there for
+//! ever, while new clients get the same lock from the new servers.
+
+use std::future::pending;
+use std::net::SocketAddr;
+
+use super::Dialer;
+use crate::backend::shared::endpoint::Endpoint;
+use crate::backend::shared::failure::Failure;
+use crate::backend::shared::task::{sleep, within};
+use crate::node::NodeErrorKind;
+
+/// The most addresses of one server that are remembered.
+const MAX_KNOWN: usize = 32;
+
+impl Dialer {
+    /// Completes when the name of `server` no longer means the server at the `known` addresses. Failed
+    /// lookups are ignored.
+    ///
+    /// If the name has only new addresses, `is_same` checks whether they lead to the same server. A check
+    /// that fails counts as a move, because other clients may reach a server there.
+    pub(crate) async fn until_moved<F: Future<Output = Result<bool, Failure>>>(
+        &self,
+        server: &Endpoint,
+        mut known: Vec<SocketAddr>,
+        is_same: impl Fn(Vec<SocketAddr>) -> F,
+    ) -> Failure {
+        if !server.is_name() {
+            return pending().await;
+        }
+        loop {
+            sleep(&*self.env, self.access.resolve_interval).await;
+            let Ok(addresses) = self.resolve(server).await else { continue };
+            if addresses.iter().any(|address| known.contains(address)) {
+                continue;
+            }
+            let timeout = self.access.connect_timeout.saturating_mul(2);
+            if within(&*self.env, timeout, is_same(addresses.clone())).await != Some(Ok(true)) {
+                let ips: Vec<_> = addresses.iter().map(|address| address.ip().to_string()).collect();
+                let detail = format!("the host {} has moved to {}", server.host, ips.join(", "));
+                return Failure::new(NodeErrorKind::Unreachable, detail);
+            }
+            known.splice(..0, addresses);
+            known.truncate(MAX_KNOWN);
+        }
+    }
+}

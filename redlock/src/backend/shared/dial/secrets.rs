@@ -1,0 +1,142 @@
+//! Fetches the current password and certificates for each connection.
+//!
+//! A file may be missing or half written while it is replaced. Its last valid content is used then, and the
+//! next attempt reads it again.
+
+#[cfg(feature = "_tls")]
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use super::{Dialer, LOOKUP_FACTOR};
+use crate::backend::shared::credentials::Credentials;
+use crate::backend::shared::failure::Failure;
+use crate::backend::shared::lock;
+use crate::backend::shared::login::{Login, Password, PasswordFile, UnusableFile};
+#[cfg(feature = "_tls")]
+use crate::backend::shared::tls::LoadedTls;
+use crate::backend::shared::tls_files::TlsFiles;
+use crate::id::Instant;
+use crate::node::NodeErrorKind;
+
+/// Servers and files never change at the same instant. A refusal counts as transient for this long, so that
+/// waiters outlast the gap.
+const GRACE: Duration = Duration::from_secs(10);
+
+/// The state of secrets that can change.
+#[derive(Default)]
+pub(super) struct Rotation {
+    acceptance: Acceptance,
+    /// Why the files could not be used at the latest attempt.
+    password_problem: Option<String>,
+    tls_problem: Option<String>,
+}
+
+#[derive(Default, Clone, Copy)]
+enum Acceptance {
+    #[default]
+    Never,
+    Accepted,
+    RefusedSince(Instant),
+}
+
+impl Dialer {
+    /// The current credentials for the server at `address`. `None`: no login is configured.
+    pub(crate) async fn credentials(
+        &self,
+        login: &Login,
+        address: &str,
+    ) -> Result<Option<Credentials>, Failure> {
+        let mut credentials = match &login.password {
+            None if login.username.is_none() => return Ok(None),
+            // A Redis user without a password still has to log in.
+            None => Credentials::new(""),
+            Some(Password::Text(text)) => Credentials::new(text),
+            Some(Password::File(file)) => Credentials::new(self.read_password(file.clone()).await?),
+            Some(Password::Provider(provider)) => {
+                let failed = |reason| {
+                    Failure::new(NodeErrorKind::NotReady, reason).about("the credentials provider failed")
+                };
+                let fetching = async { provider.fetch(address).await.map_err(failed) };
+                self.long_step(LOOKUP_FACTOR, "the call of the credentials provider", fetching).await?
+            }
+        };
+        credentials.username = credentials.username.or_else(|| login.username.clone());
+        Ok(Some(credentials))
+    }
+
+    async fn read_password(&self, file: PasswordFile) -> Result<String, Failure> {
+        let path = file.path.display().to_string();
+        let (password, problem) =
+            match self.read("the read of the password file", move || file.read()).await? {
+                Ok(password) => (password, None),
+                Err(UnusableFile { reason, last_password: Some(password) }) => {
+                    (password, Some(format!("{path}: {reason}")))
+                }
+                Err(UnusableFile { reason, last_password: None }) => {
+                    let detail = format!("cannot use the password file {path}: {reason}");
+                    return Err(Failure::new(NodeErrorKind::Denied, detail));
+                }
+            };
+        lock(&self.rotation).password_problem = problem;
+        Ok(password)
+    }
+
+    /// The current certificates. `None`: TLS is not configured.
+    #[cfg(feature = "_tls")]
+    pub(crate) async fn current_tls(&self) -> Option<Arc<LoadedTls>> {
+        let tls = self.tls.as_ref()?;
+        let reloading = Arc::clone(tls);
+        let reloaded = self.read("the read of the TLS files", move || reloading.reload()).await;
+        lock(&self.rotation).tls_problem = match reloaded {
+            Ok(result) => result.err().map(|problem| problem.to_string()),
+            Err(failure) => Some(failure.detail),
+        };
+        Some(tls.current())
+    }
+
+    /// Reads files on another thread, so that a slow disk delays no renewal.
+    async fn read<T: Send + 'static>(
+        &self,
+        step: &str,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Failure> {
+        let (sender, receiver) = oneshot::channel();
+        self.env.spawn_blocking(Box::new(move || drop(sender.send(read()))));
+        let cancelled = |_| Failure::new(NodeErrorKind::NotReady, format!("{step} was cancelled"));
+        self.long_step(LOOKUP_FACTOR, step, async { receiver.await.map_err(cancelled) }).await
+    }
+
+    /// Records that a server has accepted the secrets.
+    pub(crate) fn on_accepted(&self) {
+        lock(&self.rotation).acceptance = Acceptance::Accepted;
+    }
+
+    /// Records a failed attempt. A refusal of secrets that can change names any unusable file, and is
+    /// transient for a while if they worked before.
+    pub(crate) fn on_failure(&self, mut failure: Failure) -> Failure {
+        let now = self.env.now();
+        let rotation = &mut *lock(&self.rotation);
+        let has_fixed_password = matches!(self.access.login.password, None | Some(Password::Text(_)));
+        let has_tls_files = self.access.tls.as_ref().is_some_and(|files| *files != TlsFiles::platform());
+        let problem = match failure.kind {
+            NodeErrorKind::Denied if !has_fixed_password => &rotation.password_problem,
+            NodeErrorKind::Tls if has_tls_files => &rotation.tls_problem,
+            _ => return failure,
+        };
+        if let Some(problem) = problem {
+            failure.detail += &format!("; an earlier version of the file was used ({problem})");
+        }
+        let since = match rotation.acceptance {
+            Acceptance::Never => return failure,
+            Acceptance::Accepted => now,
+            Acceptance::RefusedSince(since) => since,
+        };
+        rotation.acceptance = Acceptance::RefusedSince(since);
+        if now.saturating_since(since) < GRACE {
+            failure.kind = NodeErrorKind::NotReady;
+        }
+        failure
+    }
+}

@@ -1,0 +1,46 @@
+//! A byte stream to a server.
+
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
+
+pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
+
+pub(crate) type BoxedStream = Box<dyn Duplex>;
+pub(crate) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
+pub(crate) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
+
+pub(crate) enum Stream {
+    Tcp(TcpStream),
+    Unix(UnixStream),
+    #[cfg(feature = "_tls")]
+    Tls(BoxedStream),
+}
+
+impl Stream {
+    pub(crate) fn boxed(self) -> BoxedStream {
+        match self {
+            Self::Tcp(stream) => Box::new(stream),
+            Self::Unix(stream) => Box::new(stream),
+            #[cfg(feature = "_tls")]
+            Self::Tls(stream) => stream,
+        }
+    }
+
+    /// Only the halves of a TLS stream share a lock.
+    pub(crate) fn split(self) -> (ReadHalf, WriteHalf) {
+        match self {
+            Self::Tcp(stream) => boxed_halves(stream.into_split()),
+            Self::Unix(stream) => boxed_halves(stream.into_split()),
+            #[cfg(feature = "_tls")]
+            Self::Tls(stream) => boxed_halves(tokio::io::split(stream)),
+        }
+    }
+}
+
+fn boxed_halves(
+    (read, write): (impl AsyncRead + Send + Unpin + 'static, impl AsyncWrite + Send + Unpin + 'static),
+) -> (ReadHalf, WriteHalf) {
+    (Box::new(read), Box::new(write))
+}

@@ -1,0 +1,139 @@
+//! The configured user, and the source of the password.
+
+use std::fmt;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+use super::credentials::Provider;
+use super::{lock, small_file};
+
+/// The longest password in a file, in bytes. Tokens have a few thousand.
+const MAX_PASSWORD: usize = 64 << 10;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Login {
+    pub(crate) username: Option<String>,
+    pub(crate) password: Option<Password>,
+}
+
+impl Login {
+    pub(crate) fn new(username: impl Into<String>, password: impl Into<String>) -> Self {
+        Self { username: Some(username.into()), password: Some(Password::Text(password.into())) }
+    }
+
+    pub(crate) fn is_set(&self) -> bool {
+        self.username.is_some() || self.password.is_some()
+    }
+
+    /// Whether there are both a user and a password. A provider can supply both.
+    pub(crate) fn is_complete(&self) -> bool {
+        matches!((&self.username, &self.password), (Some(_), Some(_)) | (_, Some(Password::Provider(_))))
+    }
+
+    /// The password, if it never changes.
+    pub(crate) fn fixed_password(&self) -> Option<&str> {
+        match &self.password {
+            Some(Password::Text(text)) => Some(text),
+            _ => None,
+        }
+    }
+}
+
+/// The source of a password. `Debug` does not show the password.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Password {
+    Text(String),
+    File(PasswordFile),
+    Provider(Provider),
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text(_) => f.write_str("secret"),
+            Self::File(file) => f.debug_tuple("File").field(&file.path).finish(),
+            Self::Provider(_) => f.write_str("Provider"),
+        }
+    }
+}
+
+/// A file with one line, which may be replaced at any time.
+#[derive(Clone)]
+pub(crate) struct PasswordFile {
+    pub(crate) path: PathBuf,
+    /// The last valid content. All nodes share it, because a pipe can be read only once.
+    last: Arc<Mutex<Option<String>>>,
+}
+
+/// A password file cannot be used at the moment.
+pub(crate) struct UnusableFile {
+    /// Repeats nothing of the content.
+    pub(crate) reason: String,
+    pub(crate) last_password: Option<String>,
+}
+
+impl PasswordFile {
+    pub(crate) fn new(path: impl Into<PathBuf>) -> Self {
+        Self { path: small_file::absolute(&path.into()), last: Arc::default() }
+    }
+
+    /// Reads the password. Blocks the thread meanwhile.
+    pub(crate) fn read(&self) -> Result<String, UnusableFile> {
+        let mut last = lock(&self.last);
+        if let Some(password) = last.as_ref().filter(|_| small_file::is_stream(&self.path)) {
+            return Ok(password.clone());
+        }
+        let reason = match small_file::read_text(&self.path).as_deref().map(only_line) {
+            Ok(Some(password)) => return Ok(last.insert(password.to_owned()).clone()),
+            Ok(None) => "expected one line with the password".to_owned(),
+            // The error would show a byte of the password.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => "expected text in UTF-8".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(UnusableFile { reason, last_password: last.clone() })
+    }
+}
+
+impl PartialEq for PasswordFile {
+    fn eq(&self, other: &Self) -> bool {
+        self.path == other.path
+    }
+}
+
+impl Eq for PasswordFile {}
+
+/// The first line, if only blank lines follow. Its spaces stay, since a password may have them.
+fn only_line(text: &str) -> Option<&str> {
+    let mut lines = text.lines();
+    let first = lines.next().filter(|line| (1..=MAX_PASSWORD).contains(&line.len()))?;
+    lines.all(|line| line.trim().is_empty()).then_some(first)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(content: &[u8]) -> Result<String, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, content).unwrap();
+        PasswordFile::new(file.path()).read().map_err(|unusable| unusable.reason)
+    }
+
+    #[test]
+    fn reads_a_password_as_editors_save_it() {
+        for content in [&b"pw"[..], b"pw\n", b"pw\r\n\r\n", b"\xEF\xBB\xBFpw\n \n", b"\xFF\xFEp\0w\0\n\0"] {
+            assert_eq!(read(content).as_deref(), Ok("pw"), "{content:?}");
+        }
+        assert_eq!(read(b" p w \n").as_deref(), Ok(" p w "));
+    }
+
+    #[test]
+    fn refuses_other_content_without_showing_it() {
+        for content in [&b""[..], b"\n", b"hunter2\nhunter2\n", b"hunter2\xFC"] {
+            let problem = read(content).unwrap_err();
+            assert!(problem.contains("expected"), "{problem}");
+            assert!(!problem.contains("hunter2") && !problem.contains("0xFC"), "{problem}");
+        }
+    }
+}

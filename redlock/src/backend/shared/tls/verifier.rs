@@ -1,0 +1,99 @@
+//! Verifies the certificates of servers.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
+
+use crate::backend::shared::lock;
+
+/// Host names that a server's certificate may have if only its IP address is known.
+#[derive(Debug)]
+pub(crate) struct Aliases {
+    /// Each of these names is accepted for all servers.
+    configured: Vec<String>,
+    /// The names of single servers, as another server reported them.
+    reported: Mutex<Vec<(IpAddr, String)>>,
+}
+
+impl Aliases {
+    pub(super) fn new(configured: Vec<String>) -> Self {
+        Self { configured, reported: Mutex::default() }
+    }
+
+    pub(crate) fn set_reported(&self, names: Vec<(IpAddr, String)>) {
+        *lock(&self.reported) = names;
+    }
+
+    fn of_server(&self, ip: IpAddr) -> Vec<ServerName<'static>> {
+        let reported = lock(&self.reported);
+        let names = reported.iter().filter(|(known, _)| *known == ip).map(|(_, name)| name);
+        names.chain(&self.configured).filter_map(|name| ServerName::try_from(name.clone()).ok()).collect()
+    }
+}
+
+/// Verifies as usual, and also accepts pinned certificates and aliases.
+#[derive(Debug)]
+pub(super) struct Verifier {
+    pub(super) inner: Arc<WebPkiServerVerifier>,
+    /// The certificates of the CA file. A server that has the key of one needs no issuer and no name.
+    pub(super) pinned: Vec<CertificateDer<'static>>,
+    pub(super) aliases: Arc<Aliases>,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let verify = |name: &ServerName<'_>| {
+            self.inner.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
+        };
+        let verified = verify(server_name);
+        let Err(Error::InvalidCertificate(error)) = &verified else { return verified };
+        use CertificateError as E;
+        match (error, server_name) {
+            // webpki checks the dates first, so they also hold for a pinned certificate.
+            (E::Expired | E::ExpiredContext { .. } | E::NotValidYet | E::NotValidYetContext { .. }, _) => {
+                verified
+            }
+            _ if self.pinned.iter().any(|pinned| pinned[..] == end_entity[..]) => {
+                Ok(ServerCertVerified::assertion())
+            }
+            (E::NotValidForName | E::NotValidForNameContext { .. }, ServerName::IpAddress(ip)) => {
+                let names = self.aliases.of_server((*ip).into());
+                names.iter().find_map(|name| verify(name).ok()).map_or(verified, Ok)
+            }
+            _ => verified,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.inner.verify_tls12_signature(message, cert, dss)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.inner.verify_tls13_signature(message, cert, dss)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.inner.supported_verify_schemes()
+    }
+}

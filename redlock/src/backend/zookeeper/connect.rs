@@ -1,0 +1,126 @@
+//! Connects the client library to an ensemble, and detects that the members' names have moved to another one.
+
+use std::net::SocketAddr;
+
+use futures::future::{FutureExt as _, join_all, select_all};
+use zookeeper_client::{Client, Error};
+
+use super::session::found;
+use super::shared::Shared;
+use crate::backend::shared::credentials::Credentials;
+use crate::backend::shared::dial::Dialer;
+use crate::backend::shared::endpoint::Endpoint;
+use crate::backend::shared::failure::Failure;
+use crate::backend::shared::task::within;
+use crate::node::NodeErrorKind;
+
+/// The addresses of each member. A member whose name does not resolve has none.
+pub(super) type Addresses = Vec<Vec<SocketAddr>>;
+
+pub(super) async fn resolve(shared: &Shared) -> Addresses {
+    let lookups = join_all(shared.config.members.iter().map(|member| shared.dialer.resolve(member))).await;
+    lookups.into_iter().map(Result::unwrap_or_default).collect()
+}
+
+pub(super) async fn credentials(shared: &Shared) -> Result<Option<Credentials>, Failure> {
+    shared.dialer.credentials(&shared.config.access.login, &shared.address).await
+}
+
+pub(super) async fn connect(
+    shared: &Shared,
+    addresses: &Addresses,
+    credentials: Option<&Credentials>,
+) -> Result<Client, Failure> {
+    let timeout = shared.config.access.connect_timeout;
+    let mut connector = Client::connector()
+        .with_session_timeout(shared.config.requested())
+        .with_connection_timeout(timeout)
+        .with_fail_eagerly();
+    if let Some(credentials) = credentials {
+        let digest = format!("{}:{}", credentials.user(), credentials.password);
+        connector = connector.with_auth("digest", digest.as_bytes());
+    }
+    #[cfg(feature = "_tls")]
+    if let Some(options) = shared.certificates.refresh(&shared.dialer).await? {
+        connector = connector.with_tls(options);
+    }
+    let targets = targets(shared, addresses);
+    // Each target is tried once, with one timeout to connect and one to reply.
+    let steps = u32::try_from(targets.len() * 2 + 1).unwrap_or(u32::MAX);
+    let cluster = targets.join(",");
+    let connected = within(&*shared.env, timeout.saturating_mul(steps), connector.connect(&cluster)).await;
+    match connected.unwrap_or(Err(Error::Timeout)) {
+        Ok(client) => Ok(client),
+        Err(error @ (Error::NoHosts | Error::Timeout | Error::ConnectionLoss | Error::Custom(_))) => {
+            Err(diagnose(shared, error).await)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The client library resolves a name at each attempt, but never gets past an address that drops packets. So
+/// several addresses of a name are also listed one by one, unless TLS needs the name.
+fn targets(shared: &Shared, addresses: &Addresses) -> Vec<String> {
+    let members = shared.config.members.iter();
+    if shared.config.access.tls.is_some() {
+        return members.map(|member| format!("tcp+tls://{member}")).collect();
+    }
+    let several = addresses.iter().filter(|addresses| addresses.len() > 1).flatten();
+    let targets = members.map(Endpoint::to_string).chain(several.map(SocketAddr::to_string));
+    targets.map(|target| format!("tcp://{target}")).collect()
+}
+
+/// Finds out why no member could be reached, since the client library does not report it.
+async fn diagnose(shared: &Shared, error: Error) -> Failure {
+    let no_session = match shared.config.access.tls {
+        Some(_) => "TLS works, but no session was granted; has the ensemble a leader?",
+        None => {
+            "it takes connections but grants no session; has the ensemble a leader, and is it ZooKeeper \
+             without TLS?"
+        }
+    };
+    let attempts = shared.config.members.iter().map(|member| async move {
+        let failure = reach(&shared.dialer, member).await.err();
+        failure
+            .unwrap_or_else(|| Failure::new(NodeErrorKind::NotReady, no_session))
+            .about(&member.to_string())
+    });
+    let failures = join_all(attempts).await;
+    let kinds = [NodeErrorKind::Tls, NodeErrorKind::NotReady];
+    let kind = kinds.into_iter().find(|&kind| failures.iter().any(|failure| failure.kind == kind));
+    let reasons: Vec<_> = failures.into_iter().map(|failure| failure.detail).collect();
+    let Failure { kind: otherwise, detail, .. } = Failure::from(error);
+    Failure::new(kind.unwrap_or(otherwise), format!("{detail} ({})", reasons.join("; ")))
+}
+
+/// Opens a connection and closes it. A ZooKeeper without TLS ends a handshake by closing the connection, so
+/// every error of the handshake counts as one of TLS.
+async fn reach(dialer: &Dialer, member: &Endpoint) -> Result<(), Failure> {
+    let (_stream, _) = dialer.open_tcp(dialer.resolve(member).await?).await?;
+    #[cfg(feature = "_tls")]
+    if let Some(tls) = dialer.current_tls().await {
+        let handshake = crate::backend::shared::tls::handshake(tls.config.clone(), &member.host, _stream);
+        let refused = |failure| Failure { kind: NodeErrorKind::Tls, ..failure };
+        dialer.step("the TLS handshake", async { handshake.await.map_err(refused) }).await?;
+    }
+    Ok(())
+}
+
+/// Completes when a member has new addresses, and a new client would not reach the current ensemble.
+pub(super) async fn until_moved(shared: &Shared, addresses: Addresses) -> Failure {
+    let members = shared.config.members.iter().zip(addresses);
+    let moves = members.map(|(member, known)| {
+        shared.dialer.until_moved(member, known, |_| is_same_ensemble(shared)).boxed()
+    });
+    select_all(moves).await.0
+}
+
+async fn is_same_ensemble(shared: &Shared) -> Result<bool, Failure> {
+    let client = connect(shared, &resolve(shared).await, credentials(shared).await?.as_ref()).await?;
+    // The session's own marker is the proof. A copy of the ensemble's data would have its id too.
+    let Some(marker) = shared.state.now().session().map(|session| shared.tree.session(&session.id)) else {
+        return Ok(false);
+    };
+    client.sync(&marker).await?;
+    Ok(found(client.get_data(&marker).await)?.is_some())
+}

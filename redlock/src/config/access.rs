@@ -1,0 +1,55 @@
+//! Reads the keys that all kinds of servers have: passwords and the connect timeout.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::document::{Entry, Table};
+use super::{ConfigError, ConfigErrorKind};
+use crate::api::builder::NodeConfig;
+use crate::backend::shared::login::{Password, PasswordFile};
+
+/// The table's password with its entry. If it has none and `is_wanted`, that of the
+/// [`Reader`](super::Reader).
+pub(super) fn password<'t>(
+    table: &'t Table<'_>,
+    is_wanted: bool,
+    folder: &Path,
+) -> Result<Option<(Option<Entry<'t>>, Password)>, ConfigError> {
+    Ok(match text_or_file(table, "password", folder)? {
+        Some((entry, password)) => Some((Some(entry), password)),
+        None => table.other_password().filter(|_| is_wanted).map(|password| (None, password.clone())),
+    })
+}
+
+/// Reads the password under `key`, or the file under `keyFile`. Relative paths start in `folder`.
+pub(super) fn text_or_file<'t>(
+    table: &'t Table<'_>,
+    key: &str,
+    folder: &Path,
+) -> Result<Option<(Entry<'t>, Password)>, ConfigError> {
+    match (table.filled(key)?, table.filled(&format!("{key}File"))?) {
+        (None, None) => Ok(None),
+        (Some((entry, text)), None) => Ok(Some((entry, Password::Text(text.to_owned())))),
+        (None, Some((entry, name))) => {
+            let file = PasswordFile::new(folder.join(name));
+            // The error omits the path, which may be a password under the wrong key.
+            let problem =
+                |reason| entry.error(ConfigErrorKind::File, format!("cannot use the file: {reason}"));
+            file.read().map_err(|unusable| problem(unusable.reason))?;
+            Ok(Some((entry, Password::File(file))))
+        }
+        (Some(_), Some((entry, _))) => Err(entry
+            .error(ConfigErrorKind::InvalidValue, format!("{key} is set too; expected only one of them"))),
+    }
+}
+
+/// Applies `connectTimeout` to all servers.
+pub(super) fn apply_connect_timeout(table: &Table<'_>, nodes: &mut [NodeConfig]) -> Result<(), ConfigError> {
+    let Some(entry) = table.get("connectTimeout") else { return Ok(()) };
+    let timeout = entry.duration()?;
+    if !(Duration::from_millis(10)..=Duration::from_secs(3_600)).contains(&timeout) {
+        return Err(entry.invalid("expected 10 ms to 1 h, such as \"5s\""));
+    }
+    nodes.iter_mut().filter_map(NodeConfig::access_mut).for_each(|access| access.connect_timeout = timeout);
+    Ok(())
+}

@@ -1,0 +1,71 @@
+//! Connecting to every kind of server: host names, slow networks, and secrets that change.
+
+mod builder;
+mod moves;
+mod resolver;
+mod rotation;
+mod slow;
+mod tokens;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::executor::block_on;
+use redlock::node::{Node, NodeError};
+use redlock::testing::servers::RedisServer;
+use redlock::{LockGuard, Locks, LocksBuilder};
+use redlock_testkit::support::eventually;
+
+/// A client of one node, with timeouts that suit a busy machine.
+fn client(url: &str) -> LocksBuilder {
+    without_nodes().nodes([url])
+}
+
+fn without_nodes() -> LocksBuilder {
+    let timeout = Duration::from_secs(5);
+    Locks::builder()
+        .restart_guard(false)
+        .ttl(Duration::from_secs(30))
+        .node_timeout(timeout)
+        .connect_timeout(timeout)
+}
+
+fn hold(builder: LocksBuilder) -> LockGuard {
+    let locks = block_on(builder.build()).unwrap();
+    block_on(locks.lock("job").wait_at_most(Duration::from_secs(30)).acquire()).unwrap()
+}
+
+/// The builder's first node, after one attempt to connect.
+fn node(builder: &LocksBuilder) -> Arc<dyn Node> {
+    block_on(builder.look()).unwrap().remove(0)
+}
+
+fn probe(node: &Arc<dyn Node>) -> Result<Option<String>, NodeError> {
+    block_on(Arc::clone(node).probe()).map(|identity| identity.instance)
+}
+
+#[track_caller]
+fn assert_renews(guard: &LockGuard) {
+    eventually("the lock is renewed", || block_on(guard.extend()).is_ok());
+}
+
+fn set_password(server: &RedisServer, password: &str) {
+    server.command(&["ACL", "SETUSER", "locker", "resetpass", &format!(">{password}")]).unwrap();
+}
+
+fn cut_connections(server: &RedisServer) {
+    server.command(&["CLIENT", "KILL", "USER", "locker"]).unwrap();
+}
+
+/// The ids of a user's connections, sorted.
+fn connections(server: &RedisServer, user: &str) -> Vec<String> {
+    let list = server.command(&["CLIENT", "LIST"]).unwrap();
+    let lines = list.text().unwrap().lines().filter(|line| line.contains(&format!(" user={user} ")));
+    let mut ids: Vec<_> = lines.map(|line| line.split(' ').next().unwrap().to_owned()).collect();
+    ids.sort();
+    ids
+}
+
+fn tls_address(server: &RedisServer) -> String {
+    server.tls_url().unwrap().rsplit_once('@').unwrap().1.to_owned()
+}

@@ -1,0 +1,102 @@
+//! The real environment with a fake resolver, which gives every name the addresses that the test has set.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use redlock::Instant;
+use redlock::env::{Env, RandomError};
+use redlock::testing::real_env;
+use redlock_testkit::support::eventually;
+
+#[derive(Debug)]
+pub(super) struct Resolver {
+    real: Arc<dyn Env>,
+    delay: Duration,
+    addresses: Mutex<Vec<SocketAddr>>,
+    lookups: AtomicUsize,
+}
+
+impl Resolver {
+    pub(super) fn new(addresses: &[&str]) -> Arc<Self> {
+        Self::slow(Duration::ZERO, addresses)
+    }
+
+    pub(super) fn slow(delay: Duration, addresses: &[&str]) -> Arc<Self> {
+        let resolver =
+            Self { real: real_env().unwrap(), delay, addresses: Mutex::default(), lookups: 0.into() };
+        resolver.set(addresses);
+        Arc::new(resolver)
+    }
+
+    /// Without addresses the lookups fail.
+    pub(super) fn set(&self, addresses: &[&str]) {
+        *self.addresses.lock().unwrap() = addresses.iter().map(|address| address.parse().unwrap()).collect();
+    }
+
+    /// Sets the addresses, and waits until the client has acted on them.
+    pub(super) fn set_and_wait(&self, addresses: &[&str]) {
+        self.set(addresses);
+        let before = self.lookups.load(Ordering::SeqCst);
+        eventually("the name is resolved again", || self.lookups.load(Ordering::SeqCst) >= before + 4);
+    }
+}
+
+impl Env for Resolver {
+    fn now(&self) -> Instant {
+        self.real.now()
+    }
+
+    fn wall_micros(&self) -> u64 {
+        self.real.wall_micros()
+    }
+
+    fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
+        self.real.sleep_until(at)
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) -> Result<(), RandomError> {
+        self.real.fill_random(bytes)
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.real.spawn(task);
+    }
+
+    fn resolve(&self, _: &str, _: u16) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
+        self.lookups.fetch_add(1, Ordering::SeqCst);
+        let addresses = self.addresses.lock().unwrap().clone();
+        let delay = self.sleep_until(self.now().saturating_add(self.delay));
+        Box::pin(async move {
+            delay.await;
+            if addresses.is_empty() { Err(io::Error::other("no such name")) } else { Ok(addresses) }
+        })
+    }
+}
+
+/// An address that drops connection requests, because its listener's backlog is full.
+pub(super) struct BlackHole {
+    pub(super) address: String,
+    _sockets: (TcpListener, Vec<TcpStream>),
+}
+
+impl BlackHole {
+    pub(super) fn new() -> Self {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+        let _context = runtime.enter();
+        let listener = closed_port().listen(1).unwrap().into_std().unwrap();
+        let address = listener.local_addr().unwrap();
+        let connect = || TcpStream::connect_timeout(&address, Duration::from_millis(200)).ok();
+        Self { address: address.to_string(), _sockets: (listener, std::iter::from_fn(connect).collect()) }
+    }
+}
+
+/// Reserves a port that refuses connections.
+pub(super) fn closed_port() -> tokio::net::TcpSocket {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    socket
+}
