@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock::{FencingToken, Held, Instant, LeadershipState, LockState, LostReason, Term};
+use redlock::{ExtendError, FencingToken, Held, Instant, LeadershipState, LockState, LostReason, Term};
 
 /// A lock or a leadership. It is renewed until its owner releases it.
 pub(crate) trait Lease {
@@ -15,6 +15,9 @@ pub(crate) trait Lease {
 
     /// Why it was lost, if it was.
     fn loss(&self) -> Option<LostReason>;
+
+    /// The error of the latest renewal, if it failed.
+    fn renewal_error(&self) -> Option<ExtendError>;
 
     /// Completes when it is lost.
     async fn lost(&self) -> Option<LostReason>;
@@ -41,6 +44,10 @@ impl Lease for Held {
             LockState::Lost(reason) => Some(reason),
             _ => None,
         }
+    }
+
+    fn renewal_error(&self) -> Option<ExtendError> {
+        self.renewal_error()
     }
 
     async fn lost(&self) -> Option<LostReason> {
@@ -70,6 +77,10 @@ impl Lease for Term {
             LeadershipState::Lost(reason) => Some(reason),
             _ => None,
         }
+    }
+
+    fn renewal_error(&self) -> Option<ExtendError> {
+        self.renewal_error()
     }
 
     async fn lost(&self) -> Option<LostReason> {

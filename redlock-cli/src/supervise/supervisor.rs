@@ -224,6 +224,13 @@ impl<L: Lease> Supervisor<'_, L> {
     fn terminate_command(&mut self) {
         self.terminate_within(EndReason::LockLost(None), self.margins.grace);
         self.keeper.warn("the lock could not be renewed; the command is ended before it is lost");
+        self.report_renewal_error();
+    }
+
+    fn report_renewal_error(&mut self) {
+        if let Some(error) = self.lease.renewal_error() {
+            self.keeper.warn(error.to_string());
+        }
     }
 
     /// Ends the command because somebody has revoked the lock. Others get it only when its validity has ended.
@@ -264,6 +271,7 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// Kills everything. Repeated until nothing is left, since processes may start others meanwhile.
     fn kill_all(&mut self, reason: EndReason) {
+        let is_new_loss = self.reason == EndReason::Normal && matches!(reason, EndReason::LockLost(_));
         self.set_reason(reason);
         self.signal_group(Signal::KILL);
         let Delivery { signalled, refused } = descendants::signal_all(Signal::KILL, None);
@@ -272,6 +280,9 @@ impl<L: Lease> Supervisor<'_, L> {
             if let EndReason::LockLost(Some(reason)) = reason {
                 self.keeper.warn(format!("the lock was lost: {reason}; the command was killed"));
             }
+        }
+        if is_new_loss {
+            self.report_renewal_error();
         }
         if !refused.is_empty() && self.unkillable.is_empty() {
             // The front could not kill them either, and would believe that the keeper is dead.

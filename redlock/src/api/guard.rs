@@ -124,6 +124,12 @@ impl Held {
         select(pin!(self.hold.lost()), pin!(second.lost())).await.factor_first().0
     }
 
+    /// The error of the latest renewal if it failed, with the reply of each node. It explains
+    /// [`LockState::Suspect`] and [`LostReason::Expired`], for example by a refused password.
+    pub fn renewal_error(&self) -> Option<ExtendError> {
+        self.hold.renewal_error().or_else(|| self.second.as_ref()?.renewal_error())
+    }
+
     /// Completes when less than `margin` of the validity is left, because renewals are failing, or when the
     /// lock is lost or released. It is the time to stop working.
     ///

@@ -20,6 +20,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use crate::engine::driver::Driver;
+use crate::engine::report::NodeReport;
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
 use crate::protocol::session::{End, RoundId};
 use crate::protocol::{LockSession, LostReason};
@@ -67,8 +68,8 @@ struct Inner {
     /// Votes up to this round are forgotten: what a client does without that safeguard.
     forgotten: Option<RoundId>,
     holder: CurrentHolder,
-    /// The last extension has failed.
-    is_failing: bool,
+    /// The replies to the last extension, if it has failed.
+    failed_renewal: Option<Vec<NodeReport>>,
 }
 
 impl Lease {
@@ -98,7 +99,7 @@ impl Lease {
                 subscribers: Vec::new(),
                 forgotten: None,
                 holder: CurrentHolder::new(options, info, started),
-                is_failing: false,
+                failed_renewal: None,
             }),
             changed: Notify::new(),
         };
@@ -149,7 +150,7 @@ impl Lease {
             Some(End::Lost(reason)) => LockState::Lost(reason),
             Some(End::Released) => LockState::Released,
             None if self.now() >= valid_until => LockState::Lost(inner.holder.expiry_reason(self.now())),
-            None if inner.is_failing => LockState::Suspect { until: valid_until },
+            None if inner.failed_renewal.is_some() => LockState::Suspect { until: valid_until },
             None => LockState::Held,
         }
     }

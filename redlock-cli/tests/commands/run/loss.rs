@@ -9,7 +9,7 @@ use rustix::process::Signal;
 
 use super::signals::assert_none_runs;
 use crate::processes::{is_alive, send, start};
-use crate::support::{Sandbox, fleet, on, redlock};
+use crate::support::{Sandbox, fleet, on, redlock, until};
 
 /// Gives the lock `a` to another owner.
 fn steal(fleet: &RedisFleet) {
@@ -27,6 +27,43 @@ fn when_renewal_fails_the_command_is_told_to_end_and_the_exit_code_is_75_whateve
     fleet.iter().for_each(RedisServer::kill);
     assert_eq!(command.line(), "told");
     command.finish().exits(75).reports("could not be renewed");
+}
+
+#[test]
+fn a_loss_names_the_refused_password() {
+    let fleet = fleet(1);
+    let mut command = start(on(&fleet, &["run", "--ttl", "5", "a", "-c", "echo ready; exec sleep 100"]));
+    assert_eq!(command.line(), "ready");
+    fleet.server(0).command(&["ACL", "SETUSER", "locker", "resetpass", ">another"]).unwrap();
+    fleet.server(0).command(&["CLIENT", "KILL", "USER", "locker"]).unwrap();
+    command.finish().exits(75).reports("WRONGPASS");
+}
+
+#[test]
+fn a_rotated_password_file_causes_no_loss() {
+    let fleet = fleet(1);
+    let server = fleet.server(0);
+    let sandbox = Sandbox::new();
+    let rotate = |password: &str| {
+        let file = sandbox.write("password", &format!("\u{feff}{password}\r\n\r\n"));
+        server.command(&["ACL", "SETUSER", "locker", "resetpass", &format!(">{password}")]).unwrap();
+        server.command(&["CLIENT", "KILL", "USER", "locker"]).unwrap();
+        file
+    };
+    let mut run =
+        redlock(["run", "--nodes", &format!("redis://locker@{}", server.address()), "--password-file"]);
+    run.arg(rotate("first")).args(["a", "sh", "-c", "echo ready; until [ -e $0 ]; do sleep 0.1; done"]);
+    run.arg(sandbox.path("done"));
+    let mut command = start(run);
+    assert_eq!(command.line(), "ready");
+    rotate("second");
+    let mut previous = i64::MAX;
+    until("the lock is renewed", || {
+        let ttl = server.command(&["PTTL", "redlock:a"]).unwrap().integer().unwrap();
+        ttl > std::mem::replace(&mut previous, ttl)
+    });
+    sandbox.write("done", "");
+    command.finish().exits(0);
 }
 
 #[test]

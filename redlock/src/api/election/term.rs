@@ -172,6 +172,11 @@ impl Term {
         self.held.lost().await
     }
 
+    /// As [`Held::renewal_error`].
+    pub fn renewal_error(&self) -> Option<ExtendError> {
+        self.held.renewal_error()
+    }
+
     /// Completes when less than `margin` of the validity is left, or when the leadership has ended. A later
     /// renewal can still succeed and end the risk. Cancel safe and level-triggered.
     pub async fn at_risk(&self, margin: Duration) {

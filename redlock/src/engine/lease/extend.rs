@@ -108,7 +108,7 @@ impl Lease {
     }
 
     fn prolonged(&self) {
-        let has_healed = std::mem::take(&mut self.inner().is_failing);
+        let has_healed = self.inner().failed_renewal.take().is_some();
         if has_healed {
             events::lock_healthy(&self.name);
         }
@@ -117,8 +117,8 @@ impl Lease {
 
     fn failed(&self, nodes: &[NodeReport]) {
         let mut inner = self.inner();
-        let is_first = !inner.is_failing && inner.session.end().is_none();
-        inner.is_failing = true;
+        let is_first = inner.failed_renewal.is_none() && inner.session.end().is_none();
+        inner.failed_renewal = Some(nodes.to_vec());
         let remaining = inner.session.valid_until().saturating_since(self.now());
         drop(inner);
         if is_first {

@@ -60,6 +60,14 @@ impl Hold {
         lease.state_of(&inner)
     }
 
+    pub(crate) fn renewal_error(&self) -> Option<ExtendError> {
+        if matches!(self.state(), LockState::Released | LockState::Lost(LostReason::Forked)) {
+            return None;
+        }
+        let nodes = self.lease.inner().failed_renewal.clone()?;
+        Some(ExtendError::Failed { name: self.lease.name.clone(), nodes })
+    }
+
     /// Runs one round of extend.
     pub(crate) async fn extend(&self) -> Result<Instant, ExtendError> {
         self.state().held()?;
