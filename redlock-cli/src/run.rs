@@ -20,7 +20,8 @@ use crate::telemetry::TelemetryArgs;
 /// Run a command while holding a lock
 ///
 /// Waits for the lock, runs the command, and releases the lock. The command finds the lock's name in REDLOCK_NAME, and its fencing token in
-/// REDLOCK_FENCING_TOKEN. Pass the token to the data that the lock protects, and let it refuse smaller tokens.
+/// REDLOCK_FENCING_TOKEN. Send the token with every read and write of the protected data. The data store must
+/// record it each time, and refuse smaller tokens.
 ///
 /// If the lock cannot be renewed, the command gets SIGTERM, and SIGKILL after --grace. Both happen before another client can get the lock.
 /// Processes that the command has started are ended too.
