@@ -1,11 +1,9 @@
 //! Acquire and release on nodes that are as far away as another machine of the same data centre.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
-use std::thread;
 use std::time::Duration;
 
 use redlock::testing::servers::RedisFleet;
+use redlock_testkit::network::Network;
 
 use super::Result;
 use super::contender::{FRED, OURS, RSLOCK, entry};
@@ -13,16 +11,21 @@ use super::figures::{Metric, extent};
 use super::section::Section;
 use super::yardstick::{self, Effort};
 
-/// What every message takes, each way. Timers of tokio are too coarse for it, and so are the delays of [`redlock_testkit::network`].
+/// The delay of every message, in each direction.
 const WAY: Duration = Duration::from_micros(500);
 
 pub fn run(effort: &Effort) -> Result<Section> {
     let fleet = RedisFleet::start(5)?;
-    let urls = fleet.iter().zip(fleet.admin_urls()).map(|(server, url)| {
-        let address = server.address();
-        Ok(url.replace(&address, &far(address.clone())?))
-    });
-    let urls = urls.collect::<io::Result<Vec<_>>>()?;
+    let mut urls = Vec::new();
+    // A network for each node, since so short a delay blocks its thread.
+    let mut networks = Vec::new();
+    for server in &fleet {
+        let network = Network::start(&[server.address()], 1)?;
+        let way = network.way(0, 0);
+        way.delay(Some(WAY..WAY), 0);
+        urls.push(server.admin_url().replace(&server.address(), &way.reached_at()));
+        networks.push(network);
+    }
     let entries = [OURS, FRED, RSLOCK].map(entry).into();
     let all = yardstick::measure("distance", entries, &urls, &[1], effort)?;
     let section = Section::new("Nodes on other machines").text(format!(
@@ -36,39 +39,4 @@ pub fn run(effort: &Effort) -> Result<Section> {
         "nodes 0.5 ms away: acquire takes at most 50 us more than a bare `SET NX`",
         format!("{:+.0} us", acquire(OURS) - acquire(FRED)),
     ))
-}
-
-/// The address of a proxy to this server. It runs until the process ends.
-fn far(server: String) -> io::Result<String> {
-    let listener = TcpListener::bind("127.0.0.1:0")?;
-    let address = listener.local_addr()?.to_string();
-    thread::spawn(move || {
-        for client in listener.incoming() {
-            // A client whose connection fails tells so itself.
-            let _ = client.and_then(|client| connect(client, &server));
-        }
-    });
-    Ok(address)
-}
-
-fn connect(client: TcpStream, server: &str) -> io::Result<()> {
-    let server = TcpStream::connect(server)?;
-    for (from, to) in [(client.try_clone()?, server.try_clone()?), (server, client)] {
-        to.set_nodelay(true)?;
-        thread::spawn(move || pass(from, to));
-    }
-    Ok(())
-}
-
-/// Passes everything on, late. One task has one message under way at a time, so none waits for the one before.
-fn pass(mut from: TcpStream, mut to: TcpStream) {
-    let mut bytes = [0; 16_384];
-    while let Ok(count @ 1..) = from.read(&mut bytes) {
-        thread::sleep(WAY);
-        if to.write_all(&bytes[..count]).is_err() {
-            break;
-        }
-    }
-    // It may have ended already.
-    let _ = to.shutdown(std::net::Shutdown::Write);
 }

@@ -1,5 +1,5 @@
 //! The ways between clients and nodes: a TCP proxy each, which can be cut, slowed down, reset, led elsewhere, or made to
-//! lose a reply.
+//! lose or falsify a reply.
 //!
 //! What cuts a stream into messages is the [`Protocol`]. RESP (2 and 3) is understood, so that exactly one reply can be lost. Of
 //! other protocols, and of what is no RESP after all (TLS, for one), whatever is read at a time is a message, and the loss of a reply is
@@ -16,9 +16,11 @@ mod connection;
 mod held;
 mod leg;
 mod scanner;
+mod tamper;
 mod way;
 
 pub use scanner::Protocol;
+pub use tamper::{Deed, Request, Rewrite};
 pub use way::{Direction, Way};
 
 use std::fmt;

@@ -14,12 +14,16 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::held::{Inlet, Mark, Part, queue};
-use super::leg::{Leg, read};
+use super::leg::{Leg, Reader};
 use super::scanner::Scanner;
+use super::tamper::Deed;
 use super::way::{Conditions, Way};
 
 /// For how long a connection whose reply was lost is silent before it is reset.
 const SILENCE: Duration = Duration::from_secs(1);
+
+/// The resolution of tokio's timers.
+const TICK: Duration = Duration::from_millis(1);
 
 /// Takes connections for as long as the network runs.
 pub(super) async fn accept(listener: TcpListener, way: Arc<Way>) {
@@ -42,6 +46,7 @@ enum End {
 }
 
 async fn serve(client: Arc<TcpStream>, way: Arc<Way>) {
+    let _open = way.count_connection();
     let mut conditions = way.watch();
     let resets = conditions.borrow().resets;
     let server = Mutex::new(Weak::new());
@@ -89,9 +94,9 @@ async fn is_stillborn(client: &TcpStream, way: &Way) -> bool {
 /// Never returns: what was read may have to wait.
 async fn read_requests(client: &TcpStream, way: &Way, inlet: &Inlet, is_opaque: &AtomicBool) {
     let mut scanner = Scanner::new(way.protocol());
-    let mut buffer = vec![0; super::leg::BUFFER];
-    while let Ok(count @ 1..) = read(client, &mut buffer).await {
-        let mut bytes = &buffer[..count];
+    let mut reader = Reader::new(client, way.tampering().request_lines);
+    while let Some(chunk) = reader.next().await {
+        let mut bytes = &chunk[..];
         while !bytes.is_empty() {
             let begins = scanner.is_between_messages().then(|| way.count());
             let scanned = scanner.scan(bytes);
@@ -100,8 +105,11 @@ async fn read_requests(client: &TcpStream, way: &Way, inlet: &Inlet, is_opaque: 
             if scanner.is_opaque() {
                 is_opaque.store(true, Ordering::SeqCst);
             }
-            let mark = match scanner.word() {
-                Some(word) if scanned.ends && scanner.is_command() => Mark::EndsCommand(word),
+            let mark = match scanner.words().first() {
+                Some(word) if scanned.ends && scanner.is_command() => {
+                    let deed = way.tampering().behaviour.map_or(Deed::Pass, |choose| choose(scanner.words()));
+                    Mark::EndsCommand(word.clone(), deed)
+                }
                 _ => Mark::Nothing,
             };
             inlet.put(part.to_vec(), begins, mark).await;
@@ -139,8 +147,8 @@ async fn pass_requests(
                         leg.insert(begun)
                     }
                 };
-                if let Mark::EndsCommand(word) = mark {
-                    leg.expect_reply_to(word).await;
+                if let Mark::EndsCommand(word, deed) = mark {
+                    leg.expect_reply_to(word, deed).await;
                 }
                 leg.write(&bytes).await;
             }
@@ -200,6 +208,10 @@ async fn gate(
         // The way itself is there for as long as this is, and so the senders of its conditions.
         if is_cut(&now) {
             let _ = conditions.changed().await;
+        } else if let Some(due) = due
+            && now.delay.is_some_and(|range| range.end < TICK)
+        {
+            std::thread::sleep(due.saturating_duration_since(Instant::now()));
         } else if let Some(due) = due {
             tokio::select! {
                 () = sleep_until(due) => {}

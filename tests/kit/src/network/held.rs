@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
+use super::tamper::Deed;
+
 /// How many bytes of a connection are held in one direction; senders beyond that are held up.
 const BYTES: usize = 256 * 1024;
 
@@ -29,12 +31,12 @@ pub(super) enum Part {
 pub(super) enum Mark {
     Nothing,
     /// A command with this word, in capitals, is complete.
-    EndsCommand(String),
+    EndsCommand(String, Deed),
     /// The reply to a command with this word begins, or bytes that nobody understands.
     BeginsReply(Option<String>),
 }
 
-/// Counts a message as waiting for as long as this lives.
+/// Counts a message or a connection for as long as this lives.
 pub(super) struct Counted(Arc<AtomicUsize>);
 
 impl Counted {

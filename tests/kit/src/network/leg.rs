@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::mem;
 use std::net;
 use std::os::fd::AsFd as _;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,10 +14,11 @@ use tokio::task::JoinHandle;
 
 use super::held::{Inlet, Mark};
 use super::scanner::Scanner;
+use super::tamper::{Deed, Rewrite, rewrite_lines};
 use super::way::Way;
 
 /// How much is read at a time.
-pub(super) const BUFFER: usize = 16 * 1024;
+const BUFFER: usize = 16 * 1024;
 
 /// How many commands may lack their replies; more are held up.
 const UNANSWERED: usize = 10_000;
@@ -36,7 +38,7 @@ pub(super) struct Leg {
 /// The commands that lack their replies.
 #[derive(Default)]
 struct Unanswered {
-    words: Mutex<VecDeque<String>>,
+    words: Mutex<VecDeque<(String, Deed)>>,
     fewer: Notify,
 }
 
@@ -65,10 +67,10 @@ impl Leg {
     }
 
     /// To be called ahead of a command's last bytes.
-    pub(super) async fn expect_reply_to(&self, word: String) {
+    pub(super) async fn expect_reply_to(&self, word: String, deed: Deed) {
         if !SUBSCRIPTIONS.contains(&word.as_str()) {
             self.unanswered.fewer_than(UNANSWERED).await;
-            self.unanswered.words().push_back(word);
+            self.unanswered.words().push_back((word, deed));
         }
     }
 
@@ -92,7 +94,7 @@ impl Drop for Leg {
 }
 
 impl Unanswered {
-    fn words(&self) -> MutexGuard<'_, VecDeque<String>> {
+    fn words(&self) -> MutexGuard<'_, VecDeque<(String, Deed)>> {
         self.words.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -111,10 +113,13 @@ async fn read_replies(
     is_opaque: Arc<AtomicBool>,
 ) {
     let mut scanner = Scanner::new(way.protocol());
-    let mut buffer = vec![0; BUFFER];
+    let mut reader = Reader::new(&server, way.tampering().reply_lines);
     let mut is_reply = false;
-    while let Ok(count @ 1..) = read(&server, &mut buffer).await {
-        let mut bytes = &buffer[..count];
+    let mut deed = Deed::Pass;
+    // A reply that is to be falsified is held back until it is complete.
+    let mut withheld = Vec::new();
+    while let Some(chunk) = reader.next().await {
+        let mut bytes = &chunk[..];
         while !bytes.is_empty() {
             let begins = scanner.is_between_messages().then(|| way.count());
             let scanned = scanner.scan(bytes);
@@ -126,11 +131,28 @@ async fn read_replies(
                 is_reply = asked.is_some() && !scanner.is_push() && !scanner.is_opaque();
                 if scanner.is_opaque() || is_opaque.load(Ordering::SeqCst) {
                     mark = Mark::BeginsReply(None);
-                } else if is_reply {
-                    mark = Mark::BeginsReply(asked);
+                } else if is_reply && let Some((word, chosen)) = asked {
+                    mark = Mark::BeginsReply(Some(word));
+                    deed = chosen;
                 }
             }
-            inlet.put(part.to_vec(), begins, mark).await;
+            if deed == Deed::Pass {
+                inlet.put(part.to_vec(), begins, mark).await;
+            } else {
+                withheld.extend_from_slice(part);
+            }
+            if scanned.ends && deed != Deed::Pass {
+                let drained = async {
+                    while reader.next().await.is_some() {
+                        unanswered.words().clear();
+                        unanswered.fewer.notify_one();
+                    }
+                };
+                let deed = mem::replace(&mut deed, Deed::Pass);
+                if deed.apply(&mem::take(&mut withheld), &way, &inlet, drained).await.is_break() {
+                    return inlet.end();
+                }
+            }
             if scanned.ends && is_reply {
                 unanswered.words().pop_front();
                 unanswered.fewer.notify_one();
@@ -140,8 +162,35 @@ async fn read_replies(
     inlet.end();
 }
 
+/// Reads one direction of a connection.
+pub(super) struct Reader<'a> {
+    from: &'a TcpStream,
+    rewrite: Option<Rewrite>,
+    buffer: Vec<u8>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(from: &'a TcpStream, rewrite: Option<Rewrite>) -> Self {
+        Self { from, rewrite, buffer: vec![0; BUFFER] }
+    }
+
+    /// The next bytes, or `None` at the end. They are whole lines if lines are rewritten.
+    pub(super) async fn next(&mut self) -> Option<Vec<u8>> {
+        let mut bytes = Vec::new();
+        while let Ok(count @ 1..) = read(self.from, &mut self.buffer).await {
+            bytes.extend_from_slice(&self.buffer[..count]);
+            match self.rewrite {
+                None => return Some(bytes),
+                Some(rewrite) if bytes.ends_with(b"\n") => return Some(rewrite_lines(&bytes, rewrite)),
+                Some(_) => {}
+            }
+        }
+        None
+    }
+}
+
 /// Reads what there is; nothing at the end.
-pub(super) async fn read(from: &TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
+async fn read(from: &TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
     loop {
         from.readable().await?;
         match from.try_read(buffer) {

@@ -1,12 +1,15 @@
 //! What cuts a stream into messages: those of RESP, or whatever comes at a time.
 //!
-//! Of a message of RESP it is known where it ends and what it is; nothing of it is kept.
+//! Of a message of RESP it is known where it ends and what it is; only the start of it is kept.
 
 /// As much of a line as says what it announces.
 const LINE: usize = 32;
 
-/// As much of a command's word as is kept.
-const WORD: usize = 32;
+/// The max bytes that are kept of each string in a message.
+const WORD: usize = 64 * 1024;
+
+/// The max strings that are kept of a message.
+const WORDS: usize = 64;
 
 /// What clients and nodes speak, as far as a way understands it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,9 +29,10 @@ pub(super) struct Scanner {
     line: Vec<u8>,
     /// The type of the message: its first byte.
     kind: u8,
+    /// The string that is being read.
     word: Vec<u8>,
-    /// The first text of the message has been seen.
-    has_word: bool,
+    /// The complete strings of the message.
+    words: Vec<String>,
     is_opaque: bool,
 }
 
@@ -59,7 +63,7 @@ impl Scanner {
             line: Vec::new(),
             kind: 0,
             word: Vec::new(),
-            has_word: false,
+            words: Vec::new(),
             is_opaque: matches!(protocol, Protocol::Bytes),
         }
     }
@@ -109,14 +113,14 @@ impl Scanner {
         self.kind == b'*'
     }
 
-    /// The first text of the latest message in capitals, once it has been read: a command's word.
-    pub(super) fn word(&self) -> Option<String> {
-        self.has_word.then(|| String::from_utf8_lossy(&self.word).to_ascii_uppercase())
+    /// The strings of the latest message. The first two name a command, and are in upper case.
+    pub(super) fn words(&self) -> &[String] {
+        &self.words
     }
 
     fn begin(&mut self, first: u8) {
-        (self.missing, self.inside, self.kind, self.has_word) = (1, Inside::Line, first, false);
-        self.word.clear();
+        (self.missing, self.inside, self.kind) = (1, Inside::Line, first);
+        self.words.clear();
         self.is_opaque = !b"+-:$*_#,(!=%~>|".contains(&first);
     }
 
@@ -159,13 +163,17 @@ impl Scanner {
     fn read_text(&mut self, bytes: &[u8], missing: u64, ends_with: u64) -> usize {
         let used = usize::try_from(missing).unwrap_or(usize::MAX).min(bytes.len());
         let left = missing - used as u64;
-        if !self.has_word {
-            let text = usize::try_from(missing.saturating_sub(ends_with)).unwrap_or(usize::MAX);
-            let kept = used.min(text).min(WORD.saturating_sub(self.word.len()));
-            self.word.extend_from_slice(&bytes[..kept]);
-        }
+        let text = usize::try_from(missing.saturating_sub(ends_with)).unwrap_or(usize::MAX);
+        let kept = used.min(text).min(WORD.saturating_sub(self.word.len()));
+        self.word.extend_from_slice(&bytes[..kept]);
         if left == 0 {
-            self.has_word = true;
+            if self.words.len() < 2 {
+                self.word.make_ascii_uppercase();
+            }
+            if self.words.len() < WORDS {
+                self.words.push(String::from_utf8_lossy(&self.word).into_owned());
+            }
+            self.word.clear();
             self.missing = self.missing.saturating_sub(1);
             self.inside = Inside::Line;
         } else {

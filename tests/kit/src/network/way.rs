@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::held::Counted;
 use super::scanner::Protocol;
+use super::tamper::{Deed, Request, Rewrite, Tampering};
 
 /// Which way round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -40,6 +41,9 @@ pub struct Way {
     loss: Mutex<Option<Loss>>,
     lateness: Mutex<StdRng>,
     waiting: Arc<AtomicUsize>,
+    connections: Arc<AtomicUsize>,
+    flooded: AtomicUsize,
+    tampering: Mutex<Tampering>,
 }
 
 /// What the connections of a way watch.
@@ -83,6 +87,9 @@ impl Way {
             loss: Mutex::new(None),
             lateness: Mutex::new(StdRng::seed_from_u64(0)),
             waiting: Arc::default(),
+            connections: Arc::default(),
+            flooded: AtomicUsize::new(0),
+            tampering: Mutex::default(),
         }
     }
 
@@ -109,6 +116,8 @@ impl Way {
 
     /// From now on every message is late by a duration of this range, and their order stays: the same seed draws the same
     /// durations. `None` ends it, also for those that are late already.
+    ///
+    /// A range below a millisecond is finer than tokio's timers, and blocks the network's thread instead.
     pub fn delay(&self, by: Option<Range<Duration>>, seed: u64) {
         *lock(&self.lateness) = StdRng::seed_from_u64(seed);
         self.conditions.send_modify(|now| now.delay = by);
@@ -150,6 +159,40 @@ impl Way {
     /// How many messages, in either direction, were taken from one end and have not been passed on to the other.
     pub fn waiting(&self) -> usize {
         self.waiting.load(Ordering::SeqCst)
+    }
+
+    /// Rewrites the lines of a text protocol on new connections.
+    pub fn rewrite_lines(&self, requests: Rewrite, replies: Rewrite) {
+        let mut tampering = lock(&self.tampering);
+        tampering.request_lines = Some(requests);
+        tampering.reply_lines = Some(replies);
+    }
+
+    /// Chooses the fate of the reply to each later RESP command.
+    pub fn falsify(&self, behaviour: impl Fn(&Request) -> Deed + Send + Sync + 'static) {
+        lock(&self.tampering).behaviour = Some(Arc::new(behaviour));
+    }
+
+    /// The number of open connections.
+    pub fn connections(&self) -> usize {
+        self.connections.load(Ordering::SeqCst)
+    }
+
+    /// The bytes of [`Deed::Endless`] that were sent so far.
+    pub fn flooded(&self) -> usize {
+        self.flooded.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn tampering(&self) -> Tampering {
+        lock(&self.tampering).clone()
+    }
+
+    pub(super) fn count_connection(&self) -> Counted {
+        Counted::new(&self.connections)
+    }
+
+    pub(super) fn count_flood(&self, bytes: usize) {
+        self.flooded.fetch_add(bytes, Ordering::SeqCst);
     }
 
     pub(super) const fn protocol(&self) -> Protocol {

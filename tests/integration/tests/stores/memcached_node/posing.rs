@@ -1,49 +1,20 @@
 //! What other versions and services do otherwise, shown by the installed server behind a relay that changes single lines.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{TcpListener, TcpStream};
-use std::thread;
-
 use redlock::node::{Effect, Incarnation, Mark, MemoryStatus, NodeErrorKind};
+use redlock_testkit::network::{Network, Protocol, Rewrite};
 
 use super::memory::{init, mark, quarantine};
 use super::*;
 
-/// Changes a line, which has no end.
-type Change = fn(&str) -> Option<String>;
-
-/// The port of a relay to this server.
-fn relay(server: &MemcachedServer, request: Change, answer: Change) -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (port, address) = (listener.local_addr().unwrap().port(), server.address());
-    thread::spawn(move || {
-        for client in listener.incoming() {
-            let (Ok(client), Ok(server)) = (client, TcpStream::connect(&address)) else { return };
-            let ways = [(client.try_clone(), server.try_clone(), request), (Ok(server), Ok(client), answer)];
-            for (from, to, change) in ways {
-                thread::spawn(move || pass(from.unwrap(), to.unwrap(), change));
-            }
-        }
-    });
-    port
+/// The port of a proxy to this server. The proxy runs until the process ends.
+fn relay(server: &MemcachedServer, requests: Rewrite, replies: Rewrite) -> u16 {
+    let network = Network::start_for(Protocol::Bytes, &[server.address()], 1).unwrap();
+    let way = Box::leak(Box::new(network)).way(0, 0);
+    way.rewrite_lines(requests, replies);
+    way.reached_at().parse::<std::net::SocketAddr>().unwrap().port()
 }
 
-fn pass(from: TcpStream, mut to: TcpStream, change: Change) {
-    let mut reader = BufReader::new(from);
-    let mut line = Vec::new();
-    while reader.read_until(b'\n', &mut line).is_ok_and(|read| read > 0) {
-        let changed = std::str::from_utf8(&line).ok().and_then(|line| change(line.trim_end()));
-        let bytes = changed.map_or_else(|| line.clone(), |line| format!("{line}\r\n").into_bytes());
-        if to.write_all(&bytes).is_err() {
-            break;
-        }
-        line.clear();
-    }
-    // Either side may have closed it.
-    let _ = to.shutdown(std::net::Shutdown::Both);
-}
-
-const AS_IT_IS: Change = |_| None;
+const AS_IT_IS: Rewrite = |_| None;
 
 fn config(port: u16) -> MemcachedConfig {
     MemcachedConfig::new("127.0.0.1").port(port).connect_timeout(millis(5_000))
@@ -58,9 +29,9 @@ fn says(line: &str, version: &str) -> Option<String> {
 }
 
 /// From this version on `flush_all` may spare what was just read.
-const NEW: Change = |line| says(line, "1.6.38");
+const NEW: Rewrite = |line| says(line, "1.6.38");
 /// Its `flush_all` takes everything: its clients look at the marker alone.
-const OLD: Change = |line| says(line, "1.6.24");
+const OLD: Rewrite = |line| says(line, "1.6.24");
 
 /// Flushes, and leaves the marker as it was.
 fn flush_all_but_the_marker(server: &MemcachedServer) {

@@ -1,0 +1,107 @@
+//! Changes to the content of messages: false replies in RESP, and other lines in a text protocol.
+
+use std::fmt;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::held::{Inlet, Mark};
+use super::way::Way;
+
+/// The fate of the reply to a request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Deed {
+    Pass,
+    Replace(Vec<u8>),
+    /// These bytes come before it: the answer to nobody.
+    Precede(Vec<u8>),
+    /// These bytes come behind it.
+    Append(Vec<u8>),
+    /// So many bytes of it, and the connection is closed.
+    CutAfter(usize),
+    /// So many bytes of it, and then nothing any more.
+    SilentAfter(usize),
+    /// These bytes instead, and the connection is closed.
+    ReplaceAndClose(Vec<u8>),
+    /// It is passed on late; what follows waits behind it.
+    Late(Duration),
+    /// The first bytes, and then the second ones over and over again with this pause, until the client has had enough.
+    Endless(Vec<u8>, Vec<u8>, Duration),
+}
+
+/// A request's words; the first two, which name the command, in upper case.
+pub type Request = [String];
+
+/// Returns the replacement of a line, if there is one. Neither has a line ending.
+pub type Rewrite = fn(&str) -> Option<String>;
+
+type Behaviour = Arc<dyn Fn(&Request) -> Deed + Send + Sync>;
+
+#[derive(Clone, Default)]
+pub(super) struct Tampering {
+    pub(super) behaviour: Option<Behaviour>,
+    pub(super) request_lines: Option<Rewrite>,
+    pub(super) reply_lines: Option<Rewrite>,
+}
+
+impl fmt::Debug for Tampering {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tampering").finish_non_exhaustive()
+    }
+}
+
+impl Deed {
+    /// Sends the client a falsified `reply`, and breaks if the connection is to end.
+    /// `drained` discards the server's output until the server closes the connection.
+    pub(super) async fn apply(
+        self,
+        reply: &[u8],
+        way: &Way,
+        client: &Inlet,
+        drained: impl Future<Output = ()>,
+    ) -> ControlFlow<()> {
+        let send = |bytes: &[u8]| client.put(bytes.to_vec(), Some(way.count()), Mark::Nothing);
+        let first = match &self {
+            Self::Pass => reply,
+            Self::Late(by) => {
+                sleep(*by).await;
+                reply
+            }
+            Self::Replace(bytes) | Self::ReplaceAndClose(bytes) | Self::Endless(bytes, ..) => bytes,
+            Self::Precede(bytes) => &[bytes, reply].concat(),
+            Self::Append(bytes) => &[reply, bytes].concat(),
+            Self::CutAfter(count) | Self::SilentAfter(count) => &reply[..reply.len().min(*count)],
+        };
+        send(first).await;
+        match &self {
+            Self::CutAfter(_) | Self::ReplaceAndClose(_) => {}
+            Self::SilentAfter(_) => drained.await,
+            Self::Endless(_, again, pause) => {
+                let flood = async {
+                    loop {
+                        send(again).await;
+                        way.count_flood(again.len());
+                        sleep(*pause).await;
+                    }
+                };
+                tokio::select! {
+                    () = drained => {}
+                    () = flood => {}
+                }
+            }
+            _ => return ControlFlow::Continue(()),
+        }
+        ControlFlow::Break(())
+    }
+}
+
+pub(super) fn rewrite_lines(bytes: &[u8], rewrite: Rewrite) -> Vec<u8> {
+    let lines = bytes.split_inclusive(|&byte| byte == b'\n').flat_map(|line| {
+        let changed = str::from_utf8(line).ok().and_then(|line| rewrite(line.trim_end()));
+        changed.map_or_else(|| line.to_vec(), |line| format!("{line}\r\n").into_bytes())
+    });
+    lines.collect()
+}
