@@ -23,7 +23,6 @@ use redlock::{
     OwnerToken,
     backend::redis::{script_argument, script_texts},
 };
-use tokio::runtime::Handle;
 
 use super::{
     Result,
@@ -37,8 +36,6 @@ const COMPARE_AND_DELETE: &str =
 /// One client per node.
 pub struct BareFred {
     nodes: Arc<Nodes>,
-    /// Where a round is a task of its own, whose result wakes the caller once. Otherwise each reply wakes the caller.
-    spawned: Option<Handle>,
     commands: Commands,
 }
 
@@ -68,30 +65,24 @@ struct Script {
     refusal: &'static str,
 }
 
-/// A [`Contender`] that sends SET NX PX, and a script to release; its caller sends and counts by itself.
+/// A [`Contender`] that sends SET NX PX, and a script to release.
 pub fn plain(urls: Vec<String>) -> Connecting {
-    contender(urls, Commands::Plain, false)
+    contender(urls, Commands::Plain)
 }
 
-/// A [`Contender`] that sends the library's scripts, without tokens; its caller sends and counts by itself.
+/// A [`Contender`] that sends the library's scripts, without tokens.
 pub fn scripts(urls: Vec<String>) -> Connecting {
-    contender(urls, Commands::Scripts, false)
+    contender(urls, Commands::Scripts)
 }
 
-/// A [`Contender`] that sends the library's scripts with fencing tokens; its caller sends and counts by itself.
+/// A [`Contender`] that sends the library's scripts with fencing tokens.
 pub fn fenced(urls: Vec<String>) -> Connecting {
-    contender(urls, Commands::Fenced, false)
+    contender(urls, Commands::Fenced)
 }
 
-/// The same as [`scripts`], but it sends and counts in a task on the runtime it was connected on.
-pub fn scripts_spawned(urls: Vec<String>) -> Connecting {
-    contender(urls, Commands::Scripts, true)
-}
-
-fn contender(urls: Vec<String>, commands: Commands, spawned: bool) -> Connecting {
+fn contender(urls: Vec<String>, commands: Commands) -> Connecting {
     async move {
-        let spawned = spawned.then(Handle::current);
-        let fred = BareFred { commands, spawned, ..BareFred::connect(urls).await? };
+        let fred = BareFred { commands, ..BareFred::connect(urls).await? };
         Ok(Arc::new(fred) as Arc<dyn Contender>)
     }
     .boxed()
@@ -105,10 +96,6 @@ pub struct Held {
 }
 
 impl Held {
-    pub async fn acquire(urls: Vec<String>, name: &str) -> Result<Self> {
-        Self::on(&BareFred::connect(urls).await?.nodes, name.into()).await
-    }
-
     /// Connects once and acquires so many locks.
     pub async fn acquire_many(urls: Vec<String>, count: usize) -> Result<Vec<Self>> {
         let nodes = BareFred::connect(urls).await?.nodes;
@@ -175,38 +162,25 @@ impl BareFred {
                 .await?,
             clients,
         };
-        Ok(Self { nodes: Arc::new(nodes), spawned: None, commands: Commands::Scripts })
+        Ok(Self { nodes: Arc::new(nodes), commands: Commands::Scripts })
     }
 
     async fn acquire(&self, key: &Key, token: OwnerToken) -> Result<()> {
-        let (nodes, key, commands) = (self.nodes.clone(), key.clone(), self.commands);
-        self.run(async move {
-            match commands {
-                Commands::Plain => nodes.set(&key, token).await,
-                Commands::Scripts => nodes.round(&nodes.acquire, &key, unfenced(token)).await,
-                Commands::Fenced => nodes.fenced(&key, token).await,
-            }
-        })
-        .await
+        let nodes = &self.nodes;
+        match self.commands {
+            Commands::Plain => nodes.set(key, token).await,
+            Commands::Scripts => nodes.round(&nodes.acquire, key, unfenced(token)).await,
+            Commands::Fenced => nodes.fenced(key, token).await,
+        }
     }
 
     async fn release(&self, key: &Key, token: OwnerToken) -> Result<()> {
-        let (nodes, key, commands) = (self.nodes.clone(), key.clone(), self.commands);
-        self.run(async move {
-            match commands {
-                Commands::Plain => nodes.delete(&key, token).await,
-                Commands::Scripts | Commands::Fenced => {
-                    nodes.round(&nodes.release, &key, token.to_hex().into()).await
-                }
+        let nodes = &self.nodes;
+        match self.commands {
+            Commands::Plain => nodes.delete(key, token).await,
+            Commands::Scripts | Commands::Fenced => {
+                nodes.round(&nodes.release, key, token.to_hex().into()).await
             }
-        })
-        .await
-    }
-
-    async fn run(&self, round: impl Future<Output = Result<()>> + Send + 'static) -> Result<()> {
-        match &self.spawned {
-            None => round.await,
-            Some(runtime) => runtime.spawn(round).await?,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Measures the lock and what it stands on, on real servers: `cargo run --release -p redlock-tests --bin bench`.
+//! Measures the lock and what it stands on, on real servers: `cargo bench-all`.
 
 use std::path::PathBuf;
 
@@ -9,8 +9,8 @@ use crate::peers::Peers;
 use crate::section::Section;
 use crate::yardstick::Effort;
 use crate::{
-    Result, contention, cost, distance, failover, groups, hung, instructions, io_thread, latency, machine,
-    nodes, one_key, permits, renewal, start, stores, throughput,
+    Result, contention, cost, distance, failover, hung, instructions, latency, machine, nodes, one_key,
+    permits, renewal, start, stores, throughput,
 };
 
 /// Measures on servers that it starts itself on loopback; tables go to stdout, progress to stderr
@@ -43,8 +43,6 @@ enum What {
     Nodes(nodes::Effort),
     /// The same on nodes that are half a millisecond away
     Distance(Effort),
-    /// Bare fred on the caller's runtime against fred on a thread of its own
-    IoThread(io_thread::Effort),
     /// Many tasks of one process that want one lock, with hand-over and without
     OneKey(one_key::Effort),
     /// Tasks that want the permits of a semaphore all the time
@@ -65,8 +63,6 @@ enum What {
     /// One of the candidates
     #[command(hide = true)]
     FailoverCandidate(failover::candidate::Options),
-    /// Groups of nodes
-    Groups(groups::Effort),
     /// What a lock costs a node and the client
     Cost(cost::Effort),
     /// From the start of `redlock run` to that of its command; needs the command
@@ -83,7 +79,7 @@ impl What {
 }
 
 /// Every benchmark in the order of the document, and how little of it is enough to see that it works.
-const ALL: [(&str, &str); 16] = [
+const ALL: [(&str, &str); 14] = [
     ("latency", "--blocks 5 --cycles 10"),
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
     ("nodes", "--blocks 5 --cycles 5 --nodes 1,3 --tasks 1,2"),
@@ -95,8 +91,6 @@ const ALL: [(&str, &str); 16] = [
     ("failover", "--resignations 2 --faults 1 --ttl 1s"),
     ("renewal", "--locks 20:1s --for 1s --bare 10"),
     ("stores", "--blocks 5 --cycles 2 --tasks 1"),
-    ("io-thread", "--blocks 5 --cycles 1 --repeats 1 --busy 400ms"),
-    ("groups", "--blocks 5 --cycles 1000 --tasks 4 --nodes 3 --groups 1,2"),
     ("cost", "--locks 1000"),
     ("start", "--starts 1"),
     ("instructions", "--cycles 64"),
@@ -160,14 +154,12 @@ fn run(what: &What, peers: &Peers) -> Result<Section> {
         What::Throughput(effort) => throughput::run(effort, peers),
         What::Nodes(effort) => nodes::run(effort, peers),
         What::Distance(effort) => distance::run(effort),
-        What::IoThread(effort) => io_thread::run(effort),
         What::Contention(effort) => contention::run(effort),
         What::OneKey(effort) => one_key::run(effort),
         What::Permits(effort) => permits::run(effort),
         What::Renewal(effort) => renewal::run(effort),
         What::Hung(effort) => hung::run(effort),
         What::Failover(effort) => failover::run(effort),
-        What::Groups(effort) => groups::run(effort),
         What::Cost(effort) => cost::run(effort),
         What::Instructions(effort) => instructions::run(effort),
         What::Start(effort) => start::run(effort),

@@ -27,8 +27,6 @@ pub enum Caller {
     CurrentThread,
     /// Tasks on a runtime with [`WORKERS`] threads.
     MultiThread,
-    /// Plain threads that block, one for each task.
-    PlainThreads,
 }
 
 /// Who polls the sockets.
@@ -42,7 +40,7 @@ pub enum Io {
 
 /// The threads of one contender; they sleep while others are measured.
 pub struct Place {
-    caller: Option<Runtime>,
+    caller: Runtime,
     io: Option<IoThread>,
 }
 
@@ -55,14 +53,12 @@ struct IoThread {
 impl Place {
     pub fn new(caller: Caller, io: Io) -> Result<Self> {
         let caller = match caller {
-            Caller::CurrentThread => Some(Builder::new_current_thread().enable_all().build()?),
+            Caller::CurrentThread => Builder::new_current_thread().enable_all().build()?,
             Caller::MultiThread => {
-                Some(Builder::new_multi_thread().worker_threads(WORKERS).enable_all().build()?)
+                Builder::new_multi_thread().worker_threads(WORKERS).enable_all().build()?
             }
-            Caller::PlainThreads => None,
         };
         let io = match io {
-            Io::Callers if caller.is_none() => return Err("plain threads need an I/O thread".into()),
             Io::Callers => None,
             Io::OwnThread => Some(IoThread::start()?),
         };
@@ -74,48 +70,25 @@ impl Place {
         &self,
         future: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
-        match (&self.io, &self.caller) {
-            (Some(io), _) => futures::executor::block_on(io.runtime.spawn(future))?,
-            (None, Some(caller)) => caller.block_on(async { tokio::spawn(future).await? }),
-            (None, None) => Err("no runtime".into()),
-        }
-    }
-
-    pub fn io_runtime(&self) -> Option<&Handle> {
         match &self.io {
-            Some(io) => Some(&io.runtime),
-            None => self.caller.as_ref().map(Runtime::handle),
+            Some(io) => futures::executor::block_on(io.runtime.spawn(future))?,
+            None => self.caller.block_on(async { tokio::spawn(future).await? }),
         }
-    }
-
-    /// The runtime that callers run on; `None` for plain threads.
-    pub fn caller_runtime(&self) -> Option<&Runtime> {
-        self.caller.as_ref()
     }
 
     /// Has `tasks` concurrent callers do `cycles` cycles altogether and waits for all of them.
     pub fn measure(&self, contender: &Arc<dyn Contender>, tasks: usize, cycles: usize) -> Result<Block> {
         let each = (cycles / tasks).max(1);
         let (cpu, started) = (process_cpu(), Instant::now());
-        let samples: Vec<Result<Samples>> = match &self.caller {
-            Some(runtime) => runtime.block_on(async {
-                let callers: Vec<_> =
-                    (0..tasks).map(|_| tokio::spawn(cycle_on(contender.clone(), each))).collect();
-                let mut samples = Vec::with_capacity(tasks);
-                for caller in callers {
-                    samples.push(caller.await.map_err(Into::into).and_then(|outcome| outcome));
-                }
-                samples
-            }),
-            None => thread::scope(|scope| {
-                let block_on = || futures::executor::block_on(cycle_on(contender.clone(), each));
-                let callers: Vec<_> = (0..tasks).map(|_| scope.spawn(block_on)).collect();
-                let join = |caller: thread::ScopedJoinHandle<'_, Result<Samples>>| {
-                    caller.join().unwrap_or_else(|_| Err("a caller panicked".into()))
-                };
-                callers.into_iter().map(join).collect()
-            }),
-        };
+        let samples: Vec<Result<Samples>> = self.caller.block_on(async {
+            let callers: Vec<_> =
+                (0..tasks).map(|_| tokio::spawn(cycle_on(contender.clone(), each))).collect();
+            let mut samples = Vec::with_capacity(tasks);
+            for caller in callers {
+                samples.push(caller.await.map_err(Into::into).and_then(|outcome| outcome));
+            }
+            samples
+        });
         let (wall, cpu) = (started.elapsed(), process_cpu().saturating_sub(cpu));
         let samples = samples.into_iter().collect::<Result<Vec<_>>>()?;
         let nanos = |(acquire, release)| (nanos(acquire), nanos(release));

@@ -111,7 +111,7 @@ impl Options {
         // URLs may hold passwords.
         let fleet = if self.is_of_strangers() { "URLS" } else { &self.fleet };
         let mut command = format!(
-            "cargo run --release -p redlock-tests --bin chaos -- --fleet {fleet} --nodes {} --faults {} --clients {} \
+            "cargo chaos --fleet {fleet} --nodes {} --faults {} --clients {} \
              --tasks {} --names {} --seed {seed} --for {} --ttl {}",
             self.nodes(),
             kinds.join(","),
