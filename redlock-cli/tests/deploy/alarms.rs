@@ -6,7 +6,7 @@ use std::process::Command;
 use saphyr::{LoadableYamlNode as _, Yaml};
 use serde_json::Value;
 
-use crate::{deploy, is_installed, page, read};
+use crate::{deploy, page, read};
 
 /// The metrics of the table. Each has its labels with their values.
 fn metrics() -> BTreeMap<String, BTreeMap<String, BTreeSet<String>>> {
@@ -96,14 +96,16 @@ fn each_alarm_uses_metrics_that_exist_and_has_a_row_that_says_what_to_do_and_how
 }
 
 #[test]
-fn prometheus_takes_the_rules_and_each_is_raised_by_what_it_is_for() {
+fn every_rule_has_a_test() {
     let tests = read(&deploy("prometheus-rules.test.yaml"));
     for [name, ..] in rules() {
         assert!(tests.contains(&name), "{name} has no test");
     }
-    if !is_installed("promtool") {
-        return;
-    }
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn the_rules_pass_their_tests_with_promtool() {
     for arguments in
         [["check", "rules", "prometheus-rules.yaml"], ["test", "rules", "prometheus-rules.test.yaml"]]
     {

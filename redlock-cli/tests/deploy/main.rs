@@ -12,7 +12,6 @@ mod unit;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 fn root() -> PathBuf {
@@ -25,15 +24,6 @@ fn deploy(file: &str) -> PathBuf {
 
 fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
-
-/// Whether a program is installed. Tests skip the checks of a missing one, and say so.
-fn is_installed(program: &str) -> bool {
-    let is_installed = Command::new(program).arg("--version").stdin(Stdio::null()).output().is_ok();
-    if !is_installed {
-        eprintln!("{program} is not installed: its checks are skipped");
-    }
-    is_installed
 }
 
 /// Parses `20s` or `20`.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::{deploy, grace, is_installed, read, seconds};
+use crate::{deploy, grace, read, seconds};
 
 fn unit() -> String {
     read(&deploy("reports.service"))
@@ -25,10 +25,8 @@ fn stopping_waits_longer_than_the_work_may_take_to_stop() {
 }
 
 #[test]
-fn systemd_takes_the_unit_and_finds_little_exposed() {
-    if !is_installed("systemd-analyze") {
-        return;
-    }
+#[ignore = "needs systemd-analyze"]
+fn the_unit_is_valid_and_hardened_with_systemd_analyze() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("reports.service");
     // The command is not installed here, and neither is its manual page.

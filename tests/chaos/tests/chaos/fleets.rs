@@ -1,7 +1,5 @@
 //! What is done to a fleet's nodes does what it says, as a client of them sees it: the same checks on native servers and on
 //! containers.
-//!
-//! Without a Docker engine the checks on containers are skipped; with `REQUIRE_DOCKER=1` they fail.
 
 mod abandoned;
 mod checks;
@@ -11,7 +9,7 @@ mod refused;
 mod stores;
 mod urls;
 
-use redlock_chaos::fleet::{DockerFleet, FleetError, ProcessFleet};
+use redlock_chaos::fleet::{DockerFleet, ProcessFleet};
 
 macro_rules! on_every_fleet {
     ($($check:ident on $nodes:literal,)*) => {
@@ -21,12 +19,11 @@ macro_rules! on_every_fleet {
                 super::checks::$check(super::process_fleet($nodes));
             })*
         }
-        mod docker {
+        mod in_containers {
             $(#[test]
+            #[ignore = "needs a Docker engine"]
             fn $check() {
-                if let Some(fleet) = super::docker_fleet($nodes) {
-                    super::checks::$check(fleet);
-                }
+                super::checks::$check(super::docker_fleet($nodes));
             })*
         }
     };
@@ -52,14 +49,6 @@ fn process_fleet(nodes: usize) -> ProcessFleet {
     ProcessFleet::start(nodes).unwrap()
 }
 
-/// None, and a word about it, without an engine.
-fn docker_fleet(nodes: usize) -> Option<DockerFleet> {
-    match DockerFleet::start(nodes) {
-        Ok(fleet) => Some(fleet),
-        Err(error @ FleetError::NoDocker { .. }) if std::env::var("REQUIRE_DOCKER").as_deref() != Ok("1") => {
-            eprintln!("skipped, since {error}. REQUIRE_DOCKER=1 makes this a failure.");
-            None
-        }
-        Err(error) => panic!("{error}"),
-    }
+fn docker_fleet(nodes: usize) -> DockerFleet {
+    DockerFleet::start(nodes).unwrap_or_else(|error| panic!("{error}"))
 }

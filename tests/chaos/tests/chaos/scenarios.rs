@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use redlock::Protections;
-use redlock_chaos::fleet::FleetError;
 use redlock_chaos::scenarios::{self, Finding, Outcome, Scenario, Unplayed};
 
 /// How often a scenario is begun again on a machine that was too slow for it.
@@ -15,8 +14,8 @@ fn scenario(module: &str) -> &'static Scenario {
     scenarios::all().find(|scenario| scenario.name == name).unwrap_or_else(|| panic!("no scenario {name}"))
 }
 
-/// On a fleet of this kind. None, and a word about it, where that cannot be.
-fn play(scenario: &Scenario, fleet: &str, protections: Protections) -> Option<Outcome> {
+/// On a fleet of this kind.
+fn play(scenario: &Scenario, fleet: &str, protections: Protections) -> Outcome {
     let program = Path::new(env!("CARGO_BIN_EXE_redlock-chaos"));
     let mut tries = 0;
     loop {
@@ -24,62 +23,52 @@ fn play(scenario: &Scenario, fleet: &str, protections: Protections) -> Option<Ou
         let error = match scenario.play(fleet, program, protections) {
             Ok(outcome) => {
                 println!("{} ({fleet}): {:?} in {:.1?}", scenario.name, outcome.finding, outcome.took);
-                return Some(outcome);
+                return outcome;
             }
             Err(error) => error,
         };
-        let is_required = std::env::var("REQUIRE_DOCKER").as_deref() == Ok("1");
-        match error.downcast_ref::<FleetError>() {
-            Some(FleetError::NoDocker { .. }) if !is_required => {
-                eprintln!("skipped, since {error}. REQUIRE_DOCKER=1 makes this a failure.");
-                return None;
-            }
-            Some(FleetError::Unsupported { .. }) if fleet == "docker" => {
-                println!("{}: {error}", scenario.name);
-                return None;
-            }
-            _ => {}
-        }
         let is_slow = matches!(error.downcast_ref(), Some(Unplayed::TooSlow(_)));
         assert!(is_slow && tries < TRIES, "{}: {error}", scenario.name);
     }
 }
 
 #[track_caller]
-fn ends_well(module: &str) {
-    let outcome = play(scenario(module), "process", Protections::default()).unwrap();
+fn ends_well(module: &str, fleet: &str) {
+    let outcome = play(scenario(module), fleet, Protections::default());
     assert_eq!(outcome.finding, Finding::Good, "{module}");
-}
-
-#[track_caller]
-fn ends_well_in_containers(module: &str) {
-    let outcome = Some(scenario(module))
-        .filter(|one| one.on.is_none())
-        .and_then(|one| play(one, "docker", Protections::default()));
-    assert!(outcome.is_none_or(|outcome| outcome.finding.is_good()), "{module}");
 }
 
 /// On a machine that is too busy nobody may see in time what goes wrong.
 #[track_caller]
 fn is_missed(module: &str, switch: &str) {
     let without = Protections::without(switch).unwrap();
-    let is_seen = || !play(scenario(module), "process", without).unwrap().finding.is_good();
+    let is_seen = || !play(scenario(module), "process", without).finding.is_good();
     assert!((0..2 * TRIES).any(|_| is_seen()), "{switch} is off, and {module} does not show it");
+}
+
+/// A `native` scenario has no such test: it needs another store, or a fault that containers lack.
+macro_rules! in_containers {
+    ($scenario:ident native) => {};
+    ($scenario:ident) => {
+        #[test]
+        #[ignore = "needs a Docker engine"]
+        fn in_containers() {
+            assert_eq!(super::scenario(stringify!($scenario)).on, None, "mark the scenario as native");
+            super::ends_well(stringify!($scenario), "docker");
+        }
+    };
 }
 
 /// A module for each scenario, with a test for it on each kind of fleet and one for each switch.
 macro_rules! scenarios {
-    ($($scenario:ident $([$($switch:ident)+])?;)*) => {
+    ($($scenario:ident $([$($switch:ident)+])? $(: $native:ident)?;)*) => {
         $(mod $scenario {
             #[test]
             fn with_all_safeguards() {
-                super::ends_well(stringify!($scenario));
+                super::ends_well(stringify!($scenario), "process");
             }
 
-            #[test]
-            fn in_containers() {
-                super::ends_well_in_containers(stringify!($scenario));
-            }
+            in_containers!($scenario $($native)?);
 
             $(mod without {
                 $(#[test]
@@ -95,31 +84,31 @@ macro_rules! scenarios {
 
 scenarios! {
     paused_client;
-    file_killed_holder;
-    file_stopped_holder;
+    file_killed_holder: native;
+    file_stopped_holder: native;
     leader_stopped;
     amnesia [quarantine];
     flush [marker_check quarantine quarantine_from_marker];
-    power_loss [quarantine];
-    promotion [quarantine];
+    power_loss [quarantine]: native;
+    promotion [quarantine]: native;
     rolling_restart [restore];
     restart_beside_dead_node;
     backup;
-    replica_for_a_moment;
+    replica_for_a_moment: native;
     full_memory;
     evicting_nodes [preflight];
-    memcached_restarted [quarantine];
-    memcached_flushed [marker_check quarantine];
+    memcached_restarted [quarantine]: native;
+    memcached_flushed [marker_check quarantine]: native;
     replaced_node [node_set_epoch];
     removed_holders [node_set_wait];
     removed_tokens [node_set_floor];
     added_nodes [node_set_closed];
-    memcached_replaced_node [node_set_epoch];
-    clock_jump [clock_guard];
-    clocks_jump_together [own_clock];
-    fast_nodes [drift_allowance];
-    memcached_clock_jump;
-    memcached_stopped [stale_deadline];
+    memcached_replaced_node [node_set_epoch]: native;
+    clock_jump [clock_guard]: native;
+    clocks_jump_together [own_clock]: native;
+    fast_nodes [drift_allowance]: native;
+    memcached_clock_jump: native;
+    memcached_stopped [stale_deadline]: native;
     late_replies [validity_check];
     late_extension [extend_in_time];
     delayed_request [stale_deadline];
@@ -140,7 +129,7 @@ scenarios! {
     twice [fence_once];
     absent_tokens [late_admission];
     absent_tokens_back [provisional_floor];
-    absent_clock [near_clocks];
+    absent_clock [near_clocks]: native;
     handed_over [handoff_hold handoff_token];
     handed_over_late [handoff_validity];
     handed_over_for_ever [handoff_bound];
@@ -150,18 +139,18 @@ scenarios! {
     even_split;
     majority_down;
     two_addresses;
-    stale_sentinel [sentinel_majority];
-    moved_slot [settle_everywhere];
-    etcd_leader_killed;
-    etcd_leader_stopped;
-    etcd_leader_returns;
-    etcd_cut_off;
-    etcd_revoked [lost_on_majority restore_new_only];
-    zookeeper_leader_killed;
-    zookeeper_stopped;
-    zookeeper_cut_off;
+    stale_sentinel [sentinel_majority]: native;
+    moved_slot [settle_everywhere]: native;
+    etcd_leader_killed: native;
+    etcd_leader_stopped: native;
+    etcd_leader_returns: native;
+    etcd_cut_off: native;
+    etcd_revoked [lost_on_majority restore_new_only]: native;
+    zookeeper_leader_killed: native;
+    zookeeper_stopped: native;
+    zookeeper_cut_off: native;
     leader_killed [takeover_delay];
-    zookeeper_candidate_killed;
+    zookeeper_candidate_killed: native;
     leader_cut_off [stop_in_time];
     leader_steps_down [await_work];
     leader_kept;

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::panic;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -108,8 +108,7 @@ fn nothing_is_left_after_the_program_was_killed() {
         }
     }
 
-    let mut program = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "servers::nothing_is_left_after_the_program_was_killed", "--nocapture"])
+    let mut program = redlock_testkit::this_test()
         .env(CHILD, "1")
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

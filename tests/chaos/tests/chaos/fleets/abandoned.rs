@@ -27,8 +27,9 @@ async fn create(docker: &Docker, image: &str, owner: String) -> String {
 }
 
 #[test]
-fn a_fleet_removes_containers_of_dead_processes_and_no_others() {
-    let Some(fleet) = docker_fleet(1) else { return };
+#[ignore = "needs a Docker engine"]
+fn a_fleet_in_containers_removes_only_those_of_dead_processes() {
+    let fleet = docker_fleet(1);
     let runtime = Runtime::new().unwrap();
     let docker = runtime.block_on(testcontainers::core::client::docker_client_instance()).unwrap();
     let server = fleet.server();
@@ -41,7 +42,7 @@ fn a_fleet_removes_containers_of_dead_processes_and_no_others() {
         owned_by(format!("{}:{}", host.trim(), std::process::id())),
         owned_by(format!("another-machine:{dead}")),
     ];
-    let next = docker_fleet(1).unwrap();
+    let next = docker_fleet(1);
     let is_there = |id: &String| runtime.block_on(docker.inspect_container(id, None)).is_ok();
     let found = (is_there(&abandoned), others.each_ref().map(is_there));
     for id in &others {

@@ -1,12 +1,12 @@
 //! Answers that are too deep or too long. In a process of their own, which may fall.
 
-use std::process::{Command, Output};
 use std::sync::Arc;
 use std::time::Duration;
 
 use redlock::node::Node;
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::isolated;
 use redlock_testkit::support::eventually;
 
 use crate::hostile::catalogue::nested;
@@ -15,25 +15,12 @@ use crate::hostile::{acquire, assert_heals, assert_no_panic, ends, environment, 
 /// How deep an answer may be for the client to refuse it as any other nonsense. Our own are one level deep.
 const SURVIVED: usize = 1_000;
 
-const PARAMETER: &str = "REDLOCK_HOSTILE_PARAMETER";
-
-/// Runs one of the tests below that run only so.
-fn run(test: &str, parameter: &str) -> Output {
-    let program = std::env::current_exe().unwrap();
-    let arguments = ["--exact", test, "--ignored", "--nocapture"];
-    Command::new(program).args(arguments).env(PARAMETER, parameter).output().unwrap()
-}
-
 #[test]
 fn an_answer_of_a_thousand_levels_is_refused() {
-    let output = run("hostile::floods::child_nested", &SURVIVED.to_string());
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    isolated(|| refuses_nesting(SURVIVED));
 }
 
-#[test]
-#[ignore = "run by another test, in a process of its own"]
-fn child_nested() {
-    let levels = std::env::var(PARAMETER).map_or(SURVIVED, |levels| levels.parse().unwrap());
+fn refuses_nesting(levels: usize) {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
     let node = start(&server, &env);
@@ -49,17 +36,16 @@ fn child_nested() {
 }
 
 #[test]
-fn a_flood_ends_with_the_connection_whether_anybody_waits_or_not() {
-    for parameter in ["waiting", "idle"] {
-        let output = run("hostile::floods::child_flooded", parameter);
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    }
+fn a_flood_ends_with_the_connection_while_a_request_waits() {
+    isolated(|| ends_floods(false));
 }
 
 #[test]
-#[ignore = "run by another test, in a process of its own"]
-fn child_flooded() {
-    let idle = std::env::var(PARAMETER).is_ok_and(|parameter| parameter == "idle");
+fn a_flood_ends_with_an_idle_connection() {
+    isolated(|| ends_floods(true));
+}
+
+fn ends_floods(idle: bool) {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
     let node = start(&server, &env);

@@ -1,12 +1,11 @@
 //! A hung server costs a bounded amount of memory, and no key is left by thousands of cycles beside it.
 
-use std::process::Command;
 use std::time::Duration;
-use std::{env, fs};
 
 use redlock::Locks;
 use redlock::testing::servers::RedisFleet;
-use redlock_testkit::support::{assert_no_key_is_left, builder};
+use redlock_testkit::isolated;
+use redlock_testkit::support::{assert_no_key_is_left, builder, resident};
 
 const TASKS: usize = 8;
 const CYCLES: usize = 12_000;
@@ -14,24 +13,11 @@ const CYCLES: usize = 12_000;
 const MOST_KIB: u64 = 192 * 1_024;
 /// Once that much waits, further cycles add nothing; their requests alone would take more than this.
 const MOST_LATER_KIB: u64 = 8 * 1_024;
-/// Set in the process that measures itself.
-const MEASURES: &str = "REDLOCK_TEST_MEASURES_ITS_MEMORY";
-const TEST: &str = "defects_of_others::hung_node::thousands_of_cycles_past_a_hung_server_take_bounded_memory_and_leave_no_key";
 
 /// In a process of its own: the memory of other tests would be counted too.
 #[test]
 fn thousands_of_cycles_past_a_hung_server_take_bounded_memory_and_leave_no_key() {
-    if env::var_os(MEASURES).is_some() {
-        return tokio::runtime::Runtime::new().unwrap().block_on(measure());
-    }
-    let run = Command::new(env::current_exe().unwrap())
-        .args(["--exact", TEST, "--nocapture"])
-        .env(MEASURES, "1")
-        .output()
-        .unwrap();
-    let output = String::from_utf8_lossy(&run.stdout);
-    assert!(run.status.success(), "{output}{}", String::from_utf8_lossy(&run.stderr));
-    assert!(output.contains("grown by"), "it has measured: {output}");
+    isolated(|| tokio::runtime::Runtime::new().unwrap().block_on(measure()));
 }
 
 async fn measure() {
@@ -69,7 +55,5 @@ async fn cycles(locks: &Locks) {
 }
 
 fn resident_kib() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    line.trim().trim_end_matches("kB").trim().parse().unwrap()
+    resident().unwrap() / 1_024
 }

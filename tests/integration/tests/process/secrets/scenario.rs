@@ -1,7 +1,6 @@
 //! A client's life with most of what can go wrong in it.
 
 use std::fs;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -126,12 +125,11 @@ fn configuration(witness: &Witness, fleet: &RedisFleet) {
 
 /// What a process says that reads them from its environment.
 fn environment(witness: &Witness, url: &str) {
-    let name = "secrets::no_secret_is_printed_or_logged_in_the_life_of_a_client";
     for nodes in
         [format!("{url},{url}"), format!("{url}/x"), format!("redis://keeper:{PASSWORD}"), url.to_owned()]
     {
-        let mut child = Command::new(std::env::current_exe().unwrap());
-        child.args(["--exact", name, "--nocapture"]).env(CHILD, "1").env("REDLOCK_NODES", nodes);
+        let mut child = redlock_testkit::this_test();
+        child.env(CHILD, "1").env("REDLOCK_NODES", nodes);
         let output = child.output().unwrap();
         let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(output.status.success() && said.contains("the environment says"), "{said}");
