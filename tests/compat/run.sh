@@ -1,0 +1,81 @@
+#!/usr/bin/env bash
+# Checks that programs, scripts and stored data of the released versions still work: run.sh [COMMAND]
+#
+# COMMAND defaults to this checkout's command, installed with its default features.
+# RELEASED_COMMANDS names a folder with redlock-COMMIT or redlock-COMMIT.xz for each commit in `released`.
+# Without that variable they are built from the repository's history.
+# FEATURES=etcd also checks the signatures of that store, and needs protoc.
+set -euo pipefail
+new=${1:+$(realpath "$1")}
+folder=${RELEASED_COMMANDS:+$(realpath -m "$RELEASED_COMMANDS")}
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+. .ci/common
+unset "${!REDLOCK_@}"
+
+for program in redis-server redis-cli memcached jq; do
+    command -v $program >/dev/null || fail "$program is missing: \`.ci/run compat\` installs it"
+done
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+# get_released COMMIT: provides its command as $work/redlock-COMMIT.
+get_released() {
+    local name=redlock-$1 cache=$CARGO_TARGET_DIR/released/$1 hash
+    if [ -z "$folder" ]; then
+        if [ ! -x "$cache/bin/redlock" ]; then
+            hash=$(git rev-parse --quiet --verify "$1^{commit}") ||
+                fail "this clone lacks the released commit $1: run \`git fetch --unshallow\`," \
+                    "or set RELEASED_COMMANDS"
+            echo "building the command of $1" >&2
+            install_command "$cache" --git "$(repository_url)" --rev "$hash" redlock-cli
+        fi
+        cp "$cache/bin/redlock" "$work/$name"
+    elif [ -f "$folder/$name" ]; then
+        cp "$folder/$name" "$work/$name"
+    elif [ -f "$folder/$name.xz" ]; then
+        xz -dc "$folder/$name.xz" >"$work/$name"
+    else
+        fail "$folder has neither $name nor $name.xz: add it, or unset RELEASED_COMMANDS to build it"
+    fi
+    chmod +x "$work/$name"
+}
+
+# has_features PACKAGE FEATURE...
+has_features() {
+    local missing
+    missing=$(cargo metadata --no-deps --format-version 1 | jq -er --arg name "$1" \
+        '.packages[] | select(.name == $name) | $ARGS.positional - (.features | keys) | join(" ")' \
+        --args "${@:2}") || return
+    if [ -z "$missing" ]; then echo "ok      features of $1"; else echo "FAILED  $1 lacks $missing"; fi
+}
+
+run_program() { # NAME FEATURES
+    cargo run --quiet --profile demo --manifest-path tests/compat/Cargo.toml --bin "$1" --features "$2"
+}
+
+# Runs a group of checks. A compile error or a crash counts as a failed check.
+group() {
+    "$@" || echo "FAILED  ${*:1:2} ended with code $?"
+}
+
+for commit in $(released_commits); do get_released "$commit"; done
+if [ -z "$new" ]; then
+    install_command "$work" --path redlock-cli
+    new=$work/bin/redlock
+fi
+# The programs use the workspace's versions of all dependencies.
+cp Cargo.lock tests/compat/
+{
+    group has_features redlock-quorum redis memory memcached etcd zookeeper file \
+        tls tls-aws-lc-rs tls-no-provider config metrics testing
+    group has_features redlock-cli memcached etcd zookeeper tls metrics demo
+    group run_program compat "${FEATURES:-}"
+    group run_program testing testing
+    group tests/compat/cli.sh "$new"
+    group tests/compat/rolling.sh "$new" "$work"/redlock-*
+} | tee "$work/log"
+
+count() { grep -c "^$1 " "$work/log" || true; }
+grep -E '^(FAILED|skipped) ' "$work/log" || true
+echo "$(count ok) passed, $(count FAILED) failed, $(count skipped) skipped"
+[ "$(count FAILED)" = 0 ]
