@@ -18,3 +18,4 @@ pub(crate) mod report;
 pub(crate) mod settings;
 pub(crate) mod surveys;
 pub(crate) mod undelivered;
+pub(crate) mod wait_queue;

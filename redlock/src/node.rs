@@ -17,14 +17,16 @@ pub(crate) mod fence;
 mod finding;
 mod mark;
 mod page;
+mod queue;
+mod reply;
+mod request;
 
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
-use crate::id::{Instant, LockName, OwnerToken, Ttl};
+use crate::id::{Instant, LockName};
 
 /// Another name of [`MemoryStatus`].
 pub use crate::id::MemoryStatus as Standing;
@@ -41,6 +43,9 @@ pub use fence::{Fence, Raise};
 pub use finding::{Finding, FindingKind, Persistence, Severity};
 pub use mark::{Mark, MarkRequest};
 pub use page::NamePage;
+pub use queue::{Blocker, QueuePlace, Ticket};
+pub use reply::{Grant, Identity, Inspection, Refusal, RefusalReason, Released, Reply};
+pub use request::{AcquireRequest, ExtendRequest, NodeRequest, RaiseRequest, ReleaseRequest, RevokeRequest};
 
 /// Takes the answer to a request: see [`Node::submit`].
 pub type ReplyTo<T> = Box<dyn FnOnce(Result<T, NodeError>) + Send + 'static>;
@@ -125,7 +130,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         false
     }
 
-    /// Puts the [tombstone](OwnerToken::tombstone) of an owner in the owner's place, or where nobody has the name.
+    /// Puts the [tombstone](crate::OwnerToken::tombstone) of an owner in the owner's place, or where nobody has the name.
     /// The tombstone stays for `ttl`, and no shorter than the owner would have had the name. Refused if another
     /// owner has it. Optional: by default it is unsupported.
     ///
@@ -164,6 +169,29 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// connection.
     fn watch(self: Arc<Self>, _name: LockName) -> NodeFuture<Watch> {
         unsupported(self.address(), "this node does not tell when a name becomes free")
+    }
+
+    /// Whether the node keeps wait queues. Optional. A quorum uses them if all of its nodes do.
+    ///
+    /// Such a node implements [`leave_queue`](Node::leave_queue) and [`watch_blocker`](Node::watch_blocker). It
+    /// refuses an acquire with a [`place`](AcquireRequest::place) while an earlier ticket has a live entry, and names
+    /// the nearest one ([`Refusal::behind`]). That refusal, and one for a holder, stores an entry for
+    /// [`QueuePlace::lifetime`]. Requests without a place ignore the queue.
+    fn has_queue(&self) -> bool {
+        false
+    }
+
+    /// Removes an entry from a wait queue, and notifies the waiter behind it.
+    ///
+    /// Idempotent.
+    fn leave_queue(self: Arc<Self>, _place: QueuePlace) -> NodeFuture<()> {
+        unsupported(self.address(), "this kind of node has no wait queue")
+    }
+
+    /// As [`watch`](Node::watch), for a waiter in the queue. The watch also completes for a waiter that has left
+    /// within the last [`QueuePlace::MAX_LIFETIME`].
+    fn watch_blocker(self: Arc<Self>, _blocker: Blocker) -> NodeFuture<Watch> {
+        unsupported(self.address(), "this kind of node has no wait queue")
     }
 
     /// Reads the configuration of the store for [`preflight`](crate::preflight), and changes nothing. A
@@ -208,296 +236,4 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
 fn unsupported<T: Send + 'static>(address: &str, why: &str) -> NodeFuture<T> {
     let error = NodeError::without_effect(&address.into(), NodeErrorKind::Unsupported, why);
     Box::pin(std::future::ready(Err(error)))
-}
-
-/// Asks a node to grant a name.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct AcquireRequest {
-    /// The name to lock.
-    pub name: LockName,
-    /// The owner, with a new token for every round.
-    pub owner: OwnerToken,
-    /// How long the owner must have the name at least.
-    pub ttl: Ttl,
-    /// The node must not run the request after this time.
-    pub deadline: Instant,
-    /// Advances the fencing counter of the name, and asks for its value. `None` to leave it alone.
-    pub fence: Option<Fence>,
-    /// A text that [`inspect`](Node::inspect) returns for as long as the owner has the name. `None` for no
-    /// text. A store may ignore it if there is no fence.
-    pub description: Option<Description>,
-}
-
-/// Asks a node to extend a hold.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct ExtendRequest {
-    /// The name.
-    pub name: LockName,
-    /// The owner that has it.
-    pub owner: OwnerToken,
-    /// How long the owner must have the name at least, from now on.
-    pub ttl: Ttl,
-    /// The node must not run the request after this time, which is the end of the owner's current validity.
-    pub deadline: Instant,
-    /// Raises the fencing counter of the name. `None` to leave it alone.
-    pub fence: Option<Raise>,
-    /// Give the name to the owner if nobody has it. Set if the node has lost its memory since it granted, or
-    /// has never voted.
-    pub restore: bool,
-    /// Replaces the description from the acquisition. `None` to keep that one. If the name is restored, this
-    /// description is stored with it. See [`AcquireRequest::description`].
-    pub description: Option<Description>,
-}
-
-/// Asks a node to raise the fencing counter of a name.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct RaiseRequest {
-    /// The name.
-    pub name: LockName,
-    /// The owner that has it.
-    pub owner: OwnerToken,
-    /// How long the owner may still have the name. The counter is kept for longer than that.
-    pub ttl: Ttl,
-    /// The node must not run the request after this time.
-    pub deadline: Instant,
-    /// The value to raise it to.
-    pub fence: Raise,
-}
-
-/// Asks a node to release a name.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct ReleaseRequest {
-    /// The name.
-    pub name: LockName,
-    /// The owner that has it.
-    pub owner: OwnerToken,
-    /// The latest deadline of this owner's requests to this node that were never answered. `None` if there
-    /// are none.
-    pub unsettled: Option<Instant>,
-}
-
-/// Asks a node to revoke an owner: see [`Node::revoke`].
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct RevokeRequest {
-    /// The name.
-    pub name: LockName,
-    /// The owner that was seen to have it.
-    pub owner: OwnerToken,
-    /// How long the tombstone must stay at least.
-    pub ttl: Ttl,
-    /// The node must not run the request after this time.
-    pub deadline: Instant,
-    /// How long the node keeps the name's fencing counter beyond that.
-    pub retention: Duration,
-    /// Who revokes. [`inspect`](Node::inspect) returns it with the tombstone.
-    pub description: Option<Description>,
-}
-
-/// A request, and who takes its answer: see [`Node::submit`].
-#[non_exhaustive]
-pub enum NodeRequest {
-    /// [`Node::acquire`]
-    Acquire(AcquireRequest, ReplyTo<Reply>),
-    /// [`Node::extend`]
-    Extend(ExtendRequest, ReplyTo<Reply>),
-    /// [`Node::raise`]
-    Raise(RaiseRequest, ReplyTo<Reply>),
-    /// [`Node::release`]
-    Release(ReleaseRequest, ReplyTo<Released>),
-}
-
-impl RevokeRequest {
-    /// A request with these fields.
-    pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Self {
-        Self { name, owner, ttl, deadline, retention: Duration::ZERO, description: None }
-    }
-}
-
-impl AcquireRequest {
-    /// A request with these fields.
-    pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Self {
-        Self { name, owner, ttl, deadline, fence: None, description: None }
-    }
-}
-
-impl ExtendRequest {
-    /// A request with these fields.
-    pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Self {
-        Self { name, owner, ttl, deadline, fence: None, restore: false, description: None }
-    }
-}
-
-impl RaiseRequest {
-    /// A request with these fields.
-    pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant, fence: Raise) -> Self {
-        Self { name, owner, ttl, deadline, fence }
-    }
-}
-
-impl ReleaseRequest {
-    /// A request with these fields.
-    pub fn new(name: LockName, owner: OwnerToken, unsettled: Option<Instant>) -> Self {
-        Self { name, owner, unsettled }
-    }
-}
-
-/// The answer of a node to a request for its vote.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Reply {
-    /// The owner has the name for at least the requested TTL.
-    Granted(Grant),
-    /// The owner does not have the name, and the request has changed nothing.
-    Refused(Refusal),
-}
-
-/// The details of a granted vote.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Grant {
-    /// The fencing counter of the name, if the request had a fence.
-    pub counter: Option<u64>,
-    /// The memory that stores the grant.
-    pub incarnation: Option<Incarnation>,
-    /// The configuration in the node's marker at the time of the grant.
-    pub charter: Option<NodeSetConfig>,
-}
-
-impl Grant {
-    /// A grant for a request with a fence, with the value of the counter.
-    pub fn with_counter(counter: u64) -> Self {
-        Self { counter: Some(counter), ..Self::default() }
-    }
-
-    /// Adds the memory that stores the grant.
-    #[must_use]
-    pub fn in_memory(self, incarnation: Option<Incarnation>) -> Self {
-        Self { incarnation, ..self }
-    }
-
-    /// Adds the configuration in the node's marker.
-    #[must_use]
-    pub fn under(self, charter: Option<NodeSetConfig>) -> Self {
-        Self { charter, ..self }
-    }
-}
-
-/// Why a node did not grant.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Refusal {
-    /// The reason.
-    pub reason: RefusalReason,
-    /// How long the current owner still has the name without an extension, or how long the quarantine still
-    /// lasts. `None` if neither applies, or if no end is set.
-    pub remaining: Option<Duration>,
-    /// The current owner, if the node names it. Different owners on different nodes mean that several clients
-    /// have split the votes.
-    pub owner: Option<OwnerId>,
-}
-
-impl Refusal {
-    /// A refusal for `reason`. `remaining` is the time that the current owner has left.
-    pub fn new(reason: RefusalReason, remaining: Option<Duration>) -> Self {
-        Self { reason, remaining, owner: None }
-    }
-
-    /// Adds the current owner.
-    #[must_use]
-    pub fn of_owner(self, owner: OwnerId) -> Self {
-        Self { owner: Some(owner), ..self }
-    }
-}
-
-/// Why a node does not grant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum RefusalReason {
-    /// Another owner has the name.
-    #[error("held by another owner")]
-    Held,
-    /// For an extension: nobody has the name on this node.
-    #[error("the key is gone")]
-    Missing,
-    /// The request arrived after its deadline.
-    #[error("the request came after its deadline")]
-    Stale,
-    /// The fencing counter of the name has reached its maximum, so there is no greater token.
-    #[error("its fencing counter is at its end")]
-    Exhausted,
-    /// The node may have forgotten locks that are still held, so it grants no new ones for now.
-    #[error("in quarantine, since its memory is new")]
-    Quarantined,
-}
-
-/// The answer of a node to a release.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Released {
-    /// Whether the owner had the name when the release ran.
-    pub was_held: bool,
-    /// Whether the requests behind [`ReleaseRequest::unsettled`] can no longer take effect. True if there
-    /// were none.
-    pub settled: bool,
-}
-
-impl Released {
-    /// An answer with these fields.
-    pub fn new(was_held: bool, settled: bool) -> Self {
-        Self { was_held, settled }
-    }
-}
-
-/// What a node says about a name.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Inspection {
-    /// Whether anybody has the name.
-    pub held: bool,
-    /// How long the owner still has it without an extension. `None` if the name is free, or held without an
-    /// end.
-    pub remaining: Option<Duration>,
-    /// The fencing counter of the name; `None` if there is none.
-    pub counter: Option<u64>,
-    /// The current owner, for comparison only. `None` if the name is free, or if the store does not say.
-    pub owner: Option<OwnerId>,
-    /// The current owner's description of itself. Never that of an earlier owner.
-    pub description: Option<Description>,
-}
-
-impl Inspection {
-    /// An inspection with these results.
-    pub fn new(held: bool, remaining: Option<Duration>) -> Self {
-        Self { held, remaining, counter: None, owner: None, description: None }
-    }
-
-    /// Adds the fencing counter.
-    #[must_use]
-    pub fn with_counter(self, counter: Option<u64>) -> Self {
-        Self { counter, ..self }
-    }
-
-    /// Adds the current owner and its description.
-    #[must_use]
-    pub fn of_owner(self, owner: OwnerId, description: Option<Description>) -> Self {
-        Self { owner: Some(owner), description, ..self }
-    }
-}
-
-/// The identity of a node.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Identity {
-    /// Identifies the server process behind the address, for example by the `run_id` of a Redis. Two nodes
-    /// with the same value are the same server. A node of several processes, such as a Cluster, joins their
-    /// values with `+`.
-    pub instance: Option<String>,
-    /// The version that the store reports.
-    pub version: Option<String>,
-    /// No fencing counter on the node exceeds this value.
-    pub ceiling: Option<u64>,
 }

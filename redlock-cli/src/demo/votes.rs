@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use redlock::LockName;
 use redlock::node::{
-    Abilities, AcquireRequest, ClockReading, Examination, ExtendRequest, Identity, Incarnation, Inspection,
-    MarkRequest, MemoryStatus, Node, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply,
-    RevokeRequest, Watch,
+    Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation,
+    Inspection, MarkRequest, MemoryStatus, Node, NodeFuture, QueuePlace, RaiseRequest, ReleaseRequest,
+    Released, Reply, RevokeRequest, Watch,
 };
 
 /// The answers of a node.
@@ -104,6 +104,18 @@ impl Node for CountedNode {
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
         self.inner().watch(name)
+    }
+
+    fn has_queue(&self) -> bool {
+        self.node.has_queue()
+    }
+
+    fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
+        self.inner().leave_queue(place)
+    }
+
+    fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
+        self.inner().watch_blocker(blocker)
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {

@@ -74,6 +74,7 @@ const STATUS: &[(&str, &str)] = &[
     ("locks[].remaining_ms", "how long a quorum keeps the lock unless it is renewed"),
     ("locks[].token", "the greatest token that a quorum knows; the holder's is this or smaller"),
     ("locks[].votes", "how many nodes have granted the lock to the holder"),
+    ("locks[].waiters", "how many clients are in the wait queue, 64 at most; null if unknown"),
     ("locks[].nodes[].address", "the node"),
     ("locks[].nodes[].vote", "held, free, or none if it does not answer"),
     ("locks[].nodes[].is_holders", "whether the holder has this node's vote"),

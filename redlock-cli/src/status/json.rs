@@ -98,6 +98,7 @@ pub(crate) fn summary(lock: &LockView) -> Value {
         "remaining_ms": holding.as_ref().and_then(|holding| holding.remaining).map(millis),
         "token": holding.as_ref().and_then(|holding| holding.token).map(FencingToken::get),
         "votes": holding.as_ref().map_or(0, |holding| holding.votes),
+        "waiters": lock.waiters(),
     })
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use redlock::node::{Inspection, MemoryStatus, OwnerId};
+use redlock::node::{Inspection, MemoryStatus, OwnerId, QueuePlace};
 use redlock::{FleetView, Holder, LockView, NodeState, Readable};
 
 use crate::duration::whole_seconds;
@@ -103,6 +103,13 @@ fn clock_difference(ahead: i64) -> String {
 
 fn lock_section(lock: &LockView, all: &[LockView]) -> String {
     let mut text = verdict(lock, all);
+    match lock.waiters().unwrap_or(0) {
+        0 => {}
+        1 => text += "  1 client is waiting\n",
+        // The holder may have one of the entries.
+        count if count + 1 < QueuePlace::MAX_ENTRIES => text += &format!("  {count} clients are waiting\n"),
+        count => text += &format!("  {count} or more clients are waiting\n"),
+    }
     let winner = winner(lock);
     let mut rows = vec![["NODE", "VOTE", "LEFT", "TOKEN", "HOLDER"].map(str::to_owned).to_vec()];
     for node in &lock.nodes {

@@ -302,6 +302,16 @@ impl LocksBuilder {
         self
     }
 
+    /// Whether waiters of different processes are served first come, first served. On by default. It applies if all
+    /// nodes are Redis or memory nodes.
+    ///
+    /// Without the queue, all waiters compete after each release. Waiting then writes nothing, and a few clients
+    /// make more turns, but one of them can starve. Clients with different settings still exclude each other.
+    pub fn wait_queue(mut self, on: bool) -> Self {
+        self.settings.wait_queue = on;
+        self
+    }
+
     /// Whether every acquisition gets a [fencing token](crate::Held::fencing_token): yes by default. All
     /// clients of a lock must use the same setting, because an acquisition without a token does not advance
     /// the counter.

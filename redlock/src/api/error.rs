@@ -59,9 +59,14 @@ struct By<'a>(Option<&'a Holding>, &'a [NodeReport]);
 
 impl fmt::Display for By<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_queued =
+            |node: &NodeReport| matches!(&node.vote, NodeVote::Refused(refusal) if refusal.ahead.is_some());
         let has_refused = |node: &NodeReport| matches!(node.vote, NodeVote::Refused(_)) && !node.is_silent();
         match self {
             Self(Some(holding), _) => holding.fmt(f),
+            Self(None, nodes) if nodes.iter().any(is_queued) => {
+                f.write_str("earlier waiters were first in the queue")
+            }
             Self(None, nodes) if nodes.is_empty() || nodes.iter().any(has_refused) => {
                 f.write_str("it is held by somebody else")
             }

@@ -217,7 +217,8 @@ impl Lock {
     /// Waits until the lock is held. There is no time limit unless [`wait_at_most`](Lock::wait_at_most) or
     /// [`retries`](Lock::retries) sets one.
     ///
-    /// Waiters of one `Locks` get the lock in FIFO order, except those with a limit of retries. If this
+    /// Waiters of one `Locks` get the lock in FIFO order, except those with a limit of retries. On Redis, processes
+    /// are served in order too ([`LocksBuilder::wait_queue`](crate::LocksBuilder::wait_queue)). If this
     /// process itself has held the lock for a TTL while it waits, an event says so (WARN, "acquisition waits
     /// for a lock that this process holds itself"): the waiting task may hold it itself.
     ///

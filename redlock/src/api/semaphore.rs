@@ -31,7 +31,7 @@ use crate::id::slot;
 /// * **The number of permits** belongs in the configuration, because all clients should use the same. While they differ,
 ///   the greatest is the limit, until the last holder of a higher slot has ended.
 /// * `semaphore("a", 1)` and `lock("a")` do not exclude each other.
-/// * Waiters of one process are served in order. Waiters of other processes are told when a slot becomes free.
+/// * Waiters with the same number of permits are served in order, as those of a [`Lock`] are.
 #[derive(Debug, Clone)]
 #[must_use = "a semaphore does nothing until a permit is acquired"]
 pub struct Semaphore {

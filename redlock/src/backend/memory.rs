@@ -1,6 +1,7 @@
 //! A node in this process: a table behind a mutex.
 
 mod guard;
+mod queue;
 #[cfg(test)]
 mod tests;
 
@@ -16,9 +17,9 @@ use crate::backend::shared::{lock, refused};
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
-    Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, FindingKind, Identity,
-    Incarnation, Inspection, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
-    RaiseRequest, Refusal, RefusalReason, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    Abilities, AcquireRequest, Blocker, ClockReading, Durability, Examination, ExtendRequest, FindingKind,
+    Identity, Incarnation, Inspection, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
+    QueuePlace, RaiseRequest, Refusal, RefusalReason, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 
@@ -36,6 +37,8 @@ pub struct MemoryNode {
     guarded: bool,
     table: Mutex<Table>,
     watchers: Arc<Watchers<LockName, ()>>,
+    /// The waiters that watch an earlier waiter.
+    followers: Arc<Watchers<QueuePlace, ()>>,
 }
 
 #[derive(Debug)]
@@ -45,6 +48,7 @@ struct Table {
     records: HashMap<LockName, Record>,
     /// At this number of records, those that are not needed any more are removed.
     sweep_at: usize,
+    queues: queue::Queues,
 }
 
 /// Below this number of records nothing is swept.
@@ -79,7 +83,15 @@ impl MemoryNode {
 
     fn create(address: String, env: Arc<dyn Env>, protections: Protections, guarded: bool) -> Arc<Self> {
         let table = Mutex::new(Table::new(guard::Memory::new(env.now())));
-        Arc::new(Self { address, env, protections, guarded, table, watchers: Arc::default() })
+        Arc::new(Self {
+            address,
+            env,
+            protections,
+            guarded,
+            table,
+            watchers: Arc::default(),
+            followers: Arc::default(),
+        })
     }
 
     /// Forgets every lock, like a server without persistence that is killed and started again.
@@ -89,6 +101,7 @@ impl MemoryNode {
         *table = Table::new(table.memory.after_restart(self.env.now()));
         drop(table);
         self.watchers.tell_all(());
+        self.followers.tell_all(());
     }
 
     /// Forgets every lock, like a server after FLUSHALL. The process goes on.
@@ -98,6 +111,7 @@ impl MemoryNode {
         *table = Table::new(table.memory.after_flush());
         drop(table);
         self.watchers.tell_all(());
+        self.followers.tell_all(());
     }
 
     /// Moves the node's clock by this many microseconds. Locks expire by it.
@@ -141,12 +155,17 @@ impl MemoryNode {
     }
 
     /// Decides on the record of a lock, and stores the new one.
-    fn change<T>(&self, name: &LockName, decide: impl FnOnce(&Table, &Rules, &Record) -> Decision<T>) -> T {
+    fn change<T>(
+        &self,
+        name: &LockName,
+        decide: impl FnOnce(&mut Table, &Rules, &Record) -> Decision<T>,
+    ) -> T {
         let mut table = lock(&self.table);
         // The time is read behind the mutex: whoever waits for it must not act on an older time.
         let now = self.node_time(&table);
         let rules = Rules { now, wall: micros(now), floor: 0, protections: self.protections };
-        let (answer, new) = decide(&table, &rules, &table.record(name, now));
+        let record = table.record(name, now);
+        let (answer, new) = decide(&mut table, &rules, &record);
         if let Some(new) = new {
             table.make_room(now);
             table.records.insert(name.clone(), new);
@@ -160,7 +179,9 @@ impl MemoryNode {
                 Some(left) => (Reply::Refused(Refusal::new(RefusalReason::Quarantined, left)), None),
                 None => {
                     let rules = Rules { floor: table.memory.floor(), ..*rules };
-                    table.memory.sign(rules.acquire(record, request))
+                    let decision =
+                        table.queues.apply(request, record, rules.acquire(record, request), rules.now);
+                    table.memory.sign(decision)
                 }
             }
         })
@@ -200,7 +221,7 @@ impl MemoryNode {
     fn inspect_now(&self, name: &LockName) -> Inspection {
         let table = lock(&self.table);
         let now = self.node_time(&table);
-        table.record(name, now).inspection(now)
+        Inspection { waiters: table.queues.waiters(name, now), ..table.record(name, now).inspection(now) }
     }
 }
 
@@ -211,7 +232,7 @@ fn micros(now: Instant) -> u64 {
 
 impl Table {
     fn new(memory: guard::Memory) -> Self {
-        Self { memory, records: HashMap::new(), sweep_at: SMALLEST_SWEEP }
+        Self { memory, records: HashMap::new(), sweep_at: SMALLEST_SWEEP, queues: queue::Queues::default() }
     }
 
     /// The record of a lock. A counter that need not be kept any more is forgotten.
@@ -304,6 +325,37 @@ impl Node for MemoryNode {
                     // It may have been extended, or taken again: it is looked at once more.
                     drop(select(told, expires).await);
                 }
+            });
+            Ok(watch)
+        })
+    }
+
+    fn has_queue(&self) -> bool {
+        true
+    }
+
+    fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
+        Box::pin(async move {
+            self.change(&place.queue, |table, rules, _| (table.queues.leave(&place, rules.now), None));
+            self.followers.tell(&place, ());
+            Ok(())
+        })
+    }
+
+    fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
+        let place = match blocker {
+            Blocker::Holder(name) => return self.watch(name),
+            Blocker::Waiter(place) => place,
+        };
+        Box::pin(async move {
+            let mut watcher = self.followers.watch(place.clone());
+            let table = lock(&self.table);
+            let has_left = table.queues.has_left(&place, self.node_time(&table));
+            let watch: Watch = Box::pin(async move {
+                if !has_left {
+                    watcher.changed().await;
+                }
+                Ok(())
             });
             Ok(watch)
         })

@@ -44,7 +44,7 @@ pub use config::{RedisConfig, RedisConfigError, TlsFiles};
 pub use connection::fuzz;
 
 use link::{Session, Shared};
-use wake::Wakeups;
+use wake::{Until, Wakeups};
 
 use crate::backend::shared::dial::Dialer;
 use crate::backend::shared::lock;
@@ -54,9 +54,9 @@ use crate::env::{Env, Process};
 use crate::id::{Instant, LockName};
 use crate::node::clock::NodeClock;
 use crate::node::{
-    Abilities, AcquireRequest, ClockReading, Effect, Examination, ExtendRequest, Identity, Incarnation,
-    Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, NodeRequest,
-    RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    Abilities, AcquireRequest, Blocker, ClockReading, Effect, Examination, ExtendRequest, Identity,
+    Incarnation, Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind, NodeFuture,
+    NodeRequest, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 use crate::telemetry;
@@ -94,8 +94,8 @@ use crate::telemetry;
 /// The server tells waiters when a lock is deleted or expires, by client-side caching (`CLIENT TRACKING`).
 /// This takes a second connection, in RESP3, which is opened for the first waiter and closed some seconds
 /// after the last. If the server refuses it, or a proxy does not speak RESP3, waiters poll, and another
-/// attempt follows after half a minute or more. A waiter costs the server one `PTTL` a second, and one for
-/// each renewal of the holder.
+/// attempt follows after half a minute or more. A waiter in the queue costs the server one script call and one
+/// `PTTL` every 0.7 s. The first waiter costs the same for each renewal of the holder.
 pub struct RedisNode {
     address: Arc<str>,
     process: Process,
@@ -236,7 +236,25 @@ impl Node for RedisNode {
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
-        self.wakeups.watch(&self.address, self.key(&name))
+        self.wakeups.watch(&self.address, self.key(&name), Until::Gone)
+    }
+
+    fn has_queue(&self) -> bool {
+        true
+    }
+
+    fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
+        self.await_reply(move |node, callback| node.send_leave(&place, callback))
+    }
+
+    fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
+        let key = self.key(blocker.name());
+        match blocker {
+            Blocker::Holder(_) => self.wakeups.watch(&self.address, key, Until::GoneOrChanged),
+            Blocker::Waiter(place) => {
+                self.wakeups.watch(&self.address, keys::left(&key, &place.ticket), Until::Set)
+            }
+        }
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {

@@ -202,7 +202,7 @@ impl Node for ZooKeeperNode {
     }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
-        let AcquireRequest { name, owner, ttl, deadline, fence, description } = request;
+        let AcquireRequest { name, owner, ttl, deadline, fence, description, .. } = request;
         self.vote(LockRequest { name, owner, ttl, deadline, description, kind: RequestKind::Acquire(fence) })
     }
 

@@ -10,7 +10,7 @@ use crate::engine::settings::{MOST_HANDOFF, Settings};
 use crate::id::Ttl;
 
 /// The keys that every table has.
-pub(super) const KEYS: [&str; 14] = [
+pub(super) const KEYS: [&str; 15] = [
     "prefix",
     "expiration",
     "maxExpiration",
@@ -25,6 +25,7 @@ pub(super) const KEYS: [&str; 14] = [
     "fencingRetention",
     "restartGuard",
     "startWithoutQuorum",
+    "waitQueue",
 ];
 
 /// The settings for a table without keys.
@@ -82,6 +83,9 @@ pub(super) fn read(table: &Table<'_>, backend: Backend) -> Result<Settings, Conf
         let handoff = u32::try_from(entry.integer()?).ok().filter(|handoff| *handoff <= MOST_HANDOFF);
         settings.handoff =
             handoff.ok_or_else(|| entry.invalid(format!("expected 0 to {MOST_HANDOFF}, 0 for none")))?;
+    }
+    if let Some(entry) = table.get("waitQueue") {
+        settings.wait_queue = entry.boolean()?;
     }
     if let Some(entry) = table.get("fencingRetention") {
         settings.fencing = Some(at_least_1ms(&entry, "")?);

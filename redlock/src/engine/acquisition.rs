@@ -3,6 +3,7 @@
 mod local;
 mod pauses;
 mod request;
+mod turn;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,14 +11,15 @@ use std::time::Duration;
 use crate::engine::core::Core;
 use crate::engine::deadline::before;
 use crate::engine::driver::Watching;
-use crate::engine::lease::{Hold, Lease, RoundError, RoundOutcome};
+use crate::engine::lease::{Claim, Hold, Lease, RoundError, RoundOutcome};
 use crate::engine::lease_guard::LeaseGuard;
 use crate::engine::look::LockView;
-use crate::engine::queue::QueueTicket;
+use crate::engine::queue::{LockKind, QueueTicket};
 use crate::engine::report::readiness_of;
+use crate::engine::wait_queue::Enqueued;
 use crate::env::{Env, RandomError, fresh_owner, jitter};
 use crate::id::{Instant, OwnerToken};
-use crate::node::OwnerId;
+use crate::node::{OwnerId, QueuePlace};
 use crate::protocol::{FailedRound, RoundFailure, SlotState, Step, WaitPolicy, Waiter};
 use crate::telemetry::{AcquisitionSpan, events};
 pub(crate) use request::Request;
@@ -66,7 +68,9 @@ pub(crate) struct Acquisition<'a> {
     waiter: Waiter<OwnerId>,
     /// The head of the local queue. An acquisition with a limit of retries has none.
     head: Option<QueueTicket<'a>>,
-    /// One for each slot, from the first wait on.
+    /// The place in the wait queue of the nodes, from the first round on.
+    enqueued: Option<Enqueued>,
+    /// One for each slot, while it waits without that queue.
     watching: Vec<Watching>,
     outage: Outage,
     is_own_hold_reported: bool,
@@ -86,8 +90,10 @@ impl<'a> Acquisition<'a> {
                 max_retries: request.max_retries,
                 poll_interval: core.settings.acquire_interval,
                 node_timeout: request.options.node_timeout,
+                entry_lifetime: core.has_wait_queue.then(|| QueuePlace::lifetime(request.options.ttl)),
             }),
             head: None,
+            enqueued: None,
             watching: Vec::new(),
             outage: Outage::None,
             is_own_hold_reported: false,
@@ -106,6 +112,7 @@ impl<'a> Acquisition<'a> {
             }
         };
         // The next waiter need not wait for the diagnosis of a failure.
+        self.enqueued = None;
         self.head = None;
         self.watching.clear();
         result
@@ -126,6 +133,7 @@ impl<'a> Acquisition<'a> {
             Step::Backoff { until } => Box::pin(self.back_off(until)),
             Step::Reconnect => Box::pin(self.reconnect()),
             Step::Sleep { until } => Box::pin(self.sleep(until)),
+            Step::AwaitTurn { refresh_at } => Box::pin(self.await_turn(refresh_at)),
             Step::Watch { poll_at } => Box::pin(self.watch(poll_at)),
             Step::Stagger { until } => Box::pin(self.stagger(until)),
         };
@@ -156,10 +164,16 @@ impl<'a> Acquisition<'a> {
         };
         self.last_owner = Some(owner);
         self.span.round();
+        let hint = core.driver.hint();
+        let queue = self.ticket_for_round(hint);
         let Request { key, options, deadline, .. } = &self.request;
-        match Lease::acquire(core, &self.request.names()[self.slot()], owner, options, *deadline).await {
+        let name = self.request.names()[self.slot()].clone();
+        match Lease::acquire(core, Claim { name, owner, hint, queue, give_up_at: *deadline }, options).await {
             RoundOutcome::Granted(lease) => {
-                let guard = Box::new(LeaseGuard::new(Arc::clone(core), lease, key));
+                // A holder keeps its place, so that the next waiter is woken once, by the release. Behind a permit, the
+                // next waiter may get another slot.
+                let enqueued = self.enqueued.take().filter(|_| key.kind == LockKind::Exclusive);
+                let guard = Box::new(LeaseGuard::new(Arc::clone(core), lease, key, enqueued));
                 if let Some(hold) = guard.lease().first_hold() {
                     return Ok(Progress::Done(Acquired { guard, hold }));
                 }

@@ -25,6 +25,8 @@ pub(crate) struct Core {
     pub(crate) renewal: Arc<Renewal>,
     /// Releases in the background keep only the queue alive. The core must be dropped with its last user.
     pub(crate) queue: Arc<LocalQueue>,
+    /// Whether waiters use the wait queue of the nodes.
+    pub(crate) has_wait_queue: bool,
     pub(crate) surveys: Arc<Surveys>,
     pub(crate) undelivered: Arc<Undelivered>,
     closed: AtomicBool,
@@ -44,6 +46,7 @@ impl Core {
         }
         let by = settings.describe_holder.then(HolderInfo::of_this_process);
         Arc::new(Self {
+            has_wait_queue: settings.wait_queue && driver.nodes().iter().all(|node| node.has_queue()),
             surveys: Surveys::new(&driver),
             driver,
             settings,

@@ -150,7 +150,7 @@ impl Driver {
     }
 
     /// Judges an answer: a grant of a node that cannot be relied on becomes an error.
-    pub(crate) fn weigh(&self, node: usize, answer: &mut Result<Reply, NodeError>) {
+    pub(crate) fn validate_vote(&self, node: usize, answer: &mut Result<Reply, NodeError>) {
         let why = self.monitor.as_ref().and_then(|monitor| {
             let reading = self.nodes[node].clock();
             monitor.weigh(node, &self.addresses[node], reading, self.env.now(), answer)
@@ -206,7 +206,7 @@ pub(crate) fn vote_of(answer: &Result<Reply, NodeError>) -> Vote {
         Ok(Reply::Granted(_)) => Vote::Granted,
         Ok(Reply::Refused(refusal)) => match refusal.reason {
             RefusalReason::Held => Vote::Taken,
-            RefusalReason::Missing | RefusalReason::Exhausted => Vote::NotGranted,
+            RefusalReason::Missing | RefusalReason::Exhausted | RefusalReason::Queued => Vote::NotGranted,
             // They say nothing of who has the name.
             RefusalReason::Stale | RefusalReason::Quarantined => Vote::Unknown,
         },

@@ -21,12 +21,13 @@ use tokio::sync::Notify;
 
 use crate::engine::driver::Driver;
 use crate::engine::report::NodeReport;
+use crate::engine::wait_queue::QueueEntries;
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
 use crate::protocol::session::{End, RoundId};
 use crate::protocol::{LockSession, LostReason};
 use crate::telemetry::events;
 
-pub(crate) use acquire::{HoldOptions, RoundError, RoundOutcome};
+pub(crate) use acquire::{Claim, HoldOptions, RoundError, RoundOutcome};
 pub(crate) use hold::Hold;
 use holder::CurrentHolder;
 pub(crate) use holder::HandoverResult;
@@ -55,8 +56,10 @@ pub(crate) struct Lease {
     give_up_at: Option<Instant>,
     /// [`Driver::own_moves`] when it was asked for.
     own_moves: u64,
+    /// The entries of the ticket that its acquire carried.
+    queue: Option<Arc<QueueEntries>>,
     inner: Mutex<Inner>,
-    /// Signals a change of its state.
+    /// Signals a change of its state, and a late reply to a failed acquire.
     changed: Notify,
 }
 
@@ -74,19 +77,15 @@ struct Inner {
 
 impl Lease {
     /// A lease that no node was asked for yet, and the time from which its validity counts.
-    fn new(
-        driver: &Arc<Driver>,
-        name: &LockName,
-        owner: OwnerToken,
-        options: &HoldOptions,
-        give_up_at: Option<Instant>,
-    ) -> (Arc<Self>, Instant) {
+    fn new(driver: &Arc<Driver>, claim: Claim, options: &HoldOptions) -> (Arc<Self>, Instant) {
+        let Claim { name, owner, queue, give_up_at, .. } = claim;
         let own_moves = driver.own_moves();
         let info = options.info.now(&*driver.env);
         let started = driver.env.now();
         let lease = Self {
             driver: Arc::clone(driver),
-            name: name.clone(),
+            name,
+            queue,
             owner,
             node_timeout: options.node_timeout,
             takeover_delay: options.takeover_delay,

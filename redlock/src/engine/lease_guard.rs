@@ -12,6 +12,7 @@ use crate::engine::queue::QueueKey;
 use crate::engine::renewal::RenewalTicket;
 use crate::engine::report::Nodes;
 use crate::engine::undelivered::UndeliveredLease;
+use crate::engine::wait_queue::Enqueued;
 use crate::env::{Env, jitter};
 use crate::id::Instant;
 use crate::protocol::LostReason;
@@ -27,6 +28,8 @@ pub(crate) struct LeaseGuard {
     renewal: RenewalTicket,
     /// Set until a caller has received the lease.
     undelivered: Option<UndeliveredLease>,
+    /// The holder's place in the wait queue. It is left behind the release.
+    enqueued: Option<Enqueued>,
     /// Whether dropping it must still start the release. An explicit release clears this.
     armed: bool,
     /// Whether other processes get their turn before the waiters here ask the nodes.
@@ -36,7 +39,12 @@ pub(crate) struct LeaseGuard {
 impl LeaseGuard {
     /// Takes over a lease that the nodes have granted. It is renewed from now on, and those who wait in this
     /// process for `key` know about it.
-    pub(crate) fn new(core: Arc<Core>, granted: UndeliveredLease, key: &QueueKey) -> Self {
+    pub(crate) fn new(
+        core: Arc<Core>,
+        granted: UndeliveredLease,
+        key: &QueueKey,
+        enqueued: Option<Enqueued>,
+    ) -> Self {
         let lease = Arc::clone(&granted.lease);
         let renewal = core.renewal.add(&lease);
         granted.set_renewal(renewal);
@@ -50,6 +58,7 @@ impl LeaseGuard {
             key: key.clone(),
             renewal,
             undelivered: Some(granted),
+            enqueued,
             armed: true,
             yields: false,
         }
@@ -106,6 +115,7 @@ impl LeaseGuard {
         let lost = if again { None } else { self.lease.end() };
         let name = self.lease.name.clone();
         let release = (!self.lease.is_kept()).then(|| self.lease.release());
+        self.enqueued = None;
         self.stop_renewal();
         let Some(release) = release else {
             return lost.map_or(Ok(()), |reason| Err(ReleaseError::NotHeld { name, reason: Some(reason) }));
@@ -149,6 +159,7 @@ impl Drop for LeaseGuard {
                 None if self.lease.is_kept() => {}
                 None => self.lease.release_in_background(),
             }
+            self.enqueued = None;
             self.stop_renewal();
         }
         // Whoever is woken by it asks the nodes behind the release.

@@ -110,6 +110,17 @@ impl LockView {
         self.answers().filter(|answer| answer.owner == Some(owner)).count() >= self.quorum.size()
     }
 
+    /// How many clients are in the [wait queue](crate::LocksBuilder::wait_queue): the median of the nodes that
+    /// replied, or `None` if no quorum did. All tasks of one `Locks` count as one client.
+    ///
+    /// Nodes store at most [64](crate::node::QueuePlace::MAX_ENTRIES) entries. The waiters of a semaphore are
+    /// counted at its highest slot.
+    pub fn waiters(&self) -> Option<usize> {
+        let mut counts: Vec<usize> = self.answers().map(|answer| answer.waiters).collect();
+        counts.sort_unstable();
+        (counts.len() >= self.quorum.size()).then(|| counts[(counts.len() - 1) / 2])
+    }
+
     /// Whether the lock is available now: on a quorum of nodes nobody has it, and these nodes may grant.
     pub fn is_free(&self) -> bool {
         self.nodes.iter().filter(|node| node.is_free()).count() >= self.quorum.size()

@@ -54,7 +54,8 @@ impl fmt::Display for NodeReport {
                     return Obstacle { node: Arc::clone(&self.node), kind: kind.clone() }.fmt(f);
                 }
                 write!(f, "{}: {}", self.node, refusal.reason)?;
-                match refusal.remaining {
+                // The entry of a waiter is refreshed, so its end says nothing.
+                match refusal.remaining.filter(|_| refusal.ahead.is_none()) {
                     Some(left) => write!(f, " for another {left:.1?}"),
                     None => Ok(()),
                 }

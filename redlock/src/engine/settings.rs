@@ -44,6 +44,8 @@ pub(crate) struct Settings {
     /// How many times a lease is handed to the next waiter of this process before others may ask; 0 for
     /// never.
     pub(crate) handoff: u32,
+    /// Whether waiters use the wait queue of nodes that have one.
+    pub(crate) wait_queue: bool,
     /// How long the nodes keep an unused fencing counter; `None` for no fencing tokens.
     pub(crate) fencing: Option<Duration>,
     /// Whether nodes that may have lost their memory, or whose clock was set, must not grant.
@@ -74,6 +76,7 @@ impl Settings {
             wait_limit: None,
             renew_limit: None,
             handoff: DEFAULT_HANDOFF,
+            wait_queue: true,
             fencing: Some(DEFAULT_FENCING_RETENTION),
             restart_guard: true,
             trust_aof: false,

@@ -85,11 +85,6 @@ impl OwnerId {
             Id::Foreign(_) => None,
         }
     }
-
-    /// How often the most frequent owner occurs.
-    pub(crate) fn most(owners: impl Iterator<Item = Self> + Clone) -> usize {
-        owners.clone().map(|one| owners.clone().filter(|&other| other == one).count()).max().unwrap_or(0)
-    }
 }
 
 impl From<&OwnerToken> for OwnerId {

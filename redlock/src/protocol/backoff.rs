@@ -58,6 +58,7 @@ impl Backoff {
                 let free = remaining.map(|left| left.saturating_add(Duration::from_millis(1)));
                 free.map_or(self.interval, |free| free.min(self.interval))
             }
+            RoundFailure::Queued => self.interval,
             RoundFailure::Split => {
                 self.splits = self.splits.saturating_add(1).min(MAX_SPLITS);
                 self.contenders = self.contenders.saturating_mul(2).min(MAX_CONTENDERS);
@@ -74,7 +75,7 @@ impl Backoff {
         full_jitter(longest, random)
     }
 
-    /// The pause after the nodes have reported that the lock may be free. `round` is the duration of the
+    /// The pause without a wait queue after the nodes have reported that the lock may be free. `round` is the duration of the
     /// latest round, and `random` any random number. After a pause that is not zero, check whether the lock
     /// is still free before asking.
     ///
@@ -83,10 +84,8 @@ impl Backoff {
     /// notifications cause no more rounds than polling.
     pub(crate) fn pause_when_woken(&mut self, now: Instant, round: Duration, random: u64) -> Duration {
         let longest = self.longest_when_woken();
-        let share = longest / 2;
-        self.used_up_to = self.used_up_to.max(now.saturating_sub(share * FREE_WAKEUPS)).saturating_add(share);
-        if self.used_up_to > now {
-            return full_jitter(longest, random);
+        if let Some(pause) = self.throttle(now, random) {
+            return pause;
         }
         let contenders = self.contenders / ONE_CLIENT;
         match u32::try_from(random % u64::from(contenders)).unwrap_or(0) {
@@ -96,6 +95,14 @@ impl Backoff {
                 round.saturating_mul(turn).saturating_add(full_jitter(round, random / u64::from(contenders)))
             }
         }
+    }
+
+    /// Counts a notification. Returns a pause if they come more often than polls would.
+    pub(crate) fn throttle(&mut self, now: Instant, random: u64) -> Option<Duration> {
+        let longest = self.longest_when_woken();
+        let share = longest / 2;
+        self.used_up_to = self.used_up_to.max(now.saturating_sub(share * FREE_WAKEUPS)).saturating_add(share);
+        (self.used_up_to > now).then(|| full_jitter(longest, random))
     }
 
     /// Call this if somebody else was first during the pause after a notification, so that no round was used.

@@ -1,4 +1,4 @@
-//! Classifies a failed round of acquire: a holder, a split vote, or too few nodes.
+//! Classifies a failed round of acquire: a holder, earlier waiters, a split vote, or too few nodes.
 
 use std::time::Duration;
 
@@ -13,6 +13,8 @@ pub(crate) enum Ballot<O> {
         owner: Option<O>,
         remaining: Option<Duration>,
     },
+    /// An earlier waiter is in the wait queue.
+    Queued,
     /// No reply has arrived yet.
     Pending,
     /// The node failed, or would not have granted a free name either.
@@ -29,14 +31,21 @@ pub(crate) enum RoundFailure {
     },
     /// No owner was seen on a quorum. Contenders have split the votes, or a holder is only partly visible.
     Split,
+    /// Earlier waiters are in the wait queue on so many nodes that no quorum is left.
+    Queued,
     /// Too few nodes can grant.
     Unreachable,
 }
 
 /// Finds the cause of a failed round from the ballots of all nodes.
 pub(crate) fn classify_failure<O: Copy + Eq>(ballots: &[Ballot<O>], quorum: Quorum) -> RoundFailure {
-    if quorum.blocked_by(ballots.iter().filter(|&ballot| *ballot == Ballot::Unusable).count()) {
+    let count = |wanted: Ballot<O>| ballots.iter().filter(|&&ballot| ballot == wanted).count();
+    let unusable = count(Ballot::Unusable);
+    if quorum.blocked_by(unusable) {
         return RoundFailure::Unreachable;
+    }
+    if quorum.blocked_by(unusable + count(Ballot::Queued)) {
+        return RoundFailure::Queued;
     }
     let refusals = ballots.iter().filter_map(|ballot| match *ballot {
         Ballot::Held { owner, remaining } => Some((owner, remaining)),
@@ -58,12 +67,13 @@ pub(crate) fn classify_failure<O: Copy + Eq>(ballots: &[Ballot<O>], quorum: Quor
 }
 
 /// Ballots from a text with one character for each node: `+` granted, `.` pending, `!` unusable, `?` an unnamed
-/// owner, or the letter of an owner.
+/// owner, `<` queued, or the letter of an owner.
 #[cfg(test)]
 pub(super) fn ballots(text: &str) -> Vec<Ballot<char>> {
     let ballot = |node| match node {
         '+' => Ballot::Granted,
         '.' => Ballot::Pending,
+        '<' => Ballot::Queued,
         '!' => Ballot::Unusable,
         owner => Ballot::Held { owner: Some(owner).filter(|&owner| owner != '?'), remaining: None },
     };
@@ -83,6 +93,7 @@ mod tests {
         for text in ["aaabb", "++aaa", "a??..", "???..", "a"] {
             assert_eq!(classify(text), RoundFailure::Held { remaining: None }, "{text}");
         }
+        assert_eq!(classify("<<!a."), RoundFailure::Queued);
         assert_eq!(classify("aa!!!"), RoundFailure::Unreachable);
     }
 }

@@ -16,12 +16,6 @@ impl NodeSet {
         is_new
     }
 
-    pub(crate) fn remove(&mut self, node: usize) {
-        if self.contains(node) {
-            self.0 &= !(1 << node);
-        }
-    }
-
     pub(crate) fn contains(self, node: usize) -> bool {
         node < Quorum::MAX_NODES && self.0 & (1 << node) != 0
     }

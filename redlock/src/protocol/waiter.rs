@@ -42,6 +42,11 @@ pub(crate) enum Step {
     Sleep {
         until: Instant,
     },
+    /// Watch what each node's refusal has named. Call [`Waiter::on_turn`] when a quorum is clear, or
+    /// [`Waiter::on_unwatchable`] if no quorum can notify. Begin an attempt at `refresh_at`.
+    AwaitTurn {
+        refresh_at: Instant,
+    },
     /// Watch all slots, and call [`Waiter::on_notified`] when one may be free. Begin an attempt at `poll_at` if
     /// too few nodes can notify.
     Watch {
@@ -64,6 +69,27 @@ pub(crate) struct WaitPolicy {
     pub(crate) max_retries: Option<u32>,
     pub(crate) poll_interval: Duration,
     pub(crate) node_timeout: Duration,
+    /// How long an entry in the wait queue lasts; `None` if the nodes have no queue.
+    pub(crate) entry_lifetime: Option<Duration>,
+}
+
+impl WaitPolicy {
+    /// The interval of the rounds that keep an entry alive. A caller with a limit of retries does not queue,
+    /// because it must get a lock that is free.
+    fn refresh_interval(&self) -> Option<Duration> {
+        self.entry_lifetime.filter(|_| self.max_retries.is_none()).map(|lifetime| lifetime / 3)
+    }
+}
+
+/// An acquisition's part in the wait queue of the nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Queueing {
+    /// Rounds carry the ticket.
+    On,
+    /// The next round carries no ticket. So the entries of a waiter that reaches only a minority expire.
+    Suspended,
+    /// There is no queue, or no quorum can notify. A waiter that polls would hold up all behind it.
+    Off,
 }
 
 /// The facts of a failed round.
@@ -81,6 +107,7 @@ pub(crate) struct FailedRound<'a, O> {
 pub(crate) struct Waiter<O> {
     policy: WaitPolicy,
     backoff: Backoff,
+    queueing: Queueing,
     slots: Slots,
     sightings: Sightings<O>,
     attempts: u32,
@@ -98,6 +125,7 @@ impl<O: Copy + Eq> Waiter<O> {
         Self {
             policy,
             backoff: Backoff::new(policy.poll_interval),
+            queueing: if policy.refresh_interval().is_some() { Queueing::On } else { Queueing::Off },
             slots: Slots::new(policy.slots),
             sightings: Sightings::new(policy.quorum, policy.node_timeout),
             attempts: 0,
@@ -118,10 +146,16 @@ impl<O: Copy + Eq> Waiter<O> {
         self.attempts
     }
 
+    /// Whether the next round takes part in the wait queue.
+    pub(crate) fn carries_ticket(&self) -> bool {
+        self.queueing == Queueing::On
+    }
+
     /// Begins an attempt. The first one guesses a slot that this process does not hold.
     pub(crate) fn begin_attempt(&mut self, is_held_here: impl Fn(usize) -> bool, random: u64) -> Step {
         self.attempts = self.attempts.saturating_add(1);
-        let is_slot_stale = self.failure.take().is_some();
+        // A waiter behind others only refreshes its entry, for which any slot will do.
+        let is_slot_stale = self.failure.take().is_some_and(|failure| failure != RoundFailure::Queued);
         self.slots.begin_attempt();
         if self.policy.slots == 1 {
             return Step::Round;
@@ -138,6 +172,10 @@ impl<O: Copy + Eq> Waiter<O> {
         self.failure = Some(failure);
         self.last_round = now.saturating_since(round.started);
         self.permanent_failures = if round.is_permanent { self.permanent_failures + 1 } else { 0 };
+        if self.queueing != Queueing::Off {
+            self.queueing =
+                if failure == RoundFailure::Unreachable { Queueing::Suspended } else { Queueing::On };
+        }
         match failure {
             // A node that is being set up may refuse for a moment, so one failure is not enough.
             _ if self.permanent_failures >= 2 => Step::GiveUp,
@@ -147,7 +185,9 @@ impl<O: Copy + Eq> Waiter<O> {
                 self.has_reconnected = true;
                 Step::Reconnect
             }
-            RoundFailure::Split | RoundFailure::Unreachable => self.end_attempt(now, random),
+            RoundFailure::Split | RoundFailure::Queued | RoundFailure::Unreachable => {
+                self.end_attempt(now, random)
+            }
         }
     }
 
@@ -194,6 +234,9 @@ impl<O: Copy + Eq> Waiter<O> {
 
     fn end_attempt(&mut self, now: Instant, random: u64) -> Step {
         let Some(failure) = self.failure.filter(|_| !self.is_last_attempt()) else { return Step::GiveUp };
+        if let Some(interval) = self.policy.refresh_interval().filter(|_| self.carries_ticket()) {
+            return Step::AwaitTurn { refresh_at: now.saturating_add(interval) };
+        }
         let poll_at = now.saturating_add(self.backoff.pause(failure, random));
         // A limited number of attempts must last as long as the interval says. Unreachable nodes do not notify.
         if self.policy.max_retries.is_some() || failure == RoundFailure::Unreachable {
@@ -203,10 +246,31 @@ impl<O: Copy + Eq> Waiter<O> {
         }
     }
 
+    /// A quorum of nodes may grant this slot to the queued waiter.
+    pub(crate) fn on_turn(&mut self, slot: usize, now: Instant, random: u64) -> Step {
+        self.slots.choose(slot);
+        // An earlier waiter that leaves frees no particular slot, so a survey must follow.
+        let was_queued = self.failure == Some(RoundFailure::Queued);
+        self.failure = was_queued.then_some(RoundFailure::Held { remaining: None });
+        self.backoff
+            .throttle(now, random)
+            .map_or(Step::Attempt, |pause| Step::Sleep { until: now.saturating_add(pause) })
+    }
+
+    /// No quorum can notify. The engine leaves the queue.
+    pub(crate) fn on_unwatchable(&mut self, now: Instant, random: u64) -> Step {
+        self.queueing = Queueing::Off;
+        self.end_attempt(now, random)
+    }
+
     /// A quorum of nodes has reported that this slot may be free.
     pub(crate) fn on_notified(&mut self, slot: usize, now: Instant, random: u64) -> Step {
         self.slots.choose(slot);
         self.failure = None;
+        if self.policy.refresh_interval().is_some() {
+            // Notifications work again.
+            self.queueing = Queueing::On;
+        }
         match self.backoff.pause_when_woken(now, self.last_round, random) {
             Duration::ZERO => Step::Attempt,
             pause => Step::Stagger { until: now.saturating_add(pause) },

@@ -265,7 +265,7 @@ impl VoteLabel {
         match answer {
             Ok(Reply::Granted(_)) => Self::Granted,
             Ok(Reply::Refused(refusal)) => match refusal.reason {
-                RefusalReason::Held => Self::Held,
+                RefusalReason::Held | RefusalReason::Queued => Self::Held,
                 RefusalReason::Missing => Self::Missing,
                 RefusalReason::Stale => Self::Stale,
                 RefusalReason::Exhausted => Self::Exhausted,

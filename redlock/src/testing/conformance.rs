@@ -56,6 +56,7 @@ mod holding;
 mod looking;
 mod memory;
 mod names;
+mod queueing;
 mod releasing;
 mod report;
 mod revoking;
@@ -76,6 +77,7 @@ pub fn suite() -> Vec<Check> {
         extending::checks(),
         releasing::checks(),
         revoking::checks(),
+        queueing::checks(),
         deadlines::checks(),
         sending::checks(),
         fencing::checks(),

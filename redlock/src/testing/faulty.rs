@@ -16,9 +16,9 @@ use futures::future::{Either, pending, select};
 use crate::env::Env;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{
-    Abilities, AcquireRequest, ClockReading, Effect, Examination, ExtendRequest, Identity, Incarnation,
-    Inspection, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, RaiseRequest,
-    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    Abilities, AcquireRequest, Blocker, ClockReading, Effect, Examination, ExtendRequest, Identity,
+    Incarnation, Inspection, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
+    QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use fault::Fate;
 use link::{Job, Links};
@@ -238,6 +238,31 @@ impl FaultyNode {
         }
     }
 
+    /// Sets up a watch, whose notification meets the faults of [`Op::Notify`].
+    fn send_watch(
+        self: Arc<Self>,
+        name: LockName,
+        call: impl Fn(Arc<dyn Node>) -> NodeFuture<Watch> + Send + Sync + 'static,
+    ) -> NodeFuture<Watch> {
+        Box::pin(async move {
+            let what = Subject::new(Op::Watch, Some(&name), None);
+            let watch = Arc::clone(&self).send(what, call).await?;
+            let broken = self.links().broken();
+            let told: Watch = Box::pin(async move {
+                match select(watch, broken).await {
+                    Either::Left((told, _)) => told?,
+                    Either::Right(_) => {
+                        let detail = "the connection broke";
+                        return Err(self.error(NodeErrorKind::Disconnected, Effect::None, detail));
+                    }
+                }
+                let what = Subject::new(Op::Notify, Some(&name), None);
+                self.send(what, |_| Box::pin(std::future::ready(Ok(())))).await
+            });
+            Ok(told)
+        })
+    }
+
     /// What happens to a request that has arrived. `None`: there is no reply.
     async fn deliver<T: Send + 'static>(
         self: &Arc<Self>,
@@ -397,24 +422,21 @@ impl Node for FaultyNode {
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
-        Box::pin(async move {
-            let what = Subject::new(Op::Watch, Some(&name), None);
-            let watched = name.clone();
-            let watch = Arc::clone(&self).send(what, move |node| node.watch(watched.clone())).await?;
-            let broken = self.links().broken();
-            let told: Watch = Box::pin(async move {
-                match select(watch, broken).await {
-                    Either::Left((told, _)) => told?,
-                    Either::Right(_) => {
-                        let detail = "the connection broke";
-                        return Err(self.error(NodeErrorKind::Disconnected, Effect::None, detail));
-                    }
-                }
-                let what = Subject::new(Op::Notify, Some(&name), None);
-                self.send(what, |_| Box::pin(std::future::ready(Ok(())))).await
-            });
-            Ok(told)
-        })
+        self.send_watch(name.clone(), move |node| node.watch(name.clone()))
+    }
+
+    fn has_queue(&self) -> bool {
+        self.node.has_queue()
+    }
+
+    /// Counts as an [`Op::Release`] without an owner.
+    fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
+        let what = Subject::new(Op::Release, Some(&place.queue), None);
+        Box::pin(self.send(what, move |node| node.leave_queue(place.clone())))
+    }
+
+    fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
+        self.send_watch(blocker.name().clone(), move |node| node.watch_blocker(blocker.clone()))
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {

@@ -33,7 +33,7 @@ const TRIES: usize = 4;
 
 impl Core {
     pub(super) async fn acquire(self: Arc<Self>, request: AcquireRequest, until: Instant) -> Result<Reply> {
-        let AcquireRequest { name, owner, ttl, deadline, fence, description } = request;
+        let AcquireRequest { name, owner, ttl, deadline, fence, description, .. } = request;
         let request = LockRequest::new(self, name, owner, until);
         let request = LockRequest { ttl: ttl.get(), deadline, ..request };
         if request.is_late() {

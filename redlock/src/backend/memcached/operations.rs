@@ -59,7 +59,7 @@ struct Vote {
 
 impl Shard {
     pub(super) async fn acquire(self: Arc<Self>, request: AcquireRequest) -> Result<Reply, NodeError> {
-        let AcquireRequest { name, owner, ttl, deadline, fence, description } = request;
+        let AcquireRequest { name, owner, ttl, deadline, fence, description, .. } = request;
         let count = fence.map(|fence| Count::Up(fence, ttl.get()));
         let vote = Vote::new(self, &name, owner)?;
         let mut vote = Vote { ttl: ttl.get(), deadline, count, description, ..vote };

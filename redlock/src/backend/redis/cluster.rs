@@ -22,9 +22,9 @@ use crate::backend::shared::task::{Task, within};
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
-    Abilities, AcquireRequest, ClockReading, Examination, ExtendRequest, FindingKind, Identity, Inspection,
-    NamePage, Node, NodeError, NodeErrorKind, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply,
-    RevokeRequest, Watch,
+    Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, FindingKind, Identity,
+    Inspection, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, QueuePlace, RaiseRequest,
+    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 use map::{Map, View};
@@ -216,7 +216,9 @@ impl Node for RedisClusterNode {
         })
     }
 
-    fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
+    fn acquire(self: Arc<Self>, mut request: AcquireRequest) -> NodeFuture<Reply> {
+        // The queue of a semaphore and its permits lie in different slots, which one script cannot use.
+        request.place.take_if(|place| place.queue.permit().is_some());
         Box::pin(
             async move { Ok(self.route(&request.name, |master| master.acquire(request.clone())).await?.0) },
         )
@@ -272,6 +274,22 @@ impl Node for RedisClusterNode {
     /// late, or by looking again.
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
         Box::pin(async move { Ok(self.route(&name, |master| master.watch(name.clone())).await?.0) })
+    }
+
+    fn has_queue(&self) -> bool {
+        true
+    }
+
+    fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
+        Box::pin(async move {
+            self.route(&place.queue, |master| master.leave_queue(place.clone())).await.map(drop)
+        })
+    }
+
+    fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
+        Box::pin(async move {
+            Ok(self.route(blocker.name(), |master| master.watch_blocker(blocker.clone())).await?.0)
+        })
     }
 
     /// The findings of all masters, each once. That they belong to a Cluster is no finding here.

@@ -6,6 +6,7 @@
 use fred::util::redis_keyslot;
 
 pub(super) use crate::backend::shared::main_key::{escaped, main, name_of};
+use crate::node::Ticket;
 
 const AUXILIARY: &[u8] = b"#redlock:aux:{";
 /// What every auxiliary key begins with.
@@ -27,14 +28,29 @@ pub(super) fn main_of(auxiliary: &[u8]) -> Option<&[u8]> {
     Some(if rest.is_empty() { tag } else { rest })
 }
 
-/// The second key of a name, in the same Cluster slot as its main key.
+/// The key of a name's fencing counter.
 pub(super) fn auxiliary(main: &[u8]) -> Vec<u8> {
+    beside(main, AUXILIARY)
+}
+
+/// The key of a name's wait queue.
+pub(super) fn queue(main: &[u8]) -> Vec<u8> {
+    beside(main, b"#redlock:aux:queue:{")
+}
+
+/// The key that is set when a ticket leaves a name's wait queue.
+pub(super) fn left(main: &[u8], ticket: &Ticket) -> Vec<u8> {
+    beside(main, &[b"#redlock:aux:left:", ticket.as_bytes(), b":{"].concat())
+}
+
+/// A key in the same Cluster slot as the main key. `lead` ends with the brace that opens the hash tag.
+fn beside(main: &[u8], lead: &[u8]) -> Vec<u8> {
     match hash_tag(main) {
-        Some(tag) => [AUXILIARY, tag, b"}", main].concat(),
-        None if !main.contains(&b'}') => [AUXILIARY, main, b"}"].concat(),
+        Some(tag) => [lead, tag, b"}", main].concat(),
+        None if !main.contains(&b'}') => [lead, main, b"}"].concat(),
         // The main key cannot be a tag, since the tag would end at its brace. Another tag in the same slot
         // takes its place.
-        None => [AUXILIARY, tag_in_slot(redis_keyslot(main)).as_bytes(), b"}", main].concat(),
+        None => [lead, tag_in_slot(redis_keyslot(main)).as_bytes(), b"}", main].concat(),
     }
 }
 

@@ -7,7 +7,7 @@ use super::auxiliary::{Described, Digits};
 use super::keys;
 use super::scripts::Script;
 use crate::id::OwnerToken;
-use crate::node::Description;
+use crate::node::{Description, Ticket};
 
 /// An operation on a name, in the numbers that the scripts take.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,6 +15,7 @@ pub(super) enum Operation {
     Acquire {
         terms: Terms,
         fence: Option<Count>,
+        queue: Option<Queued>,
     },
     Extend {
         terms: Terms,
@@ -31,6 +32,16 @@ pub(super) enum Operation {
         tells_time: bool,
     },
     Inspect,
+    Leave {
+        ticket: Ticket,
+    },
+}
+
+/// A ticket, and the key of its wait queue.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Queued {
+    pub(super) key: Vec<u8>,
+    pub(super) ticket: Ticket,
 }
 
 /// Who may have a name, for how long, and until when it may be given.
@@ -72,6 +83,7 @@ impl Operation {
             Self::Release { tells_time: false, .. } => Script::Release,
             Self::Release { tells_time: true, .. } => Script::Settle,
             Self::Inspect => Script::Inspect,
+            Self::Leave { .. } => Script::Leave,
         }
     }
 
@@ -83,6 +95,7 @@ impl Operation {
             Self::Raise { .. } => 3,
             Self::Release { .. } => 0,
             Self::Inspect => 4,
+            Self::Leave { .. } => 5,
         }
     }
 
@@ -92,45 +105,45 @@ impl Operation {
             Self::Acquire { fence, .. } => fence.as_ref().map(|count| count.last),
             Self::Extend { fence, .. } => fence.as_ref().map(|least| least.to),
             Self::Raise { fence, .. } => Some(fence.to),
-            Self::Release { .. } | Self::Inspect => None,
+            Self::Release { .. } | Self::Inspect | Self::Leave { .. } => None,
         }
     }
 
-    /// Whether it touches the counter.
-    fn has_fence(&self) -> bool {
-        matches!(self, Self::Inspect) || self.counter().is_some()
-    }
-
-    /// The key of the counter that belongs to the main key, if it touches the counter.
-    pub(super) fn counter_key(&self, key: &[u8]) -> Option<Vec<u8>> {
-        self.has_fence().then(|| keys::auxiliary(key))
+    /// Passes each key of the operation on the name with this main key to `push`. Returns their number.
+    pub(super) fn keys(&self, main: &[u8], mut push: impl FnMut(&[u8])) -> usize {
+        let all: &[&[u8]] = match self {
+            Self::Acquire { queue: Some(queue), .. } => &[main, &keys::auxiliary(main), &queue.key],
+            Self::Inspect => &[main, &keys::auxiliary(main), &keys::queue(main)],
+            Self::Leave { ticket } => &[&keys::queue(main), &keys::left(main, ticket)],
+            _ if self.counter().is_some() => &[main, &keys::auxiliary(main)],
+            _ => &[main],
+        };
+        all.iter().for_each(|key| push(key));
+        all.len()
     }
 
     /// What EVALSHA needs to run it alone on this main key.
     pub(super) fn alone(&self, hash: &Str, key: &[u8], guard_keys: &[&'static str]) -> Vec<Value> {
         let bytes = |bytes: Vec<u8>| Value::Bytes(bytes.into());
-        let mut all = Vec::with_capacity(5 + guard_keys.len());
-        all.extend([
-            hash.clone().into(),
-            Value::Integer(1 + i64::from(self.has_fence()) + guard_keys.len() as i64),
-            bytes(key.to_vec()),
-        ]);
-        all.extend(self.counter_key(key).map(bytes));
+        let mut all = Vec::with_capacity(6 + guard_keys.len());
+        all.push(hash.clone().into());
+        let key_count = self.keys(key, |key| all.push(bytes(key.to_vec()))) + guard_keys.len();
+        all.insert(1, Value::Integer(key_count as i64));
         all.extend(guard_keys.iter().copied().map(Value::from_static_str));
         all.push(bytes(self.argument(|_| ())));
         all
     }
 
     /// Its argument in a batch.
-    pub(super) fn entry(&self) -> Vec<u8> {
+    pub(super) fn entry(&self, key_count: usize) -> Vec<u8> {
         self.argument(|packed| {
             packed.number(self.number());
-            packed.boolean(self.has_fence());
+            packed.number(key_count as u64);
         })
     }
 
-    /// What the scripts call `owner, ttl, deadline, keep, token_text, token, span, restore`, as far as it needs them, behind
-    /// a lead. A release needs no more than the owner.
+    /// What the scripts call `owner, ttl, deadline, keep, token_text, token, span`, and `ticket` or `restore`,
+    /// as far as it needs them, behind a lead. A release needs no more than the owner.
     pub(super) fn argument(&self, lead: impl FnOnce(&mut Packed)) -> Vec<u8> {
         if let Self::Release { owner, .. } = self {
             return owner.hex().to_vec();
@@ -138,11 +151,16 @@ impl Operation {
         let mut packed = Packed(Vec::with_capacity(USUAL));
         lead(&mut packed);
         match self {
-            Self::Acquire { terms, fence } => {
+            Self::Acquire { terms, fence, queue } => {
                 packed.terms(terms);
                 if let Some(count) = fence {
                     packed.counter(count.keep, count.last, terms, count.description.as_ref());
                     packed.number(count.span);
+                } else if queue.is_some() {
+                    packed.nothing(4);
+                }
+                if let Some(queue) = queue {
+                    packed.short_text(queue.ticket.as_bytes());
                 }
             }
             Self::Extend { terms, fence, restore } => {
@@ -158,6 +176,7 @@ impl Operation {
                 packed.terms(terms);
                 packed.counter(fence.keep, fence.to, terms, fence.description.as_ref());
             }
+            Self::Leave { ticket } => packed.short_text(ticket.as_bytes()),
             Self::Release { .. } | Self::Inspect => packed.nothing(1),
         }
         packed.0
@@ -195,10 +214,13 @@ impl Packed {
 
     /// In decimal digits.
     fn text(&mut self, value: u64) {
-        let digits = Digits::new(value);
-        let digits = digits.as_bytes();
-        self.0.push(SHORT_TEXT | digits.len() as u8);
-        self.0.extend_from_slice(digits);
+        self.short_text(Digits::new(value).as_bytes());
+    }
+
+    /// A text of fewer than 32 bytes.
+    fn short_text(&mut self, text: &[u8]) {
+        self.0.push(SHORT_TEXT | text.len() as u8);
+        self.0.extend_from_slice(text);
     }
 
     /// Writes the parts one after the other. Such a text may have 65,535 bytes, and this one is far shorter.

@@ -9,7 +9,7 @@ use fred::interfaces::Resp3Frame;
 use super::auxiliary::StoredHolder;
 use super::scripts::code;
 use crate::id::FencingToken;
-use crate::node::{Grant, Inspection, Refusal, RefusalReason, Reply};
+use crate::node::{Grant, Inspection, Refusal, RefusalReason, Reply, Ticket};
 
 /// Lua counts exactly up to here; no clock is beyond (year 2255).
 const LARGEST: u64 = 1 << 53;
@@ -17,7 +17,7 @@ const LARGEST: u64 = 1 << 53;
 const LEAST: i64 = 1_000_000_000_000_000;
 
 /// An answer in the form that all scripts share.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Answer {
     code: i64,
     /// The server's clock when the script ran, in microseconds, if the script has read it.
@@ -28,6 +28,10 @@ pub(super) struct Answer {
     counter: Option<i64>,
     /// Of an inspection, or of a refusal: who has the name.
     holder: Option<StoredHolder>,
+    /// Of a refusal by the wait queue: the nearest earlier ticket.
+    ahead: Option<Ticket>,
+    /// Of an inspection: the length of the wait queue.
+    waiters: u8,
 }
 
 /// An answer that no script of ours gives.
@@ -110,7 +114,7 @@ impl Answer {
             // Other commands have small numbers for answers. None of them must ever be taken for a grant.
             Resp3Frame::Number { data: 0..LEAST, .. } => Err(ProtocolError("a number that is no clock")),
             Resp3Frame::Number { data, .. } => {
-                Ok(Self { code: code::DONE, clock: clock(*data)?, number: None, counter: None, holder: None })
+                Ok(Self { code: code::DONE, clock: clock(*data)?, ..Self::default() })
             }
             Resp3Frame::Array { data, .. } => match data.as_slice() {
                 [code, time, rest @ ..] => Self::with(number(code)?, clock(number(time)?)?, rest),
@@ -121,8 +125,20 @@ impl Answer {
     }
 
     /// `rest` has up to two numbers. One text may follow a single number, and two texts may follow two
-    /// numbers.
+    /// numbers. An inspection ends with the number of waiters, if there are any.
     fn with(code: i64, clock: Option<u64>, rest: &[Resp3Frame]) -> Result<Self, ProtocolError> {
+        match (code, rest) {
+            (code::QUEUED, [left, ticket]) => {
+                let ahead = Ticket::from_bytes(bytes(ticket)?);
+                return Ok(Self { code, clock, number: Some(number(left)?), ahead, ..Self::default() });
+            }
+            (code::MISSING, [_, _, waiters]) | (code::HELD, [_, _, _, _, waiters]) => {
+                let waiters = u8::try_from(number(waiters)?)
+                    .map_err(|_| ProtocolError("a number of waiters out of range"))?;
+                return Ok(Self { waiters, ..Self::with(code, clock, &rest[..rest.len() - 1])? });
+            }
+            _ => {}
+        }
         let (numbers, holder) = match rest {
             [number, Resp3Frame::BlobString { data, .. }] => {
                 (from_ref(number), Some(StoredHolder::of(data, b"")))
@@ -132,7 +148,7 @@ impl Answer {
             _ => return Err(WRONG_LENGTH),
         };
         let optional = |index: usize| numbers.get(index).map(number).transpose();
-        Ok(Self { code, clock, number: optional(0)?, counter: optional(1)?, holder })
+        Ok(Self { code, clock, number: optional(0)?, counter: optional(1)?, holder, ..Self::default() })
     }
 
     /// Whether the server's marker is not the one that the script was made for.
@@ -177,6 +193,9 @@ impl Answer {
                 return Ok(Reply::Granted(Grant::with_counter(token(counter)?.get())));
             }
             (code::HELD, Some(pttl), None) => (RefusalReason::Held, remaining(pttl)?),
+            (code::QUEUED, Some(left), None) if self.ahead.is_some() => {
+                (RefusalReason::Queued, remaining(left)?)
+            }
             (code::MISSING, None, None) => (RefusalReason::Missing, None),
             (code::STALE, None, None) => (RefusalReason::Stale, None),
             (code::EXHAUSTED, None, None) => (RefusalReason::Exhausted, None),
@@ -184,7 +203,7 @@ impl Answer {
             _ => return Err(UNEXPECTED),
         };
         let owner = self.holder.map(|holder| holder.owner);
-        Ok(Reply::Refused(Refusal { owner, ..Refusal::new(reason, remaining) }))
+        Ok(Reply::Refused(Refusal { owner, ahead: self.ahead, ..Refusal::new(reason, remaining) }))
     }
 
     /// Of release: whether the owner had the name.
@@ -202,14 +221,14 @@ impl Answer {
             Some(counter) => Some(token(counter)?.get()),
             None => return Err(UNEXPECTED),
         };
-        match (self.code, self.number, self.holder) {
+        let inspection = match (self.code, self.number, self.holder) {
             (code::HELD, Some(pttl), Some(StoredHolder { owner, description })) => {
-                let held = Inspection::new(true, remaining(pttl)?).with_counter(counter);
-                Ok(held.of_owner(owner, description))
+                Inspection::new(true, remaining(pttl)?).of_owner(owner, description)
             }
-            (code::MISSING, Some(_), None) => Ok(Inspection::new(false, None).with_counter(counter)),
-            _ => Err(UNEXPECTED),
-        }
+            (code::MISSING, Some(_), None) => Inspection::new(false, None),
+            _ => return Err(UNEXPECTED),
+        };
+        Ok(Inspection { counter, waiters: self.waiters.into(), ..inspection })
     }
 }
 

@@ -9,13 +9,13 @@ use tokio::sync::oneshot;
 use super::connection::Waiting;
 use super::decode::{Decoded, Decoder};
 use super::link::{self, Session};
-use super::operation::{Count, Least, Operation, Terms};
+use super::operation::{Count, Least, Operation, Queued, Terms};
 use super::reply::Answer;
 use super::scripts::{Guard, Script};
 use super::{RedisNode, keys};
 use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl, millis_up};
 use crate::node::{
-    AcquireRequest, ExtendRequest, Grant, Inspection, NodeError, NodeFuture, NodeRequest, Raise,
+    AcquireRequest, ExtendRequest, Grant, Inspection, NodeError, NodeFuture, NodeRequest, QueuePlace, Raise,
     RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo, RevokeRequest,
 };
 
@@ -105,13 +105,28 @@ impl RedisNode {
     }
 
     pub(super) fn send_inspect(self: &Arc<Self>, name: &LockName, callback: ReplyTo<Inspection>) {
-        let session = match self.session() {
-            Ok(session) => session,
-            Err(error) => return callback(Err(error)),
-        };
-        self.send_script(&session, name, &Operation::Inspect, None, Answer::inspection, |_, _, decoded| {
-            callback(decoded.map(|(inspection, _)| inspection));
-        });
+        self.send_untimed(name, &Operation::Inspect, Answer::inspection, callback);
+    }
+
+    pub(super) fn send_leave(self: &Arc<Self>, place: &QueuePlace, callback: ReplyTo<()>) {
+        let decoder = |answer: Answer| answer.was_held().map(drop);
+        self.send_untimed(&place.queue, &Operation::Leave { ticket: place.ticket }, decoder, callback);
+    }
+
+    /// Sends an operation whose caller has its own timeout.
+    fn send_untimed<T: 'static>(
+        self: &Arc<Self>,
+        name: &LockName,
+        operation: &Operation,
+        decoder: Decoder<T>,
+        callback: ReplyTo<T>,
+    ) {
+        match self.session() {
+            Ok(session) => self.send_script(&session, name, operation, None, decoder, |_, _, decoded| {
+                callback(decoded.map(|(value, _)| value));
+            }),
+            Err(error) => callback(Err(error)),
+        }
     }
 
     /// Sends an operation on a name, alone or in a batch. `callback` runs exactly once.
@@ -159,7 +174,11 @@ impl RedisNode {
             let last = fence.hint.min(FencingToken::MAX).saturating_add(fence.span.max(1) - 1);
             Count { keep: keep(ttl, fence.retention), last, span: fence.span.max(1), description }
         });
-        Ok((session, Operation::Acquire { terms: self.terms(owner, ttl, deadline)?, fence }))
+        let queue = request
+            .place
+            .as_ref()
+            .map(|place| Queued { key: keys::queue(&self.key(&place.queue)), ticket: place.ticket });
+        Ok((session, Operation::Acquire { terms: self.terms(owner, ttl, deadline)?, fence, queue }))
     }
 
     fn encode_extend(&self, request: &ExtendRequest) -> Result<(Arc<Session>, Operation), NodeError> {

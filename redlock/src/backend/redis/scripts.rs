@@ -6,7 +6,7 @@
 //! Every call declares all keys that its script may touch. The keys of the restart guard come last.
 //!
 //! A success is answered with the server's clock in microseconds. Any other answer is `{code, clock}` with up to
-//! four values behind, as [`super::reply`] reads them. A script that fails leaves nothing behind: it reads before it
+//! five values behind, as [`super::reply`] reads them. A script that fails leaves nothing behind: it reads before it
 //! writes, or restores what it has changed. Redis lets a script that has written finish whatever the memory limit
 //! says.
 //!
@@ -23,7 +23,7 @@ use fred::bytes_utils::Str;
 
 use super::keys;
 use crate::backend::shared::marker_text::{self, MarkerState};
-use crate::node::Marker;
+use crate::node::{Marker, QueuePlace, Ticket};
 use crate::protections::Protections;
 use assemble::Assembler;
 
@@ -48,10 +48,12 @@ pub(super) enum Script {
     Inspect,
     Look,
     Mark,
-    /// Many of the first five, those on names, in one call.
+    /// Many operations on names in one call.
     Batch,
     /// A release that also tells the time.
     Settle,
+    /// Removes a ticket from a wait queue.
+    Leave,
     /// Loaded when somebody revokes, and not before.
     Revoke,
 }
@@ -65,11 +67,12 @@ pub(super) mod code {
     pub(in super::super) const EXHAUSTED: i64 = 4;
     pub(in super::super) const QUARANTINED: i64 = 5;
     pub(in super::super) const UNMARKED: i64 = 6;
+    pub(in super::super) const QUEUED: i64 = 7;
 }
 
 impl Script {
     /// Those that every connection loads.
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::Acquire,
         Self::Extend,
         Self::Raise,
@@ -79,6 +82,7 @@ impl Script {
         Self::Mark,
         Self::Batch,
         Self::Settle,
+        Self::Leave,
     ];
 
     /// The name in errors, and of the function in a batch.
@@ -89,6 +93,7 @@ impl Script {
             Self::Raise => "raise",
             Self::Release | Self::Settle => "release",
             Self::Inspect => "inspect",
+            Self::Leave => "leave",
             Self::Look => "a look",
             Self::Mark => "a change of the marker",
             Self::Batch => "a batch",
@@ -103,6 +108,7 @@ impl Script {
             Self::Raise => include_str!("scripts/raise.lua"),
             Self::Release | Self::Settle => include_str!("scripts/release.lua"),
             Self::Inspect => include_str!("scripts/inspect.lua"),
+            Self::Leave => include_str!("scripts/leave.lua"),
             Self::Look => include_str!("scripts/look.lua"),
             Self::Mark => include_str!("scripts/mark.lua"),
             Self::Batch => include_str!("scripts/batch.lua"),
@@ -111,14 +117,15 @@ impl Script {
     }
 
     /// The Lua expression that gives the parameters of the file. `KEYS[2]` is the counter's key only if the
-    /// operation has a counter.
+    /// operation has a counter, and `KEYS[3]` the queue's only if it has a ticket.
     fn arguments(self) -> &'static str {
         match self {
-            Self::Acquire | Self::Extend | Self::Raise | Self::Revoke => {
+            Self::Acquire => "KEYS[1], KEYS[2], KEYS[3], cmsgpack.unpack(ARGV[1])",
+            Self::Extend | Self::Raise | Self::Revoke | Self::Leave => {
                 "KEYS[1], KEYS[2], cmsgpack.unpack(ARGV[1])"
             }
             Self::Release | Self::Settle => "KEYS[1], ARGV[1]",
-            Self::Inspect => "KEYS[1], KEYS[2]",
+            Self::Inspect => "KEYS[1], KEYS[2], KEYS[3]",
             Self::Mark => "KEYS[1], KEYS[2], unpack(ARGV)",
             Self::Batch => "KEYS, ARGV",
             Self::Look => "",
@@ -128,7 +135,7 @@ impl Script {
     /// The script for one server process.
     pub(super) fn render(self, run_id: &str, guard: Guard<'_>, protections: &Protections) -> String {
         let mut constants = guard.constants();
-        if self == Self::Release {
+        if matches!(self, Self::Release | Self::Leave) {
             // Reading the clock would cost as much as the rest of a release.
             constants.push(("now", "-1".to_owned()));
         }
@@ -137,7 +144,9 @@ impl Script {
             // Clock and marker are read once for all operations.
             script.define("now");
             script.define("marker_error");
-            for operation in [Self::Acquire, Self::Extend, Self::Raise, Self::Release, Self::Inspect] {
+            for operation in
+                [Self::Acquire, Self::Extend, Self::Raise, Self::Release, Self::Inspect, Self::Leave]
+            {
                 script.add_function(operation.name(), operation.file());
             }
         }
@@ -187,6 +196,10 @@ impl<'a> Guard<'a> {
             ("STALE", code::STALE.to_string()),
             ("EXHAUSTED", code::EXHAUSTED.to_string()),
             ("QUARANTINED", code::QUARANTINED.to_string()),
+            ("QUEUED", code::QUEUED.to_string()),
+            ("TICKET_LENGTH", Ticket::BYTES.to_string()),
+            ("MAX_ENTRIES", QueuePlace::MAX_ENTRIES.to_string()),
+            ("MAX_ENTRY_MILLIS", QueuePlace::MAX_LIFETIME.as_millis().to_string()),
             ("UNMARKED", code::UNMARKED.to_string()),
         ]
     }
@@ -211,7 +224,7 @@ impl Hashes {
     /// The keys of the restart guard that a call of `script` declares, after the keys of its names.
     pub(super) fn guard_keys(&self, script: Script) -> &'static [&'static str] {
         match script {
-            Script::Release | Script::Settle => &[],
+            Script::Release | Script::Settle | Script::Leave => &[],
             _ if self.is_guarded => &[keys::MARKER, keys::TOP],
             _ => &[],
         }

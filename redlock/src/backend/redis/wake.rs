@@ -4,11 +4,8 @@
 //! the scripts on the other connection read keys all the time. To watch a key is to read it with `PTTL`,
 //! which says whether the lock is free and requests the next notification.
 //!
-//! A change may be a renewal, so the key is read again before a waiter is woken. A change that comes too
-//! early for a renewal is taken for a release. The connection is opened for the first waiter, and closed when
-//! nobody has waited for a while.
+//! The connection is opened for the first waiter, and closed when nobody has waited for a while.
 
-mod guess;
 mod look;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,16 +15,14 @@ use std::time::Duration;
 use fred::interfaces::TrackingInterface;
 use fred::types::RespVersion;
 use fred::types::client::Invalidation;
-use futures::StreamExt;
 use futures::future::{Either, select};
-use futures::stream::FuturesUnordered;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 use tokio::sync::{Notify, watch};
 
 use super::acl;
 use super::client::{Client, Running};
 use super::config::RedisConfig;
-use super::connection::{Connection, Outcome};
+use super::connection::Connection;
 use super::failure::closed_early;
 use super::link::Shared;
 use super::login;
@@ -38,12 +33,8 @@ use crate::env::jitter;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind, NodeFuture, Watch};
 use crate::telemetry;
-use guess::Guesses;
-use look::{KeyState, LOOK_EVERY, Look, Pace, look};
+use look::{KeyState, Look};
 
-/// This many changed keys are read at once, and then one in each interval. Beyond that, waiters read them.
-const PROMPT_LOOKS_AT_ONCE: u32 = 200;
-const PROMPT_LOOK_SPACING: Duration = Duration::from_millis(1);
 /// How long the connection stays when nobody waits.
 const IDLE: Duration = Duration::from_secs(5);
 /// How long a server is left alone that refuses notifications; at most twice as long. A connection and a
@@ -51,14 +42,24 @@ const IDLE: Duration = Duration::from_secs(5);
 /// down had no time left for locks.
 const REFUSED: Duration = Duration::from_secs(30);
 
+/// The state of a key that completes a watch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Until {
+    /// The key is missing. A change may be a renewal, so the key is read again.
+    Gone,
+    /// The key is missing or has changed. This saves a round trip after a release.
+    GoneOrChanged,
+    /// The key exists.
+    Set,
+}
+
 /// The waiters on one node, and their connection. Dropping it closes the connection.
 pub(super) struct Wakeups(Arc<WakeupConnection>);
 
 struct WakeupConnection {
     shared: Arc<Shared>,
     state: watch::Sender<WakeupState>,
-    watchers: Arc<Watchers<Vec<u8>, KeyState>>,
-    guesses: Guesses,
+    watchers: Arc<Watchers<Vec<u8>, ()>>,
     /// The watches that use the connection, or wait for it.
     users: AtomicUsize,
     stop: Notify,
@@ -96,14 +97,13 @@ impl Wakeups {
             shared: Arc::clone(shared),
             state: watch::Sender::new(WakeupState::unused()),
             watchers: Arc::default(),
-            guesses: Guesses::default(),
             users: AtomicUsize::new(0),
             stop: Notify::new(),
         }))
     }
 
-    /// [`Node::watch`](crate::node::Node::watch) for the lock with this main key.
-    pub(super) fn watch(&self, node: &Arc<str>, key: Vec<u8>) -> NodeFuture<Watch> {
+    /// [`Node::watch`](crate::node::Node::watch) for a key.
+    pub(super) fn watch(&self, node: &Arc<str>, key: Vec<u8>, until: Until) -> NodeFuture<Watch> {
         let (wakeups, node) = (Arc::clone(&self.0), Arc::clone(node));
         Box::pin(async move {
             let user = User::new(&wakeups);
@@ -112,11 +112,16 @@ impl Wakeups {
             let mut seen = look.once().await?;
             let watch: Watch = Box::pin(async move {
                 loop {
-                    seen = match seen {
-                        KeyState::Free => return Ok(()),
-                        KeyState::Held(left) => look.wait(left).await,
-                        KeyState::Unknown => look.once().await?,
+                    let expires_in = match (until, seen) {
+                        (Until::Gone | Until::GoneOrChanged, KeyState::Free)
+                        | (Until::Set, KeyState::Held(_)) => return Ok(()),
+                        (_, KeyState::Held(left)) => left,
+                        (_, KeyState::Free) => None,
+                    };
+                    if look.changed(expires_in).await && until != Until::Gone {
+                        return Ok(());
                     }
+                    seen = look.again().await?;
                 }
             });
             Ok(watch)
@@ -203,7 +208,7 @@ impl WakeupConnection {
             self.pause(why, refused);
         }
         // The waiters look, find the connection closed, and learn that nobody tells them any more.
-        self.watchers.tell_all(KeyState::Unknown);
+        self.watchers.tell_all(());
     }
 
     /// There is no connection for a while.
@@ -261,40 +266,21 @@ impl WakeupConnection {
         ended
     }
 
-    /// Passes on what the server tells.
+    /// Forwards invalidation messages to the watchers.
     async fn listen(&self, running: &mut Running, mut told: Receiver<Invalidation>) -> Option<Failure> {
         let client = Arc::clone(&running.client);
         let task = &mut running.task;
         let mut idle = Box::pin(self.idle());
-        let mut pace = Pace::new(PROMPT_LOOKS_AT_ONCE, PROMPT_LOOK_SPACING);
-        let mut looks = FuturesUnordered::new();
         loop {
             tokio::select! {
                 biased;
                 invalidation = told.recv() => match invalidation {
                     Ok(invalidation) => {
-                        let keys = invalidation.keys.iter().map(|key| key.as_bytes());
-                        for key in keys.filter(|key| self.watchers.has(*key)) {
-                            if self.guesses.is_release(key, self.shared.env.now()) {
-                                self.watchers.tell(key, KeyState::Free);
-                            } else if let Some(look) = self.prompt_look(&client, key, &mut pace) {
-                                looks.push(look);
-                            } else {
-                                self.watchers.tell(key, KeyState::Unknown);
-                            }
-                        }
+                        invalidation.keys.iter().for_each(|key| self.watchers.tell(key.as_bytes(), ()));
                     }
-                    Err(RecvError::Lagged(_)) => self.watchers.tell_all(KeyState::Unknown),
+                    Err(RecvError::Lagged(_)) => self.watchers.tell_all(()),
                     Err(RecvError::Closed) => return Some(closed_early("fred has gone")),
                 },
-                Some((key, seen)) = looks.next() => {
-                    self.guesses.seen(&key, seen, self.shared.env.now());
-                    match seen {
-                        // Waking the waiter would tell it nothing new.
-                        KeyState::Held(left) if left.is_none_or(|left| left > LOOK_EVERY * 3 / 2) => {}
-                        seen => self.watchers.tell(&key[..], seen),
-                    }
-                }
                 _ = &mut *task => {
                     let why = "the server closed the connection";
                     return Some(Failure::new(NodeErrorKind::Unreachable, why));
@@ -306,26 +292,6 @@ impl WakeupConnection {
                 () = &mut idle => return None,
             }
         }
-    }
-
-    /// Looks at a key that has changed, unless that is done too often.
-    fn prompt_look(
-        &self,
-        client: &Arc<Client>,
-        key: &[u8],
-        pace: &mut Pace,
-    ) -> Option<impl Future<Output = (Vec<u8>, KeyState)> + use<>> {
-        if !pace.take_now(self.shared.env.now()) {
-            return None;
-        }
-        let (client, key) = (Arc::clone(client), key.to_vec());
-        Some(async move {
-            let seen = match look(&client, &key).await {
-                Outcome::Answered(frame) => KeyState::read(&frame).unwrap_or(KeyState::Unknown),
-                _ => KeyState::Unknown,
-            };
-            (key, seen)
-        })
     }
 
     /// Completes when nobody has waited for a while. Then there is no connection.

@@ -78,14 +78,6 @@ impl<K: Clone + Ord, T: Copy> Watchers<K, T> {
     pub(crate) fn tell_all(&self, what: T) {
         self.table().values().for_each(|watched| watched.changes.tell(what));
     }
-
-    /// Whether anybody watches `key`.
-    pub(crate) fn has<Q: ?Sized + Ord>(&self, key: &Q) -> bool
-    where
-        K: Borrow<Q>,
-    {
-        self.table().contains_key(key)
-    }
 }
 
 /// A watch on one key. Dropping it ends the watch.

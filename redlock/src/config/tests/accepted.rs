@@ -77,6 +77,7 @@ fn every_key_reaches_its_setting() {
         acquireTimeout = "5s"
         renewLimit = "1d"
         handoff = 7
+        waitQueue = false
         fencing = true
         fencingRetention = "2m"
         restartGuard = true
@@ -88,6 +89,7 @@ fn every_key_reaches_its_setting() {
         drift_factor: DriftFactor::new(0.05).unwrap(),
         acquire_interval: Duration::from_micros(1500),
         handoff: 7,
+        wait_queue: false,
         max_retries: Some(7),
         wait_limit: Some(Duration::from_secs(5)),
         renew_limit: Some(Duration::from_secs(86_400)),

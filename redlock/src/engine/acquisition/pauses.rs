@@ -64,7 +64,7 @@ async fn until_one_is_free(watching: &mut [Watching], random: u64, poll_at: Inst
 }
 
 /// Completes when the lock was released or handed over in this process.
-async fn released_here(head: Option<&QueueTicket<'_>>) {
+pub(super) async fn released_here(head: Option<&QueueTicket<'_>>) {
     match head {
         Some(head) => head.changed().await,
         None => std::future::pending().await,

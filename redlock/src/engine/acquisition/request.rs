@@ -16,6 +16,12 @@ pub(crate) struct Request {
 }
 
 impl Request {
+    /// The name of the wait queue on the nodes. Semaphores with different numbers of permits have different
+    /// queues, so that a narrow one blocks no wider one.
+    pub(super) fn queue_name(&self) -> &LockName {
+        self.permits.last().unwrap_or(&self.key.name)
+    }
+
     /// The name of each slot on the nodes. A plain lock has one slot.
     pub(super) fn names(&self) -> &[LockName] {
         match self.key.kind {

@@ -31,7 +31,7 @@ impl Driver {
     }
 
     /// Polls a future here, which sends the request, and then in the background.
-    fn poll<T: Send + 'static>(
+    pub(crate) fn poll<T: Send + 'static>(
         &self,
         node: usize,
         mut reply: NodeFuture<T>,

@@ -10,6 +10,7 @@ use crate::engine::core::Core;
 use crate::engine::holder::HolderInfo;
 use crate::engine::report::{NodeReport, NodeVote, readiness_of};
 use crate::engine::undelivered::UndeliveredLease;
+use crate::engine::wait_queue::QueueEntries;
 use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl};
 use crate::node::{AcquireRequest, Fence, NodeRequest, OwnerId, RefusalReason};
 use crate::protocol::session::{Conclusion, RoundRequest};
@@ -30,6 +31,18 @@ pub(crate) struct HoldOptions {
     /// The number of further holders that need a token; `None` for no hand-over.
     pub(crate) handoff: Option<u32>,
     pub(crate) info: HolderInfo,
+}
+
+/// The input of one round.
+pub(crate) struct Claim {
+    pub(crate) name: LockName,
+    pub(crate) owner: OwnerToken,
+    /// The time of the nodes, which fencing counters follow.
+    pub(crate) hint: u64,
+    /// The entries of the ticket that the round carries.
+    pub(crate) queue: Option<Arc<QueueEntries>>,
+    /// The deadline of the acquisition.
+    pub(crate) give_up_at: Option<Instant>,
 }
 
 pub(crate) enum RoundOutcome {
@@ -62,9 +75,22 @@ impl RoundError {
         self.nodes.iter().map(|node| ballot(&node.vote)).collect()
     }
 
+    /// Waits for the vote of one node, which may come after the decision.
+    pub(crate) async fn vote_of(&self, node: usize) -> NodeVote {
+        loop {
+            let changed = self.lease.changed.notified();
+            let vote = self.lease.inner().late_vote(node);
+            match vote {
+                NodeVote::Pending => changed.await,
+                vote => return vote,
+            }
+        }
+    }
+
     /// The ballots, including replies that came after the decision.
     pub(crate) fn latest_ballots(&self) -> Vec<Ballot<OwnerId>> {
-        self.lease.inner().late_votes(self.nodes.len()).iter().map(ballot).collect()
+        let inner = self.lease.inner();
+        (0..self.nodes.len()).map(|node| ballot(&inner.late_vote(node))).collect()
     }
 }
 
@@ -75,24 +101,20 @@ fn ballot(vote: &NodeVote) -> Ballot<OwnerId> {
         NodeVote::Failed(_) => Ballot::Unusable,
         NodeVote::Refused(refusal) => match refusal.reason {
             RefusalReason::Stale | RefusalReason::Quarantined => Ballot::Unusable,
+            RefusalReason::Queued => Ballot::Queued,
             _ => Ballot::Held { owner: refusal.owner, remaining: refusal.remaining },
         },
     }
 }
 
 impl Lease {
-    /// Runs one round, which ends at `give_up_at` at the latest.
+    /// Runs one round.
     ///
     /// Cancel safe: a dropped future releases every node that was asked, in the background.
-    pub(crate) async fn acquire(
-        core: &Core,
-        name: &LockName,
-        owner: OwnerToken,
-        options: &HoldOptions,
-        give_up_at: Option<Instant>,
-    ) -> RoundOutcome {
+    pub(crate) async fn acquire(core: &Core, claim: Claim, options: &HoldOptions) -> RoundOutcome {
         let driver = &core.driver;
-        let (lease, started) = Self::new(driver, name, owner, options, give_up_at);
+        let Claim { owner, hint, give_up_at, .. } = claim;
+        let (lease, started) = Self::new(driver, claim, options);
         let timeout_at = started.saturating_add(options.node_timeout);
         let deadline = give_up_at.unwrap_or(timeout_at).min(timeout_at);
         let ttl = lease.on_nodes(options.ttl);
@@ -101,9 +123,10 @@ impl Lease {
             keeps_for: driver.keeps_for(ttl),
             valid_until: driver.drift.valid_until(started, options.ttl, driver.protections.drift_allowance()),
         };
-        let mut request = AcquireRequest::new(name.clone(), owner, ttl, deadline);
+        let mut request = AcquireRequest::new(lease.name.clone(), owner, ttl, deadline);
+        request.place = lease.queue.as_ref().map(|entries| entries.place.clone());
         let span = u64::from(options.handoff.unwrap_or(0)) + 1;
-        request.fence = options.fencing.map(|retention| Fence::new(driver.hint(), span, retention));
+        request.fence = options.fencing.map(|retention| Fence::new(hint, span, retention));
 
         // Every node counts as asked before the first request is sent, so that a release misses none.
         let (round, subscription) = {

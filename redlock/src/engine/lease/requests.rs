@@ -41,18 +41,25 @@ impl Lease {
         if is_extension && matches!(leftover, Some(Leftover::Key(_))) {
             self.driver.meters.restored(node);
         }
-        self.driver.weigh(node, &mut reply);
+        if let Some(entries) = self.queue.as_ref().filter(|_| !is_extension) {
+            entries.on_reply(node, &reply);
+        }
+        self.driver.validate_vote(node, &mut reply);
         if is_extension && is_revocation(&reply, &self.owner) {
             self.lose(LostReason::Revoked);
         }
-        self.update(|inner, _| {
+        let is_late = self.update(|inner, _| {
             if let Some(leftover) = leftover.filter(|_| inner.forgotten.is_none_or(|last| round > last)) {
                 inner.session.record_leftover(node, leftover);
             }
             inner.session.on_vote(round, node, vote_of(&reply), counter_of(&reply));
             let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
             inner.publish(topic, node, NodeVote::of(reply));
+            inner.session.is_closing()
         });
+        if is_late {
+            self.changed.notify_waiters();
+        }
     }
 
     fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, reply: Result<Reply, NodeError>) {

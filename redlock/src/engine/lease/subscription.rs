@@ -41,12 +41,15 @@ impl Replies {
 
     /// The latest vote of each node.
     pub(super) fn votes(&self, nodes: usize) -> Vec<NodeVote> {
-        let vote = |node: usize| match self.others.iter().rfind(|&&(of, _)| of == node) {
+        (0..nodes).map(|node| self.vote(node)).collect()
+    }
+
+    fn vote(&self, node: usize) -> NodeVote {
+        match self.others.iter().rfind(|&&(of, _)| of == node) {
             Some((_, vote)) => vote.clone(),
             None if self.granted.contains(node) => NodeVote::Granted,
             None => NodeVote::Pending,
-        };
-        (0..nodes).map(vote).collect()
+        }
     }
 }
 
@@ -72,11 +75,11 @@ impl Inner {
             .collect()
     }
 
-    /// The votes of the failed acquire, including those that came after its decision.
-    pub(super) fn late_votes(&self, nodes: usize) -> Vec<NodeVote> {
+    /// A vote of the failed acquire, even if it came after its decision.
+    pub(super) fn late_vote(&self, node: usize) -> NodeVote {
         let subscriber =
             self.subscribers.iter().find(|subscriber| matches!(subscriber.topic, Topic::Acquire(_)));
-        subscriber.map_or_else(Vec::new, |subscriber| subscriber.replies.votes(nodes))
+        subscriber.map_or(NodeVote::Pending, |subscriber| subscriber.replies.vote(node))
     }
 
     fn unsubscribe(&mut self, topic: Topic) -> Option<Subscriber> {

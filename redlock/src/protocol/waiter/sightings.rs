@@ -47,7 +47,7 @@ impl<O: Copy + Eq> Sightings<O> {
                 }
                 Ballot::Unusable => blocking += 1,
                 Ballot::Granted => self.seen.retain(|seen| !is_here(seen)),
-                Ballot::Pending => {}
+                Ballot::Pending | Ballot::Queued => {}
             }
         }
         self.quorum.blocked_by(blocking)

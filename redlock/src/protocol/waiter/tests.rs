@@ -14,6 +14,7 @@ fn begin(nodes: usize, slots: usize, max_retries: Option<u32>) -> Waiter<char> {
         max_retries,
         poll_interval: Duration::from_millis(20),
         node_timeout: Duration::from_millis(500),
+        entry_lifetime: Some(Duration::from_millis(1_500)),
     });
     assert_eq!(waiter.begin_attempt(|slot| slot > 0, RANDOM), Step::Round);
     waiter
@@ -77,4 +78,19 @@ fn a_try_asks_for_every_slot_without_a_known_holder() {
 fn a_try_waits_for_connections_once() {
     let mut waiter = begin(3, 1, Some(0));
     assert_eq!([0, 1].map(|millis| fail(&mut waiter, "+!!", millis)), [Step::Reconnect, Step::GiveUp]);
+}
+
+#[test]
+fn only_a_waiter_without_a_limit_of_retries_queues() {
+    assert!(!begin(3, 1, Some(5)).carries_ticket());
+    assert_eq!(fail(&mut begin(3, 1, None), "<<.", 0), Step::AwaitTurn { refresh_at: at(501) });
+}
+
+#[test]
+fn the_round_after_an_outage_carries_no_ticket() {
+    let mut waiter = begin(3, 1, None);
+    fail(&mut waiter, "a!!", 0);
+    assert!(!waiter.carries_ticket());
+    fail(&mut waiter, "aa!", 10);
+    assert!(waiter.carries_ticket());
 }

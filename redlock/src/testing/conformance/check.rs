@@ -126,6 +126,8 @@ pub enum Need {
     Forgetting,
     /// [`Node::can_revoke`].
     Revocation,
+    /// [`Node::has_queue`].
+    WaitQueue,
 }
 
 impl Need {
@@ -143,6 +145,7 @@ impl Need {
             Self::Notification => abilities.notification,
             Self::NoNotification => !abilities.notification,
             Self::Revocation => node.can_revoke(),
+            Self::WaitQueue => node.has_queue(),
             Self::LateRefused => abilities.late_requests == LateRequests::Refused,
             Self::LateEndsInTime => abilities.late_requests == LateRequests::EndsInTime,
             Self::Durable => abilities.durability == Durability::Durable,
@@ -165,6 +168,7 @@ impl fmt::Display for Need {
             Self::Notification => "for nodes that notify (`Abilities::notification`)",
             Self::NoNotification => "for nodes that do not notify (`Abilities::notification`)",
             Self::Revocation => "for nodes that can revoke (`Node::can_revoke`)",
+            Self::WaitQueue => "for nodes with a wait queue (`Node::has_queue`)",
             Self::LateRefused => "for nodes that refuse late requests (`Abilities::late_requests`)",
             Self::LateEndsInTime => "for nodes whose late grants end in time (`Abilities::late_requests`)",
             Self::Durable => "for durable nodes (`Abilities::durability`)",

@@ -7,9 +7,9 @@ use super::executor::Executor;
 use crate::id::{Instant, LockName};
 use crate::node::clock::NodeClock;
 use crate::node::{
-    Abilities, AcquireRequest, ClockReading, Examination, ExtendRequest, Identity, Incarnation, Inspection,
-    MarkRequest, MemoryStatus, Node, NodeError, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply,
-    RevokeRequest, Watch,
+    Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation,
+    Inspection, MarkRequest, MemoryStatus, Node, NodeError, NodeFuture, QueuePlace, RaiseRequest,
+    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 
 /// Translates the deadlines of one client into the node's time. It estimates the node's clock from answers,
@@ -136,6 +136,18 @@ impl Node for SkewedNode {
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
         Arc::clone(&self.node).watch(name)
+    }
+
+    fn has_queue(&self) -> bool {
+        self.node.has_queue()
+    }
+
+    fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
+        Arc::clone(&self.node).leave_queue(place)
+    }
+
+    fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
+        Arc::clone(&self.node).watch_blocker(blocker)
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {

@@ -11,5 +11,6 @@ mod races;
 mod revoking;
 mod semaphore;
 mod several;
+mod wait_queue;
 mod waiting;
 mod world;

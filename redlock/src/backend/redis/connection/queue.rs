@@ -183,9 +183,8 @@ impl SendQueue {
             self.collected.push_back(Batch::new(hash.clone(), hashes.guard_keys(Script::Batch), self.usual));
         }
         if let Some(batch) = self.collected.back_mut() {
-            batch.keys.push(key);
-            operation.counter_key(key).iter().for_each(|key| batch.keys.push(key));
-            batch.entries.push(&operation.entry());
+            let key_count = operation.keys(key, |key| batch.keys.push(key));
+            batch.entries.push(&operation.entry(key_count));
             batch.waiting.push(waiting);
         }
     }

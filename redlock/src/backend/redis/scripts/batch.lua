@@ -1,17 +1,20 @@
 -- Runs several operations in order. The script of each operation is available as a function.
 --
 -- `keys` has the keys of all operations, and `entries` one entry for each. A bare owner token is a release.
--- Other entries are packed: an index into `operations`, whether there is a counter key, and the arguments.
+-- Other entries are packed: an index into `operations`, the number of its keys, and the arguments.
 -- Each operation gets the reply that it would get alone. An error becomes a string and fails no other one.
 local keys, entries = ...
 
-local operations = {acquire, extend, raise, inspect}
+local operations = {acquire, extend, raise, inspect, leave}
 local pcall, decode, replies, next_key = pcall, cmsgpack.unpack, {}, 1
 
-local function run(operation, has_counter, ...)
-    local key, counter_key = keys[next_key], has_counter and keys[next_key + 1]
-    next_key = next_key + (has_counter and 2 or 1)
-    return pcall(operations[operation], key, counter_key, ...)
+local function run(number, key_count, ...)
+    local operation, first = operations[number], next_key
+    next_key = first + key_count
+    if operation == acquire or operation == inspect then
+        return pcall(operation, keys[first], keys[first + 1], keys[first + 2], ...)
+    end
+    return pcall(operation, keys[first], keys[first + 1], ...)
 end
 
 for index = 1, #entries do

@@ -1,5 +1,11 @@
--- Reports the holder of a name, its remaining time and description, and the fencing counter.
-local key, counter_key = ...
+-- Reports the holder of a name, its remaining time and description, the fencing counter and the waiters.
+local key, counter_key, queue_key = ...
+
+local queue, waiters = valid_queue(redis.pcall('GET', queue_key)), nil
+for at = 1, #queue, ENTRY_LENGTH do
+    local state = string.sub(queue, at + ENTRY_LENGTH - 1, at + ENTRY_LENGTH - 1)
+    if state == ENTRY_WAITING and entry_millis(queue, at) then waiters = (waiters or 0) + 1 end
+end
 
 local counter, text = read_counter(counter_key)
 if not counter then return invalid_counter(counter_key) end
@@ -7,7 +13,7 @@ local holder = call('GET', key)
 if not holder then
     -- A missing key proves nothing after a flush, so the client must learn that the marker has changed.
     if type(STORED) == 'string' and (call('GET', MARKER_KEY) or '') ~= STORED then return {UNMARKED, now} end
-    return {MISSING, now, NO_EXPIRY, counter}
+    return {MISSING, now, NO_EXPIRY, counter, waiters}
 end
 local description = string.sub(string.match(text, ' (.*)') or '', 1, MAX_DESCRIPTION_LENGTH)
-return {HELD, now, call('PTTL', key), counter, string.sub(holder, 1, MAX_HOLDER_LENGTH), description}
+return {HELD, now, call('PTTL', key), counter, string.sub(holder, 1, MAX_HOLDER_LENGTH), description, waiters}

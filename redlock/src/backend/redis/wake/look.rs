@@ -21,7 +21,7 @@ use crate::node::{NodeError, NodeErrorKind};
 
 /// A watched key is read at least this often, or up to half as much later. This finds what no notification
 /// tells: a late expiry, a `FLUSHALL`, and the like.
-pub(super) const LOOK_EVERY: Duration = Duration::from_secs(1);
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A waiter may read its key this often at once, and then once in each interval.
 const LOOKS_AT_ONCE: u32 = 10;
 const LOOK_SPACING: Duration = Duration::from_millis(20);
@@ -32,13 +32,11 @@ pub(super) enum KeyState {
     Free,
     /// With what its holder has left, unless it has no end.
     Held(Option<Duration>),
-    /// It must be looked at.
-    Unknown,
 }
 
 impl KeyState {
     /// The answer to `PTTL`.
-    pub(super) fn read(frame: &Resp3Frame) -> Option<Self> {
+    fn read(frame: &Resp3Frame) -> Option<Self> {
         match frame {
             Resp3Frame::Number { data: -2, .. } => Some(Self::Free),
             Resp3Frame::Number { data, .. } => {
@@ -50,40 +48,23 @@ impl KeyState {
 }
 
 /// Reads a key, so that its next change is told.
-pub(super) fn look(client: &Client, key: &[u8]) -> impl Future<Output = Outcome> {
+fn look(client: &Client, key: &[u8]) -> impl Future<Output = Outcome> {
     client.call("PTTL", vec![key.to_vec().into_boxed_slice().into()])
 }
 
 /// Limits the rate of reads in the long run.
-pub(super) struct Pace {
-    at_once: u32,
-    spacing: Duration,
-    /// The looks have used up their share of time up to here.
+#[derive(Default)]
+struct Pace {
+    /// The reads have used up their share of time up to here.
     spent: Instant,
 }
 
 impl Pace {
-    pub(super) fn new(at_once: u32, spacing: Duration) -> Self {
-        Self { at_once, spacing, spent: Instant::from_nanos(0) }
-    }
-
-    /// Takes the next look, and says when it may be made.
-    pub(super) fn take(&mut self, now: Instant) -> Instant {
-        self.spent = self.after(now);
+    /// Counts a read, and returns when it may be made.
+    fn take(&mut self, now: Instant) -> Instant {
+        let burst_start = now.saturating_sub(LOOK_SPACING * LOOKS_AT_ONCE);
+        self.spent = self.spent.max(burst_start).saturating_add(LOOK_SPACING);
         self.spent
-    }
-
-    /// Takes the next look if it may be made now.
-    pub(super) fn take_now(&mut self, now: Instant) -> bool {
-        let may = self.after(now) <= now;
-        if may {
-            self.take(now);
-        }
-        may
-    }
-
-    fn after(&self, now: Instant) -> Instant {
-        self.spent.max(now.saturating_sub(self.spacing * self.at_once)).saturating_add(self.spacing)
     }
 }
 
@@ -92,7 +73,7 @@ pub(super) struct Look {
     node: Arc<str>,
     key: Vec<u8>,
     client: Arc<Client>,
-    watcher: Watcher<Vec<u8>, KeyState>,
+    watcher: Watcher<Vec<u8>, ()>,
     pace: Pace,
     user: User,
 }
@@ -100,7 +81,7 @@ pub(super) struct Look {
 impl Look {
     pub(super) fn new(node: Arc<str>, key: Vec<u8>, client: Arc<Client>, user: User) -> Self {
         let watcher = user.0.watchers.watch(key.clone());
-        Self { node, key, client, watcher, pace: Pace::new(LOOKS_AT_ONCE, LOOK_SPACING), user }
+        Self { node, key, client, watcher, pace: Pace::default(), user }
     }
 
     /// Reads the key.
@@ -131,30 +112,28 @@ impl Look {
             let rights = || acl::rule(&shared.config);
             return Err(refused_by_server(&self.node, "watch", &text, rights));
         }
-        let seen = KeyState::read(&frame).ok_or_else(|| {
+        KeyState::read(&frame).ok_or_else(|| {
             let why = Failure::new(NodeErrorKind::Protocol, "its answer to PTTL is no number");
             cannot_tell(&self.node, &why)
-        })?;
-        self.user.0.guesses.seen(&self.key, seen, shared.env.now());
-        Ok(seen)
+        })
     }
 
-    /// Waits until something is known of the key, it has expired, or it was not looked at for long.
-    pub(super) async fn wait(&mut self, left: Option<Duration>) -> KeyState {
+    /// Reads the key again, at a limited rate.
+    pub(super) async fn again(&mut self) -> Result<KeyState, NodeError> {
+        let env = &self.user.0.shared.env;
+        env.sleep_until(self.pace.take(env.now())).await;
+        self.once().await
+    }
+
+    /// Returns `true` on a notification, or `false` when the key has expired or a routine read is due.
+    pub(super) async fn changed(&mut self, left: Option<Duration>) -> bool {
         let env = Arc::clone(&self.user.0.shared.env);
         let half = u64::try_from(LOOK_EVERY.as_nanos() / 2).unwrap_or(u64::MAX);
         let routine = LOOK_EVERY.saturating_add(Duration::from_nanos(jitter(&*env) % half));
         // A millisecond later, so that it has expired.
         let expired = left.map_or(Duration::MAX, |left| left.saturating_add(Duration::from_millis(1)));
         let timer = env.sleep_until(env.now().saturating_add(expired.min(routine)));
-        let seen = match select(std::pin::pin!(self.watcher.changed()), timer).await {
-            Either::Left((seen, _)) => seen,
-            Either::Right(_) => KeyState::Unknown,
-        };
-        if seen == KeyState::Unknown {
-            env.sleep_until(self.pace.take(env.now())).await;
-        }
-        seen
+        matches!(select(std::pin::pin!(self.watcher.changed()), timer).await, Either::Left(_))
     }
 }
 
@@ -169,11 +148,11 @@ mod tests {
     #[test]
     fn looks_are_free_at_first_and_then_spaced_until_time_has_passed() {
         let at = |millis: u64| Instant::from_nanos(1_000_000_000_000 + millis * 1_000_000);
-        let mut pace = Pace::new(10, Duration::from_millis(20));
-        assert_eq!((0..100).take_while(|_| pace.take_now(at(0))).count(), 10);
-        assert_eq!([pace.take(at(0)), pace.take(at(0))], [at(20), at(40)]);
-        assert!(!pace.take_now(at(59)) && pace.take_now(at(60)) && !pace.take_now(at(60)));
-        assert_eq!((0..100).take_while(|_| pace.take_now(at(10_000))).count(), 10);
+        let mut pace = Pace::default();
+        for now in [0, 10_000] {
+            assert!((0..10).all(|_| pace.take(at(now)) <= at(now)));
+            assert_eq!([pace.take(at(now)), pace.take(at(now))], [at(now + 20), at(now + 40)]);
+        }
     }
 
     #[test]

@@ -91,8 +91,6 @@ fn a_renewal_by_the_holder_makes_no_waiter_ask() {
     eventually_watched(&fleet);
     // Each prolongs the key, and prolongs or stores its counter.
     let renewals = |server| (calls(server, "pexpire") + calls(server, "set")) / 2;
-    // Who came late takes the first renewal for a release, perhaps. From then on the TTL is known.
-    eventually("it was renewed", || fleet.iter().all(|server| renewals(server) >= 3));
     fleet.iter().for_each(reset_calls);
     eventually("it was renewed again", || fleet.iter().all(|server| renewals(server) >= 5));
     for server in &fleet {

@@ -11,8 +11,8 @@ use futures::channel::oneshot;
 use futures::future::{Either, select};
 use redlock::node::{
     AcquireRequest, Description, Durability, Effect, ExtendRequest, Fence, Grant, LateRequests, Mark,
-    MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, RaiseRequest, Refusal,
-    ReleaseRequest, Reply, RevokeRequest, Watch,
+    MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, QueuePlace, RaiseRequest, Refusal,
+    ReleaseRequest, Reply, RevokeRequest, Ticket, Watch,
 };
 use redlock::testing::conformance::{self, Outcome, Subject};
 use redlock::testing::virtual_env::VirtualEnv;
@@ -257,6 +257,22 @@ fn revoking() -> Vec<Defect> {
     }
 }
 
+fn queueing() -> Vec<Defect> {
+    let wrong = Wrong::default;
+    defects! {
+        store "ignores tickets" finds [waiters_are_served_by_ticket]
+            wrong().asks::<AcquireRequest>(|it| it.place = None);
+        store "queues every request" finds [an_acquire_without_a_ticket_ignores_the_queue]
+            wrong().asks::<AcquireRequest>(|it| {
+                it.place.get_or_insert(QueuePlace::new(it.name.clone(), Ticket::new(9, 0)));
+            });
+        store "keeps entries for too long" finds [an_entry_expires]
+            wrong().asks::<AcquireRequest>(|it| it.ttl = redlock::Ttl::new(HOUR).unwrap());
+        store "ignores a leave" finds [leaving_notifies_the_waiter_behind]
+            wrong().on(|_, _: QueuePlace| ready(Ok(())));
+    }
+}
+
 fn telling() -> Vec<Defect> {
     let (wrong, [looks, probes]) = (Wrong::default, [(); 2].map(|()| AtomicU64::new(0)));
     defects! {
@@ -419,7 +435,7 @@ fn every_check_finds_the_defect_that_it_is_for() {
     };
     // The report's tests have a store with one namespace.
     let mut found = BTreeSet::from(["namespaces_are_separate"]);
-    let all = [holding(), counting(), revoking(), telling(), sending(), remembering()];
+    let all = [holding(), counting(), revoking(), queueing(), telling(), sending(), remembering()];
     for defect in all.into_iter().flatten() {
         // A store that cannot be opened would fail every check.
         let others = ["a_probe_says_the_same_again", "abilities_stay_the_same"];

@@ -8,9 +8,9 @@ use redlock::LockName;
 use redlock::backend::memory::MemoryNode;
 use redlock::env::Env;
 use redlock::node::{
-    Abilities, AcquireRequest, ClockReading, Examination, ExtendRequest, Identity, Incarnation, Inspection,
-    MarkRequest, MemoryStatus, Node, NodeError, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply,
-    RevokeRequest, Watch,
+    Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation,
+    Inspection, MarkRequest, MemoryStatus, Node, NodeError, NodeFuture, QueuePlace, RaiseRequest,
+    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 
 /// What a defect works with.
@@ -92,6 +92,10 @@ macro_rules! requests {
                 self.place.node.can_revoke()
             }
 
+            fn has_queue(&self) -> bool {
+                self.place.node.has_queue()
+            }
+
             fn clock(&self) -> Option<ClockReading> {
                 self.place.node.clock().filter(|_| !self.wrong.tells_no_time)
             }
@@ -114,6 +118,8 @@ macro_rules! requests {
 requests! {
     probe() -> Identity, Probe: Probe, |node, _| node.probe();
     acquire(it: AcquireRequest) -> Reply, AcquireRequest: it, |node, it| node.acquire(it);
+    leave_queue(it: QueuePlace) -> (), QueuePlace: it, |node, it| node.leave_queue(it);
+    watch_blocker(it: Blocker) -> Watch, Blocker: it, |node, it| node.watch_blocker(it);
     extend(it: ExtendRequest) -> Reply, ExtendRequest: it, |node, it| node.extend(it);
     raise(it: RaiseRequest) -> Reply, RaiseRequest: it, |node, it| node.raise(it);
     release(it: ReleaseRequest) -> Released, ReleaseRequest: it, |node, it| node.release(it);

@@ -54,9 +54,9 @@ fn a_release_and_an_expiry_wake_a_waiter_that_asks_once_in_an_hour() {
 }
 
 #[test]
-fn a_renewal_wakes_nobody_and_a_waiter_asks_once_in_some_seconds() {
+fn without_the_queue_a_waiter_asks_once_in_some_seconds() {
     let world = World::new(5);
-    let (holder, waiting) = (world.client(), world.client());
+    let (holder, waiting) = (world.client(), world.client_with(|it| it.wait_queue(false)));
     let held = world.acquire(&holder, "a", SECOND);
     let lock = waiting.locks.lock("a").wait_at_most(60 * SECOND);
     assert!(world.within(61 * SECOND, lock.acquire()).is_err());
@@ -68,7 +68,8 @@ fn a_renewal_wakes_nobody_and_a_waiter_asks_once_in_some_seconds() {
 #[test]
 fn a_waiter_goes_on_although_every_notification_is_lost() {
     let world = World::new(5);
-    let (holder, waiting) = (world.client(), world.client_with(|it| it.acquire_interval(HOUR)));
+    let (holder, waiting) =
+        (world.client(), world.client_with(|it| it.acquire_interval(HOUR).wait_queue(false)));
     waiting.meets_for(Op::Notify, &Fault::drop_request());
     let held = world.acquire(&holder, "a", 30 * SECOND);
     let mut waiter = Box::pin(waiting.locks.lock("a").acquire());
@@ -100,11 +101,11 @@ fn nodes_that_cannot_tell_are_polled_unless_the_others_are_enough() {
             rounds.dedup();
             rounds
         });
-        // 20 ms, less the jitter: about 1,000 in 10 s.
-        let expected = if polls { 500..=2_000 } else { 1..=3 };
+        // 20 ms, less the jitter: about 1,000 in 10 s. A waiter in the queue refreshes its entry every 0.67 s.
+        let expected = if polls { 500..=2_000 } else { 15..=16 };
         assert!(rounds.iter().all(|rounds| expected.contains(&rounds.len())), "{rounds:?}");
         let together = rounds[0].iter().skip(1).filter(|at| rounds[1].contains(at)).count();
-        assert_eq!(together, 0, "they never meet again");
+        assert!(!polls || together == 0, "pollers never meet again");
     }
 }
 
@@ -153,10 +154,13 @@ fn the_next_waiter_of_a_process_asks_as_soon_as_the_release_is_there() {
 }
 
 #[test]
-fn those_who_are_woken_together_do_not_all_ask_again_and_again() {
+fn without_the_queue_woken_waiters_take_turns() {
     const CLIENTS: usize = 20;
     let world = World::new(5);
-    let (holder, clients) = (world.client(), (0..CLIENTS).map(|_| world.client()).collect::<Vec<_>>());
+    let (holder, clients) = (
+        world.client(),
+        (0..CLIENTS).map(|_| world.client_with(|it| it.wait_queue(false))).collect::<Vec<_>>(),
+    );
     let held = world.acquire(&holder, "a", 30 * SECOND);
     let turn = async |client: &Client| {
         client.meets(&Fault::delay(Duration::ZERO..2 * MS, Duration::ZERO..2 * MS));

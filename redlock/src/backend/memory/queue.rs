@@ -1,0 +1,105 @@
+//! The wait queues of a memory node.
+
+use std::collections::BTreeMap;
+
+use crate::backend::shared::rules::{Decision, Record};
+use crate::id::{Instant, LockName, Ttl};
+use crate::node::{AcquireRequest, QueuePlace, Refusal, RefusalReason, Reply, Ticket};
+
+#[derive(Debug, Default)]
+pub(super) struct Queues {
+    queues: BTreeMap<LockName, BTreeMap<Ticket, Entry>>,
+    /// The places that were left, each until it may be forgotten.
+    left: BTreeMap<QueuePlace, Instant>,
+    next_sweep: Instant,
+}
+
+#[derive(Debug)]
+struct Entry {
+    ends: Instant,
+    /// Whether the waiter's latest acquire was granted here.
+    is_granted: bool,
+}
+
+/// Whether an end lies ahead. One that is too far ahead was written before the clock was set back.
+fn is_live(ends: Instant, now: Instant) -> bool {
+    now < ends && ends <= now.saturating_add(QueuePlace::MAX_LIFETIME)
+}
+
+impl Queues {
+    /// Applies the queue to the decision on an acquire. It can only turn that into a refusal.
+    pub(super) fn apply(
+        &mut self,
+        request: &AcquireRequest,
+        record: &Record,
+        decision: Decision<Reply>,
+        now: Instant,
+    ) -> Decision<Reply> {
+        let is_repeated = record.holder(now).is_some_and(|(owner, _)| owner == request.owner);
+        let Some(place) = request.place.as_ref().filter(|_| !is_repeated) else { return decision };
+        if matches!(&decision.0, Reply::Refused(refusal) if refusal.reason != RefusalReason::Held) {
+            return decision;
+        }
+        let decision = self.refusal(place, now).map_or(decision, |refusal| (Reply::Refused(refusal), None));
+        match decision.0 {
+            Reply::Granted(_) => self.mark_granted(place),
+            Reply::Refused(_) => self.enter(place, request.ttl, now),
+        }
+        decision
+    }
+
+    /// The refusal for a place that has an earlier live entry.
+    fn refusal(&self, place: &QueuePlace, now: Instant) -> Option<Refusal> {
+        let mut earlier = self.queues.get(&place.queue)?.range(..place.ticket);
+        let (&ahead, entry) = earlier.rfind(|(_, entry)| is_live(entry.ends, now))?;
+        Some(Refusal::behind(ahead, entry.ends.saturating_since(now)))
+    }
+
+    /// Writes or refreshes the entry of a waiter that was refused.
+    fn enter(&mut self, place: &QueuePlace, ttl: Ttl, now: Instant) {
+        self.sweep(now);
+        let queue = self.queues.entry(place.queue.clone()).or_default();
+        queue.retain(|_, entry| is_live(entry.ends, now));
+        queue.insert(
+            place.ticket,
+            Entry { ends: now.saturating_add(QueuePlace::lifetime(ttl)), is_granted: false },
+        );
+        if queue.len() > QueuePlace::MAX_ENTRIES {
+            queue.pop_last();
+        }
+    }
+
+    /// Stops counting an entry as a waiter. It keeps its rank.
+    fn mark_granted(&mut self, place: &QueuePlace) {
+        if let Some(entry) = self.queues.get_mut(&place.queue).and_then(|queue| queue.get_mut(&place.ticket))
+        {
+            entry.is_granted = true;
+        }
+    }
+
+    pub(super) fn leave(&mut self, place: &QueuePlace, now: Instant) {
+        self.sweep(now);
+        if let Some(queue) = self.queues.get_mut(&place.queue) {
+            queue.remove(&place.ticket);
+        }
+        self.left.insert(place.clone(), now.saturating_add(QueuePlace::MAX_LIFETIME));
+    }
+
+    pub(super) fn has_left(&self, place: &QueuePlace, now: Instant) -> bool {
+        self.left.get(place).is_some_and(|&ends| is_live(ends, now))
+    }
+
+    pub(super) fn waiters(&self, queue: &LockName, now: Instant) -> usize {
+        let entries = self.queues.get(queue).into_iter().flat_map(BTreeMap::values);
+        entries.filter(|entry| !entry.is_granted && is_live(entry.ends, now)).count()
+    }
+
+    /// Removes what has expired, at most once in a lifetime.
+    fn sweep(&mut self, now: Instant) {
+        if !is_live(self.next_sweep, now) {
+            self.next_sweep = now.saturating_add(QueuePlace::MAX_LIFETIME);
+            self.queues.retain(|_, queue| queue.values().any(|entry| is_live(entry.ends, now)));
+            self.left.retain(|_, &mut ends| is_live(ends, now));
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! The wait queue of a node: tickets, and what a waiter watches.
+//!
+//! The queue can only make a node refuse. So exclusion never depends on it.
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::id::{LockName, Ttl};
+
+/// A waiter's rank in a wait queue. Smaller tickets go first.
+///
+/// The client draws it, so that all nodes agree on the order, and restore it after a restart.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Ticket([u8; Self::BYTES]);
+
+impl Ticket {
+    /// The length of its text: 16 digits of time, 7 random digits, and `w`.
+    pub const BYTES: usize = 24;
+
+    /// The ticket of a waiter that arrives at `micros` on the nodes' clocks. `random` breaks ties.
+    pub fn new(micros: u64, random: u64) -> Self {
+        let mut text = [b'w'; Self::BYTES];
+        for (range, mut number) in [(0..16, micros), (16..23, random)] {
+            for digit in text[range].iter_mut().rev() {
+                *digit = b'0' + (number % 10) as u8;
+                number /= 10;
+            }
+        }
+        Self(text)
+    }
+
+    /// Reads a stored ticket. `None` if it has another length.
+    pub fn from_bytes(text: &[u8]) -> Option<Self> {
+        text.try_into().ok().map(Self)
+    }
+
+    /// The text to store. Texts sort as their tickets do.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Ticket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Ticket({})", self.0.escape_ascii())
+    }
+}
+
+/// A ticket in one wait queue: see [`Node::has_queue`](super::Node::has_queue).
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct QueuePlace {
+    /// The name of the lock. A semaphore has one queue, under the name of its highest slot.
+    pub queue: LockName,
+    /// The waiter's ticket.
+    pub ticket: Ticket,
+}
+
+impl QueuePlace {
+    /// The number of entries that a node stores for one queue. Later waiters move up as entries leave.
+    pub const MAX_ENTRIES: usize = 64;
+    /// The longest time that an entry lasts without a refresh, and how long a node remembers that it has left.
+    pub const MAX_LIFETIME: Duration = Duration::from_secs(2);
+
+    /// A place with these fields.
+    pub fn new(queue: LockName, ticket: Ticket) -> Self {
+        Self { queue, ticket }
+    }
+
+    /// How long an entry lasts after an acquire with this TTL.
+    pub fn lifetime(ttl: Ttl) -> Duration {
+        ttl.get().min(Self::MAX_LIFETIME)
+    }
+}
+
+/// The cause of a refusal, which a queued waiter watches: see [`Node::watch_blocker`](super::Node::watch_blocker).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Blocker {
+    /// The holder of this name. Only the first waiter watches it, so a node may notify it of any change.
+    Holder(LockName),
+    /// An earlier waiter, until it leaves the queue. The caller handles the expiry of its entry.
+    Waiter(QueuePlace),
+}
+
+impl Blocker {
+    /// The name of the lock or of the queue.
+    pub fn name(&self) -> &LockName {
+        match self {
+            Self::Holder(name) => name,
+            Self::Waiter(place) => &place.queue,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tickets_sort_by_time_first() {
+        assert_eq!(Ticket::new(1_798_177_249_231_918, 123_456_789).as_bytes(), b"17981772492319183456789w");
+        assert!(Ticket::new(9, 9_999_999) < Ticket::new(10, 0));
+    }
+}

@@ -1,0 +1,144 @@
+//! The requests that a node receives.
+
+use std::time::Duration;
+
+use super::{Description, Fence, QueuePlace, Raise, Released, Reply, ReplyTo};
+use crate::id::{Instant, LockName, OwnerToken, Ttl};
+
+/// Asks a node to grant a name.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct AcquireRequest {
+    /// The name to lock.
+    pub name: LockName,
+    /// The owner, with a new token for every round.
+    pub owner: OwnerToken,
+    /// How long the owner must have the name at least.
+    pub ttl: Ttl,
+    /// The node must not run the request after this time.
+    pub deadline: Instant,
+    /// Advances the fencing counter of the name, and asks for its value. `None` to leave it alone.
+    pub fence: Option<Fence>,
+    /// A text that [`inspect`](super::Node::inspect) returns for as long as the owner has the name. `None` for no
+    /// text. A store may ignore it if there is no fence.
+    pub description: Option<Description>,
+    /// The caller's place in the [wait queue](super::Node::has_queue). `None` to ignore the queue.
+    pub place: Option<QueuePlace>,
+}
+
+/// Asks a node to extend a hold.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct ExtendRequest {
+    /// The name.
+    pub name: LockName,
+    /// The owner that has it.
+    pub owner: OwnerToken,
+    /// How long the owner must have the name at least, from now on.
+    pub ttl: Ttl,
+    /// The node must not run the request after this time, which is the end of the owner's current validity.
+    pub deadline: Instant,
+    /// Raises the fencing counter of the name. `None` to leave it alone.
+    pub fence: Option<Raise>,
+    /// Give the name to the owner if nobody has it. Set if the node has lost its memory since it granted, or
+    /// has never voted.
+    pub restore: bool,
+    /// Replaces the description from the acquisition. `None` to keep that one. If the name is restored, this
+    /// description is stored with it. See [`AcquireRequest::description`].
+    pub description: Option<Description>,
+}
+
+/// Asks a node to raise the fencing counter of a name.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct RaiseRequest {
+    /// The name.
+    pub name: LockName,
+    /// The owner that has it.
+    pub owner: OwnerToken,
+    /// How long the owner may still have the name. The counter is kept for longer than that.
+    pub ttl: Ttl,
+    /// The node must not run the request after this time.
+    pub deadline: Instant,
+    /// The value to raise it to.
+    pub fence: Raise,
+}
+
+/// Asks a node to release a name.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct ReleaseRequest {
+    /// The name.
+    pub name: LockName,
+    /// The owner that has it.
+    pub owner: OwnerToken,
+    /// The latest deadline of this owner's requests to this node that were never answered. `None` if there
+    /// are none.
+    pub unsettled: Option<Instant>,
+}
+
+/// Asks a node to revoke an owner: see [`Node::revoke`](super::Node::revoke).
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct RevokeRequest {
+    /// The name.
+    pub name: LockName,
+    /// The owner that was seen to have it.
+    pub owner: OwnerToken,
+    /// How long the tombstone must stay at least.
+    pub ttl: Ttl,
+    /// The node must not run the request after this time.
+    pub deadline: Instant,
+    /// How long the node keeps the name's fencing counter beyond that.
+    pub retention: Duration,
+    /// Who revokes. [`inspect`](super::Node::inspect) returns it with the tombstone.
+    pub description: Option<Description>,
+}
+
+/// A request, and who takes its answer: see [`Node::submit`](super::Node::submit).
+#[non_exhaustive]
+pub enum NodeRequest {
+    /// [`Node::acquire`](super::Node::acquire)
+    Acquire(AcquireRequest, ReplyTo<Reply>),
+    /// [`Node::extend`](super::Node::extend)
+    Extend(ExtendRequest, ReplyTo<Reply>),
+    /// [`Node::raise`](super::Node::raise)
+    Raise(RaiseRequest, ReplyTo<Reply>),
+    /// [`Node::release`](super::Node::release)
+    Release(ReleaseRequest, ReplyTo<Released>),
+}
+
+impl RevokeRequest {
+    /// A request with these fields.
+    pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Self {
+        Self { name, owner, ttl, deadline, retention: Duration::ZERO, description: None }
+    }
+}
+
+impl AcquireRequest {
+    /// A request with these fields.
+    pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Self {
+        Self { name, owner, ttl, deadline, fence: None, description: None, place: None }
+    }
+}
+
+impl ExtendRequest {
+    /// A request with these fields.
+    pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Self {
+        Self { name, owner, ttl, deadline, fence: None, restore: false, description: None }
+    }
+}
+
+impl RaiseRequest {
+    /// A request with these fields.
+    pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant, fence: Raise) -> Self {
+        Self { name, owner, ttl, deadline, fence }
+    }
+}
+
+impl ReleaseRequest {
+    /// A request with these fields.
+    pub fn new(name: LockName, owner: OwnerToken, unsettled: Option<Instant>) -> Self {
+        Self { name, owner, unsettled }
+    }
+}

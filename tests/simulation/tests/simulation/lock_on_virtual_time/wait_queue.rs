@@ -1,0 +1,138 @@
+//! The wait queue on the nodes: first come, first served.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use futures::future::{join, join_all, select};
+use redlock::testing::faulty::{Fault, Op};
+
+use super::world::{Client, HOUR, MS, SECOND, World};
+
+/// Clients whose distances to the nodes differ, and vary with each request.
+fn clients(world: &World, count: u32) -> Vec<Client> {
+    let client = |index: u32| {
+        let client = world.client();
+        let delay = || Duration::ZERO..(1 + index % 3) * MS;
+        client.meets(&Fault::delay(delay(), delay()));
+        client
+    };
+    (0..count).map(client).collect()
+}
+
+/// Lets the clients arrive 10 ms apart while `held` blocks them. Returns the order in which they are served.
+fn served<G>(
+    world: &World,
+    clients: &[Client],
+    held: impl Sized,
+    acquire: impl AsyncFn(&Client) -> G,
+) -> Vec<usize> {
+    let order = RefCell::new(Vec::new());
+    let turn = async |(index, client): (usize, _)| {
+        world.sim.sleep(index as u32 * 10 * MS).await;
+        let _guard = acquire(client).await;
+        order.borrow_mut().push(index);
+        world.sim.sleep(MS).await;
+    };
+    let release = async {
+        world.sim.sleep(clients.len() as u32 * 10 * MS).await;
+        drop(held);
+    };
+    world.within(
+        clients.len() as u32 * 50 * MS,
+        join(join_all(clients.iter().enumerate().map(turn)), release),
+    );
+    order.into_inner()
+}
+
+#[test]
+fn clients_get_a_lock_in_the_order_of_arrival() {
+    let world = World::new(5);
+    let clients = clients(&world, 30);
+    let held = world.acquire(&world.client(), "a", 10 * SECOND);
+    let order =
+        served(&world, &clients, held, async |client| client.locks.lock("a").acquire().await.unwrap());
+    assert!(order.is_sorted(), "{order:?}");
+    let rounds = clients.iter().map(|client| client.arrivals(Op::Acquire).len() / 5).max();
+    assert!(rounds <= Some(4), "{rounds:?}");
+}
+
+#[test]
+fn clients_get_permits_in_the_order_of_arrival() {
+    let world = World::new(3);
+    let acquire = async |client: &Client| client.locks.semaphore("a", 3).acquire().await.unwrap();
+    let holder = world.client();
+    let held = [(); 3].map(|()| world.within(SECOND, acquire(&holder)));
+    let order = served(&world, &clients(&world, 20), held, acquire);
+    assert!(order.is_sorted(), "{order:?}");
+}
+
+#[test]
+fn candidates_lead_in_the_order_of_arrival() {
+    let world = World::new(3);
+    let campaign = async |client: &Client| client.locks.election("a").campaign().await.unwrap();
+    let leader = world.client();
+    let held = world.within(SECOND, campaign(&leader));
+    let order = served(&world, &clients(&world, 10), held, campaign);
+    assert!(order.is_sorted(), "{order:?}");
+}
+
+#[test]
+fn waiters_beyond_the_stored_entries_are_served_too() {
+    let world = World::new(3);
+    let held = world.acquire(&world.client(), "a", 10 * SECOND);
+    let order = served(&world, &clients(&world, 100), held, async |client| {
+        client.locks.lock("a").acquire().await.unwrap()
+    });
+    assert_eq!(order[..64], (0..64).collect::<Vec<_>>());
+    assert_eq!(order.len(), 100);
+}
+
+#[test]
+fn a_looping_holder_does_not_starve_a_distant_waiter() {
+    let world = World::new(3);
+    let (near, far) = (world.client(), world.client());
+    far.meets(&Fault::delay(20 * MS, 20 * MS));
+    let looping = Box::pin(async {
+        loop {
+            let _guard = near.locks.lock("a").acquire().await.unwrap();
+            world.sim.sleep(3 * MS).await;
+        }
+    });
+    let waiting = Box::pin(async { drop(far.locks.lock("a").acquire().await.unwrap()) });
+    world.within(200 * MS, select(looping, waiting));
+}
+
+/// Puts clients into the queue of a lock that is then released. Their futures are not polled again.
+fn stalled_waiters(world: &World, count: u32) -> impl Sized {
+    let _held = world.acquire(&world.client(), "a", 10 * SECOND);
+    let mut waiters = join_all(clients(world, count).iter().map(|client| client.locks.lock("a").acquire()));
+    world.within(HOUR, select(&mut waiters, world.sim.sleep(20 * MS)));
+    let view = world.within(MS, world.client().locks.look("a")).unwrap();
+    assert_eq!(view.waiters(), Some(count as usize));
+    waiters
+}
+
+#[test]
+fn any_number_of_dead_waiters_costs_two_seconds() {
+    let world = World::new(3);
+    let _dead = stalled_waiters(&world, 50);
+    let lock = world.client().locks.lock("a");
+    let error = world.within(SECOND, lock.clone().wait_at_most(10 * MS).acquire()).unwrap_err();
+    assert!(error.to_string().contains("earlier waiters were first in the queue"), "{error}");
+    assert!(world.within(2 * SECOND, lock.acquire()).is_ok());
+}
+
+#[test]
+fn a_cancelled_waiter_holds_up_nobody() {
+    let world = World::new(3);
+    drop(stalled_waiters(&world, 3));
+    assert!(world.within(10 * MS, world.client().locks.lock("a").acquire()).is_ok());
+}
+
+#[test]
+fn a_try_gets_a_free_lock_whatever_the_queue() {
+    let world = World::new(3);
+    let _dead = stalled_waiters(&world, 1);
+    world.sim.advance(MS);
+    assert!(world.within(MS, world.client().locks.lock("a").try_acquire()).unwrap().is_some());
+}
