@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::bench::Bench;
+use super::bench::{Bench, MOMENT};
 use super::check::{Stop, Verdict, checks, demand};
 use super::client::{Claim, Client, fence};
 use super::stage::charter;
@@ -250,7 +250,20 @@ async fn locks_outlive_a_restart(bench: Bench) -> Verdict {
         restart();
     }
     bench.be_ready().await?;
-    bench.stays_held(&claim, "behind a restart").await?;
+    // A store may reply to probes while it still recovers. A missing reply is retried, a wrong one is not.
+    let recovered = async || {
+        for client in [bench.one(), bench.other()].repeat(4) {
+            match client.inspect(&claim.name).await {
+                Ok(look) => {
+                    demand!(look.value.held, "a lock that is held after a restart"; "{look:?}");
+                }
+                Err(stop) => return Ok(Err(stop.found)),
+            }
+            bench.sleep(MOMENT / 8).await;
+        }
+        Ok(Ok(()))
+    };
+    bench.eventually("replies after a restart", recovered).await?;
     let rival = bench.rival(&claim)?;
     let reply = bench.other().acquire(&rival, bench.long()).await?;
     reply.refused(RefusalReason::Held, "what was held before a restart")?;

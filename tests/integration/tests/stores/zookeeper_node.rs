@@ -45,7 +45,8 @@ fn start(config: ZooKeeperConfig) -> Arc<ZooKeeperNode> {
 /// A node that is connected.
 fn connected(config: ZooKeeperConfig) -> Arc<ZooKeeperNode> {
     let node = start(config);
-    block_on(Arc::clone(&node).probe()).unwrap();
+    // The first session of a new JVM may take longer than the connect timeout.
+    eventually("the node is connected", || block_on(Arc::clone(&node).probe()).is_ok());
     node
 }
 

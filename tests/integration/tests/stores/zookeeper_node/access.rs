@@ -47,7 +47,7 @@ fn znodes_belong_to_the_user_and_tls_is_mutual_and_what_fails_is_said_in_words()
     let mutual = |files: &Certificates| {
         secure(files).client_certificate(files.path("client.crt"), files.path("client.key"))
     };
-    let node = start(mutual(&files));
+    let node = connected(mutual(&files));
     counter(acquire(&node, "a", 1, 2_000));
     assert!(ensemble.data("/some/where/redlock/a/lock").unwrap().is_some());
     let found = block_on(Arc::clone(&node).examine()).unwrap().findings;
