@@ -99,7 +99,7 @@ fn whoever_waits_is_told_when_the_time_has_passed() {
 #[tokio::test]
 async fn what_a_caller_has_put_off_is_sent_although_its_runtime_is_blocked() {
     let (connection, server) = unanswered();
-    lock(&connection.output).queue.collect(&"0a".into(), &Operation::Inspect, b"a", Waiting::new(None, drop));
+    lock(&connection.output).queue.collect(&hashes(), &Operation::Inspect, b"a", Waiting::new(None, drop));
     assert!(connection.send_when_idle());
     let (stream, _) = server.accept().unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
@@ -114,7 +114,7 @@ fn an_operation_waits_for_company_only_soon_after_others_had_some() {
     queue.allow_batches(true);
     for (together, is_free) in [(2, false), (1, true)] {
         for _ in 0..together {
-            queue.collect(&"0a".into(), &Operation::Inspect, b"a", Waiting::new(None, drop));
+            queue.collect(&hashes(), &Operation::Inspect, b"a", Waiting::new(None, drop));
         }
         assert!(queue.send_batches(at(100), &mut Vec::new()) && queue.answered().is_some());
         assert_eq!([queue.is_free(at(101)), queue.is_free(at(200))], [is_free, true]);
