@@ -142,9 +142,9 @@ fn what_is_no_independent_master_is_refused_or_warned_of() {
     let unusable = |kind: &FindingKind| matches!(kind, FindingKind::Unusable { .. });
     let finding = only(&block_on(locks.preflight()), Severity::Error, unusable);
     assert_eq!(finding.node.as_deref(), Some(&*fleet.server(2).address()));
-    // And by a build, which names its master.
-    let (findings, text) = refused(builder(fleet.admin_urls()));
-    let [finding] = findings.as_slice() else { panic!("{text}") };
+    // A build goes on without it, and its report names the master.
+    let finding = only(&block_on(build(fleet.admin_urls()).preflight()), Severity::Error, unusable);
+    let text = finding.to_string();
     let FindingKind::Unusable { error } = &finding.kind else { panic!("{text}") };
     assert_eq!(error.kind, NodeErrorKind::ReadOnly);
     assert!(text.contains(&format!("replica of {}", master.address())), "{text}");
