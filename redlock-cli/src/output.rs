@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind, Write as _};
+use std::os::fd::AsFd as _;
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
 use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use tokio::net::unix::pipe;
 
 use crate::exit;
 
@@ -35,7 +36,8 @@ pub(crate) fn has_failed() -> bool {
 
 /// Completes when the reader of a pipe has gone. Never completes for a file.
 pub(crate) async fn closed() {
-    match AsyncFd::with_interest(io::stdout(), Interest::ERROR) {
+    // The checked constructor would make the pipe non-blocking for all processes that share it.
+    match io::stdout().as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked) {
         Ok(stdout) if stdout.ready(Interest::ERROR).await.is_ok() => {}
         _ => std::future::pending().await,
     }

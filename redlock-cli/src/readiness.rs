@@ -1,6 +1,6 @@
 //! Whether locks can be acquired now, in the words that `status` and `doctor` share.
 
-use redlock::Readiness;
+use redlock::{ObstacleKind, Readiness};
 use serde_json::{Value, json};
 
 use crate::duration::millis;
@@ -16,6 +16,7 @@ pub(crate) fn sentence(readiness: &Readiness) -> String {
         None if readiness.needs_people() => {
             " Waiting does not help: correct the settings of the nodes or of the client."
         }
+        None if readiness.obstacles.iter().all(|one| !matches!(one.kind, ObstacleKind::Failed(_))) => "",
         None => " Waiting clients continue when this is fixed.",
     };
     format!("No lock can be acquired now: {readiness}.{advice}")

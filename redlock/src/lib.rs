@@ -340,7 +340,6 @@ pub use api::guard::{Held, LockGuard};
 pub use api::inspector::Inspector;
 pub use api::lock::{Lock, Several};
 pub use api::locks::{Locks, ShutdownReport};
-pub use api::look::{FleetView, Holding, ListError, LockView, NodeState, NodeView, Occupancy};
 pub use api::node_set::{NodeChange, NodeSetChange, NodeSetError, Progress};
 pub use api::process_default::{close_default, default_locks, lock, set_default};
 pub use api::revoke::RevokeError;
@@ -351,6 +350,7 @@ pub use backend::shared::tls_files::TlsFiles;
 pub use engine::error::{ExtendError, ReleaseError};
 pub use engine::holder::Holder;
 pub use engine::lease::LockState;
+pub use engine::look::{FleetView, Holding, ListError, LockView, NodeState, NodeView, Occupancy};
 pub use engine::readiness::{Obstacle, ObstacleKind, Readiness};
 pub use engine::report::{NodeReport, NodeVote};
 pub use id::{

@@ -29,7 +29,7 @@ fn judge(memory: MemoryStatus, all_are_new: bool) -> Option<(Severity, Option<&'
     Some(match memory {
         MemoryStatus::Marked(marker) if marker.floor.is_some() => (Severity::Good, None),
         MemoryStatus::Unmarked(None) if all_are_new => {
-            let advice = "before the first use: redlock init, or the first client waits for maxExpiration";
+            let advice = "run `redlock init`, or the first client waits for maxExpiration (30 s by default)";
             (Severity::Note, Some(advice))
         }
         MemoryStatus::Marked(_) | MemoryStatus::Unmarked(_) => (Severity::Warning, Some(WAIT)),

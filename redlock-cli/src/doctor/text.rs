@@ -32,12 +32,14 @@ pub(super) fn report(report: &Report, colours: Colours, width: Option<usize>) ->
 
 /// The colour of a severity, which is the first word of its line.
 fn tone(word: &str) -> Option<Tone> {
+    if word == "passed" {
+        return Some(Tone::Good);
+    }
     let tones = [
         (Severity::Error, Tone::Bad),
         (Severity::Warning, Tone::Warning),
         (Severity::Unknown, Tone::Warning),
         (Severity::Note, Tone::Faint),
-        (Severity::Good, Tone::Good),
     ];
     tones.into_iter().find_map(|(severity, tone)| (severity.to_string() == word).then_some(tone))
 }

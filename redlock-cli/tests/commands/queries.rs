@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisFleet};
+use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisFleet, ZooKeeperEnsemble};
 use redlock::{Locks, LocksBuilder, Occupancy};
 
 use crate::support::{Sandbox, finish, fleet, on, redlock};
@@ -68,6 +68,34 @@ fn readers_write_nothing_to_new_redis_servers() {
         assert!(matches!(ran.code, Some(0 | 1 | 69)), "{ran}");
         assert!(fleet.all_keys().unwrap().iter().all(Vec::is_empty), "{reader:?}");
     }
+}
+
+#[test]
+fn readers_write_nothing_to_memcached() {
+    let server = MemcachedServer::start().unwrap();
+    for reader in READERS {
+        finish(redlock(reader).env("REDLOCK_NODES", server.url()));
+    }
+    let stats = server.talk("stats\r\n", "END\r\n").unwrap();
+    assert!(stats.contains("STAT total_items 0\r") && !stats.contains("STAT cmd_get 0\r"), "{stats}");
+}
+
+#[test]
+fn readers_write_nothing_to_zookeeper_and_see_its_locks() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let read = |reader: &[&str]| finish(redlock(reader).env("REDLOCK_NODES", ensemble.url()));
+    for reader in READERS {
+        let ran = read(reader);
+        assert!(matches!(ran.code, Some(0 | 1)), "{ran}");
+    }
+    assert_eq!(ensemble.children("/").unwrap(), ["zookeeper"]);
+    // A node that was opened for reading can still be given to a client.
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let node = runtime.block_on(client(vec![ensemble.url()]).look()).unwrap().remove(0);
+    let locks = client(Vec::new()).node(node).build_blocking().unwrap();
+    let _guard = locks.lock("a").acquire().unwrap();
+    read(&["status", "a"]).exits(0).prints("a: held by ").prints(" s left");
+    read(&["list"]).exits(0).prints("  a  ");
 }
 
 fn contents(path: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {

@@ -20,10 +20,10 @@ use crate::api::error::AcquireError;
 use crate::api::guard::Held;
 use crate::api::lock::{Several, in_places};
 use crate::api::locks::ShutdownReport;
-use crate::api::look::{Holding, ListError, LockView};
 use crate::api::preflight::Report;
 use crate::api::revoke::RevokeError;
 use crate::engine::error::{ExtendError, ReleaseError};
+use crate::engine::look::{Holding, ListError, LockView};
 use crate::id::{Instant, InvalidName};
 use crate::protocol::LostReason;
 

@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::look::Holding;
+use crate::engine::look::Holding;
 use crate::engine::readiness::Readiness;
 use crate::engine::report::{NodeReport, NodeVote, Nodes, readiness_of};
 use crate::env::RandomError;

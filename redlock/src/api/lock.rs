@@ -71,6 +71,7 @@ impl Lock {
             max_retries: settings.max_retries,
             wait_limit: settings.wait_limit,
             renew_limit: settings.renew_limit,
+            takeover_delay: settings.takeover_delay,
             core: Some(core),
             ..Self::nowhere(name)
         }
@@ -149,7 +150,7 @@ impl Lock {
     }
 
     /// How much longer others are kept out after this holder's validity has ended without a release, because
-    /// the holder died, hung or was cut off. None by default.
+    /// the holder died, hung or was cut off. The default is `takeoverDelay` of the configuration, or none.
     ///
     /// The delay gives work that the holder has begun some time to end. If the protected resource can check
     /// [fencing tokens](Held::fencing_token), use those instead: they are safer.

@@ -232,7 +232,7 @@ impl Node for RedisNode {
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
-        self.await_reply(move |node, callback| node.send_inspect(&name, callback))
+        Box::pin(self.inspect_name(name))
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {

@@ -35,7 +35,8 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Inspection,
-    LateRequests, Node, NodeError, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply, Watch,
+    LateRequests, Node, NodeError, NodeErrorKind, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply,
+    Watch,
 };
 use crate::protections::Protections;
 use change::{LockRequest, RequestKind};
@@ -156,6 +157,7 @@ impl ZooKeeperNode {
 
     fn vote(self: Arc<Self>, request: LockRequest) -> NodeFuture<Reply> {
         self.run(Some(request.name.clone()), request.deadline, |shared| async move {
+            opening::prepare_write(&shared).await?;
             let name = matches!(request.kind, RequestKind::Acquire(_)).then(|| request.name.clone());
             let reply = request.run(&shared).await;
             if let Some(name) = name {
@@ -220,11 +222,10 @@ impl Node for ZooKeeperNode {
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
         let (name, deadline) = (request.name.clone(), self.shared.patience());
-        self.run(
-            Some(name),
-            deadline,
-            |shared| async move { shared.release(&request.name, request.owner).await },
-        )
+        self.run(Some(name), deadline, |shared| async move {
+            opening::prepare_write(&shared).await?;
+            shared.release(&request.name, request.owner).await
+        })
     }
 
     /// Names without a lock whose counters are still kept are listed too.
@@ -233,7 +234,11 @@ impl Node for ZooKeeperNode {
         self.run(None, deadline, |shared| async move {
             let session = shared.session().await?;
             let listed = session.client.list_children(shared.tree.shown_root()).await;
-            let parts = listed.map_err(|error| shared.failed(error))?;
+            let parts = match listed {
+                // No client has used this prefix yet.
+                Err(zookeeper_client::Error::NoNode) => Vec::new(),
+                listed => listed.map_err(|error| shared.failed(error))?,
+            };
             Ok(parts.iter().filter_map(|part| shared.tree.listed_name(part)).collect())
         })
     }
@@ -244,6 +249,10 @@ impl Node for ZooKeeperNode {
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
+        if self.shared.config.for_reader {
+            let detail = "a reader takes no place in the queue of waiters".to_owned();
+            return Box::pin(std::future::ready(Err(self.shared.error(NodeErrorKind::Unsupported, detail))));
+        }
         Box::pin(async move { queue::watch(Arc::clone(&self.shared), name).await })
     }
 

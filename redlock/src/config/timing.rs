@@ -10,7 +10,7 @@ use crate::engine::settings::{MOST_HANDOFF, Settings};
 use crate::id::Ttl;
 
 /// The keys that every table has.
-pub(super) const KEYS: [&str; 15] = [
+pub(super) const KEYS: [&str; 16] = [
     "prefix",
     "expiration",
     "maxExpiration",
@@ -24,6 +24,7 @@ pub(super) const KEYS: [&str; 15] = [
     "fencing",
     "fencingRetention",
     "restartGuard",
+    "takeoverDelay",
     "startWithoutQuorum",
     "waitQueue",
 ];
@@ -78,6 +79,9 @@ pub(super) fn read(table: &Table<'_>, backend: Backend) -> Result<Settings, Conf
     }
     if let Some(entry) = table.get("renewLimit") {
         settings.renew_limit = Some(at_least_1ms(&entry, "; without the key there is no limit")?);
+    }
+    if let Some(entry) = table.get("takeoverDelay") {
+        settings.takeover_delay = at_least_1ms(&entry, "; without the key there is no delay")?;
     }
     if let Some(entry) = table.get("handoff") {
         let handoff = u32::try_from(entry.integer()?).ok().filter(|handoff| *handoff <= MOST_HANDOFF);

@@ -46,6 +46,7 @@ pub(crate) struct Settings {
     pub(crate) handoff: u32,
     /// Whether waiters use the wait queue of nodes that have one.
     pub(crate) wait_queue: bool,
+    pub(crate) takeover_delay: Duration,
     /// How long the nodes keep an unused fencing counter; `None` for no fencing tokens.
     pub(crate) fencing: Option<Duration>,
     /// Whether nodes that may have lost their memory, or whose clock was set, must not grant.
@@ -77,6 +78,7 @@ impl Settings {
             renew_limit: None,
             handoff: DEFAULT_HANDOFF,
             wait_queue: true,
+            takeover_delay: Duration::ZERO,
             fencing: Some(DEFAULT_FENCING_RETENTION),
             restart_guard: true,
             trust_aof: false,

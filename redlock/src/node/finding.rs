@@ -367,7 +367,8 @@ impl FindingKind {
             }
             Self::MemoryNearlyFull { .. } => "raise maxmemory, or move other data elsewhere",
             Self::ForgetsOnRestart { .. } => {
-                "the restart guard protects locks; without it, set appendfsync always, or start the server again only after maxExpiration"
+                "nothing to do while the restart guard is on (the default); without it, set appendfsync always, \
+                 or start the server again only after maxExpiration"
             }
             Self::DiskFails { .. } => "make room on its disk; its log has the reason",
             Self::Loading => "wait until it has loaded",

@@ -137,6 +137,9 @@ fn a_takeover_delay_makes_the_nodes_keep_the_leadership_beyond_its_ttl() {
         )
     };
     finish(elect("21")).exits(78).reports("add up to 31s");
+    let config = format!("[lock.redlock]\nnodes = [{:?}]\ntakeoverDelay = '22s'\n", sandbox.nodes());
+    let config = sandbox.write("etc.toml", &config);
+    finish(redlock(["elect", "a", "true"]).env("REDLOCK_CONFIG", config)).exits(78).reports("add up to 32s");
     let mut leader = start(elect("20").stdin(Stdio::piped()));
     leader.line();
     let status = finish(sandbox.redlock("status", &["--json", "a"])).json();

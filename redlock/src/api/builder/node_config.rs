@@ -231,14 +231,14 @@ impl NodeConfig {
                     crate::telemetry::events::sharded_unguarded(&config.address());
                 }
                 let config = (**config).clone().restart_guard(settings.restart_guard);
-                MemcachedNode::start(config, env, protections)?
+                MemcachedNode::start(config.for_reader(settings.only_looks), env, protections)?
             }
             #[cfg(feature = "etcd")]
             Self::Etcd(config) => EtcdNode::start((**config).clone(), env, protections)?,
             #[cfg(feature = "zookeeper")]
             Self::ZooKeeper(config) => {
                 let config = (**config).clone().longest_ttl(settings.max_ttl.get());
-                ZooKeeperNode::start(config, env, protections)?
+                ZooKeeperNode::start(config.for_reader(settings.only_looks), env, protections)?
             }
             #[cfg(feature = "file")]
             Self::File(config) => {

@@ -109,8 +109,8 @@ impl Report {
         match nodes {
             [] => None,
             [one] => Some(one.to_string()),
-            all if all.len() == self.nodes.len() => Some(format!("all {} nodes", all.len())),
-            some => Some(join(some)),
+            all if all.len() == self.nodes.len() => Some(format!("each of the {} nodes", all.len())),
+            some => Some(format!("each of {}", join(some))),
         }
     }
 }
@@ -197,7 +197,7 @@ impl fmt::Display for Report {
             let good = self.of(Severity::Good).filter(|finding| finding.node.as_ref() == Some(node));
             let good: Vec<String> = good.map(|finding| finding.kind.to_string()).collect();
             if !good.is_empty() {
-                writeln!(f, "{lead}{:COLUMN$}{node}: {}", Severity::Good, good.join(", "))?;
+                writeln!(f, "{lead}{:COLUMN$}{node}: {}", "passed", good.join(", "))?;
                 lead = "";
             }
         }

@@ -43,7 +43,8 @@ pub enum RevokeError {
     },
     /// The holder may have been told to stop, but too few nodes confirm that its lock has ended.
     #[error(
-        "the holder of {name} may have been told to stop, but too few nodes confirm that the lock has ended{}; revoke it again",
+        "the holder of {name} may have been told to stop, but too few nodes confirm that the lock has \
+         ended{}; revoke it again",
         causes(nodes)
     )]
     Unconfirmed {
@@ -54,7 +55,8 @@ pub enum RevokeError {
     },
     /// The lock was revoked, but ends too late to wait for: after more than a minute, and after more than three times
     /// the [TTL](crate::LocksBuilder::ttl) of this client.
-    #[error("{name} was revoked, but stays taken for another {}: it has a long TTL or a minimum hold time, which a revocation never shortens", Seconds(*remaining))]
+    #[error("{name} was revoked, but stays taken for another {}: it has a long TTL or a minimum hold time, \
+         which a revocation never shortens", Seconds(*remaining))]
     TooLong {
         /// The lock.
         name: LockName,

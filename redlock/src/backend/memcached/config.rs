@@ -24,6 +24,8 @@ pub struct MemcachedConfig {
     pub(crate) prefix: String,
     pub(crate) access: Access,
     pub(super) restart_guard: bool,
+    /// Whether connecting must write nothing.
+    pub(super) for_reader: bool,
 }
 
 impl MemcachedConfig {
@@ -45,6 +47,7 @@ impl MemcachedConfig {
             prefix: Self::DEFAULT_PREFIX.to_owned(),
             access: Access::default(),
             restart_guard: true,
+            for_reader: false,
         }
     }
 
@@ -130,6 +133,10 @@ impl MemcachedConfig {
     #[must_use]
     pub fn restart_guard(self, on: bool) -> Self {
         Self { restart_guard: on, ..self }
+    }
+
+    pub(crate) fn for_reader(self, for_reader: bool) -> Self {
+        Self { for_reader, ..self }
     }
 
     /// Where it is, without credentials: `host:port`; several are joined by commas.

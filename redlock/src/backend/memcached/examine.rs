@@ -45,7 +45,7 @@ fn judge(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &s
         other(
             Severity::Warning,
             "a restart loses all locks",
-            "the restart guard protects locks; without it, start the server again only after maxExpiration",
+            "nothing to do while the restart guard is on; without it, start the server again only after maxExpiration",
         ),
     ];
     let (used, limit) = (number(stats, "bytes"), number(settings, "maxbytes"));

@@ -228,7 +228,7 @@ fn judge(
     Ok((process, version.to_owned(), Quirks::of(numbers, settings), shown))
 }
 
-/// Reads the marker and the server's random number. A server without one is given one.
+/// Reads the marker and the server's random number. A server without one is given one, but not by a reader.
 async fn read_marker(
     shard: &Shard,
     connection: &Arc<Connection>,
@@ -239,9 +239,12 @@ async fn read_marker(
         return Ok((Marker::Unguarded, None));
     }
     let new_id = format!("{:016x}", random_number(&*shard.env));
-    let pipeline = Pipeline::default().add(keys::ID, &new_id, LATEST_END).get(keys::ID).get(keys::MARKER);
-    let answered = call(shard, connection, pipeline).await?;
-    let [_, id, marker @ (Answer::Item(_) | Answer::Missing)] = answered.answers.as_slice() else {
+    let pipeline = match shard.config.for_reader {
+        true => Pipeline::default(),
+        false => Pipeline::default().add(keys::ID, &new_id, LATEST_END),
+    };
+    let answered = call(shard, connection, pipeline.get(keys::ID).get(keys::MARKER)).await?;
+    let [.., id, marker @ (Answer::Item(_) | Answer::Missing)] = answered.answers.as_slice() else {
         return Err(protocol_error("its answer to mg makes no sense"));
     };
     let is_hex = |text: &String| text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());

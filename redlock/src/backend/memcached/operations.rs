@@ -20,6 +20,7 @@ use super::counter::{self, Count, Counter};
 use super::keys;
 use super::link;
 use super::shard::{Marker, Sent, Session, Shard};
+use crate::backend::shared::reconnect::ControlRequest;
 use crate::backend::shared::refused;
 use crate::id::{Instant, LockName, OwnerToken, millis_up};
 use crate::node::{
@@ -191,7 +192,19 @@ impl Shard {
         Err(vote.contended())
     }
 
+    /// Inspects a name. If the marker has changed, reads the new one and asks once more.
     pub(super) async fn inspect(self: Arc<Self>, name: LockName) -> Result<Inspection, NodeError> {
+        let session = self.session()?;
+        match Arc::clone(&self).inspect_once(name.clone()).await {
+            Err(error) if error.kind == NodeErrorKind::NotReady => {}
+            reply => return reply,
+        }
+        let set_up = || session.connection.control.ask(ControlRequest::SetUp);
+        self.state.refresh(&session, set_up, |_| true).await;
+        self.inspect_once(name).await
+    }
+
+    async fn inspect_once(self: Arc<Self>, name: LockName) -> Result<Inspection, NodeError> {
         let nobody = OwnerToken::from_bytes([0; OwnerToken::BYTES]);
         let mut vote = Vote::new(self, &name, nobody)?;
         let (counter, Look { main, is_marked, .. }) =

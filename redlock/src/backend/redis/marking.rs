@@ -13,7 +13,8 @@ use super::{RedisNode, keys, log};
 use crate::backend::shared::marker_change::changed;
 use crate::backend::shared::marker_text;
 use crate::backend::shared::reconnect::ControlRequest;
-use crate::node::{Identity, MarkRequest, MemoryStatus, NodeError, NodeErrorKind};
+use crate::id::LockName;
+use crate::node::{Identity, Inspection, MarkRequest, MemoryStatus, NodeError, NodeErrorKind};
 
 /// The server's ids are read this often at most. Every script compares the process and the marker anyway.
 const JUDGE_EVERY: Duration = Duration::from_secs(10);
@@ -40,6 +41,21 @@ impl RedisNode {
             Err(error) if error.kind == NodeErrorKind::NotReady => self.judge_again(session, None).await,
             Err(error) => Err(error),
         }
+    }
+
+    /// Inspects a name. If the marker has changed, reads the new one and asks once more.
+    pub(super) async fn inspect_name(self: Arc<Self>, name: LockName) -> Result<Inspection, NodeError> {
+        let ask = |name: LockName| {
+            Arc::clone(&self).await_reply(move |node, callback| node.send_inspect(&name, callback))
+        };
+        let session = self.session()?;
+        match ask(name.clone()).await {
+            Err(error) if error == self.unmarked() => {}
+            reply => return reply,
+        }
+        // The reply has already requested the next session.
+        self.shared.state.refresh(&session, || (), |_| true).await;
+        ask(name).await
     }
 
     async fn judge_again(&self, session: &Arc<Session>, ceiling: Option<u64>) -> Result<Identity, NodeError> {

@@ -292,7 +292,9 @@ pub(super) fn check_holder(
 pub(super) fn left(shared: &Shared, lock: &StoredLock) -> Option<Duration> {
     let holder = lock.holder.as_ref()?;
     let written = Duration::from_millis(u64::try_from(lock.written).ok()?);
-    let now = Duration::from_micros(shared.clock()?.at(shared.env.now()));
+    // Only writes show the clock of the ensemble, so a reader estimates it by its own.
+    let now = shared.clock().map_or_else(|| shared.env.wall_micros(), |clock| clock.at(shared.env.now()));
+    let now = Duration::from_micros(now);
     written.saturating_add(holder.ttl).checked_sub(now).filter(|left| !left.is_zero())
 }
 

@@ -21,6 +21,8 @@ pub struct ZooKeeperConfig {
     pub(super) session_timeout: Option<Duration>,
     pub(super) touch_delay: Duration,
     pub(super) longest_ttl: Duration,
+    /// Whether connecting must write nothing.
+    pub(super) for_reader: bool,
 }
 
 /// What is wrong with a [`ZooKeeperConfig`]. Never contains a secret.
@@ -147,6 +149,7 @@ impl ZooKeeperConfig {
             session_timeout: None,
             touch_delay: Self::DEFAULT_TOUCH_DELAY,
             longest_ttl: Duration::from_secs(30),
+            for_reader: false,
         })
     }
 
@@ -224,6 +227,10 @@ impl ZooKeeperConfig {
     #[must_use]
     pub fn longest_ttl(self, ttl: Duration) -> Self {
         Self { longest_ttl: ttl, ..self }
+    }
+
+    pub(crate) fn for_reader(self, for_reader: bool) -> Self {
+        Self { for_reader, ..self }
     }
 
     /// Where it is, without credentials: `host:port,host2:port/path`.

@@ -12,7 +12,7 @@ use super::shared::Shared;
 use crate::backend::shared::failure::Failure;
 use crate::env::fresh_owner;
 use crate::id::Instant;
-use crate::node::{Identity, NodeErrorKind};
+use crate::node::{Identity, NodeError, NodeErrorKind};
 
 /// Opens a session. The time is limited, since a member that stands still answers nothing.
 pub(super) async fn open(shared: &Shared, addresses: &Addresses) -> Result<Session, Failure> {
@@ -30,13 +30,59 @@ pub(super) async fn open(shared: &Shared, addresses: &Addresses) -> Result<Sessi
 async fn set_up(shared: &Shared, client: Client, opened: Instant) -> Result<Session, Failure> {
     let id = format!("{:016x}", client.session_id().0);
     let marker = shared.tree.session(&id);
+    let heartbeats = Heartbeats::new(opened, client.session_timeout(), shared.config.touch_delay);
+    let session = Session::new(client, Arc::clone(&shared.env), marker, id, shared.acls(), heartbeats);
+    match shared.config.for_reader {
+        true => check_access(shared, &session).await?,
+        false => register(shared, &session).await?,
+    }
+    Ok(session)
+}
+
+/// Fails as [`register`] would if the user may not write, and reads the id of the ensemble. Changes nothing.
+async fn check_access(shared: &Shared, session: &Session) -> Result<(), Failure> {
+    let (client, marker) = (&session.client, shared.tree.session(&session.id));
+    clash::check_folders(shared, client).await?;
+    // Try to create the first missing znode of the path, in a transaction whose second step always fails.
+    let mut path = marker.as_str();
+    while let Some((parent, _)) = path.rsplit_once('/') {
+        let mut trial = client.new_multi_writer();
+        trial.add_create(path, b"", &session.options(CreateMode::Ephemeral))?;
+        trial.add_check_version(path, i32::MAX)?;
+        match trial.commit().await.map_err(Error::from) {
+            Err(Error::NoNode) => path = parent,
+            Ok(_) | Err(Error::BadVersion | Error::NodeExists) => break,
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let id = found(client.get_data(&shared.tree.identity()).await)?;
+    let instance = id.map(|(data, _)| String::from_utf8_lossy(&data).into_owned());
+    shared.saw_identity(Identity { instance, ..Identity::default() });
+    Ok(())
+}
+
+/// Prepares the session of a reader for a request that writes. Other sessions are prepared when they are opened.
+pub(super) async fn prepare_write(shared: &Shared) -> Result<(), NodeError> {
+    if !shared.config.for_reader {
+        return Ok(());
+    }
+    let session = shared.session().await?;
+    register(shared, &session).await.map_err(|failure| failure.to_error(&shared.address))
+}
+
+async fn register(shared: &Shared, session: &Session) -> Result<(), Failure> {
+    let create = || create_marker(shared, &session.client, shared.tree.session(&session.id));
+    session.registered.get_or_try_init(create).await.copied()
+}
+
+async fn create_marker(shared: &Shared, client: &Client, marker: String) -> Result<(), Failure> {
     // The marker is noted first. If this session fails, the next one has to fence it off.
     shared.former().push(marker.clone());
     let options = CreateMode::Ephemeral.with_acls(shared.acls());
     let mut sent = shared.env.now();
     let stat = match client.create(&marker, b"", &options).await {
         Err(Error::NoNode) => {
-            clash::check_folders(shared, &client).await?;
+            clash::check_folders(shared, client).await?;
             let lasting = CreateMode::Persistent.with_acls(shared.acls());
             client.mkdir(&shared.tree.sessions(), &lasting).await?;
             sent = shared.env.now();
@@ -45,11 +91,9 @@ async fn set_up(shared: &Shared, client: Client, opened: Instant) -> Result<Sess
         created => created?.0,
     };
     shared.saw_time(stat.mtime, sent);
-    fence_off(shared, &client, &marker).await?;
-    read_top(shared, &client).await?;
-    identify(shared, &client).await?;
-    let heartbeats = Heartbeats::new(opened, client.session_timeout(), shared.config.touch_delay);
-    Ok(Session::new(client, Arc::clone(&shared.env), marker, id, shared.acls(), heartbeats))
+    fence_off(shared, client, &marker).await?;
+    read_top(shared, client).await?;
+    identify(shared, client).await
 }
 
 /// Fences off earlier sessions: each of their writes checks the version of its session's marker, and so fails

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join4;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OnceCell};
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriter, SessionState, Stat};
 
 use super::clash::Above;
@@ -33,6 +33,8 @@ pub(super) struct Session {
     heartbeats: Mutex<Heartbeats>,
     /// Another sign of life was answered.
     signed: Notify,
+    /// Set once the marker exists. A reader creates it only before its first write.
+    pub(super) registered: OnceCell<()>,
 }
 
 /// What is stored for a name.
@@ -64,7 +66,7 @@ impl Session {
         heartbeats: Heartbeats,
     ) -> Self {
         let (timeout, heartbeats, signed) = (client.session_timeout(), Mutex::new(heartbeats), Notify::new());
-        Self { client, env, marker, id, timeout, acls, heartbeats, signed }
+        Self { client, env, marker, id, timeout, acls, heartbeats, signed, registered: OnceCell::new() }
     }
 
     /// Whether requests are sent at once. Without a connection the client would keep them and send them

@@ -157,8 +157,11 @@ impl Shared {
     pub(super) async fn ceiling(&self) -> Result<u64, NodeError> {
         let (session, path) = (self.session().await?, self.tree.top());
         let (synced, found) = join(session.client.sync(&path), session.client.get_data(&path)).await;
-        let (data, _) = synced.and(found).map_err(|error| self.failed(error))?;
-        self.saw_top(number(&data));
+        match synced.and(found) {
+            // No client has used this prefix yet.
+            Err(zookeeper_client::Error::NoNode) if !session.registered.initialized() => {}
+            found => self.saw_top(number(&found.map_err(|error| self.failed(error))?.0)),
+        }
         Ok(self.top())
     }
 

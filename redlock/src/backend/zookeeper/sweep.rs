@@ -67,7 +67,7 @@ pub(super) async fn sweep(shared: Arc<Shared>) {
     loop {
         sleep(&*shared.env, PAUSE).await;
         let due = shared.used.due(shared.env.now());
-        let is_time = shared.env.now() >= listing;
+        let is_time = !shared.config.for_reader && shared.env.now() >= listing;
         if due.is_empty() && !is_time {
             continue;
         }

@@ -124,7 +124,8 @@ fn an_unknown_key_is_refused_with_what_may_have_been_meant() {
             "lock.memory",
             "db",
             "expected one of prefix, expiration, maxExpiration, nodeTimeout, driftFactor, acquireInterval, \
-             acquireMaxRetries, acquireTimeout, renewLimit, handoff, fencing, fencingRetention, restartGuard",
+             acquireMaxRetries, acquireTimeout, renewLimit, handoff, fencing, fencingRetention, restartGuard, \
+             takeoverDelay, startWithoutQuorum, waitQueue",
         ),
     ] {
         let shown = format!("etc.toml:2: [{table}] {key}: there is no such key; {hint}");

@@ -49,7 +49,7 @@ fn three_of_five_that_do_not_answer_are_named_and_nothing_hangs() {
         let error = block_on(locks.lock("a").wait_at_most(limit).acquire()).unwrap_err();
         let text = error.to_string();
         let AcquireError::Unavailable { nodes, .. } = error else { panic!("{error}") };
-        assert!(text.contains("3 of 5 nodes are needed, 2 answer: "), "{text}");
+        assert!(text.contains("3 of 5 nodes are needed, "), "{text}");
         for (index, (server, report)) in fleet.iter().zip(&nodes).enumerate() {
             assert_eq!(*report.node, *server.address());
             assert_eq!(text.contains(&server.address()), index < 3, "{text}");

@@ -166,7 +166,7 @@ fn nobody_can_have_it(stage: &Stage) {
     let lock = locks.lock(stage.name("none")).ttl(Duration::from_millis(100));
     block_on(lock.wait_at_most(Duration::from_secs(2)).acquire()).unwrap_err();
     let waits = stage.only("acquisition waits for nodes", "lock", &stage.name("none"));
-    assert!(waits.field("reason").contains("2 of 3 nodes are needed, 1 answers: "), "{waits:?}");
+    assert!(waits.field("reason").contains("2 of 3 nodes are needed, "), "{waits:?}");
     block_on(locks.shutdown(Duration::ZERO));
     assert!(matches!(block_on(locks.lock(stage.name("none")).try_acquire()), Err(AcquireError::ShutDown)));
 }

@@ -76,8 +76,8 @@ fn a_report_has_the_worst_first_and_says_what_to_do() {
         "evicts locks when its memory is full (maxmemory-policy volatile-lru, maxmemory 100.0 MiB)"
     );
     assert_eq!(lines[4].trim(), "-> set maxmemory-policy to noeviction there");
-    assert_eq!(lines[6], format!("warning  {}, {}", second.address(), third.address()));
-    assert!(lines.iter().any(|line| line.starts_with(&format!("good     {}: ", second.address()))), "{text}");
+    assert_eq!(lines[6], format!("warning  each of {}, {}", second.address(), third.address()));
+    assert!(lines.iter().any(|line| line.starts_with(&format!("passed   {}: ", second.address()))), "{text}");
     assert!(lines.iter().all(|line| line.trim_end() == *line && line.chars().count() <= 160), "{text}");
 }
 
@@ -113,7 +113,7 @@ fn a_node_in_this_process_is_good_and_nothing_else() {
     assert_eq!(report.worst(), Severity::Good, "{report}");
     assert_eq!(
         report.to_string(),
-        "preflight of 1 node, 1 must grant: all good\n\ngood     memory-0: in this process\n"
+        "preflight of 1 node, 1 must grant: all good\n\npassed   memory-0: in this process\n"
     );
     assert_eq!(locks.blocking().preflight().worst(), Severity::Good);
 }
@@ -142,6 +142,6 @@ fn a_node_that_never_says_how_it_is_set_up_holds_nobody_up_for_long() {
     let locks = sim.block_on(builder.build()).unwrap();
     let report = sim.block_on(locks.preflight());
     let finding = only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::Unreachable { .. }));
-    assert!(finding.to_string().contains("no answer within 3s"), "{finding}");
+    assert!(finding.to_string().contains("no answer within 3.0s"), "{finding}");
     assert_eq!(sim.now().saturating_since(started).as_secs(), 6, "3 s each");
 }

@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::{join, select};
+use redlock::node::{Effect, NodeErrorKind};
 use redlock::testing::faulty::Fault;
-use redlock::{AcquireError, CampaignError, Instant, StopReason, Term};
+use redlock::{AcquireError, CampaignError, Health, Instant, StopReason, Term};
 
 use crate::election::world::{MS, Process, SECOND, TTL, World};
 
@@ -222,4 +223,21 @@ fn a_shutdown_ends_the_run_of_a_candidate_that_waits_eligible_or_not() {
         let campaign = world.sim.block_on(process.election.campaign());
         assert!(matches!(campaign, Err(CampaignError::Acquire(AcquireError::ShutDown))), "{campaign:?}");
     }
+}
+
+#[test]
+fn a_candidate_is_unhealthy_while_the_nodes_refuse_its_login() {
+    let world = World::new();
+    let (leader, standby) = (world.process(), world.process());
+    let _leadership = world.campaign(&leader);
+    let denied = Fault::fail(NodeErrorKind::Denied, Effect::None);
+    standby.links.iter().for_each(|link| link.set(denied.clone()));
+    let running = standby.election.run(|_| async { ControlFlow::Break(()) });
+    world.sim.env().spawn(Box::pin(async { drop(running.await) }));
+    world.sim.advance(SECOND);
+    assert_eq!(standby.election.health(), Health::CannotWin);
+    assert!(standby.election.why_cannot_win().unwrap().contains("node-0"));
+    standby.reconnect();
+    world.sim.advance(10 * SECOND);
+    assert_eq!(standby.election.health(), Health::Standby);
 }

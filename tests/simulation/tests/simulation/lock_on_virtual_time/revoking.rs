@@ -1,8 +1,9 @@
 //! Holders that are told to stop.
 
-use futures::future::join;
-use redlock::testing::faulty::Fault;
-use redlock::{LostReason, RevokeError};
+use futures::FutureExt as _;
+use futures::future::{join, join3};
+use redlock::testing::faulty::{Fault, Op};
+use redlock::{LostReason, Occupancy, RevokeError};
 
 use crate::lock_on_virtual_time::world::{MS, SECOND, World};
 
@@ -76,4 +77,96 @@ fn all_locks_that_are_held_are_listed() {
     operator.ways[1].set(Fault::refuse());
     let refused = world.within(SECOND, operator.locks.list()).unwrap_err();
     assert_eq!((refused.listed, refused.needed), (1, 2));
+}
+
+#[test]
+fn a_holder_that_the_operator_sees_on_one_node_is_unknown_and_can_be_revoked() {
+    let world = World::new(3);
+    let (holder, operator) = (world.client(), world.client());
+    holder.ways[2].set(Fault::refuse());
+    operator.ways[0].set(Fault::refuse());
+    let guard = world.acquire(&holder, "a", 9 * SECOND);
+    let incomplete = world.within(SECOND, operator.locks.list()).unwrap_err();
+    assert_eq!(incomplete.found[0].occupancy(), Occupancy::Unknown);
+    assert!(incomplete.to_string().contains("a may be held (node-0: "), "{incomplete}");
+    assert!(world.within(12 * SECOND, operator.locks.revoke("a")).unwrap().is_some());
+    assert!(!guard.is_valid());
+}
+
+#[test]
+fn a_revocation_that_cannot_succeed_leaves_the_holder_alone() {
+    let world = World::new(3);
+    let (holder, operator) = (world.client(), world.client());
+    let guard = world.acquire(&holder, "a", 9 * SECOND);
+    operator.ways.iter().take(2).for_each(|way| way.set(Fault::refuse()));
+    let refused = world.within(SECOND, operator.locks.revoke("a")).unwrap_err();
+    assert!(matches!(refused, RevokeError::TooFewNodes { .. }), "{refused}");
+    world.sim.advance(20 * SECOND);
+    assert!(guard.is_valid());
+}
+
+#[test]
+fn a_lost_query_does_not_end_a_revocation_early() {
+    for answered in 0..6 {
+        let world = World::new(3);
+        let (holder, operator) = (world.client(), world.client());
+        let guard = world.acquire(&holder, "a", 9 * SECOND);
+        for way in &operator.ways {
+            (0..answered).for_each(|_| way.next(Op::Inspect, Fault::none()));
+            way.next(Op::Inspect, Fault::drop_reply());
+        }
+        assert!(world.within(15 * SECOND, operator.locks.revoke("a")).unwrap().is_some());
+        assert!(world.sim.now() >= guard.valid_until(), "query {answered} was lost");
+        assert!(world.within(SECOND, operator.locks.lock("a").try_acquire()).unwrap().is_some());
+    }
+}
+
+#[test]
+fn a_revocation_is_unconfirmed_if_the_nodes_stop_replying() {
+    let world = World::new(3);
+    let (holder, operator) = (world.client(), world.client());
+    let _guard = world.acquire(&holder, "a", 9 * SECOND);
+    let outage = world.sim.sleep(SECOND).map(|()| operator.meets(&Fault::drop_request()));
+    let (result, ()) = world.within(30 * SECOND, join(operator.locks.revoke("a"), outage));
+    assert!(matches!(result, Err(RevokeError::Unconfirmed { .. })), "{result:?}");
+}
+
+#[test]
+fn a_revocation_tells_the_holder_but_does_not_wait_for_a_long_minimum_hold() {
+    let world = World::new(3);
+    let long = 600 * SECOND;
+    let [holder, operator] = [(); 2].map(|()| world.client_with(|builder| builder.max_ttl(long)));
+    let guard = world.within(SECOND, holder.locks.lock("a").hold_at_least(long).acquire()).unwrap();
+    let result = world.within(2 * SECOND, operator.locks.revoke("a"));
+    assert!(
+        matches!(result, Err(RevokeError::TooLong { remaining, .. }) if remaining > 590 * SECOND),
+        "{result:?}"
+    );
+    assert_eq!(world.within(10 * SECOND, guard.lost()), Some(LostReason::Revoked));
+}
+
+#[test]
+fn replies_that_arrived_while_the_caller_was_blocked_beat_the_timeout() {
+    let world = World::new(3);
+    let (holder, operator) = (world.client(), world.client());
+    let _guard = world.acquire(&holder, "a", 9 * SECOND);
+    operator.meets(&Fault::delay(MS, MS));
+    let locks = &operator.locks;
+    let mut queries = Box::pin(join3(locks.look("a"), locks.list(), locks.readiness()));
+    let (view, list, readiness) = loop {
+        match queries.as_mut().now_or_never() {
+            Some(results) => break results,
+            None => world.sim.advance(11 * SECOND),
+        }
+    };
+    assert!(view.unwrap().holder().is_some() && list.unwrap().len() == 1 && readiness.is_ready());
+}
+
+#[test]
+fn a_list_does_not_wait_for_a_node_that_it_does_not_need() {
+    let world = World::new(3);
+    let (holder, operator) = (world.client(), world.client());
+    let _guard = world.acquire(&holder, "a", 9 * SECOND);
+    operator.ways[0].hang();
+    assert_eq!(world.within(100 * MS, operator.locks.list()).unwrap().len(), 1);
 }
