@@ -78,7 +78,8 @@ const LOOK_LIMIT: Duration = Duration::from_secs(5);
 /// # Fencing
 /// The counter of a name is a second key, which the granting transaction raises. etcd tells no time, so
 /// counters follow the **clients' wall clocks**. A counter is kept for `fencingRetention` beyond the lock's
-/// TTL and its own lead. Counters share leases: each client makes one a minute, whose ids have bit 62 set.
+/// TTL and its own lead. Counters share leases: each client makes a new one after a minute or 256 uses.
+/// Their ids have bit 62 set.
 /// While a counter is kept, tokens rise whatever the clocks show. After that a token may be smaller than an
 /// earlier one, unless the wall clocks of all clients are within `fencingRetention` (10 minutes) of each
 /// other.
@@ -86,7 +87,7 @@ const LOOK_LIMIT: Duration = Duration::from_secs(5);
 /// # Costs
 /// | operation | requests that wait for each other | in the background |
 /// |---|---|---|
-/// | acquire | lease, transaction | one more lease a minute, for all counters together |
+/// | acquire | lease, transaction | now and then a lease that counters share |
 /// | acquire, held by another | read, TTL of the holder's lease; the first time lease and transaction instead of the read | revoke, the first time |
 /// | extend | lease, transaction | revoke |
 /// | release | transaction | revoke |

@@ -25,6 +25,9 @@ const REVOKE_PAUSES: [u64; 7] = [0, 250, 1_000, 3_000, 5_000, 10_000, 10_000];
 const STRAY_PAUSES: [u64; 3] = [1_000, 9_000, 20_000];
 /// How long a shared lease is used for further counters.
 const COUNTERS_SHARE_FOR: Duration = Duration::from_secs(60);
+/// How often a shared lease is used. At each put, current versions of etcd check the user's permission for
+/// every key on the lease, and apply nothing else meanwhile.
+const MAX_SHARED_USES: u32 = 256;
 /// This bit is set only in the ids of leases that keep counters, so that operators can tell them.
 const COUNTERS_BIT: i64 = 1 << 62;
 /// How many names that were found held are remembered.
@@ -38,10 +41,15 @@ pub(super) struct Core {
     pub(super) protections: Protections,
     pub(super) leases: Leases,
     /// The lease that keeps recent counters.
-    counters: Mutex<Option<Lease>>,
+    counters: Mutex<Option<SharedLease>>,
     granting: tokio::sync::Mutex<()>,
     /// Names that were held at the last request. They are looked at first, so that no lease is made in vain.
     held_names: Mutex<HashSet<LockName>>,
+}
+
+struct SharedLease {
+    lease: Lease,
+    uses: u32,
 }
 
 /// A request about a lock while it runs.
@@ -192,26 +200,30 @@ impl Core {
         }
     }
 
-    /// A lease that keeps a counter at least this long. Counters share leases; about one a minute is made.
+    /// A lease that keeps a counter at least this long. Counters share leases.
     pub(super) async fn counter_lease(self: &Arc<Self>, keep: Duration, until: Instant) -> Result<i64> {
-        if let Some(id) = self.shared_lease(keep) {
+        if let Some(id) = self.use_shared_lease(keep) {
             return Ok(id);
         }
         let _granting = self.granting.lock().await;
-        if let Some(id) = self.shared_lease(keep) {
+        if let Some(id) = self.use_shared_lease(keep) {
             return Ok(id);
         }
         let seconds = whole_seconds(keep.saturating_add(COUNTERS_SHARE_FOR.max(keep / 8)));
         let ends = self.env.now().saturating_add(Duration::from_secs(seconds));
         let id = self.grant_lease(seconds, COUNTERS_BIT, until).await?;
-        *lock(&self.counters) = Some(Lease { id, ends });
+        *lock(&self.counters) = Some(SharedLease { lease: Lease { id, ends }, uses: 1 });
         Ok(id)
     }
 
-    fn shared_lease(&self, keep: Duration) -> Option<i64> {
+    fn use_shared_lease(&self, keep: Duration) -> Option<i64> {
         let needed = self.env.now().saturating_add(keep);
-        let shared = *lock(&self.counters);
-        shared.filter(|lease| lease.ends >= needed).map(|lease| lease.id)
+        let mut counters = lock(&self.counters);
+        let shared = counters
+            .as_mut()
+            .filter(|shared| shared.lease.ends >= needed && shared.uses < MAX_SHARED_USES)?;
+        shared.uses += 1;
+        Some(shared.lease.id)
     }
 
     /// The lease of the counters may be gone.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use etcd_client::{AlarmAction, AlarmType, Client, GetOptions, StatusResponse};
+use etcd_client::{AlarmAction, AlarmType, Client, Error, GetOptions, GetResponse, StatusResponse};
 
 use super::core::Core;
 use super::failure::{Failure, Result};
@@ -25,22 +25,28 @@ const ROUND_TRIPS: usize = 3;
 impl Core {
     /// Who the ensemble is. Success shows that a majority answers, and that the user may read.
     pub(super) async fn probe(self: Arc<Self>, until: Instant) -> Result<Identity> {
-        let status = self.status(until).await.map_err(Failure::harmless)?;
-        let version = supported(status.version())?;
-        let request = |client: Client| async move { client.kv_client().get(TOP, None).await };
-        let top = self.ensemble.call(until, request).await.map_err(Failure::harmless)?;
+        let status = self.status(until).await?;
+        let version = status.map(|status| supported(status.version())).transpose()?;
+        let top = self.ensemble.call(until, read_top).await.map_err(Failure::harmless)?;
         let ceiling = top.kvs().first().map(|key| txn::number(key.value())).transpose()?.unwrap_or(0);
         let instance = top.header().map(|header| format!("{:016x}", header.cluster_id()));
-        Ok(Identity { instance, version: Some(version), ceiling: Some(ceiling) })
+        Ok(Identity { instance, version, ceiling: Some(ceiling) })
     }
 
-    async fn status(&self, until: Instant) -> Result<StatusResponse> {
-        self.ensemble.call(until, |client| async move { client.maintenance_client().status().await }).await
+    /// Returns `None` if the user may not read the status. Many versions require the root role for it.
+    async fn status(&self, until: Instant) -> Result<Option<StatusResponse>> {
+        self.ensemble.call(until, read_status).await.map_err(Failure::harmless)
     }
 
     pub(super) async fn examine(self: Arc<Self>, until: Instant) -> Result<Examination> {
-        let status = self.status(until).await.map_err(Failure::harmless)?;
-        let mut findings = vec![self.version(&status)];
+        let status = self.status(until).await?;
+        let mut findings = vec![match &status {
+            Some(status) => self.version(status),
+            None => FindingKind::Unreadable {
+                what: vec!["its version".to_owned(), "the size of its data".to_owned()],
+                reason: "this etcd shows its status to the root role only; locks do not need it".to_owned(),
+            },
+        }];
         findings.push(other(
             Severity::Good,
             "a majority of the members has a lock on disk before it is granted".to_owned(),
@@ -48,7 +54,7 @@ impl Core {
         ));
         self.members_found(until, &mut findings).await;
         self.rights_found(until, &mut findings).await;
-        findings.push(size(&status));
+        findings.extend(status.as_ref().map(size));
         self.alarms_found(until, &mut findings).await;
         if self.ensemble.members().iter().all(|member| member.has_tls()) {
             findings.push(FindingKind::Encrypted);
@@ -83,9 +89,9 @@ impl Core {
             Err(failure) => findings.push(unreadable("its members", &failure)),
         }
         for member in self.ensemble.members() {
-            match self.ask_member(member, until).await {
-                Ok(status) if status.leader() != 0 => {}
-                Ok(_) => findings.push(other(
+            match self.has_leader(member, until).await {
+                Ok(true) => {}
+                Ok(false) => findings.push(other(
                     Severity::Warning,
                     format!(
                         "its member {} has no leader: it is cut off, or no majority is there",
@@ -102,12 +108,16 @@ impl Core {
         }
     }
 
-    async fn ask_member(&self, member: &Arc<Member>, until: Instant) -> Result<StatusResponse> {
+    async fn has_leader(&self, member: &Arc<Member>, until: Instant) -> Result<bool> {
         let share = until.saturating_since(self.env.now()) / 4;
         let asked = async {
             let client = member.client().await?;
-            let status = client.maintenance_client().status().await;
-            status.map_err(|error| Failure::of(&error, member.has_tls()))
+            let failed = |error| Failure::of(&error, member.has_tls());
+            match read_status(client.clone()).await.map_err(failed)? {
+                Some(status) => Ok(status.leader() != 0),
+                // A linearizable read needs a leader.
+                None => read_top(client).await.map(|_| true).map_err(failed),
+            }
         };
         within(&*self.env, share, asked).await.unwrap_or_else(|| {
             Err(Failure::unreachable(NodeErrorKind::Timeout, format!("no answer within {share:?}")))
@@ -167,6 +177,17 @@ impl Core {
             findings.push(other(Severity::Error, what.to_owned(), Some(advice.to_owned())));
         }
     }
+}
+
+async fn read_status(client: Client) -> Result<Option<StatusResponse>, Error> {
+    match client.maintenance_client().status().await {
+        Err(Error::GRpcStatus(status)) if status.message().contains("permission denied") => Ok(None),
+        reply => reply.map(Some),
+    }
+}
+
+async fn read_top(client: Client) -> Result<GetResponse, Error> {
+    client.kv_client().get(TOP, None).await
 }
 
 /// Whether a server of this version can be a node.

@@ -10,6 +10,7 @@ mod counters;
 mod faults;
 mod mixed;
 mod relay;
+mod versions;
 mod votes;
 mod wake;
 
