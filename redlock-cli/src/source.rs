@@ -42,6 +42,12 @@ pub(crate) struct Source {
     /// The number of this list of nodes (nodeSet), if `redlock nodes` has changed it [default: that of the configuration, or 0]
     #[arg(long, value_name = "NUMBER")]
     node_set: Option<u64>,
+    /// Use a Redis address as the endpoint of a whole Cluster, which can lose locks in a failover
+    #[arg(long)]
+    cluster: bool,
+    /// Accept a Redis that evicts keys, and so can lose locks when its memory is full
+    #[arg(long)]
+    allow_eviction: bool,
     /// The longest TTL of any client (maxExpiration): 30s, 1m30s; a plain number is seconds
     ///
     /// The default is REDLOCK_MAX_EXPIRATION, or else the value of the configuration file. With only a list of
@@ -74,6 +80,8 @@ impl Source {
             None if self.is_file() => config.into_builder()?,
             None => config.into_builder()?.max_ttl_from_nodes(),
         };
+        let builder = if self.cluster { builder.cluster(true) } else { builder };
+        let builder = if self.allow_eviction { builder.allow_eviction(true) } else { builder };
         Ok(Some(self.node_set.into_iter().fold(builder, LocksBuilder::node_set)))
     }
 
@@ -118,7 +126,7 @@ pub(crate) struct LockSource {
     /// Lock only between the processes of this user on this machine; this needs no nodes
     ///
     /// A reboot frees all these locks. Fencing tokens keep rising, unless the clock was set back.
-    #[arg(long, conflicts_with_all = ["nodes", "config", "max_ttl"])]
+    #[arg(long, conflicts_with_all = ["nodes", "config", "cluster", "allow_eviction", "max_ttl"])]
     local: bool,
     /// How long the nodes keep the lock without renewal: 30s, 500ms; a plain number is seconds [default: that of the configuration]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]

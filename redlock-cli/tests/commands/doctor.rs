@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::testing::servers::{RedisCluster, RedisFleet, RedisServer};
 use redlock::{Locks, LocksBuilder};
 
 use crate::support::{Finished, Sandbox, finish, redlock};
@@ -84,7 +84,7 @@ fn an_error_comes_first_with_its_node_and_advice() {
         assert!(lines[0].ends_with("must grant: 1 error"), "{ran}");
         assert_eq!(lines[2], format!("error    {}", fleet.servers.server(1).address()), "{ran}");
         assert!(lines[3].contains("maxmemory-policy allkeys-lru"), "{ran}");
-        assert_eq!(lines[4].trim(), "-> set maxmemory-policy to noeviction there");
+        assert!(lines[4].trim().starts_with("-> set maxmemory-policy to noeviction there"), "{}", lines[4]);
         assert_eq!(lines.last(), Some(&"Not fit for locks: see the errors."));
     }
 }
@@ -177,4 +177,23 @@ fn a_reader_that_goes_away_does_not_change_the_exit_code() {
     let mut child = fleet.command(&[]).stdout(Stdio::piped()).spawn().unwrap();
     drop(child.stdout.take());
     assert_eq!(child.wait().unwrap().code(), Some(1));
+}
+
+#[test]
+fn an_evicting_cluster_needs_both_options() {
+    let options =
+        RedisServer::options().arg("--maxmemory", "100mb").arg("--maxmemory-policy", "volatile-lru");
+    let cluster = RedisCluster::start_with(1, &options).unwrap();
+    let doctor = |options: &[&str]| {
+        let mut command =
+            redlock(["doctor", "--fail-on", "error", "--nodes", &cluster.master(0).admin_url()]);
+        command.args(options);
+        finish(command)
+    };
+    doctor(&[]).exits(78).prints("--cluster");
+    doctor(&["--cluster", "--try"]).exits(78).prints("--allow-eviction");
+    doctor(&["--cluster", "--allow-eviction", "--try"])
+        .exits(0)
+        .prints("second holder")
+        .prints("no restart guard");
 }

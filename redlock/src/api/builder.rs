@@ -2,6 +2,7 @@
 
 mod access;
 mod error;
+mod hosting;
 mod init;
 mod look;
 mod max_ttl;

@@ -33,12 +33,19 @@ pub(crate) struct Criteria {
     ttl: Ttl,
     node_timeout: Duration,
     drift: DriftFactor,
+    allow_eviction: bool,
 }
 
 impl Criteria {
     pub(crate) fn new(quorum: Quorum, settings: &Settings) -> Self {
         let (ttl, drift) = (settings.ttl, settings.drift_factor);
-        Self { quorum, ttl, node_timeout: settings.node_timeout(ttl), drift }
+        Self {
+            quorum,
+            ttl,
+            node_timeout: settings.node_timeout(ttl),
+            allow_eviction: settings.allow_eviction,
+            drift,
+        }
     }
 }
 

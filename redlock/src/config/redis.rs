@@ -19,6 +19,7 @@ const DUE_HOST: &str = "127.0.0.1";
 
 /// Reads the nodes of `[lock.redlock]`. Relative paths start in `folder`.
 pub(super) fn read_nodes(table: &Table<'_>, folder: &Path) -> Result<Vec<NodeConfig>, ConfigError> {
+    validate_cluster(table)?;
     nodes::read(table, &read_common(table, RedisConfig::DEFAULT_PREFIX, folder)?)
 }
 
@@ -29,6 +30,7 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
     // a repeated acquire may find the lock taken by its own first copy.
     table.get("maxRetries").map(|entry| entry.integer()).transpose()?;
     let common = read_common(table, DUE_PREFIX, folder)?;
+    validate_cluster(table)?;
     let master_name = table.filled("masterName")?;
     let login = sentinel_login(table, master_name.is_some(), folder)?;
     let Some(entry) = table.get("addrs") else {
@@ -56,10 +58,31 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
         (None, [one]) => Ok(one.clone().completed_by(&common)),
         // A Cluster only has database 0, so `db` is ignored, as in due.
         (None, _) => {
+            if let Some(cluster) = table.get("cluster")
+                && !cluster.boolean()?
+            {
+                let problem =
+                    "several addrs are a Redis Cluster; independent masters belong in [lock.redlock]";
+                return Err(cluster.error(ConfigErrorKind::InvalidValue, problem));
+            }
             refuse_guard(table)?;
             Ok(RedisConfig::cluster(several()).map_err(refused)?.completed_by(&common.db(0)))
         }
     }
+}
+
+/// Fails if another key contradicts `cluster = true`.
+fn validate_cluster(table: &Table<'_>) -> Result<(), ConfigError> {
+    let Some(cluster) = table.get("cluster") else { return Ok(()) };
+    let has_guard = table.get("restartGuard").map(|entry| entry.boolean()).transpose()? == Some(true);
+    let problem = match cluster.boolean()? {
+        true if has_guard => "a Redis Cluster has no restart guard; remove restartGuard = true",
+        true if table.filled("masterName")?.is_some() => {
+            "a Redis Cluster has no sentinels; remove masterName"
+        }
+        _ => return Ok(()),
+    };
+    Err(cluster.error(ConfigErrorKind::InvalidValue, problem))
 }
 
 /// Fails if the restart guard is requested but not available.

@@ -62,6 +62,8 @@ impl Backend {
                 "certFile",
                 "keyFile",
                 "trustAof",
+                "allowEviction",
+                "cluster",
                 "nodeSet",
             ],
             Self::Redis => &[
@@ -80,6 +82,8 @@ impl Backend {
                 "keyFile",
                 "maxRetries",
                 "trustAof",
+                "allowEviction",
+                "cluster",
             ],
             Self::Memcache => &[
                 "addrs",

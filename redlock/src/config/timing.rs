@@ -107,6 +107,12 @@ pub(super) fn read(table: &Table<'_>, backend: Backend) -> Result<Settings, Conf
             return Err(entry.invalid("it needs restartGuard = true".to_owned()));
         }
     }
+    if let Some(entry) = table.get("allowEviction") {
+        settings.allow_eviction = entry.boolean()?;
+    }
+    if let Some(entry) = table.get("cluster") {
+        settings.cluster = entry.boolean()?;
+    }
     if let Some(entry) = table.get("nodeSet") {
         let number = u64::try_from(entry.integer()?);
         settings.node_set = number.map_err(|_| entry.invalid("expected 0 or more".to_owned()))?;

@@ -53,6 +53,10 @@ pub(crate) struct Settings {
     pub(crate) restart_guard: bool,
     /// Whether a node that writes every change to disk is trusted to keep its memory over a restart.
     pub(crate) trust_aof: bool,
+    /// Whether a Redis that evicts keys is accepted.
+    pub(crate) allow_eviction: bool,
+    /// Whether the address of a Redis is the endpoint of a Cluster.
+    pub(crate) cluster: bool,
     /// Whether a holder stores its host and process id on the nodes.
     pub(crate) describe_holder: bool,
     /// The number of the node set that this client's list of nodes belongs to.
@@ -82,6 +86,8 @@ impl Settings {
             fencing: Some(DEFAULT_FENCING_RETENTION),
             restart_guard: true,
             trust_aof: false,
+            allow_eviction: false,
+            cluster: false,
             describe_holder: true,
             node_set: 0,
             linger: Duration::ZERO,

@@ -275,6 +275,21 @@ pub enum FindingKind {
         /// What to do about it. `None` if nothing needs to be done.
         advice: Option<String>,
     },
+    /// Error: the node has a policy that evicts keys, and does not report its memory limit.
+    MayEvict {
+        /// Its `maxmemory-policy`.
+        policy: String,
+    },
+    /// Warning: the node evicts keys, and [`allow_eviction`](crate::LocksBuilder::allow_eviction) accepts that.
+    EvictionAllowed {
+        /// Its `maxmemory-policy`.
+        policy: String,
+    },
+    /// Warning: the server lacks an id that shows a restart or failover. It can only be the sole node.
+    Unidentified {
+        /// The missing field of its `INFO`.
+        field: &'static str,
+    },
 }
 
 /// What a node keeps over a restart, if that is not everything.
@@ -323,6 +338,8 @@ impl FindingKind {
             | Self::Loading
             | Self::ClientsNearlyFull { .. }
             | Self::PlainText
+            | Self::EvictionAllowed { .. }
+            | Self::Unidentified { .. }
             | Self::NoPassword
             | Self::UnusedPassword
             | Self::ClockOff { .. }
@@ -333,6 +350,7 @@ impl FindingKind {
             Self::Unusable { .. }
             | Self::ClusterMember
             | Self::Evicts { .. }
+            | Self::MayEvict { .. }
             | Self::RefusesWrites { .. }
             | Self::NotPermitted { .. }
             | Self::SameServer { .. }
@@ -355,8 +373,17 @@ impl FindingKind {
             Self::HasReplicas { .. } => {
                 "take the replicas away, and have nothing promote them: give independent masters"
             }
-            Self::ClusterMember => "give a server with cluster-enabled no",
-            Self::Evicts { .. } => "set maxmemory-policy to noeviction there",
+            Self::ClusterMember => {
+                "give a server with cluster-enabled no, or use the whole Cluster: cluster = true (--cluster)"
+            }
+            Self::Evicts { maxmemory: 0, .. } | Self::EvictionAllowed { .. } => {
+                "set maxmemory-policy to noeviction there"
+            }
+            Self::Evicts { .. } | Self::MayEvict { .. } => {
+                "set maxmemory-policy to noeviction there, or accept lost locks: allowEviction = true \
+                 (--allow-eviction)"
+            }
+            Self::Unidentified { .. } => "use it only for work that may run twice",
             Self::RefusesWrites { setting: Some(setting), .. } | Self::LacksReplicas { setting } => {
                 return Some(format!(
                     "set {setting} to 0 there, or give it replicas: a lock node needs none"

@@ -252,9 +252,10 @@ impl NodeConfig {
     }
 }
 
-/// Applies the restart guard settings of this `Locks`, which a Cluster does not support.
+/// Applies the topology and restart guard settings of this `Locks`. A Cluster has no restart guard.
 #[cfg(feature = "redis")]
 fn guarded(config: RedisConfig, settings: &Settings) -> RedisConfig {
+    let config = if settings.cluster { config.into_cluster() } else { config };
     if config.is_cluster() {
         if settings.restart_guard {
             crate::telemetry::events::cluster_unguarded(&config.address());

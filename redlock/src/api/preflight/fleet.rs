@@ -17,7 +17,8 @@ pub(super) fn judge(looked: &[NodeAnswer], criteria: Criteria) -> Vec<Finding> {
     for NodeAnswer { address, answer } in looked {
         let kinds = match answer {
             Ok((_, examination)) => {
-                let mut kinds = examination.findings.clone();
+                let found = examination.findings.iter().cloned();
+                let mut kinds: Vec<_> = found.map(|kind| apply_settings(kind, address, criteria)).collect();
                 if kinds.is_empty() {
                     kinds.push(FindingKind::NotExamined);
                 }
@@ -30,6 +31,27 @@ pub(super) fn judge(looked: &[NodeAnswer], criteria: Criteria) -> Vec<Finding> {
         findings.extend(kinds.into_iter().map(|kind| Finding::new(Some(Arc::clone(address)), kind)));
     }
     findings
+}
+
+/// Adjusts the findings whose severity depends on the client's settings.
+fn apply_settings(kind: FindingKind, node: &Arc<str>, criteria: Criteria) -> FindingKind {
+    match kind {
+        FindingKind::Evicts { policy, maxmemory: 1.. } | FindingKind::MayEvict { policy }
+            if criteria.allow_eviction =>
+        {
+            FindingKind::EvictionAllowed { policy }
+        }
+        FindingKind::Unidentified { field } if criteria.quorum.nodes() > 1 => {
+            let detail = format!(
+                "the server's INFO has no {field}, so it cannot be shown to be independent of the other \
+                 nodes; use it as the only node, or replace it"
+            );
+            FindingKind::Unusable {
+                error: NodeError::without_effect(node, NodeErrorKind::Unsupported, detail),
+            }
+        }
+        kind => kind,
+    }
 }
 
 fn failed(error: &NodeError) -> FindingKind {

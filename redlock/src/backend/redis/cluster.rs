@@ -24,7 +24,7 @@ use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, FindingKind, Identity,
     Inspection, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, QueuePlace, RaiseRequest,
-    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    ReleaseRequest, Released, Reply, RevokeRequest, Severity, Watch,
 };
 use crate::protections::Protections;
 use map::{Map, View};
@@ -183,6 +183,16 @@ impl RedisClusterNode {
     }
 }
 
+impl RedisConfig {
+    /// Turns the address of one server into the seed of a Cluster.
+    pub(crate) fn into_cluster(self) -> Self {
+        if self.topology != Topology::Fixed || self.socket.is_some() {
+            return self;
+        }
+        Self { topology: Topology::Cluster { seeds: vec![self.endpoint()] }, ..self }
+    }
+}
+
 impl RedisNode {
     /// Where it connects to.
     fn server(&self) -> Endpoint {
@@ -292,12 +302,18 @@ impl Node for RedisClusterNode {
         })
     }
 
-    /// The findings of all masters, each once. That they belong to a Cluster is no finding here.
+    /// The findings of all masters, each once. Membership in a Cluster is only a note here.
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
             let map = self.map()?;
             let answers = map.masters().iter().map(|master| Arc::clone(master).examine());
-            let mut all = Examination::default();
+            let mut all = Examination::new(vec![FindingKind::Other {
+                severity: Severity::Note,
+                what: "is a Cluster, which has no restart guard: after a failover or restart it can grant \
+                       a held lock again"
+                    .to_owned(),
+                advice: Some("use independent masters if two holders would do harm".to_owned()),
+            }]);
             for answer in join_all(answers).await {
                 let Examination { findings, eviction_policy, clock, round_trips, .. } =
                     answer.map_err(|error| self.failed(error))?;
@@ -334,7 +350,11 @@ fn combined(masters: impl Iterator<Item = Identity>) -> Identity {
     instances.sort_unstable();
     versions.sort_unstable();
     versions.dedup();
-    Identity { instance: Some(instances.join("+")), version: Some(versions.join(", ")), ceiling: None }
+    Identity {
+        instance: (!instances.is_empty()).then(|| instances.join("+")),
+        version: Some(versions.join(", ")),
+        ceiling: None,
+    }
 }
 
 impl fmt::Debug for RedisClusterNode {

@@ -54,6 +54,9 @@ pub(super) async fn examine(shared: &Shared, session: &Session) -> Result<Examin
         has_guard: shared.config.restart_guard,
     };
     let mut examination = Examination::new(judge::judge(&readings, &client));
+    if let Some(field) = session.server.missing_id() {
+        examination.findings.extend(judge::without_id(field, &readings.info));
+    }
     examination.host = Some(session.config.host.clone());
     examination.eviction_policy = judge::eviction_policy(&readings.info).map(str::to_owned);
     examination.clock = times.iter().map(Time::clock).min_by_key(ClockReading::error);
@@ -96,12 +99,13 @@ async fn read(shared: &Shared, session: &Session) -> Result<Readings, Failure> {
         vec!["CONFIG".into(), "GET".into(), SETTINGS[0].into()],
         vec!["ACL".into(), "GETUSER".into(), "default".into()],
     ]);
-    let checked = check::check(connection, rights::main_key(&shared.config), commands.collect());
+    let checked = check::check(session, rights::main_key(&shared.config), commands.collect());
     let (info, checked) = join(connection.command("INFO", vec![]), checked).await;
     let info = info?;
     let info = reply::text(&info).ok_or_else(|| not_redis("its answer to INFO is no text"))?.to_owned();
     // It may have become a replica since it was last judged.
     Server::judge(&info, &info)?;
+    let checked = checked?;
 
     let may =
         |index: usize, right: &str| rights::may_ask(&shared.config, &checked, needed.len() + index, right);

@@ -114,6 +114,8 @@ const REASONS: &[(&str, NodeErrorKind)] = &[
     ("unknown command", NodeErrorKind::Unsupported),
     ("Unknown Redis command", NodeErrorKind::Unsupported),
     ("Unknown command", NodeErrorKind::Unsupported),
+    ("This Redis command is not allowed from", NodeErrorKind::Unsupported),
+    ("This Valkey command is not allowed from", NodeErrorKind::Unsupported),
     ("NOPROTO", NodeErrorKind::Unsupported),
     ("MOVED", NodeErrorKind::Moved),
     // The marker lies in a slot of another member.
@@ -169,7 +171,7 @@ pub(super) fn refusing_setting(text: &str) -> Option<&'static str> {
 pub(super) const NEEDED_REPLICAS: &str = "min-replicas-to-write";
 
 const MEMBER: &str = "; this server is a member of a Redis Cluster: give several of its addresses \
-    (RedisConfig::cluster, addrs in [lock.redis])";
+    (RedisConfig::cluster, addrs in [lock.redis]), or set cluster = true (--cluster)";
 
 /// Advice for an error reply, to be appended to it.
 fn remedy(text: &str) -> &'static str {
@@ -183,7 +185,10 @@ fn remedy(text: &str) -> &'static str {
             "; min-replicas-to-write asks for replicas that are not there: set it to 0, a lock node needs none"
         }
         Some((_, NodeErrorKind::ReadOnly)) => "; the node takes no writes now",
-        Some(("CROSSSLOT", _)) => "; connect to a master that owns all slots",
+        Some(("CROSSSLOT", _)) => {
+            "; the server is sharded: set cluster = true (--cluster) for a Redis Cluster, or \
+             restartGuard = false behind a sharding proxy"
+        }
         Some((_, NodeErrorKind::Moved)) => MEMBER,
         _ => "",
     }

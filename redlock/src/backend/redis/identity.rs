@@ -11,6 +11,18 @@ use crate::node::{Identity, NodeErrorKind};
 /// The oldest version that is accepted.
 const OLDEST: (u32, u32) = (6, 2);
 
+/// Stands for an id that the server does not report.
+const NO_ID: &str = "";
+
+/// Servers that speak the protocol but cannot keep a lock: a field of their INFO, and the reason.
+const UNSUPPORTED: [(&str, &str); 2] = [
+    ("garnet_version", "Garnet, whose scripts are not atomic by default, so two clients could get one lock"),
+    (
+        "kvrocks_version",
+        "Kvrocks, which reports no process id and is not known to run the lock's scripts correctly",
+    ),
+];
+
 /// A server that can be a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Server {
@@ -22,7 +34,7 @@ pub(super) struct Server {
     /// The server was a replica, and has the data of its former master.
     pub(super) was_promoted: bool,
     /// It is a member of a Cluster.
-    pub(super) is_member: bool,
+    is_member: bool,
     /// The server hands scripts on to its log and its replicas, as Redis does before 7.0.
     shares_scripts: bool,
     /// For how long the process has been running, as it says itself.
@@ -32,10 +44,20 @@ pub(super) struct Server {
 impl Server {
     /// Reads the sections `server` and `replication`.
     pub(super) fn judge(server: &str, replication: &str) -> Result<Self, Failure> {
+        if let Some((_, why)) = UNSUPPORTED.iter().find(|(name, _)| field(server, name).is_some()) {
+            return Err(unsupported(format!("the server is {why}; use Redis or Valkey")));
+        }
+        let mode = field(server, "server_mode").or(field(server, "redis_mode"));
+        if mode == Some("sentinel") {
+            return Err(unsupported(
+                "the server is a Sentinel, which stores no locks; give masterName and addrs in \
+                 [lock.redis] (RedisConfig::sentinel), or the address of a master",
+            ));
+        }
         let compatible = field(server, "redis_version").ok_or_else(|| missing("redis_version"))?;
         if !is_at_least(compatible, OLDEST) {
             let detail = format!("the server is version {compatible}; 6.2 or later is needed");
-            return Err(Failure::new(NodeErrorKind::Unsupported, detail));
+            return Err(unsupported(detail));
         }
         let run_id = id(server, "run_id")?;
         match field(replication, "role") {
@@ -46,8 +68,7 @@ impl Server {
                     run_id,
                     version: version(server).unwrap_or(compatible).to_owned(),
                     history: id(replication, "master_replid")?,
-                    is_member: field(server, "server_mode").or(field(server, "redis_mode"))
-                        == Some("cluster"),
+                    is_member: mode == Some("cluster"),
                     shares_scripts: !is_at_least(compatible, (7, 0)),
                     was_promoted: previous.bytes().any(|byte| byte != b'0'),
                     uptime: Duration::from_secs(uptime.unwrap_or(0)),
@@ -62,18 +83,42 @@ impl Server {
                     format!("the server is a replica{master} (role:{role}); a lock node must be a master");
                 Err(Failure::new(NodeErrorKind::ReadOnly, detail))
             }
+            Some("active-replica") => Err(unsupported(
+                "the server is an active replica of KeyDB (role:active-replica), so another master could \
+                 grant the same lock; set active-replica no",
+            )),
             _ => Err(missing("role")),
         }
     }
 
-    /// Whether it is the same process with the same data.
+    /// The field of INFO with an id that the server does not report, if there is one.
+    pub(super) fn missing_id(&self) -> Option<&'static str> {
+        let ids = [("run_id", &self.run_id), ("master_replid", &self.history)];
+        ids.into_iter().find(|(_, id)| *id == NO_ID).map(|(field, _)| field)
+    }
+
+    /// Fails unless the server reports the ids that a marker contains.
+    pub(super) fn require_ids(&self) -> Result<(), Failure> {
+        let Some(field) = self.missing_id() else { return Ok(()) };
+        Err(unsupported(format!(
+            "the server's INFO has no {field}, so the restart guard cannot detect a restart or failover; if \
+             a lock may be granted twice then, use it as the only node with restartGuard = false"
+        )))
+    }
+
+    /// Whether one script may touch the keys of several locks. A server without ids may be a sharding proxy.
+    pub(super) fn accepts_batches(&self) -> bool {
+        !self.is_member && self.missing_id().is_none()
+    }
+
+    /// Whether it is the same process with the same data, as far as its ids show.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         self.run_id == other.run_id && self.history == other.history
     }
 
     /// Whether this section `server` of an INFO comes from the same process.
     pub(super) fn is_described_by(&self, info: &str) -> bool {
-        field(info, "run_id") == Some(&self.run_id)
+        field(info, "run_id").unwrap_or(NO_ID) == self.run_id
     }
 
     /// Makes a script refuse to run in any other process.
@@ -81,7 +126,8 @@ impl Server {
     /// Behind a proxy a client can stay connected while another process takes over. Usually that process does
     /// not know the scripts. Before Redis 7.0 it may know them, because they were handed on.
     pub(super) fn bind(&self, script: String) -> String {
-        if !self.shares_scripts {
+        // Services without ids hide their failovers anyway, and forbid INFO in scripts.
+        if !self.shares_scripts || self.missing_id().is_some() {
             return script;
         }
         let check = format!(
@@ -94,15 +140,15 @@ impl Server {
     }
 
     pub(super) fn identity(&self) -> Identity {
-        let (instance, version) = (Some(self.run_id.clone()), Some(self.version.clone()));
-        Identity { instance, version, ..Identity::default() }
+        let instance = Some(self.run_id.clone()).filter(|id| id != NO_ID);
+        Identity { instance, version: Some(self.version.clone()), ..Identity::default() }
     }
 }
 
 /// An id. It becomes part of a script and of the marker, so only plain digits and letters are accepted.
 fn id(info: &str, name: &str) -> Result<String, Failure> {
     let is_plain = |byte: u8| byte.is_ascii_digit() || byte.is_ascii_lowercase();
-    let id = field(info, name).filter(|id| (1..=64).contains(&id.len()) && id.bytes().all(is_plain));
+    let id = Some(field(info, name).unwrap_or(NO_ID)).filter(|id| id.len() <= 64 && id.bytes().all(is_plain));
     id.map(str::to_owned).ok_or_else(|| missing(name))
 }
 
@@ -110,6 +156,10 @@ fn id(info: &str, name: &str) -> Result<String, Failure> {
 pub(super) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?.trim();
     Some(value).filter(|value| !value.is_empty())
+}
+
+fn unsupported(detail: impl Into<String>) -> Failure {
+    Failure::new(NodeErrorKind::Unsupported, detail)
 }
 
 fn missing(name: &str) -> Failure {
@@ -202,12 +252,7 @@ mod tests {
     #[test]
     fn an_info_that_lacks_a_field_or_would_change_the_script_is_refused() {
         let odd = "redis_version:7.0.0\r\nrun_id:a b\r\n";
-        for (server, replication) in [
-            ("", MASTER),
-            (odd, MASTER),
-            (&server("7.0.0")[..], ""),
-            ("redis_version:7.0.0\nrun_id:\n", MASTER),
-        ] {
+        for (server, replication) in [("", MASTER), (odd, MASTER), (&server("7.0.0")[..], "")] {
             assert_eq!(Server::judge(server, replication).unwrap_err().kind, NodeErrorKind::Protocol);
         }
     }

@@ -189,7 +189,9 @@ async fn is_current_server(
     let opened = Opened::start(shared, connection, reader, |_, _| ());
     opened.log_in(shared, credentials.as_ref()).await?;
     let server = judge(&opened.connection).await?;
-    Ok(shared.state.now().session().is_some_and(|session| session.server.is_same(&server)))
+    // Servers without ids all look the same.
+    Ok(server.missing_id().is_none()
+        && shared.state.now().session().is_some_and(|session| session.server.is_same(&server)))
 }
 
 /// Judges the server, loads the scripts and looks at its clock. Each step has its own timeout.
@@ -223,7 +225,7 @@ async fn set_up(
     if durable && marker.marker().is_some() {
         shared.dialer.step(update, log::sign(connection, &server).map(Ok::<_, Failure>)).await?;
     }
-    connection.allow_batches(!server.is_member);
+    connection.allow_batches(server.accepts_batches());
     let load = |script: Script| {
         let text = script.render(&server.run_id, Guard::of(&marker), &shared.protections);
         load(connection, server.bind(text))
@@ -280,6 +282,7 @@ async fn read_marker(
     if !shared.config.restart_guard {
         return Ok((Marker::Unguarded, false));
     }
+    server.require_ids()?;
     let durable = shared.config.trust_aof && log::is_durable(connection).await?;
     let frame = connection.command("GET", vec![keys::MARKER.into()]).await.map_err(|failure| {
         let kind = match failure.kind {

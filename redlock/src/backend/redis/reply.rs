@@ -240,12 +240,16 @@ fn token(counter: i64) -> Result<FencingToken, ProtocolError> {
 const WRONG_LENGTH: ProtocolError = ProtocolError("an array of a length that no answer has");
 const UNEXPECTED: ProtocolError = ProtocolError("a code that this script does not give");
 
-/// The command TIME: seconds and microseconds, as strings.
+/// The command TIME: seconds and microseconds. Redis sends strings, Dragonfly integers.
 pub(super) fn time(frame: &Resp3Frame) -> Option<u64> {
     let Resp3Frame::Array { data, .. } = frame else { return None };
     let [seconds, micros] = data.as_slice() else { return None };
-    let micros = text(micros)?.parse::<u64>().ok().filter(|&micros| micros < 1_000_000)?;
-    let total = text(seconds)?.parse::<u64>().ok()?.checked_mul(1_000_000)?.checked_add(micros)?;
+    let parse = |part: &Resp3Frame| match part {
+        Resp3Frame::Number { data, .. } => u64::try_from(*data).ok(),
+        _ => text(part)?.parse().ok(),
+    };
+    let micros = parse(micros).filter(|&micros| micros < 1_000_000)?;
+    let total = parse(seconds)?.checked_mul(1_000_000)?.checked_add(micros)?;
     Some(total).filter(|total| (1..LARGEST).contains(total))
 }
 
@@ -393,7 +397,7 @@ mod tests {
         {
             assert_eq!(time(&array(vec![string(seconds), string(micros)])), None, "{seconds} {micros}");
         }
-        assert_eq!(time(&ints(&[1, 2])), None);
+        assert_eq!(time(&ints(&[1, 2])), Some(1_000_002));
         assert_eq!(time(&string("1")), None);
     }
 

@@ -52,6 +52,21 @@ impl fmt::Display for FindingKind {
                 Readable(policy),
                 Bytes(*maxmemory)
             ),
+            Self::MayEvict { policy } => write!(
+                f,
+                "evicts locks when its memory is full (maxmemory-policy {}, maxmemory not reported)",
+                Readable(policy)
+            ),
+            Self::EvictionAllowed { policy } => write!(
+                f,
+                "can evict a held lock and its fencing counter when its memory is full, and then grant the \
+                 lock to a second holder (maxmemory-policy {}, allowEviction)",
+                Readable(policy)
+            ),
+            Self::Unidentified { field } => write!(
+                f,
+                "reports no {field}, so after a restart or failover it can grant a held lock again unnoticed"
+            ),
             Self::RefusesWrites { reason, setting } => {
                 write!(f, "refuses every write, and so every lock")?;
                 if let Some(setting) = setting {

@@ -5,6 +5,7 @@ mod connecting;
 #[cfg(feature = "etcd")]
 mod etcd_node;
 mod file_node;
+mod hosting;
 mod memcached_node;
 mod preflight;
 mod redis_node;

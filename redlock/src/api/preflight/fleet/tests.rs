@@ -6,6 +6,7 @@ use crate::protocol::{DriftFactor, Quorum};
 /// 10 s of TTL: 102 ms are allowed for drift.
 fn measure(nodes: usize) -> Criteria {
     Criteria {
+        allow_eviction: false,
         quorum: Quorum::majority(nodes).unwrap(),
         ttl: Ttl::new(Duration::from_secs(10)).unwrap(),
         node_timeout: Duration::from_millis(400),

@@ -194,8 +194,9 @@ fn no_map(failed: &[(Endpoint, Failure)]) -> Failure {
     let alone = failed.iter().find(|(_, failure)| failure.detail.contains("cluster support disabled"));
     if let Some((member, _)) = alone {
         let detail = format!(
-            "{member} is not a member of a Redis Cluster (cluster_enabled:0), which several addresses in [lock.redis] \
-             mean; independent masters belong into [lock.redlock]: nodes = [...], or LocksBuilder::nodes"
+            "{member} is not a member of a Redis Cluster (cluster_enabled:0), which cluster = true or \
+             several addrs ask for; independent masters belong into [lock.redlock]: nodes = [...], or \
+             LocksBuilder::nodes"
         );
         return Failure::new(NodeErrorKind::Unsupported, detail);
     }

@@ -4,28 +4,17 @@
 //! security alarms look. Since Redis 7.0 a script can ask what the ACL allows (`redis.acl_check_cmd`). A
 //! write that changes nothing, on a missing key, shows whether the server accepts writes.
 
-use std::sync::Arc;
-
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 
 use super::judge::Unread;
-use crate::backend::redis::connection::Connection;
-use crate::backend::redis::link::load;
+use crate::backend::redis::failure::is_for;
+use crate::backend::redis::link::{Session, load};
 use crate::backend::redis::reply;
 use crate::backend::shared::failure::Failure;
 use crate::node::NodeErrorKind;
 
-/// ARGV is a key, and for each command its number of words and the words. The answer begins with the error
-/// reply to a write, or an empty text. For each command follows 1 if it is allowed, 0 if it is not, and 2 if
-/// it does not exist.
-const SCRIPT: &str = "local r={''} local v=redis.pcall('GET',ARGV[1]) \
-    if not v then v=redis.pcall('SET',ARGV[1],'','XX','PX',1) end \
-    if type(v)=='table' and v.err then r[1]=v.err end \
-    local check=redis.acl_check_cmd if not check then return r end \
-    local at=2 while ARGV[at] do local n=tonumber(ARGV[at]) \
-    local known,may=pcall(check,unpack(ARGV,at+1,at+n)) \
-    r[#r+1]=not known and 2 or may and 1 or 0 at=at+n+1 end return r";
+const SCRIPT: &str = include_str!("check.lua");
 
 /// Whether we may run a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,10 +44,17 @@ pub(super) enum CheckResult {
 }
 
 impl CheckResult {
-    fn of(failure: &Failure, command: &'static str) -> Self {
+    /// Fails if the lock's scripts would fail in the same way.
+    fn of(failure: Failure, command: &'static str) -> Result<Self, Failure> {
         match failure.kind {
-            NodeErrorKind::Denied => Self::Lacks(command),
-            _ => Self::Unread(super::judge::unread(&failure.detail)),
+            NodeErrorKind::Denied => Ok(Self::Lacks(command)),
+            NodeErrorKind::Unsupported | NodeErrorKind::Protocol => {
+                let failure =
+                    failure.about("it cannot run the lock's Lua scripts, which need TIME and cmsgpack");
+                Err(Failure::new(NodeErrorKind::Unsupported, failure.detail))
+            }
+            _ if is_for(&failure.detail, "CLUSTERDOWN") => Err(failure),
+            _ => Ok(Self::Unread(super::judge::unread(&failure.detail))),
         }
     }
 
@@ -74,30 +70,42 @@ impl CheckResult {
 /// `key` should be one that nobody writes. Every command must have all its arguments: a server crashes when
 /// it looks for the keys of an incomplete one.
 pub(super) async fn check(
-    connection: &Arc<Connection>,
+    session: &Session,
     key: Value,
     commands: Vec<Vec<Value>>,
-) -> CheckResult {
-    let hash = match load(connection, SCRIPT.to_owned()).await {
+) -> Result<CheckResult, Failure> {
+    let connection = &session.connection;
+    let hash = match load(connection, session.server.bind(SCRIPT.to_owned())).await {
         Ok(hash) => hash,
-        Err(failure) => return CheckResult::of(&failure, "SCRIPT LOAD"),
+        Err(failure) => return CheckResult::of(failure, "SCRIPT LOAD"),
     };
-    let mut all: Vec<Value> = vec![hash.into(), 0.into(), key];
-    for words in commands {
-        all.push(i64::try_from(words.len()).unwrap_or(0).into());
-        all.extend(words);
-    }
-    match connection.command("EVALSHA", all).await {
-        Ok(frame) => read(&frame).map_or_else(
+    let call = |key: Option<Value>| {
+        let mut all: Vec<Value> = vec![hash.clone().into(), i64::from(key.is_some()).into()];
+        all.extend(key);
+        for words in &commands {
+            all.push(i64::try_from(words.len()).unwrap_or(0).into());
+            all.extend_from_slice(words);
+        }
+        connection.command("EVALSHA", all)
+    };
+    let reply = match call(Some(key)).await {
+        // The key is forbidden, or belongs to another master. The permissions can be checked without it.
+        Err(failure) if matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Moved) => {
+            call(None).await
+        }
+        reply => reply,
+    };
+    match reply {
+        Ok(frame) => Ok(read(&frame).map_or_else(
             || CheckResult::Unread(Unread::new("its answer to a script makes no sense")),
             CheckResult::ScriptReply,
-        ),
+        )),
         Err(failure) => match connection.refuses_scripts() {
             // Its memory is full: it does not even take the script.
             Some(refusal) if failure.kind == NodeErrorKind::NotReady => {
-                CheckResult::ScriptReply(Checked { refusal: Some(refusal.detail), may: None })
+                Ok(CheckResult::ScriptReply(Checked { refusal: Some(refusal.detail), may: None }))
             }
-            _ => CheckResult::of(&failure, "EVALSHA"),
+            _ => CheckResult::of(failure, "EVALSHA"),
         },
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Readings, SETTINGS};
 use crate::backend::redis::failure::{NEEDED_REPLICAS, refusing_setting, server_error};
 use crate::backend::redis::identity::{field, version};
-use crate::node::{FindingKind, NodeErrorKind, Persistence, is_this_machine};
+use crate::node::{FindingKind, NodeErrorKind, Persistence, Severity, is_this_machine};
 
 /// Why something could not be read, in the server's words.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,6 +67,19 @@ pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind
     judgement.found
 }
 
+/// The findings for a server that lacks an id. Such a server is usually a managed cache.
+pub(super) fn without_id(field: &'static str, info: &str) -> Vec<FindingKind> {
+    let mut findings = vec![FindingKind::Unidentified { field }];
+    if eviction_policy(info).is_none() {
+        findings.push(FindingKind::Other {
+            severity: Severity::Warning,
+            what: "does not report its eviction policy; most providers' default evicts held locks".to_owned(),
+            advice: Some("turn eviction off in the provider's settings".to_owned()),
+        });
+    }
+    findings
+}
+
 struct Judgement<'a> {
     info: &'a str,
     found: Vec<FindingKind>,
@@ -120,7 +133,7 @@ impl Judgement<'_> {
             (_, Some(maxmemory)) => {
                 self.found.push(FindingKind::Evicts { policy: policy.to_owned(), maxmemory });
             }
-            (_, None) => self.not_in_info("maxmemory"),
+            (_, None) => self.found.push(FindingKind::MayEvict { policy: policy.to_owned() }),
         }
         if let (Some(used), Some(maxmemory @ 1..)) = (self.number("used_memory"), maxmemory)
             && is_nearly(used, maxmemory)

@@ -75,7 +75,7 @@ fn a_report_has_the_worst_first_and_says_what_to_do() {
         lines[3].trim(),
         "evicts locks when its memory is full (maxmemory-policy volatile-lru, maxmemory 100.0 MiB)"
     );
-    assert_eq!(lines[4].trim(), "-> set maxmemory-policy to noeviction there");
+    assert!(lines[4].trim().starts_with("-> set maxmemory-policy to noeviction there"), "{}", lines[4]);
     assert_eq!(lines[6], format!("warning  each of {}, {}", second.address(), third.address()));
     assert!(lines.iter().any(|line| line.starts_with(&format!("passed   {}: ", second.address()))), "{text}");
     assert!(lines.iter().all(|line| line.trim_end() == *line && line.chars().count() <= 160), "{text}");

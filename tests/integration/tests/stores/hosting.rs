@@ -1,0 +1,169 @@
+//! The services of `docs/hosting.md`, imitated on a real Redis by their documented restrictions.
+
+mod imitation;
+
+use std::path::Path;
+use std::time::Duration;
+
+use futures::executor::block_on;
+use futures::future::{join, try_join_all};
+use redlock::config::Config;
+use redlock::preflight::Severity;
+use redlock::testing::servers::{RedisCluster, RedisSentinels};
+use redlock::{Locks, LocksBuilder};
+use redlock_testkit::support::eventually;
+
+use Expected::{Refused, Works};
+use imitation::{REDIS, Service};
+
+const ELASTICACHE: Service = Service { unknown_commands: &["CONFIG"], policy: "volatile-lru", ..REDIS };
+const CLUSTER: Service = Service { is_cluster: true, policy: "noeviction", ..ELASTICACHE };
+const MEMORYSTORE: Service = Service { unknown_commands: &["CONFIG", "CLIENT", "ACL"], ..ELASTICACHE };
+const REDIS_CLOUD: Service = Service {
+    info: &[("redis_version", "6.2.6"), ("master_replid", ""), ("maxmemory", ""), ("maxmemory_policy", "")],
+    forbidden_in_scripts: "INFO",
+    ..ELASTICACHE
+};
+const AZURE_MANAGED: Service =
+    Service { info: &[("master_replid", ""), ("maxmemory", "")], is_sharded: true, ..REDIS_CLOUD };
+const UPSTASH: Service = Service { info: &[("run_id", "")], ..REDIS };
+const DRAGONFLY: Service = Service { has_numeric_time: true, ..UPSTASH };
+
+const GUARD: &str = "restartGuard = true";
+
+/// The result, with a text that the report or the error must contain.
+enum Expected {
+    Works(&'static str),
+    Refused(&'static str),
+}
+
+macro_rules! cases {
+    ($($name:ident: $service:expr, $settings:expr => $expected:expr;)+) => {$(
+        #[test]
+        fn $name() {
+            let imitation = $service.start();
+            check(configured(&imitation.address, $settings), &$expected);
+        }
+    )+};
+}
+
+cases! {
+    elasticache_is_refused_as_delivered: ELASTICACHE, "" => Refused("allowEviction = true");
+    elasticache_works_with_noeviction:
+        Service { policy: "noeviction", ..ELASTICACHE }, GUARD => Works("evicts nothing");
+    elasticache_works_with_eviction_allowed: ELASTICACHE, "allowEviction = true" => Works("second holder");
+    cluster_mode_needs_its_key: CLUSTER, "" => Refused("cluster = true");
+    cluster_mode_needs_its_key_with_the_guard: CLUSTER, GUARD => Refused("cluster = true");
+    cluster_mode_works_by_one_endpoint: CLUSTER, "cluster = true" => Works("no restart guard");
+    cluster_mode_is_refused_on_a_single_server: REDIS, "cluster = true" => Refused("not a member");
+    memorydb_works: Service { info: UPSTASH.info, ..CLUSTER }, "cluster = true" => Works("no run_id");
+    elasticache_serverless_is_refused:
+        Service { forbidden_in_scripts: "TIME", ..CLUSTER }, "cluster = true" => Refused("need TIME");
+    azure_cache_is_too_old:
+        Service { info: &[("redis_version", "6.0.14")], ..ELASTICACHE }, "" => Refused("6.2 or later");
+    azure_managed_is_refused_as_delivered: AZURE_MANAGED, "" => Refused("volatile-lru");
+    azure_managed_works_with_eviction_allowed: AZURE_MANAGED, "allowEviction = true" => Works("second holder");
+    redis_cloud_works_without_the_guard: REDIS_CLOUD, "" => Works("does not report its eviction policy");
+    redis_cloud_is_refused_with_the_guard: REDIS_CLOUD, GUARD => Refused("no master_replid");
+    memorystore_works_with_eviction_allowed:
+        MEMORYSTORE, "restartGuard = true\nallowEviction = true" => Works("second holder");
+    upstash_works_without_the_guard: UPSTASH, "" => Works("no run_id");
+    upstash_is_refused_with_the_guard: UPSTASH, GUARD => Refused("restartGuard = false");
+    dragonfly_works_without_the_guard: DRAGONFLY, "" => Works("no run_id");
+    keydb_active_replica_is_refused:
+        Service { info: &[("role", "active-replica")], ..REDIS }, "" => Refused("KeyDB");
+    kvrocks_is_refused:
+        Service { info: &[("kvrocks_version", "2.14.0"), ("redis_version", "4.0.0")], ..REDIS }, ""
+        => Refused("Kvrocks");
+    garnet_is_refused: Service { info: &[("garnet_version", "1.0.80")], ..REDIS }, "" => Refused("Garnet");
+    envoy_is_refused: Service { unknown_commands: &["INFO", "SCRIPT"], ..REDIS }, "" => Refused("INFO");
+    a_sharding_proxy_is_refused_with_the_guard:
+        Service { is_sharded: true, ..REDIS }, GUARD => Refused("restartGuard = false");
+    a_server_without_cmsgpack_is_refused:
+        Service { forbidden_in_scripts: "cmsgpack", ..REDIS }, "" => Refused("cmsgpack");
+    a_server_without_evalsha_is_refused:
+        Service { unknown_commands: &["EVALSHA"], ..REDIS }, "" => Refused("EVALSHA");
+}
+
+#[test]
+fn a_sentinel_is_refused_as_a_node() {
+    let sentinels = RedisSentinels::start().unwrap();
+    check(configured(&sentinels.sentinel_addresses()[0], ""), &Refused("masterName"));
+}
+
+#[test]
+fn servers_without_ids_form_no_quorum() {
+    let servers = [UPSTASH, UPSTASH, REDIS].map(Service::start);
+    let urls = servers.iter().map(|server| format!("redis://{}", server.address));
+    check(Locks::builder().nodes(urls).restart_guard(false), &Refused("only node"));
+}
+
+#[test]
+fn one_url_reaches_all_masters_of_a_cluster() {
+    let cluster = RedisCluster::start(3).unwrap();
+    check(Locks::builder().nodes([cluster.master(0).admin_url()]).cluster(true), &Works("no restart guard"));
+}
+
+#[test]
+fn a_cluster_that_is_down_is_not_ready() {
+    let cluster = RedisCluster::start(1).unwrap();
+    let locks = block_on(configured(&cluster.addresses()[0], "cluster = true").build()).unwrap();
+    cluster.master(0).command(&["CLUSTER", "DELSLOTS", "0"]).unwrap();
+    eventually("the report names the outage", || {
+        let report = block_on(locks.preflight());
+        !report.readiness().is_ready() && report.to_string().contains("CLUSTERDOWN")
+    });
+}
+
+#[test]
+fn keys_that_contradict_cluster_are_refused() {
+    for (keys, expected) in [
+        ("addrs = ['a']\ncluster = true\nrestartGuard = true", "remove restartGuard"),
+        ("addrs = ['a']\ncluster = true\nmasterName = 'm'", "remove masterName"),
+        ("addrs = ['a', 'b']\ncluster = false", "[lock.redlock]"),
+    ] {
+        let error =
+            Config::from_toml_str(&format!("[lock.redis]\n{keys}"), Path::new("etc.toml")).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
+
+fn configured(address: &str, settings: &str) -> LocksBuilder {
+    let text = format!("[lock.redis]\naddrs = ['{address}']\n{settings}");
+    Config::from_toml_str(&text, Path::new("etc.toml")).unwrap().into_builder().unwrap()
+}
+
+/// Checks that the report of `doctor` and a real client agree with the expectation.
+fn check(builder: LocksBuilder, expected: &Expected) {
+    let timeout = Duration::from_secs(10);
+    let builder = builder.ttl(timeout * 3).node_timeout(timeout).connect_timeout(timeout);
+    let report = block_on(async { builder.preflight(&builder.look().await?).await }).unwrap();
+    let (Works(text) | Refused(text)) = *expected;
+    assert!(report.findings().iter().any(|finding| finding.to_string().contains(text)), "{report}");
+    assert_eq!(report.worst() == Severity::Error, matches!(expected, Refused(_)), "{report}");
+    match expected {
+        Works(_) => block_on(use_locks(builder)),
+        Refused(_) => {
+            let error = block_on(builder.build()).unwrap_err();
+            assert!(error.to_string().contains(text), "{error}");
+        }
+    }
+}
+
+async fn use_locks(builder: LocksBuilder) {
+    let locks = builder.clone().init().await.unwrap();
+    let other = builder.build().await.unwrap().lock("a");
+    let guard = locks.lock("a").acquire().await.unwrap();
+    assert!(other.try_acquire().await.unwrap().is_none());
+    guard.extend().await.unwrap();
+    assert_eq!(locks.list().await.unwrap().len(), 1);
+    let token = guard.fencing_token();
+    let (next, released) = join(other.acquire(), guard.release()).await;
+    released.unwrap();
+    assert!(next.unwrap().fencing_token() > token);
+
+    // Concurrent requests are batched where the server allows it.
+    let many: Vec<_> = (0..20).map(|number| locks.lock(format!("many:{number}"))).collect();
+    let guards = try_join_all(many.iter().map(|lock| lock.try_acquire())).await.unwrap();
+    assert!(guards.iter().all(Option::is_some));
+}
