@@ -1,14 +1,15 @@
 //! Runs instances of the service on the same servers.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
 use redlock::Locks;
 use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock_testkit::network::{Deed, Direction, Network};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -171,64 +172,44 @@ fn callers_learn_whether_an_account_is_busy_or_locks_are_down_and_when_to_come_b
     assert_eq!(instance.balance(1), 9);
 }
 
-/// A proxy for one connection to Redis, which holds back each write of an account.
-struct WriteGate {
-    url: String,
-    held: mpsc::Receiver<mpsc::Sender<()>>,
-}
-
-impl WriteGate {
-    fn start(server: &RedisServer) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("redis://{}", listener.local_addr().unwrap());
-        let mut server = TcpStream::connect(server.address()).unwrap();
-        let (report, held) = mpsc::channel();
-        thread::spawn(move || {
-            let (mut client, _) = listener.accept().unwrap();
-            let mut replies = server.try_clone().unwrap();
-            let mut to_client = client.try_clone().unwrap();
-            thread::spawn(move || std::io::copy(&mut replies, &mut to_client));
-            let mut buffer = [0; 8192];
-            while let Ok(length @ 1..) = client.read(&mut buffer) {
-                let request = String::from_utf8_lossy(&buffer[..length]);
-                let mut scripts = request.split("EVAL");
-                if scripts.any(|script| script.contains("'value', ARGV") && script.contains("account:")) {
-                    let (hold, released) = mpsc::channel();
-                    report.send(hold).unwrap();
-                    let _ = released.recv();
-                }
-                server.write_all(&buffer[..length]).unwrap();
-            }
-        });
-        Self { url, held }
-    }
-
-    /// Waits for a write. Dropping the result lets it through.
-    fn next_write(&self) -> mpsc::Sender<()> {
-        self.held.recv_timeout(LIMIT).unwrap()
-    }
+/// Cuts a client's link just before each write of a transfer, and reports that on the channel.
+fn hold_writes(network: &Arc<Network>, client: usize) -> mpsc::Receiver<()> {
+    let (report, held) = mpsc::channel();
+    let weak = Arc::downgrade(network);
+    network.way(client, 0).falsify(move |request| {
+        // Only that write has two keys.
+        if matches!(request, [command, _, keys, ..] if command == "EVAL" && keys == "2") {
+            weak.upgrade().unwrap().way(client, 0).cut(Direction::Requests);
+            report.send(()).unwrap();
+        }
+        Deed::Pass
+    });
+    held
 }
 
 #[test]
 fn a_late_write_between_the_next_holders_read_and_write_creates_no_money() {
     let stage = Stage::new();
     stage.accounts.command(&["HSET", "account:1", "value", "100"]).unwrap();
-    let gates = [WriteGate::start(&stage.accounts), WriteGate::start(&stage.accounts)];
-    let [first, second] = gates.each_ref().map(|gate| stage.start_instance_on(&gate.url));
+    let network = Arc::new(Network::start(&[stage.accounts.address()], 2).unwrap());
+    let [late_write, next_write] = [0, 1].map(|client| hold_writes(&network, client));
+    let links = [0, 1].map(|client| network.way(client, 0));
+    let [first, second] =
+        links.map(|link| stage.start_instance_on(&format!("redis://{}", link.reached_at())));
     let transfer_when_free = |instance: &Instance, to| {
         let mut replies = (0..30).map(|_| instance.transfer(1, to, 100));
         replies.find(|(_, head, _)| !head.contains("retry-after")).unwrap().0
     };
     let statuses = thread::scope(|scope| {
         let late = scope.spawn(|| transfer_when_free(&first, 2));
-        let late_write = gates[0].next_write();
+        late_write.recv_timeout(LIMIT).unwrap();
         first.signal("-STOP");
         let next = scope.spawn(|| transfer_when_free(&second, 3));
-        let next_write = gates[1].next_write();
+        next_write.recv_timeout(LIMIT).unwrap();
         first.signal("-CONT");
-        drop(late_write);
+        links[0].mend();
         let late = late.join().unwrap();
-        drop(next_write);
+        links[1].mend();
         [late, next.join().unwrap()]
     });
     assert_eq!([1, 2, 3].map(|account| second.balance(account)), [0, 0, 100]);
