@@ -5,6 +5,7 @@ mod error;
 mod hosting;
 mod init;
 mod look;
+mod look_alikes;
 mod max_ttl;
 mod node_config;
 mod node_set;
@@ -72,6 +73,8 @@ pub struct LocksBuilder {
     ttl: Option<Duration>,
     max_ttl: Option<Duration>,
     drift_factor: f64,
+    /// Kept while fencing is off, so that the order of calls does not matter.
+    fencing_retention: Duration,
     settings: Settings,
     env: Option<Arc<dyn Env>>,
     protections: Protections,
@@ -111,6 +114,7 @@ impl LocksBuilder {
             ttl: None,
             max_ttl: Some(settings.max_ttl.get()),
             drift_factor: settings.drift_factor.get(),
+            fencing_retention: settings.fencing.unwrap_or(DEFAULT_FENCING_RETENTION),
             settings,
             env: None,
             protections: Protections::default(),
@@ -124,6 +128,7 @@ impl LocksBuilder {
     /// |---|---|
     /// | `redis://[user:password@]host[:port][/db]`, `rediss://` for TLS | a Redis master that shares no replication or cluster with the other nodes |
     /// | `unix://[user:password@]/path[?db=N]` | a Redis master at a Unix socket |
+    /// | `host[:port]`, `valkey://`, `valkeys://` | a Redis or Valkey master, as above |
     /// | `memcached://host[:port]` | a memcached server |
     /// | `etcd://[user:password@]host[:port],...`, `etcds://` for TLS | an etcd ensemble, given by some of its members |
     /// | `zookeeper://host[:port],...` | a ZooKeeper ensemble, given by some of its members |
@@ -317,14 +322,15 @@ impl LocksBuilder {
     /// clients of a lock must use the same setting, because an acquisition without a token does not advance
     /// the counter.
     pub fn fencing(mut self, on: bool) -> Self {
-        self.settings.fencing = on.then_some(self.settings.fencing.unwrap_or(DEFAULT_FENCING_RETENTION));
+        self.settings.fencing = on.then_some(self.fencing_retention);
         self
     }
 
     /// How long the nodes keep the fencing counter of a name after its last use: 10 min by default. This
-    /// bounds the memory that unused names take.
+    /// bounds the memory that unused names take. It has no effect while fencing is off.
     pub fn fencing_retention(mut self, retention: Duration) -> Self {
-        self.settings.fencing = Some(retention);
+        self.fencing_retention = retention;
+        self.settings.fencing = self.settings.fencing.and(Some(retention));
         self
     }
 
@@ -484,8 +490,9 @@ impl LocksBuilder {
         let settings = self.agreed_settings(settings, &nodes)?;
         let late: Vec<usize> = (0..nodes.len()).filter(|&node| answers[node].is_err()).collect();
         if self.protections.preflight() {
-            let report =
+            let mut report =
                 preflight::run_on_probed(&env, &nodes, answers, Criteria::new(quorum, &settings)).await;
+            self.add_look_alike_warnings(&mut report);
             let mut findings = report.refused(self.strict);
             // Nodes that failed the probe do not vote before they pass these checks.
             let is_late = |address: &str| late.iter().any(|&node| nodes[node].address() == address);

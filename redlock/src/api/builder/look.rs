@@ -102,6 +102,7 @@ impl LocksBuilder {
         let quorum = self.quorum_of(nodes.len())?;
         let env = self.environment()?;
         let mut report = preflight::run(&env, nodes, Criteria::new(quorum, &settings)).await;
+        self.add_look_alike_warnings(&mut report);
         if let Some(monitor) = self.guard(quorum, &settings, &env, nodes) {
             for error in monitor.foreign(nodes) {
                 report.add(Finding::new(Some(Arc::clone(&error.node)), FindingKind::Unusable { error }));

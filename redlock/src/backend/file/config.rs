@@ -12,7 +12,7 @@ use crate::backend::shared::url::percent_decode;
 /// Which directory, and how its locks are named.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FileConfig {
-    directory: PathBuf,
+    pub(crate) directory: PathBuf,
     prefix: String,
     /// Instead of the machine that this is.
     machine: Option<Machine>,

@@ -8,11 +8,53 @@ use redlock::backend::file::FileConfig;
 use redlock::backend::memcached::MemcachedConfig;
 use redlock::backend::redis::RedisConfig;
 use redlock::backend::zookeeper::ZooKeeperConfig;
+use redlock::config::Config;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{AcquireError, BuildError, InvalidName, InvalidQuorum, Locks};
 use redlock_testkit::support::{builder, connect};
 
 use crate::bad_input::{refused, urls};
+
+#[test]
+fn a_look_alike_in_a_prefix_or_directory_is_a_warning() {
+    let server = RedisServer::start().unwrap();
+    let directory = FileConfig::new(server.directory().join("my\u{a0}locks"));
+    for (builder, warning) in [
+        (
+            urls([&server.admin_url()]).prefix("app\u{a0}"),
+            r#"prefix "app\u{a0}", U+00A0 only looks like a space"#,
+        ),
+        (urls([&server.admin_url()]).prefix("app "), "begins or ends with white space"),
+        (Locks::builder().file(directory), r#"my\u{a0}locks", U+00A0"#),
+    ] {
+        block_on(builder.clone().build()).unwrap();
+        let report = block_on(async { builder.preflight(&builder.look().await.unwrap()).await }).unwrap();
+        assert!(report.findings().iter().any(|found| found.kind.to_string().contains(warning)), "{report}");
+        let error = refused(builder.strict(true)).to_string();
+        assert!(error.contains(warning), "{error}");
+    }
+}
+
+#[test]
+fn a_retention_does_not_switch_fencing_on() {
+    let builder = Locks::builder().memory().fencing(false).fencing_retention(Duration::from_secs(1));
+    let locks = builder.build_blocking().unwrap();
+    assert_eq!(locks.lock("a").acquire().unwrap().fencing_token(), None);
+}
+
+#[test]
+fn the_file_can_allow_a_start_without_quorum() {
+    let server = RedisServer::start().unwrap();
+    server.kill();
+    let builder = |allowed: bool| {
+        let text = format!("[lock.redis]\naddrs = ['{}']\nstartWithoutQuorum = {allowed}", server.address());
+        Config::from_toml_str(&text, "lock.toml".as_ref()).unwrap().into_builder().unwrap()
+    };
+    assert!(matches!(refused(builder(false)), BuildError::NoQuorum { .. }));
+    let locks = block_on(builder(true).build()).unwrap();
+    server.restart().unwrap();
+    assert!(block_on(locks.lock("a").wait_at_most(Duration::from_secs(60)).acquire()).unwrap().is_valid());
+}
 
 #[test]
 fn one_address_given_twice_is_refused() {
@@ -128,12 +170,12 @@ fn a_name_without_bytes_or_with_too_many_is_refused() {
 fn an_address_that_is_none_is_refused_without_its_password() {
     for url in [
         "",
-        "127.0.0.1:6379",
+        "127.0.0.1:port",
         "http://u:s3cret@127.0.0.1",
         "redis://u:s3cret@",
         "redis://u:s3cret@127.0.0.1:99999",
         "redis://u:s3cret@127.0.0.1/one",
-        "redis+unix:///u:s3cret/sock",
+        "redis+unix://u:s3cret@sock",
         "redis://u:s3cret@127.0.0.1?db=1",
         "redis://u:s3%zzcret@127.0.0.1#x",
     ] {

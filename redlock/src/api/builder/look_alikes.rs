@@ -1,0 +1,43 @@
+//! Warns of look-alike characters in the settings that decide where a lock is stored.
+//!
+//! They are neither refused nor corrected, because running clients may hold locks under these keys.
+
+use super::{LocksBuilder, NodeConfig};
+use crate::api::preflight::{Finding, FindingKind, Report, Severity};
+use crate::backend::shared::spelling;
+
+impl LocksBuilder {
+    pub(super) fn add_look_alike_warnings(&self, report: &mut Report) {
+        let mut problems: Vec<String> = self.node_configs().flat_map(|config| problems(&config)).collect();
+        problems.sort();
+        problems.dedup();
+        for what in problems {
+            let advice = "a client without that character uses other locks, and is not excluded; stop the \
+                          clients that have it, and retype the setting";
+            let kind =
+                FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) };
+            report.add(Finding::new(None, kind));
+        }
+    }
+}
+
+fn problems(config: &NodeConfig) -> Vec<String> {
+    let directory = match config {
+        #[cfg(feature = "file")]
+        NodeConfig::File(config) => config.directory.to_str(),
+        _ => None,
+    };
+    [("prefix", config.key_prefix()), ("directory", directory)]
+        .into_iter()
+        .filter_map(|(setting, text)| problem(setting, text?))
+        .collect()
+}
+
+fn problem(setting: &str, text: &str) -> Option<String> {
+    match spelling::look_alike(text) {
+        Some(character) => Some(format!("in the {setting} {text:?}, {character}")),
+        None => {
+            (text != text.trim()).then(|| format!("the {setting} {text:?} begins or ends with white space"))
+        }
+    }
+}
