@@ -252,7 +252,7 @@ impl Node for RedisNode {
         match blocker {
             Blocker::Holder(_) => self.wakeups.watch(&self.address, key, Until::GoneOrChanged),
             Blocker::Waiter(place) => {
-                self.wakeups.watch(&self.address, keys::left(&key, &place.ticket), Until::Set)
+                self.wakeups.watch(&self.address, keys::Siblings::of(&key).left(&place.ticket), Until::Set)
             }
         }
     }

@@ -29,6 +29,6 @@ fn is_odd(c: char) -> bool {
 
 /// The start of a text, up to `most` bytes.
 pub(crate) fn shortened(text: &str, most: usize) -> &str {
-    let end = (0..=most).rev().find(|&end| text.is_char_boundary(end));
-    if text.len() <= most { text } else { end.and_then(|end| text.get(..end)).unwrap_or_default() }
+    let end = (0..=most.min(text.len())).rev().find(|&end| text.is_char_boundary(end));
+    end.and_then(|end| text.get(..end)).unwrap_or_default()
 }

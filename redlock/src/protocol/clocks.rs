@@ -5,6 +5,7 @@
 //! that is held now was granted or extended within the longest TTL. Within that time, the offset
 //! `node time - our time` must not change by more than the drift allowance of a lock.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -23,6 +24,16 @@ pub(crate) struct Clocks {
     window: Duration,
     budget: Budget,
     watches: Vec<Watch>,
+    /// Cached until a reading changes, because every vote needs it.
+    median: Cell<Option<Median>>,
+}
+
+/// The two middle offsets of the known clocks. They are equal for an odd number of clocks.
+#[derive(Debug, Clone, Copy)]
+struct Median {
+    offsets: [i64; 2],
+    /// The time of the oldest reading that it includes.
+    oldest: Instant,
 }
 
 /// How far a clock may move: as far as the drift allowance of locks covers it.
@@ -66,7 +77,7 @@ struct Watch {
 }
 
 /// Bounds of the offset `node time - our time` from one or more readings, in microseconds.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Slot {
     /// When the first request was sent.
     from: Instant,
@@ -124,7 +135,7 @@ impl Clocks {
     pub(crate) fn new(quorum: Quorum, window: Duration, ttl: Ttl, drift: DriftFactor) -> Self {
         let budget = Budget { least: micros(drift.allowance(ttl)), drift, window };
         let watches = vec![Watch::default(); quorum.nodes()];
-        Self { quorum, window, budget, watches }
+        Self { quorum, window, budget, watches, median: Cell::new(None) }
     }
 
     /// Records that the offset of a node's clock was between `least` and `most` at `taken`.
@@ -134,7 +145,12 @@ impl Clocks {
             // The distance between the bounds is the round trip.
             let round_trip = u64::try_from(most.saturating_sub(least)).unwrap_or(0);
             let sent = taken.saturating_sub(Duration::from_micros(round_trip));
-            watch.observe(Slot { from: sent, to: taken, least, most }, &budget);
+            let reading = Slot { from: sent, to: taken, least, most };
+            // All votes of a batch come with the same reading.
+            if watch.latest != Some(reading) || watch.previous != Some(reading) {
+                watch.observe(reading, &budget);
+                self.median.set(None);
+            }
         }
     }
 
@@ -166,26 +182,28 @@ impl Clocks {
     /// quorum are known. With an even number of clocks, the one of the two middle ones counts that is further
     /// away. Otherwise a wrong clock could be its own median.
     fn distance_from_median(&self, node: usize, now: Instant) -> Option<i64> {
-        let recent = |watch: &Watch| {
-            watch.latest.filter(|read| now.saturating_since(read.to) <= self.window).map(|read| read.middle())
-        };
-        // This runs for every vote, so it must not allocate.
-        let mut all = [0; Quorum::MAX_NODES];
-        let mut count = 0;
-        for (slot, offset) in all.iter_mut().zip(self.watches.iter().filter_map(recent)) {
-            (*slot, count) = (offset, count + 1);
-        }
-        let known = &mut all[..count];
-        if known.len() < self.quorum.size() {
-            return None;
-        }
-        known.sort_unstable();
+        let middle = self.median(now)?.offsets;
         let read = self.watches.get(node)?.latest?;
         // Zero if the reading is too imprecise to show a difference.
         let ahead_of =
             |other: i64| read.least.saturating_sub(other).max(0) + read.most.saturating_sub(other).min(0);
-        let middle = [known[(known.len() - 1) / 2], known[known.len() / 2]];
         middle.into_iter().map(ahead_of).max_by_key(|distance| distance.unsigned_abs())
+    }
+
+    fn median(&self, now: Instant) -> Option<Median> {
+        let is_recent = |taken: Instant| now.saturating_since(taken) <= self.window;
+        if let Some(median) = self.median.get().filter(|median| is_recent(median.oldest)) {
+            return Some(median);
+        }
+        let readings = self.watches.iter().filter_map(|watch| watch.latest).filter(|read| is_recent(read.to));
+        let mut known: Vec<i64> = readings.clone().map(|read| read.middle()).collect();
+        if known.len() < self.quorum.size() {
+            return None;
+        }
+        known.sort_unstable();
+        let offsets = [known[(known.len() - 1) / 2], known[known.len() / 2]];
+        self.median.set(readings.map(|read| read.to).min().map(|oldest| Median { offsets, oldest }));
+        self.median.get()
     }
 
     /// Whether any clock has moved and was not handled yet.
@@ -222,6 +240,7 @@ impl Clocks {
     /// Marks a moved clock as handled. Its agreement with the others does not count until every lock that was
     /// held at `then` has ended.
     pub(crate) fn forget(&mut self, node: usize, then: Instant) {
+        self.median.set(None);
         let counts_from = then.saturating_add(self.window);
         if let Some(watch) = self.watches.get_mut(node) {
             if watch.moved.take().is_none() {

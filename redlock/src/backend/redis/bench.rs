@@ -19,5 +19,5 @@ pub fn script_texts() -> [String; 3] {
 pub fn script_argument(owner: OwnerToken, hint: Option<u64>) -> Box<[u8]> {
     let fence = hint.map(|last| Count { keep: 632_000, last, span: 1, description: None });
     let terms = Terms { owner, ttl: 30_000, deadline: FencingToken::MAX };
-    Operation::Acquire { terms, fence, queue: None }.argument(|_| ()).into()
+    Operation::Acquire { terms, fence, queue: None }.argument().into()
 }

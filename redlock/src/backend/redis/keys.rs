@@ -3,6 +3,8 @@
 //! The main key of a lock is `prefix:name`, as with other Redlock clients. All other keys begin with a lead
 //! of their own. A main key that would begin so is escaped.
 
+use std::borrow::Cow;
+
 use fred::util::redis_keyslot;
 
 pub(super) use crate::backend::shared::main_key::{escaped, main, name_of};
@@ -30,27 +32,40 @@ pub(super) fn main_of(auxiliary: &[u8]) -> Option<&[u8]> {
 
 /// The key of a name's fencing counter.
 pub(super) fn auxiliary(main: &[u8]) -> Vec<u8> {
-    beside(main, AUXILIARY)
+    Siblings::of(main).counter().concat()
 }
 
-/// The key of a name's wait queue.
-pub(super) fn queue(main: &[u8]) -> Vec<u8> {
-    beside(main, b"#redlock:aux:queue:{")
+/// The other keys of a name, all in the Cluster slot of its main key. Each is returned in parts, so that a
+/// request can be encoded without a copy.
+pub(super) struct Siblings<'a> {
+    tag: Cow<'a, [u8]>,
+    /// The main key, unless it is the tag.
+    rest: &'a [u8],
 }
 
-/// The key that is set when a ticket leaves a name's wait queue.
-pub(super) fn left(main: &[u8], ticket: &Ticket) -> Vec<u8> {
-    beside(main, &[b"#redlock:aux:left:", ticket.as_bytes(), b":{"].concat())
-}
+impl<'a> Siblings<'a> {
+    pub(super) fn of(main: &'a [u8]) -> Self {
+        if !main.contains(&b'}') {
+            return Self { tag: main.into(), rest: b"" };
+        }
+        // The main key cannot be a tag, since the tag would end at its brace. Without a tag of its own, another
+        // one in the same slot takes its place.
+        let tag =
+            hash_tag(main).map_or_else(|| tag_in_slot(redis_keyslot(main)).into_bytes().into(), Cow::from);
+        Self { tag, rest: main }
+    }
 
-/// A key in the same Cluster slot as the main key. `lead` ends with the brace that opens the hash tag.
-fn beside(main: &[u8], lead: &[u8]) -> Vec<u8> {
-    match hash_tag(main) {
-        Some(tag) => [lead, tag, b"}", main].concat(),
-        None if !main.contains(&b'}') => [lead, main, b"}"].concat(),
-        // The main key cannot be a tag, since the tag would end at its brace. Another tag in the same slot
-        // takes its place.
-        None => [lead, tag_in_slot(redis_keyslot(main)).as_bytes(), b"}", main].concat(),
+    pub(super) fn counter(&self) -> [&[u8]; 4] {
+        [AUXILIARY, &self.tag, b"}", self.rest]
+    }
+
+    pub(super) fn queue(&self) -> [&[u8]; 4] {
+        [b"#redlock:aux:queue:{", &self.tag, b"}", self.rest]
+    }
+
+    /// The key that is set when a ticket leaves the wait queue.
+    pub(super) fn left(&self, ticket: &Ticket) -> Vec<u8> {
+        [b"#redlock:aux:left:", ticket.as_bytes(), b":{", &self.tag, b"}", self.rest].concat()
     }
 }
 

@@ -4,7 +4,7 @@ use fred::bytes_utils::Str;
 use fred::types::Value;
 
 use super::auxiliary::{Described, Digits};
-use super::keys;
+use super::keys::Siblings;
 use super::scripts::Script;
 use crate::id::OwnerToken;
 use crate::node::{Description, Ticket};
@@ -37,10 +37,11 @@ pub(super) enum Operation {
     },
 }
 
-/// A ticket, and the key of its wait queue.
+/// A ticket in a wait queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Queued {
-    pub(super) key: Vec<u8>,
+    /// The main key of the queue's name, if the request is for another slot of a semaphore.
+    pub(super) other_key: Option<Vec<u8>>,
     pub(super) ticket: Ticket,
 }
 
@@ -109,14 +110,25 @@ impl Operation {
         }
     }
 
-    /// Passes each key of the operation on the name with this main key to `push`. Returns their number.
-    pub(super) fn keys(&self, main: &[u8], mut push: impl FnMut(&[u8])) -> usize {
-        let all: &[&[u8]] = match self {
-            Self::Acquire { queue: Some(queue), .. } => &[main, &keys::auxiliary(main), &queue.key],
-            Self::Inspect => &[main, &keys::auxiliary(main), &keys::queue(main)],
-            Self::Leave { ticket } => &[&keys::queue(main), &keys::left(main, ticket)],
-            _ if self.counter().is_some() => &[main, &keys::auxiliary(main)],
-            _ => &[main],
+    /// Passes each key of the operation on the name with this main key to `push`, in parts. Returns their number.
+    pub(super) fn keys(&self, main: &[u8], mut push: impl FnMut(&[&[u8]])) -> usize {
+        if let Self::Release { .. }
+        | Self::Extend { fence: None, .. }
+        | Self::Acquire { fence: None, queue: None, .. } = self
+        {
+            push(&[main]);
+            return 1;
+        }
+        let own = Siblings::of(main);
+        let other;
+        let all: &[&[&[u8]]] = match self {
+            Self::Acquire { queue: Some(Queued { other_key: Some(key), .. }), .. } => {
+                other = Siblings::of(key);
+                &[&[main], &own.counter(), &other.queue()]
+            }
+            Self::Acquire { queue: Some(_), .. } | Self::Inspect => &[&[main], &own.counter(), &own.queue()],
+            Self::Leave { ticket } => &[&own.queue(), &[&own.left(ticket)]],
+            _ => &[&[main], &own.counter()],
         };
         all.iter().for_each(|key| push(key));
         all.len()
@@ -127,29 +139,34 @@ impl Operation {
         let bytes = |bytes: Vec<u8>| Value::Bytes(bytes.into());
         let mut all = Vec::with_capacity(6 + guard_keys.len());
         all.push(hash.clone().into());
-        let key_count = self.keys(key, |key| all.push(bytes(key.to_vec()))) + guard_keys.len();
+        let key_count = self.keys(key, |key| all.push(bytes(key.concat()))) + guard_keys.len();
         all.insert(1, Value::Integer(key_count as i64));
         all.extend(guard_keys.iter().copied().map(Value::from_static_str));
-        all.push(bytes(self.argument(|_| ())));
+        all.push(bytes(self.argument()));
         all
     }
 
-    /// Its argument in a batch.
-    pub(super) fn entry(&self, key_count: usize) -> Vec<u8> {
-        self.argument(|packed| {
-            packed.number(self.number());
-            packed.number(key_count as u64);
-        })
+    /// Encodes its argument in a batch. `buffer` is reused for all operations.
+    pub(super) fn entry<'a>(&self, key_count: usize, buffer: &'a mut Packed) -> &'a [u8] {
+        buffer.0.clear();
+        if !matches!(self, Self::Release { .. }) {
+            buffer.number(self.number());
+            buffer.number(key_count as u64);
+        }
+        self.pack(buffer);
+        &buffer.0
     }
 
-    /// What the scripts call `owner, ttl, deadline, keep, token_text, token, span`, and `ticket` or `restore`,
-    /// as far as it needs them, behind a lead. A release needs no more than the owner.
-    pub(super) fn argument(&self, lead: impl FnOnce(&mut Packed)) -> Vec<u8> {
-        if let Self::Release { owner, .. } = self {
-            return owner.hex().to_vec();
-        }
+    /// Its argument when it is sent alone.
+    pub(super) fn argument(&self) -> Vec<u8> {
         let mut packed = Packed(Vec::with_capacity(USUAL));
-        lead(&mut packed);
+        self.pack(&mut packed);
+        packed.0
+    }
+
+    /// Appends `owner, ttl, deadline, keep, token_text, token, span`, and `ticket` or `restore`,
+    /// as far as it needs them. A release needs no more than the owner.
+    fn pack(&self, packed: &mut Packed) {
         match self {
             Self::Acquire { terms, fence, queue } => {
                 packed.terms(terms);
@@ -177,15 +194,16 @@ impl Operation {
                 packed.counter(fence.keep, fence.to, terms, fence.description.as_ref());
             }
             Self::Leave { ticket } => packed.short_text(ticket.as_bytes()),
-            Self::Release { .. } | Self::Inspect => packed.nothing(1),
+            Self::Release { owner, .. } => packed.0.extend_from_slice(&owner.hex()),
+            Self::Inspect => packed.nothing(1),
         }
-        packed.0
     }
 }
 
 /// Values in MessagePack, one behind the other. It takes a script less time to unpack them than the server to read
 /// as many arguments. Numbers that a command needs are texts, which saves a conversion. Numbers that Lua calculates
 /// with are numbers.
+#[derive(Default)]
 pub(super) struct Packed(Vec<u8>);
 
 /// How many bytes an operation has at most, unless its description is long.

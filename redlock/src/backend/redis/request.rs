@@ -174,10 +174,10 @@ impl RedisNode {
             let last = fence.hint.min(FencingToken::MAX).saturating_add(fence.span.max(1) - 1);
             Count { keep: keep(ttl, fence.retention), last, span: fence.span.max(1), description }
         });
-        let queue = request
-            .place
-            .as_ref()
-            .map(|place| Queued { key: keys::queue(&self.key(&place.queue)), ticket: place.ticket });
+        let queue = request.place.as_ref().map(|place| Queued {
+            other_key: (place.queue != request.name).then(|| self.key(&place.queue)),
+            ticket: place.ticket,
+        });
         Ok((session, Operation::Acquire { terms: self.terms(owner, ttl, deadline)?, fence, queue }))
     }
 

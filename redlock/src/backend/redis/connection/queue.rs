@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::Outcome;
 use super::resp::{self, Arguments};
-use crate::backend::redis::operation::Operation;
+use crate::backend::redis::operation::{Operation, Packed};
 use crate::backend::redis::reply::ScriptReply;
 use crate::backend::redis::scripts::{Hashes, Script};
 use crate::id::Instant;
@@ -47,6 +47,7 @@ pub(super) struct SendQueue {
     usual: usize,
     /// When the last batch was sent.
     last_batch: Instant,
+    entry_buffer: Packed,
 }
 
 /// A command without a reply so far.
@@ -184,7 +185,7 @@ impl SendQueue {
         }
         if let Some(batch) = self.collected.back_mut() {
             let key_count = operation.keys(key, |key| batch.keys.push(key));
-            batch.entries.push(&operation.entry(key_count));
+            batch.entries.push(&[operation.entry(key_count, &mut self.entry_buffer)]);
             batch.waiting.push(waiting);
         }
     }
@@ -202,7 +203,7 @@ impl SendQueue {
         {
             (self.usual, self.last_batch) = (waiting.len(), now);
             self.sent(now, Awaited::Batch(waiting));
-            guard_keys.iter().for_each(|key| keys.push(key.as_bytes()));
+            guard_keys.iter().for_each(|key| keys.push(&[key.as_bytes()]));
             resp::encode_script(out, &hash, &keys, &entries);
         }
         self.batches > before

@@ -36,8 +36,11 @@ impl Arguments {
         Self { encoded: Vec::with_capacity(bytes), count: 0 }
     }
 
-    pub(super) fn push(&mut self, argument: &[u8]) {
-        bulk(&mut self.encoded, argument);
+    /// Appends one argument that consists of these parts.
+    pub(super) fn push(&mut self, parts: &[&[u8]]) {
+        length_line(&mut self.encoded, b'$', parts.iter().map(|part| part.len()).sum());
+        parts.iter().for_each(|part| self.encoded.extend_from_slice(part));
+        self.encoded.extend_from_slice(b"\r\n");
         self.count += 1;
     }
 }
@@ -53,6 +56,10 @@ pub(super) fn encode_script(out: &mut Vec<u8>, hash: &str, keys: &Arguments, oth
 }
 
 fn length_line(out: &mut Vec<u8>, kind: u8, length: usize) {
+    // Most keys and owners have a length of two digits.
+    if let Ok(length @ 10..100) = u8::try_from(length) {
+        return out.extend_from_slice(&[kind, b'0' + length / 10, b'0' + length % 10, b'\r', b'\n']);
+    }
     out.push(kind);
     out.extend_from_slice(Digits::new(length as u64).as_bytes());
     out.extend_from_slice(b"\r\n");
