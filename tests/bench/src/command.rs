@@ -67,8 +67,11 @@ enum What {
     Cost(cost::Effort),
     /// From the start of `redlock run` to that of its command; needs the command
     Start(start::Effort),
-    /// What a cycle costs a server in instructions; needs valgrind
+    /// What a cycle costs a server and the client in instructions; needs valgrind
     Instructions(instructions::Effort),
+    /// The client whose instructions are counted
+    #[command(hide = true)]
+    InstructionsClient(instructions::Load),
 }
 
 impl What {
@@ -84,7 +87,10 @@ const ALL: [(&str, &str); 14] = [
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
     ("nodes", "--blocks 5 --cycles 5 --nodes 1,3 --tasks 1,2"),
     ("distance", "--blocks 5 --cycles 5"),
-    ("contention", "--blocks 5 --handovers 1 --processes 2 --crowd 2 --contend-millis 20"),
+    (
+        "contention",
+        "--blocks 5 --handovers 1 --processes 2 --always 2 --flood 2 --crowd 2 --contend-millis 20",
+    ),
     ("one-key", "--blocks 5 --tasks 5 --waiters 10 --handoffs 4,0"),
     ("permits", "--blocks 5 --tasks 3 --permits 2 --turns 2 --work-millis 2"),
     ("hung", "--blocks 5 --cycles 10 --tasks 1 --for 1s"),
@@ -101,6 +107,7 @@ pub fn main() -> Result<()> {
     match &what {
         What::ContentionClient(options) => return contention::client::run(options),
         What::FailoverCandidate(options) => return failover::candidate::run(options),
+        What::InstructionsClient(load) => return load.run(),
         _ => {}
     }
     let name = std::env::args().find(|word| ALL.iter().any(|(name, _)| name == word)).unwrap_or_default();
@@ -147,9 +154,10 @@ fn parse(name: &str, arguments: &str) -> What {
 
 fn run(what: &What, peers: &Peers) -> Result<Section> {
     match what {
-        What::All { .. } | What::ContentionClient(_) | What::FailoverCandidate(_) => {
-            Err("not one benchmark".into())
-        }
+        What::All { .. }
+        | What::ContentionClient(_)
+        | What::FailoverCandidate(_)
+        | What::InstructionsClient(_) => Err("not one benchmark".into()),
         What::Latency(effort) => latency::run(effort, peers),
         What::Throughput(effort) => throughput::run(effort, peers),
         What::Nodes(effort) => nodes::run(effort, peers),

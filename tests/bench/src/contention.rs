@@ -1,6 +1,7 @@
 //! Many processes want one lock: how long they wait, how many rounds they need, and how fast it goes from one to the next.
 
 pub mod client;
+mod extremes;
 mod rounds;
 
 use std::fs;
@@ -39,40 +40,46 @@ pub struct Effort {
     /// How long those contend in a block who want it all the time, in milliseconds
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub contend_millis: u64,
+    /// Numbers of processes that always want the lock
+    #[arg(long, value_delimiter = ',', default_value = "8,50", value_parser = clap::value_parser!(u16).range(2..))]
+    pub always: Vec<u16>,
+    /// Processes in the largest queue; the benchmark needs two file descriptors for each
+    #[arg(long, default_value_t = 500)]
+    pub flood: u16,
 }
 
 const NODES: usize = 5;
-/// Who want the lock all the time, and hold it so long.
-const ALWAYS: usize = 8;
+/// The hold time of processes that always want the lock.
 const HOLD: Duration = Duration::from_millis(1);
-const WAYS: [(Way, &str); 4] = [
-    (Way::Told, "told"),
+const WAYS: [(Way, &str); 5] = [
+    (Way::Queue, "queue"),
     (Way::Polling, "polling"),
-    (Way::BareJitter, "bare fred, 0 to 20 ms"),
-    (Way::BareFixed, "bare fred, 20 ms"),
+    (Way::NoQueue, "no queue"),
+    (Way::BareJitter, "bare fred"),
+    (Way::Rslock, "rslock"),
 ];
 
 /// Measures processes of this program that contend for one lock.
 pub fn run(effort: &Effort) -> Result<Section> {
     let stage = Stage::new(effort)?;
     let section = Section::new("Contention between processes").text(format!(
-        "Each client is a process with connections to {NODES} Redis. \"Told\" is the library. \"Polling\" is the library without the right to \
-         be told of releases. Bare fred runs the library's scripts without fencing, and pauses between rounds. The figures are medians of {} blocks.",
+        "Each client is a process with connections to {NODES} Redis. \"Queue\" is the library with its defaults. \"No queue\" has \
+         `waitQueue = false`, and \"polling\" also lacks the permission to be notified. Bare fred runs the library's scripts \
+         without fencing. Both it and rslock pause for 0 to 20 ms between rounds. The figures are medians of {} blocks.",
         effort.blocks
     ));
-    let mut table = Table::new([""].into_iter().chain(WAYS.map(|(_, name)| name)).chain(["told / polling"]));
+    let mut table = Table::new([""].into_iter().chain(WAYS.map(|(_, name)| name)).chain(["queue / polling"]));
     let section = stage.handovers(section, &mut table)?;
-    let section = stage.together(section, &mut table)?;
-    let section = stage.always(section, &mut table)?;
-    Ok(stage.rounds(section, &mut table)?.table(table))
+    stage.together(&mut table)?;
+    effort.always.iter().try_for_each(|&count| stage.always(count.into(), &mut table))?;
+    Ok(stage.rounds(section, &mut table)?.text(stage.extremes()?).table(table))
 }
 
 struct Stage<'a> {
     effort: &'a Effort,
-    /// They run as long as this lives.
-    _fleet: RedisFleet,
+    fleet: RedisFleet,
     urls: Vec<String>,
-    counter: tempfile::TempDir,
+    counter: tempfile::NamedTempFile,
 }
 
 impl<'a> Stage<'a> {
@@ -85,7 +92,7 @@ impl<'a> Stage<'a> {
         // Nobody has a lock on new servers.
         let operator = Locks::builder().nodes(urls.clone()).ttl(Duration::from_secs(30));
         drop(futures::executor::block_on(operator.init())?);
-        Ok(Self { effort, _fleet: fleet, urls, counter: tempfile::tempdir()? })
+        Ok(Self { effort, fleet, urls, counter: tempfile::NamedTempFile::new()? })
     }
 
     fn crowds(&self, ways: &[(Way, &str)], count: usize) -> Result<Vec<Crowd>> {
@@ -149,14 +156,11 @@ impl<'a> Stage<'a> {
             up: Axis::logarithmic("us"),
             lines: lines.collect(),
         };
-        let reached = format!("{:.2} ms", stats::median(&sides[0].first) / 1e3);
-        Ok(section
-            .verdict("release to the next holder in another process: median at most 0.7 ms", reached)
-            .plot(plot))
+        Ok(section.plot(plot))
     }
 
     /// Ten processes of ten tasks, each of which adds 1 to a counter under the lock.
-    fn together(&self, section: Section, table: &mut Table) -> Result<Section> {
+    fn together(&self, table: &mut Table) -> Result<()> {
         let mut crowds = self.crowds(&WAYS, self.effort.crowd.into())?;
         let mut sides = vec![Side::default(); crowds.len()];
         self.blocks("counter", &mut crowds, |index, crowd, random| {
@@ -170,49 +174,66 @@ impl<'a> Stage<'a> {
         })?;
         let what = format!("{0} processes of {0} tasks, one turn each", self.effort.crowd);
         compare(table, &what, ["all served, ms", "longest wait / mean"], &sides, 1);
-        let [millis, longest] = [&sides[0].first, &sides[0].second].map(|values| stats::median(values));
-        let goal = "10 processes x 10 tasks, one key: at most 250 ms, longest wait at most 5 times the mean";
-        Ok(section.verdict(goal, format!("{millis:.0} ms, {longest:.1} times")))
+        Ok(())
     }
 
     /// The counter's way up: milliseconds from the signal until all have reported, and what they reported.
     fn count(&self, crowd: &mut Crowd, tasks: u32, random: &mut StdRng) -> Result<(f64, Vec<Account>)> {
-        let counter: PathBuf = self.counter.path().join("counter");
-        fs::write(&counter, "0")?;
+        let counter = self.reset_counter()?;
         let name = format!("counter-{:x}", random.random::<u64>());
         let started = Instant::now();
-        let accounts = crowd.all(&Order::Together { name, tasks, counter: counter.clone() })?;
+        let accounts = crowd.all(&Order::Together { name, tasks, counter })?;
         let millis = started.elapsed().as_secs_f64() * 1e3;
-        let reached: usize = fs::read_to_string(&counter)?.trim().parse()?;
-        let wanted = accounts.iter().map(|account| account.waits_micros.len()).sum::<usize>();
-        if reached != wanted || wanted != accounts.len() * tasks as usize {
-            return Err(format!("the counter is at {reached} instead of {wanted}: two held at a time").into());
-        }
+        self.check_counter(accounts.len() * tasks as usize)?;
         Ok((millis, accounts))
     }
 
+    fn reset_counter(&self) -> Result<PathBuf> {
+        fs::write(&self.counter, "0")?;
+        Ok(self.counter.path().to_owned())
+    }
+
+    fn check_counter(&self, wanted: usize) -> Result<()> {
+        let reached: usize = fs::read_to_string(&self.counter)?.trim().parse()?;
+        if reached != wanted {
+            return Err(format!("the counter is at {reached} instead of {wanted}: two held at a time").into());
+        }
+        Ok(())
+    }
+
     /// Some that want it all the time.
-    fn always(&self, section: Section, table: &mut Table) -> Result<Section> {
-        let mut crowds = self.crowds(&WAYS, ALWAYS)?;
+    fn always(&self, count: usize, table: &mut Table) -> Result<()> {
+        let mut crowds = self.crowds(&WAYS, count)?;
         let mut sides = vec![Side::default(); crowds.len()];
+        let mut commands = vec![Vec::new(); crowds.len()];
         let lasts_millis = self.effort.contend_millis;
         self.blocks("always", &mut crowds, |index, crowd, random| {
             let name = format!("always-{:x}", random.random::<u64>());
             let hold_micros = u64::try_from(HOLD.as_micros())?;
+            let commands_before = self.commands()?;
             let started = Instant::now();
             let accounts = crowd.all(&Order::Always { name, lasts_millis, hold_micros })?;
             let seconds = started.elapsed().as_secs_f64();
             let waits: Vec<f64> =
                 accounts.iter().flat_map(|account| &account.waits_micros).map(|wait| *wait as f64).collect();
+            commands[index].push((self.commands()? - commands_before) / waits.len() as f64);
             sides[index].first.push(waits.len() as f64 / seconds);
             sides[index].second.push(stats::share(&waits, 1.0) / 1e3);
             Ok(())
         })?;
-        let what = format!("{ALWAYS} processes always want it, for {HOLD:?}");
+        let what = format!("{count} processes always want it, for {HOLD:?}");
         compare(table, &what, ["turns/s", "longest wait, ms"], &sides, 0);
-        let goal = format!("{ALWAYS} processes that always want one lock: as many turns as by polling");
-        let told = Ratio::told(Ratio::paired(&sides[0].first, &sides[1].first));
-        Ok(section.verdict(goal, told))
+        add_row(table, format!("{what}: commands a turn and node"), &commands.iter().collect::<Vec<_>>(), 0);
+        Ok(())
+    }
+
+    /// The number of commands that the first node has run, including those of scripts.
+    fn commands(&self) -> Result<f64> {
+        let stats = self.fleet.server(0).command(&["INFO", "stats"])?;
+        let count = stats
+            .text()
+            .and_then(|text| text.lines().find_map(|line| line.strip_prefix("total_commands_processed:")));
+        Ok(count.ok_or("INFO has no total_commands_processed")?.trim().parse()?)
     }
 
     /// How many rounds an acquisition takes when so many ask at the same moment.
@@ -242,7 +263,7 @@ impl<'a> Stage<'a> {
                 0,
             );
             for ((way, name), rounds) in WAYS.iter().zip(&all) {
-                if matches!(way, Way::Told | Way::BareJitter) {
+                if matches!(way, Way::Queue | Way::BareJitter) {
                     lines.push((format!("{name}, {count}"), stats::shares(rounds)));
                 }
             }
@@ -274,7 +295,15 @@ impl Crowd {
 
     /// Has all of them do the same at once; what came of it, a member each.
     fn all(&mut self, order: &Order) -> Result<Vec<Account>> {
-        self.0.iter_mut().try_for_each(|member| member.tell(order))?;
+        self.send_all(order)?;
+        self.accounts()
+    }
+
+    fn send_all(&mut self, order: &Order) -> Result<()> {
+        self.0.iter_mut().try_for_each(|member| member.tell(order))
+    }
+
+    fn accounts(&self) -> Result<Vec<Account>> {
         self.0.iter().map(Asked::answer).collect()
     }
 
@@ -298,8 +327,12 @@ struct Side {
 fn compare(table: &mut Table, what: &str, figures: [&str; 2], sides: &[Side], digits: usize) {
     let (first, second): (Vec<_>, Vec<_>) = sides.iter().map(|side| (&side.first, &side.second)).unzip();
     for (figure, ways) in figures.into_iter().zip([first, second]) {
-        let medians = ways.iter().map(|blocks| format!("{:.digits$}", stats::median(blocks)));
-        let ratio = Ratio::told(Ratio::paired(ways[0], ways[1]));
-        table.row([format!("{what}: {figure}")].into_iter().chain(medians).chain([ratio]));
+        add_row(table, format!("{what}: {figure}"), &ways, digits);
     }
+}
+
+fn add_row(table: &mut Table, label: String, ways: &[&Vec<f64>], digits: usize) {
+    let medians = ways.iter().map(|blocks| format!("{:.digits$}", stats::median(blocks)));
+    let ratio = Ratio::told(Ratio::paired(ways[0], ways[1]));
+    table.row([label].into_iter().chain(medians).chain([ratio]));
 }

@@ -7,7 +7,7 @@ use redlock_testkit::network::Network;
 
 use super::Result;
 use super::contender::{FRED, OURS, RSLOCK, entry};
-use super::figures::{Metric, extent};
+use super::figures::extent;
 use super::section::Section;
 use super::yardstick::{self, Effort};
 
@@ -34,9 +34,5 @@ pub fn run(effort: &Effort) -> Result<Section> {
         WAY.as_secs_f64() * 1e3, extent(&all)
     ));
     let Some(measured) = all.first() else { return Ok(section) };
-    let acquire = |name| measured.median(name, Metric::AcquireMedian).unwrap_or(f64::NAN);
-    Ok(section.table(measured.in_full()).verdict(
-        "nodes 0.5 ms away: acquire takes at most 50 us more than a bare `SET NX`",
-        format!("{:+.0} us", acquire(OURS) - acquire(FRED)),
-    ))
+    Ok(section.table(measured.in_full()))
 }

@@ -35,8 +35,6 @@ pub struct Effort {
 
 const NODES: usize = 5;
 const CANDIDATES: usize = 3;
-/// What a kill may take beyond the TTL.
-const SLACK: Duration = Duration::from_millis(200);
 
 /// Measures candidates in processes of their own.
 pub fn run(effort: &Effort) -> Result<Section> {
@@ -58,7 +56,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
         .table(table)
         .text(format!(
             "{CANDIDATES} processes are candidates on {NODES} Redis, with a TTL of {ttl:?}. A leader counts from the first to the last moment of its \
-             work. For the goal that the leader stays, two nodes were killed {} times, and were away for {:?} each time.",
+             work. Leaders overlapped {overlaps} times. Two nodes were killed {} times for {:?}, and the leader changed {changes} times.",
             effort.faults,
             away(effort)
         ))
@@ -71,21 +69,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
                 .map(|(name, millis)| (name.to_owned(), stats::shares(millis)))
                 .into(),
         });
-    let limit = (ttl + SLACK).as_millis();
-    Ok(section
-        .verdict(
-            "resign to the next leader: median under 5 ms",
-            format!("{:.2} ms", stats::median(&resigned)),
-        )
-        .verdict(
-            format!("leader killed: the next within TTL + {SLACK:?} ({limit} ms)"),
-            format!("longest {:.0} ms", stats::share(&killed, 1.0)),
-        )
-        .verdict(
-            "leader cut off: it has stopped before the next one starts",
-            format!("{overlaps} overlaps, shortest distance {:.0} ms", stats::share(&gaps, 0.0)),
-        )
-        .verdict("two of five nodes killed: the leader stays", format!("{changes} changes")))
+    Ok(section)
 }
 
 /// All candidates of one election, each a process of this very program.

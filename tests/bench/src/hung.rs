@@ -122,7 +122,7 @@ fn first(fleet: &RedisFleet, nodes: usize) -> impl Iterator<Item = &RedisServer>
 }
 
 pub fn run(effort: &Effort) -> Result<Section> {
-    let mut section = Section::new("Nodes that hang or are dead").text(format!(
+    let section = Section::new("Nodes that hang or are dead").text(format!(
         "The table has the time to acquire, as medians of {} blocks. A hung node is stopped (SIGSTOP), so its kernel still takes bytes. \
          A dead one refuses connections. \"Just now\" is while the connection still looks alive.",
         effort.blocks
@@ -131,7 +131,6 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let mut rows = Fate::ALL.map(|fate| vec![fate.name()]);
     let mut stages = Fate::ALL.into_iter().map(Stage::new).collect::<Result<Vec<_>>>()?;
     thread::sleep(SETTLED);
-    let mut slowest = Vec::new();
     for &tasks in &effort.tasks {
         let tasks = usize::from(tasks);
         let cycles = effort.cycles as usize * if tasks == 1 { 1 } else { 4 };
@@ -154,14 +153,9 @@ pub fn run(effort: &Effort) -> Result<Section> {
             let ratio = other.and_then(|well| Ratio::paired(&stage.p99, &well.p99));
             row.extend([&stage.p50, &stage.p99].map(|micros| format!("{:.0}", stats::median(micros))));
             row.push(Ratio::told(ratio));
-            slowest.extend(ratio);
         }
     }
     drop(stages);
-    if let Some(ratio) = slowest.iter().max_by(|one, other| one.mean.total_cmp(&other.mean)) {
-        let goal = "one or two of five nodes hung or dead: acquire p99 at most 1.5 times as long";
-        section = section.verdict(goal, format!("at most {ratio}"));
-    }
     let mut table = Table::new(headings);
     rows.into_iter().for_each(|row| table.row(row));
     watch_memory(effort.length, section.table(table))

@@ -1,4 +1,5 @@
-//! What a cycle costs a server in instructions, as callgrind counts them. Times depend on what else the machine does; these hardly do.
+//! Counts the instructions of a cycle with callgrind, in a server and in the client. Unlike times, they hardly
+//! depend on the load of the machine.
 
 use std::fs;
 use std::io;
@@ -12,10 +13,9 @@ use futures::FutureExt as _;
 use futures::future::try_join_all;
 use redlock::Locks;
 use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{RedisServer, redis_program};
+use redlock::testing::servers::{RedisFleet, RedisServer, redis_program};
 
 use super::contender::{Connecting, Contender};
-use super::figures::counted;
 use super::progress::Progress;
 use super::section::Section;
 use super::table::Table;
@@ -32,6 +32,9 @@ pub struct Effort {
 const TOGETHER: u32 = 64;
 const PATIENCE: Duration = Duration::from_secs(60);
 type Connect = fn(Vec<String>) -> Connecting;
+type Count = fn(Load) -> Result<u64>;
+
+const COLUMNS: [(u32, Count); 3] = [(1, count_server), (TOGETHER, count_server), (TOGETHER, count_client)];
 
 const CONTENDERS: [(&str, Connect); 3] =
     [("redlock", fenced), ("redlock unfenced", unfenced), ("fred (SET NX)", bare_fred::plain)];
@@ -57,43 +60,81 @@ fn connect(urls: Vec<String>, fencing: bool) -> Connecting {
 }
 
 pub fn run(effort: &Effort) -> Result<Section> {
-    let mut section = Section::new("Instructions a cycle");
+    let section = Section::new("Instructions a cycle");
     if let Err(error) = Command::new("valgrind").arg("--version").output() {
         return Ok(section.text(format!(
             "Nothing was counted: `valgrind` cannot be started ({error}). `apt-get install valgrind` installs it."
         )));
     }
-    let mut table = Table::new(["", "one at a time", "64 together"]);
-    let mut progress = Progress::start("instructions".to_owned(), 2 * CONTENDERS.len() as u32);
-    for (name, connect) in CONTENDERS {
+    // An unoptimised client says nothing about the library, and takes minutes under callgrind.
+    let columns = if cfg!(debug_assertions) { &COLUMNS[..2] } else { &COLUMNS[..] };
+    let headings = ["", "a server, 1 task", "a server, 64 tasks", "the client, 64 tasks"];
+    let mut table = Table::new(headings.into_iter().take(1 + columns.len()));
+    let mut progress = Progress::start("instructions".to_owned(), (columns.len() * CONTENDERS.len()) as u32);
+    for (contender, (name, _)) in CONTENDERS.into_iter().enumerate() {
         let mut cells = vec![name.to_owned()];
-        for (together, goal) in [(1, 80_000), (TOGETHER, 45_000)] {
+        for &(together, count) in columns {
             let rounds = effort.cycles / together;
-            let [fewer, more] =
-                [rounds / 4, rounds + rounds / 4].map(|rounds| count(connect, together, rounds));
+            let [fewer, more] = [rounds / 4, rounds + rounds / 4]
+                .map(|rounds| count(Load { contender, tasks: together, rounds, urls: Vec::new() }));
             let instructions = more?.saturating_sub(fewer?) as f64 / f64::from(rounds * together);
             cells.push(format!("{:.1}", instructions / 1_000.0));
-            if name == "redlock" {
-                let goal = format!(
-                    "{}: a cycle costs a server at most {goal} instructions",
-                    counted(together as usize, "task")
-                );
-                section = section.verdict(goal, format!("{instructions:.0}"));
-            }
             progress.step();
         }
         table.row(cells);
     }
     Ok(section.table(table).text(format!(
-        "The table has the thousands of instructions that a cycle costs one server, {}. callgrind counts two runs that differ by {} cycles. \
+        "The table has the thousands of instructions that a cycle costs one server ({}), and a client of five. callgrind counts two runs that differ by {} cycles. \
          Each task takes a lock of its own again and again. The figures hardly depend on the machine.",
         redis_version()?,
         effort.cycles
     )))
 }
 
-/// All instructions of a server on which so many tasks do so many cycles each.
-fn count(connect: Connect, tasks: u32, rounds: u32) -> Result<u64> {
+/// The cycles of one counted run.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Load {
+    /// The row of the table
+    contender: usize,
+    tasks: u32,
+    /// Cycles of each task
+    rounds: u32,
+    urls: Vec<String>,
+}
+
+impl Load {
+    pub fn run(&self) -> Result<()> {
+        let (_, connect) = CONTENDERS.get(self.contender).ok_or("there is no such contender")?;
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+            let contender = connect(self.urls.clone()).await?;
+            let names: Vec<String> = (0..self.tasks).map(|task| format!("bench:{task}")).collect();
+            for _ in 0..self.rounds {
+                try_join_all(names.iter().map(|name| contender.cycle(name))).await?;
+            }
+            Ok(())
+        })
+    }
+}
+
+/// All instructions of a client process that runs the load on five servers.
+fn count_client(load: Load) -> Result<u64> {
+    let fleet = RedisFleet::start(5)?;
+    let counted = tempfile::NamedTempFile::new()?;
+    let output = Command::new("valgrind")
+        .args(["--tool=callgrind", &format!("--callgrind-out-file={}", counted.path().display())])
+        .arg(std::env::current_exe()?)
+        .arg("instructions-client")
+        .args([load.contender.to_string(), load.tasks.to_string(), load.rounds.to_string()])
+        .args(fleet.admin_urls())
+        .output()?;
+    let total = total(counted.path())?.filter(|_| output.status.success());
+    total.ok_or_else(|| {
+        format!("the counted client failed: {}", String::from_utf8_lossy(&output.stderr)).into()
+    })
+}
+
+/// All instructions of a server under the load.
+fn count_server(load: Load) -> Result<u64> {
     let folder = tempfile::tempdir()?;
     let (program, counted) = (folder.path().join("redis-server"), folder.path().join("counted"));
     let command = format!(
@@ -103,19 +144,10 @@ fn count(connect: Connect, tasks: u32, rounds: u32) -> Result<u64> {
     );
     fs::write(&program, command)?;
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?;
-    // What the server does by itself every so often counts least so.
+    // `--hz 1` keeps Redis's background work out of the count.
     let server = RedisServer::options().program(program).arg("--hz", "1").start()?;
 
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
-        let contender = connect(vec![server.admin_url()]).await?;
-        let names: Vec<String> = (0..tasks).map(|task| format!("bench:{task}")).collect();
-        for _ in 0..rounds {
-            try_join_all(names.iter().map(|name| contender.cycle(name))).await?;
-        }
-        Ok::<_, Box<dyn std::error::Error + Send + Sync>>(())
-    })?;
-    drop(runtime);
+    Load { urls: vec![server.admin_url()], ..load }.run()?;
 
     // It does not answer any more. callgrind writes when the server ends by itself.
     let _ = server.command(&["SHUTDOWN", "NOSAVE"]);

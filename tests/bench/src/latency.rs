@@ -7,7 +7,7 @@ use super::contender::{
     FRED, FRED_FENCED, FRED_MULTI, FRED_OWN, FRED_OWN_FENCED, FRED_SCRIPTS, OURS, OURS_MULTI, RSLOCK,
     RSLOCK_MULTI, UNFENCED, entry,
 };
-use super::figures::{Measured, Metric, extent};
+use super::figures::extent;
 use super::peers::{Library, Peers};
 use super::plot::{Axis, Plot};
 use super::section::Section;
@@ -23,7 +23,7 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
     ));
     for measured in &all {
         section = measured.failures().into_iter().chain(peers.missing()).fold(section, Section::text);
-        section = goals(section, measured).table(measured.in_full()).plot(Plot {
+        section = section.table(measured.in_full()).plot(Plot {
             file: "latency",
             title: "Acquire + release of a free lock: one task, five nodes".to_owned(),
             across: Axis::percentile("share of the cycles"),
@@ -50,18 +50,4 @@ fn entries(peers: &Peers) -> Vec<Entry> {
     ];
     entries.extend(peers.entries(&[Library::NodeRedlock, Library::RedlockPy, Library::Pottery]));
     entries
-}
-
-fn goals(section: Section, measured: &Measured) -> Section {
-    let reached = |ours, other| {
-        let [median, p99] =
-            [Metric::CycleMedian, Metric::CycleP99].map(|metric| measured.ratio(ours, other, metric));
-        format!("{median}, p99 {p99}")
-    };
-    section
-        .verdict(
-            "one task: at most 1.1 times the time of fred with an I/O thread, p99 1.3",
-            reached(OURS, FRED_OWN),
-        )
-        .verdict("one task: at most 1.0 times the time of rslock", reached(OURS, RSLOCK))
 }

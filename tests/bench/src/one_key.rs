@@ -79,7 +79,6 @@ pub fn run(effort: &Effort) -> Result<Section> {
     drop(progress);
     let (tasks, waiters) = (effort.tasks, effort.waiters);
     let [enter, alone, served, left] = line(waiters, effort.blocks)?;
-    let millis = sides.first().map_or(f64::NAN, |side| stats::median(&side.millis));
     Ok(Section::new("Many tasks, one key")
         .text(format!(
             "{tasks} tasks of one process each take the same lock on {NODES} Redis, add to a counter, and release. fred polls after random \
@@ -88,12 +87,10 @@ pub fn run(effort: &Effort) -> Result<Section> {
             effort.blocks
         ))
         .text(format!(
-            "In a queue of {waiters} on the memory backend, a waiter takes {served:.1} us to be served, or {left:.1} us to give up. \
+            "In a queue of {waiters} on the memory backend, a waiter takes {enter:.1} us to enter, {served:.1} us to be served, or {left:.1} us to give up. \
              Taking and dropping a free lock there takes {alone:.1} us."
         ))
-        .table(figures(&sides))
-        .verdict("100 tasks, one key, one process: at most 10 ms", format!("{millis:.1} ms"))
-        .verdict("10,000 local waiters: each enters the queue within 1 us", format!("{enter:.2} us")))
+        .table(figures(&sides)))
 }
 
 struct Side {

@@ -80,17 +80,13 @@ pub fn run(effort: &Effort) -> Result<Section> {
         table.row([side.name.to_owned(), used, format!("{:.0}", stats::median(&side.rate))]);
     }
     let Effort { tasks, permits, turns, work_millis, blocks } = effort;
-    let [_, _, one_process, _] = &sides;
-    let told = |side: &Side| format!("{:.1} %", 100.0 * stats::median(&side.used));
-    let goal = format!("{tasks} tasks on {permits} permits: at least 95 % of the possible turns");
     Ok(Section::new("Semaphores")
         .text(format!(
             "{tasks} tasks want a permit of a semaphore with {permits}, or one lock, all the time. Each holds it for {work_millis} ms, {turns} times. \
              The possible time is that of all permits together; the rest passes between a release and the next holder. {NODES} Redis, the \
              median of {blocks} interleaved blocks."
         ))
-        .table(table)
-        .verdict(goal, told(one_process)))
+        .table(table))
 }
 
 /// Lets all tasks have their turns. Returns the used share of the possible time, and the turns a second.

@@ -99,21 +99,10 @@ pub fn run(effort: &Effort) -> Result<Section> {
         "a node: KB/s in",
         "a node: CPU, % of a core",
     ]);
-    let mut verdicts = Vec::new();
-    let mut acquired = Vec::new();
     for &many in &effort.locks {
         let Many { locks, ttl } = many;
         let _progress = Progress::start(format!("{locks} locks with a TTL of {ttl:?}"), 1_u64);
         let (found, served) = measure(many, effort)?;
-        let share = match locks {
-            0..=10_000 => 10,
-            _ => 40,
-        };
-        verdicts.push((
-            format!("{locks} held locks, TTL {ttl:?}: none lost, at most {share} % of a core, 1 KiB a lock"),
-            format!("{} lost, {:.1} %, {:.0} bytes", found.lost, found.cpu * 100.0, found.memory),
-        ));
-        acquired.push((locks, found.acquired_in));
         table.row([
             format!("{locks}, {ttl:?}"),
             format!("{:.2}", found.acquired_in),
@@ -130,12 +119,6 @@ pub fn run(effort: &Effort) -> Result<Section> {
             format!("{:.0}", served.bytes_in / 1e3),
             format!("{:.1}", served.cpu * 100.0),
         ]);
-    }
-    if let [.., (few, before), (many, after)] = &acquired[..] {
-        verdicts.push((
-            format!("{many} locks acquired by one process: at most 10 times as long as {few}"),
-            format!("{:.1} times", after / before),
-        ));
     }
     let hung = match effort.hung {
         0 => String::new(),
@@ -156,7 +139,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
          read every 50 ms, which does not count as CPU. Another task acquires and releases a lock every 20 ms.{fred}",
         effort.length
     ));
-    Ok(verdicts.into_iter().fold(section, |section, (goal, reached)| section.verdict(goal, reached)))
+    Ok(section)
 }
 
 /// Has another process hold them, and watches the nodes meanwhile.

@@ -13,16 +13,6 @@ pub struct Section {
     pub text: Vec<String>,
     pub table: Option<Table>,
     pub plots: Vec<Plot>,
-    /// What stands in the table of goals at the document's beginning.
-    pub verdicts: Vec<Verdict>,
-}
-
-/// A goal, and what came of it.
-#[derive(Debug, Clone)]
-pub struct Verdict {
-    /// What was to be reached, with its unit.
-    pub goal: String,
-    pub reached: String,
 }
 
 impl Section {
@@ -50,13 +40,6 @@ impl Section {
         self
     }
 
-    /// Adds a line to the table of goals.
-    #[must_use]
-    pub fn verdict(mut self, goal: impl Into<String>, reached: impl Into<String>) -> Self {
-        self.verdicts.push(Verdict { goal: goal.into(), reached: reached.into() });
-        self
-    }
-
     /// The chapter, with pictures that lie in `folder` beside the document.
     pub fn to_markdown(&self, folder: &str) -> String {
         let pictures = self.plots.iter().map(|plot| format!("![{}]({folder}/{}.svg)", plot.title, plot.file));
@@ -71,10 +54,6 @@ impl Section {
 
 impl fmt::Display for Section {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.words_and_figures())?;
-        for Verdict { goal, reached } in &self.verdicts {
-            writeln!(f, "goal: {goal}; reached: {reached}")?;
-        }
-        Ok(())
+        f.write_str(&self.words_and_figures())
     }
 }

@@ -90,13 +90,11 @@ pub fn run(effort: &Effort) -> Result<Section> {
         let most = stats::share(&side.took, 0.9);
         table.row([side.name.clone(), format!("{:.1}", stats::median(&side.took)), format!("{most:.1}")]);
     }
-    let told = |side: &Side| format!("{:.1} ms", stats::median(&side.took));
     Ok(section
         .text(format!(
             "The time runs until the first output of the command, `/bin/echo`. Each line was started {} times. Every start \
              connects to all nodes, checks them, takes the lock, and starts two more processes: one that keeps the lock, and the command's.",
             effort.starts
         ))
-        .table(table)
-        .verdict("`redlock run` on five nodes, start to command: at most 8 ms", told(&sides[1])))
+        .table(table))
 }

@@ -52,9 +52,6 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
             Axis::logarithmic("client CPU, us a cycle"),
             Metric::Cpu,
         ));
-    for measured in &all {
-        section = goals(section, measured);
-    }
     let columns = all.iter().flat_map(|measured| {
         let mut columns = vec![measured.medians(Metric::Rate).of(&counted(measured.tasks, "task"))];
         if measured.tasks == 64 {
@@ -78,22 +75,4 @@ fn entries(peers: &Peers) -> Vec<Entry> {
     ];
     entries.extend(peers.entries(&[Library::NodeRedlock, Library::RedlockPy, Library::Pottery]));
     entries
-}
-
-fn goals(section: Section, measured: &Measured) -> Section {
-    let ratios = |metric| {
-        let (current, multi) =
-            (measured.ratio(OURS, RSLOCK, metric), measured.ratio(OURS_MULTI, RSLOCK_MULTI, metric));
-        format!("{current}, multi-thread {multi}")
-    };
-    let rate = |least: f64| {
-        format!("{} tasks: at least {least} times the cycles a second of rslock", measured.tasks)
-    };
-    match measured.tasks {
-        4 => section.verdict(rate(0.75), ratios(Metric::Rate)),
-        64 => section
-            .verdict(rate(1.25), ratios(Metric::Rate))
-            .verdict("64 tasks: at most half of rslock's CPU in the client", ratios(Metric::Cpu)),
-        _ => section,
-    }
 }

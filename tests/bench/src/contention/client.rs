@@ -8,6 +8,7 @@ use clap::ValueEnum;
 use futures::future::try_join_all;
 use redlock::backend::redis::RedisConfig;
 use redlock::{Instant, LockGuard, Locks};
+use rslock::{LockError, LockManager};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -17,7 +18,8 @@ use crate::bare_fred::{BareFred, Polled};
 use crate::lines::{orders, say};
 use crate::one_key::jittered;
 
-/// Between two rounds of bare fred, or at most that.
+const TTL: Duration = Duration::from_secs(30);
+/// The longest pause between two rounds of bare fred and rslock.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Who may do everything but be told; then the library polls.
@@ -26,14 +28,16 @@ pub(super) const NOT_TOLD: &[&str] = &["ACL", "SETUSER", "nottold", "on", ">pw",
 /// How a client waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Way {
-    /// The library, told by the servers.
-    Told,
-    /// The library as a user that may not be told.
+    /// The library with its defaults.
+    Queue,
+    /// The library without the wait queue and without the permission to be notified.
     Polling,
+    /// The library without the wait queue: each release notifies all waiters.
+    NoQueue,
     /// Bare fred; after a round in vain a pause from 0 to 20 ms.
     BareJitter,
-    /// Bare fred; after a round in vain a pause of 20 ms.
-    BareFixed,
+    /// rslock, with pauses from 0 to 20 ms.
+    Rslock,
 }
 
 /// What such a process is started with.
@@ -140,24 +144,33 @@ fn since(started: Instant) -> u64 {
 
 enum Client {
     Ours(Locks),
-    Bare(BareFred, Way),
+    Bare(BareFred),
+    Rslock(LockManager),
 }
 
 enum Held<'a> {
     Ours(LockGuard),
     Bare(Polled<'a>),
+    Rslock(rslock::Lock),
 }
 
 impl Client {
     async fn connect(options: &Options) -> Result<Self> {
         let way = options.way;
-        if matches!(way, Way::BareJitter | Way::BareFixed) {
-            return Ok(Self::Bare(BareFred::connect(options.urls.clone()).await?, way));
+        if way == Way::BareJitter {
+            return Ok(Self::Bare(BareFred::connect(options.urls.clone()).await?));
         }
-        let mut builder = Locks::builder().ttl(Duration::from_secs(30));
+        if way == Way::Rslock {
+            let mut manager = LockManager::new(options.urls.clone());
+            // It connects with its first lock.
+            manager.lock(std::process::id().to_string().as_str(), TTL).await?.release().await;
+            manager.set_retry(1, PAUSE);
+            return Ok(Self::Rslock(manager));
+        }
+        let mut builder = Locks::builder().ttl(TTL).wait_queue(way == Way::Queue);
         for url in &options.urls {
             let config = RedisConfig::from_url(url)?;
-            builder = builder.redis(if way == Way::Told {
+            builder = builder.redis(if way != Way::Polling {
                 config
             } else {
                 config.username("nottold").password("pw")
@@ -170,9 +183,18 @@ impl Client {
     async fn acquire(&self, name: &str) -> Result<(Held<'_>, Option<u64>)> {
         match self {
             Self::Ours(locks) => Ok((Held::Ours(locks.lock(name).acquire().await?), None)),
-            Self::Bare(fred, way) => {
-                let pause = || if *way == Way::BareJitter { jittered(PAUSE) } else { PAUSE };
-                let (held, rounds) = fred.poll(name, pause).await?;
+            Self::Rslock(manager) => {
+                let mut rounds = 1;
+                loop {
+                    match manager.lock(name, TTL).await {
+                        Err(LockError::Unavailable) => tokio::time::sleep(jittered(PAUSE)).await,
+                        lock => return Ok((Held::Rslock(lock?), Some(rounds))),
+                    }
+                    rounds += 1;
+                }
+            }
+            Self::Bare(fred) => {
+                let (held, rounds) = fred.poll(name, || jittered(PAUSE)).await?;
                 Ok((Held::Bare(held), Some(rounds)))
             }
         }
@@ -184,6 +206,10 @@ impl Held<'_> {
         match self {
             Self::Ours(guard) => Ok(guard.release().await?),
             Self::Bare(held) => held.release().await,
+            Self::Rslock(lock) => {
+                lock.release().await;
+                Ok(())
+            }
         }
     }
 }
