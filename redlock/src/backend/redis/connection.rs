@@ -82,8 +82,8 @@ struct Output {
     written: usize,
     /// The socket takes nothing now. The reader writes the rest as soon as it can.
     is_blocked: bool,
-    /// The reader watches the time.
-    is_timed: bool,
+    /// The time at which the reader next checks for timeouts.
+    timer_at: Option<Instant>,
     queue: SendQueue,
 }
 
@@ -120,7 +120,7 @@ impl Connection {
             unsent: Vec::new(),
             written: 0,
             is_blocked: false,
-            is_timed: false,
+            timer_at: None,
             queue: SendQueue::default(),
         };
         let connection = Arc::new(Self {
@@ -202,7 +202,8 @@ impl Connection {
             Err(why) => return waiting.end(Outcome::NotSent(why)),
         };
         let now = self.env.now();
-        let (is_timed, waiting) = (waiting.is_timed(), waiting.since(now));
+        let give_up_at = waiting.give_up_at;
+        let waiting = waiting.since(now);
         let flush_needed = if output.queue.is_free(now) {
             let script = operation.script();
             let arguments = operation.alone(hashes.of(script), key, hashes.guard_keys(script));
@@ -213,7 +214,8 @@ impl Connection {
             output.queue.collect(hashes, operation, key, waiting);
             is_first && output.queue.has_room() && !(output.queue.is_busy(now) && self.send_when_idle())
         };
-        if is_timed && !std::mem::replace(&mut output.is_timed, true) {
+        if give_up_at.is_some_and(|at| output.timer_at.is_none_or(|timer| at < timer)) {
+            output.timer_at = give_up_at;
             self.timer_needed.notify_one();
         }
         self.wake_writer(output, flush_needed);

@@ -67,7 +67,7 @@ type Tell = Box<dyn FnOnce(Outcome<ScriptReply>) + Send>;
 /// Somebody who waits for what becomes of an operation.
 pub(in super::super) struct Waiting {
     since: Instant,
-    give_up_at: Option<Instant>,
+    pub(super) give_up_at: Option<Instant>,
     /// `None`: it was given up.
     tell: Option<Tell>,
 }
@@ -83,10 +83,6 @@ impl Waiting {
 
     pub(super) fn since(self, since: Instant) -> Self {
         Self { since, ..self }
-    }
-
-    pub(super) fn is_timed(&self) -> bool {
-        self.give_up_at.is_some()
     }
 
     pub(super) fn end(self, outcome: Outcome<ScriptReply>) {

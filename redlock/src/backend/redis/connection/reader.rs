@@ -91,6 +91,10 @@ impl Reader {
                 self.connection.dispatch(sent, frame, &on_clock);
             }
             input.drain(..read);
+            if input.len() >= READ_AT_ONCE {
+                // A long reply is decoded again after each read, which must not hold up the other nodes.
+                tokio::task::yield_now().await;
+            }
         }
     }
 }
@@ -159,7 +163,8 @@ impl Connection {
         loop {
             self.timer_needed.notified().await;
             while let Some(at) = self.next_give_up() {
-                self.env.sleep_until(at).await;
+                // A new request may have a shorter timeout.
+                select(self.env.sleep_until(at), pin!(self.timer_needed.notified())).await;
                 let late = lock(&self.output).queue.take_late(self.env.now());
                 late.into_iter().for_each(|(tell, waited)| tell(Outcome::GivenUp(waited)));
             }
@@ -170,7 +175,7 @@ impl Connection {
     fn next_give_up(&self) -> Option<Instant> {
         let mut output = lock(&self.output);
         let next = output.queue.next_give_up();
-        output.is_timed = next.is_some();
+        output.timer_at = next;
         next
     }
 }

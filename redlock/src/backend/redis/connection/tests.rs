@@ -96,6 +96,19 @@ fn whoever_waits_is_told_when_the_time_has_passed() {
     close(&connection);
 }
 
+#[test]
+fn a_short_timeout_does_not_wait_for_a_longer_one() {
+    let (connection, _server) = unanswered();
+    let timing_out_in = |millis| {
+        request(&connection, Some(connection.env.now().saturating_add(Duration::from_millis(millis))))
+    };
+    let _long = timing_out_in(3_600_000);
+    for _ in 0..3 {
+        assert!(matches!(timing_out_in(10).recv_timeout(Duration::from_secs(30)), Ok(Outcome::GivenUp(_))));
+    }
+    close(&connection);
+}
+
 #[tokio::test]
 async fn what_a_caller_has_put_off_is_sent_although_its_runtime_is_blocked() {
     let (connection, server) = unanswered();
