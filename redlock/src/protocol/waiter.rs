@@ -172,6 +172,7 @@ impl<O: Copy + Eq> Waiter<O> {
         self.failure = Some(failure);
         self.last_round = now.saturating_since(round.started);
         self.permanent_failures = if round.is_permanent { self.permanent_failures + 1 } else { 0 };
+        let was_suspended = self.queueing == Queueing::Suspended;
         if self.queueing != Queueing::Off {
             self.queueing =
                 if failure == RoundFailure::Unreachable { Queueing::Suspended } else { Queueing::On };
@@ -179,6 +180,8 @@ impl<O: Copy + Eq> Waiter<O> {
         match failure {
             // A node that is being set up may refuse for a moment, so one failure is not enough.
             _ if self.permanent_failures >= 2 => Step::GiveUp,
+            // This round has stored no entry, so later callers would pass until the next refresh.
+            _ if was_suspended && self.carries_ticket() => Step::Attempt,
             RoundFailure::Held { .. } => self.on_holder(now, random),
             RoundFailure::Split if self.is_last_attempt() => self.resolve_split(round, random),
             RoundFailure::Unreachable if self.is_last_attempt() && !self.has_reconnected => {

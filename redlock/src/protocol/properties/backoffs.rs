@@ -38,7 +38,7 @@ proptest! {
         for (why, random) in steps {
             let bound = match why {
                 RoundFailure::Held { remaining: Some(left) } => interval.min(left.saturating_add(MS)),
-                RoundFailure::Held { remaining: None } => interval,
+                RoundFailure::Held { remaining: None } | RoundFailure::Queued => interval,
                 RoundFailure::Split => interval.max(256 * MS),
                 RoundFailure::Unreachable => interval.max(500 * MS),
             };

@@ -91,6 +91,6 @@ fn the_round_after_an_outage_carries_no_ticket() {
     let mut waiter = begin(3, 1, None);
     fail(&mut waiter, "a!!", 0);
     assert!(!waiter.carries_ticket());
-    fail(&mut waiter, "aa!", 10);
+    assert_eq!(fail(&mut waiter, "aa!", 10), Step::Attempt);
     assert!(waiter.carries_ticket());
 }
