@@ -15,5 +15,3 @@ pub mod preflight;
 pub(crate) mod process_default;
 pub(crate) mod revoke;
 pub(crate) mod semaphore;
-
-pub(crate) use crate::engine::look;
