@@ -20,6 +20,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(4);
 /// An observer reports a disconnection after this many unclear looks in a row. A single one may have met a
 /// change of leader.
 const MAX_UNCLEAR_LOOKS: u32 = 2;
+/// A winner's announcement takes a round trip. After this many looks without it, the leader is unknown.
+const MAX_LOOKS_AT_WINNER: u32 = 8;
 
 /// After this many notifications without a change, the observer only polls. A node that has lost the key
 /// notifies at once every time.
@@ -31,7 +33,7 @@ const MAX_IDLE_NOTIFICATIONS: u32 = 8;
 pub enum Observation {
     /// A majority of nodes names this leader.
     Leader(Leader),
-    /// Nobody leads: no owner has a majority of the nodes, or the owner has not announced itself.
+    /// Nobody leads: no owner has a majority of the nodes, or the owner is no candidate.
     NoLeader,
     /// No majority of nodes says who leads, or that nobody does. The last known leader may still lead.
     Disconnected(Disconnected),
@@ -107,7 +109,8 @@ impl Election {
     /// Cancel safe: it changes nothing.
     ///
     /// # Errors
-    /// [`LeaderError::Disconnected`] if too few nodes answered, and [`LeaderError::InvalidName`].
+    /// [`LeaderError::Disconnected`] if too few nodes answered or have the winner's announcement, and
+    /// [`LeaderError::InvalidName`].
     pub fn leader(&self) -> impl Future<Output = Result<Option<Leader>, LeaderError>> + Send + use<> {
         let election = self.clone();
         async move { election.find_leader().await }
@@ -121,9 +124,12 @@ impl Election {
             match LeaderStatus::of(&view) {
                 LeaderStatus::Leader { leader, .. } => return Ok(Some(*leader)),
                 LeaderStatus::Nobody => return Ok(None),
-                LeaderStatus::Winner(_) if look >= LOOKS => return Ok(None),
+                LeaderStatus::NoCandidate(_) if look >= LOOKS => return Ok(None),
+                LeaderStatus::Winner(_) if look >= MAX_LOOKS_AT_WINNER => {
+                    return Err(Disconnected { view }.into());
+                }
                 LeaderStatus::Unclear if look >= LOOKS => return Err(Disconnected { view }.into()),
-                LeaderStatus::Winner(_) | LeaderStatus::Unclear => {}
+                LeaderStatus::Winner(_) | LeaderStatus::NoCandidate(_) | LeaderStatus::Unclear => {}
             }
             env.sleep_until(env.now().saturating_add(FIRST_PAUSE * look)).await;
         }
@@ -217,12 +223,21 @@ impl ObserverState {
                 LeaderStatus::Unclear
             }
             // The same leader as before. The nodes that know its announcement do not answer now.
-            LeaderStatus::Winner(owner) if latest.is_some_and(|latest| latest.owner == owner) => return None,
+            LeaderStatus::Winner(owner) | LeaderStatus::NoCandidate(owner)
+                if latest.is_some_and(|latest| latest.owner == owner) =>
+            {
+                return None;
+            }
             seen => seen,
         };
-        if matches!(seen, LeaderStatus::Unclear) {
+        let max_looks = match seen {
+            LeaderStatus::Unclear => Some(MAX_UNCLEAR_LOOKS),
+            LeaderStatus::Winner(_) => Some(MAX_LOOKS_AT_WINNER),
+            _ => None,
+        };
+        if let Some(max_looks) = max_looks {
             self.unclear_looks = self.unclear_looks.saturating_add(1);
-            return (self.unclear_looks >= MAX_UNCLEAR_LOOKS)
+            return (self.unclear_looks >= max_looks)
                 .then_some(Observation::Disconnected(Disconnected { view }));
         }
         self.unclear_looks = 0;

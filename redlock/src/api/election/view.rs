@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::candidate::Candidate;
-use super::record::Record;
+use super::record::{Record, describe_candidate};
 use crate::node::{Inspection, OwnerId};
 use crate::{FencingToken, Holder, LockView};
 
@@ -52,6 +52,9 @@ impl fmt::Display for Failures<'_> {
         if self.0.nodes.iter().any(|node| node.owner().is_some_and(|owner| owner.is_tombstone())) {
             return f.write_str("; the leader was revoked, and may not have stopped yet");
         }
+        if let LeaderStatus::Winner(_) = LeaderStatus::of(self.0) {
+            return f.write_str("; a candidate has won, and has not announced its epoch yet");
+        }
         for error in self.0.doubts() {
             write!(f, "; {error}")?;
         }
@@ -75,9 +78,10 @@ pub(super) enum LeaderStatus {
     /// A majority has the same owner, which has announced itself as leader. The revision counts the values
     /// that it has proclaimed.
     Leader { owner: OwnerId, revision: u64, leader: Box<Leader> },
-    /// A majority has the same owner, which has not announced itself. It has just won, or is no candidate at
-    /// all.
+    /// A candidate has a majority and may be leading, but has not announced its epoch.
     Winner(OwnerId),
+    /// A majority has the same owner, which does not describe itself as a candidate.
+    NoCandidate(OwnerId),
     /// No owner can have a majority.
     Nobody,
     /// Somebody may lead: too few nodes can tell, or the leader is being revoked.
@@ -100,10 +104,11 @@ impl LeaderStatus {
 
     /// Uses the latest text of this owner. A node on which the lock was restored may have an earlier one.
     fn led_by<'a>(owner: OwnerId, nodes: impl Iterator<Item = &'a Inspection>) -> Self {
-        let said = nodes.filter_map(|node| node.description.as_ref()).map(Holder::from);
-        let records = said.filter_map(|holder| Some((Record::parse(&holder.text)?, holder)));
+        let said: Vec<_> = nodes.filter_map(|node| node.description.as_ref()).map(Holder::from).collect();
+        let is_candidate = said.iter().any(|holder| describe_candidate(&holder.text).is_some());
+        let records = said.into_iter().filter_map(|holder| Some((Record::parse(&holder.text)?, holder)));
         let Some((record, holder)) = records.max_by_key(|(record, _)| (record.epoch, record.revision)) else {
-            return Self::Winner(owner);
+            return if is_candidate { Self::Winner(owner) } else { Self::NoCandidate(owner) };
         };
         let Record { candidate, epoch, value, revision, .. } = record;
         Self::Leader { owner, revision, leader: Box::new(Leader { candidate, epoch, value, holder }) }

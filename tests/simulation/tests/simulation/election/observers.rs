@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::{Either, select};
-use redlock::testing::faulty::Fault;
+use redlock::testing::faulty::{Fault, Op};
 use redlock::{LeaderError, Observation, Observer};
 
 use crate::election::world::{MS, NAME, SECOND, TTL, World};
@@ -123,4 +123,19 @@ fn what_a_leader_proclaims_does_not_go_back_with_the_nodes_that_answer_first() {
     late(0);
     quiet(&world, &mut observer, SECOND);
     drop(leadership);
+}
+
+#[test]
+fn a_leader_whose_announcement_was_lost_is_reported_as_unknown() {
+    let world = World::new();
+    let (one, other) = (world.process(), world.process());
+    one.links.iter().for_each(|link| link.next(Op::Extend, Fault::refuse()));
+    let leadership = world.campaign(&one);
+    let error = world.sim.block_on(other.election.leader()).unwrap_err();
+    assert!(error.to_string().contains("has not announced its epoch"), "{error}");
+    let mut observer = other.election.observe().unwrap();
+    assert!(matches!(next(&world, &mut observer), Observation::Disconnected(_)));
+    // The next renewal repeats the announcement.
+    let Observation::Leader(seen) = next(&world, &mut observer) else { panic!("no leader") };
+    assert_eq!(seen.epoch, leadership.epoch());
 }
