@@ -376,6 +376,10 @@ impl Election {
         };
         if announcement == Announcement::First {
             term.announce_win().await;
+            // After a shutdown nobody would renew the leadership.
+            if *term.shutdown.borrow() {
+                return Err(self.failed(AcquireError::ShutDown));
+            }
         }
         if self.locks.protections().campaign_recheck() && !guard.is_valid() {
             self.shared.meters.failed(CampaignFailure::Late);

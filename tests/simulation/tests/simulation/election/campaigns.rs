@@ -262,3 +262,16 @@ fn who_holds_on_to_a_leadership_that_has_ended_overruns_and_nobody_else_does() {
     assert_eq!(reason, LostReason::Missing);
     assert!(at.saturating_since(lost) <= 100 * MS && at < leadership.valid_until());
 }
+
+#[test]
+fn a_shutdown_during_the_announcement_fails_the_campaign() {
+    let world = World::new();
+    let process = world.process();
+    let campaign = process.env.run(process.election.campaign());
+    world.sim.advance(3 * MS);
+    assert_eq!(world.sim.block_on(process.locks.shutdown(MS / 10)).open_guards, 1);
+    let result = world.sim.block_on(campaign).unwrap();
+    assert!(matches!(result, Err(CampaignError::Acquire(AcquireError::ShutDown))), "{result:?}");
+    world.sim.advance(10 * MS);
+    assert_eq!(world.holders(), 0);
+}
