@@ -141,7 +141,10 @@ impl Revocation<'_> {
             is_clear(node) && (!node.forgot || (had_key.is_some() && had_key == incarnation(node)))
         });
         let granting = view.nodes.iter().filter(|node| is_clear(node) && node.may_grant());
+        // Half of an even number of nodes can stop the owner, while the other half still keeps others out.
+        let clear = view.nodes.iter().filter(|node| is_clear(node));
         view.quorum.blocked_by(confirming.count())
+            && clear.count() >= view.quorum.size()
             && (granting.count() >= view.quorum.size()
                 || view.nodes.iter().all(|node| is_clear(node) || node.answer.is_err()))
     }

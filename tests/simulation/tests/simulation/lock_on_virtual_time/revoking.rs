@@ -170,3 +170,13 @@ fn a_list_does_not_wait_for_a_node_that_it_does_not_need() {
     operator.ways[0].hang();
     assert_eq!(world.within(100 * MS, operator.locks.list()).unwrap().len(), 1);
 }
+
+#[test]
+fn half_of_the_nodes_cannot_confirm_that_a_revoked_lock_has_ended() {
+    let world = World::new(2);
+    let (holder, operator) = (world.client(), world.client());
+    let _guard = world.acquire(&holder, "a", 9 * SECOND);
+    operator.ways[1].set(Fault::refuse());
+    let result = world.within(30 * SECOND, operator.locks.revoke("a"));
+    assert!(matches!(result, Err(RevokeError::Unconfirmed { .. })), "{result:?}");
+}
