@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use tokio::sync::watch;
 
 use crate::api::builder::LocksBuilder;
@@ -113,7 +114,12 @@ impl Locks {
                 let failed = (0..nodes.len()).map(|node| Err(driver.left_with_parent(node))).collect();
                 preflight::run_on_probed(env, nodes, failed, criteria).await
             } else {
-                preflight::run(env, nodes, criteria).await
+                // On the I/O thread: if the caller polled the replies late, the nodes' clocks would seem wrong.
+                let (runner, nodes) = (Arc::clone(env), nodes.to_vec());
+                let (task, report) =
+                    async move { preflight::run(&runner, &nodes, criteria).await }.remote_handle();
+                env.spawn(Box::pin(task));
+                report.await
             };
             match &driver.monitor {
                 Some(monitor) => report.hindered_by(monitor.obstacles(driver.nodes(), driver.env.now())),

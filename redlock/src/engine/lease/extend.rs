@@ -45,7 +45,14 @@ impl Lease {
         self.state().held()?;
         let (env, meters) = (&*self.driver.env, &self.driver.meters);
         let began = meters.now(env);
-        let result = self.round(part).await;
+        let result = loop {
+            let deadline = self.inner().session.valid_until();
+            match self.round(part).await {
+                // The caller was polled too late for this round, and renewals have kept the lock meanwhile.
+                Err(ExtendError::Failed { .. }) if self.now() >= deadline => {}
+                result => break result,
+            }
+        };
         meters.extended(began, env, renewal_end(&result));
         result
     }

@@ -108,3 +108,15 @@ fn an_acquisition_that_was_under_way_when_our_clock_was_found_wrong_is_not_hande
     let handed_out = world.sim.block_on(acquiring).unwrap();
     assert!(!matches!(handed_out, Ok(Some(_))), "{handed_out:?}");
 }
+
+#[test]
+fn readiness_blames_no_clock_when_its_caller_is_polled_late() {
+    let (world, client) = World::new(2);
+    client.links[1].set(Fault::delay(millis(5), millis(5)));
+    let mut readiness = std::pin::pin!(client.locks.readiness());
+    // Only the reply of the near node is polled in time.
+    world.sim.block_on(futures::future::select(&mut readiness, world.sim.sleep(millis(2))));
+    world.sim.advance(millis(500));
+    let readiness = world.sim.block_on(readiness);
+    assert!(readiness.is_ready(), "{readiness}");
+}

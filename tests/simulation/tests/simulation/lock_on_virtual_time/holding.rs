@@ -196,3 +196,14 @@ fn renewals_are_held_back_while_nothing_is_urgent_and_none_is_lost_for_it() {
     assert!(left > 1_500 * MS, "{left:?}");
     assert!(guards.iter().all(|guard| guard.state() == LockState::Held));
 }
+
+#[test]
+fn an_extension_succeeds_although_its_caller_is_not_polled_for_a_ttl() {
+    let world = World::new(3);
+    let client = world.client();
+    let guard = world.acquire(&client, "a", SECOND);
+    let mut extension = Box::pin(guard.extend());
+    assert!(futures::FutureExt::now_or_never(extension.as_mut()).is_none());
+    world.sim.advance(2 * SECOND);
+    assert_eq!(world.within(SECOND, extension).unwrap(), guard.valid_until());
+}
