@@ -17,3 +17,13 @@ pub use real_env::real_env;
 pub fn owner_of(held: &crate::Held) -> crate::OwnerToken {
     held.owner()
 }
+
+/// As [`owner_of`], with one token for each group of nodes in which the lock is held.
+pub fn owners_of(held: &crate::Held) -> Vec<crate::OwnerToken> {
+    std::iter::once(held.owner()).chain(held.second_owner()).collect()
+}
+
+/// The lock behind a leadership.
+pub fn held_of(term: &crate::Term) -> crate::Held {
+    term.held.clone()
+}

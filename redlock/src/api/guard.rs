@@ -179,6 +179,12 @@ impl Held {
     pub(crate) fn owner(&self) -> crate::id::OwnerToken {
         self.hold.lease().owner
     }
+
+    /// The owner token in the second group, while groups change.
+    #[cfg(feature = "testing")]
+    pub(crate) fn second_owner(&self) -> Option<crate::id::OwnerToken> {
+        self.second.as_ref().map(|second| second.lease().owner)
+    }
 }
 
 impl fmt::Debug for Held {

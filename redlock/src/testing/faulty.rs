@@ -11,7 +11,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::channel::oneshot;
-use futures::future::{Either, pending, select};
+use futures::future::{Either, FutureExt, pending, select};
 
 use crate::env::Env;
 use crate::id::{Instant, LockName, OwnerToken};
@@ -246,7 +246,18 @@ impl FaultyNode {
     ) -> NodeFuture<Watch> {
         Box::pin(async move {
             let what = Subject::new(Op::Watch, Some(&name), None);
-            let watch = Arc::clone(&self).send(what, call).await?;
+            let arm = move |node| -> NodeFuture<_> {
+                let arming = call(node);
+                Box::pin(async move {
+                    let mut watch = arming.await?;
+                    Ok(((&mut watch).now_or_never(), watch))
+                })
+            };
+            let (at_once, watch) = Arc::clone(&self).send(what, arm).await?;
+            // As on a real server, the reply itself says that the name is free.
+            if let Some(result) = at_once {
+                return Ok(Box::pin(std::future::ready(result)) as Watch);
+            }
             let broken = self.links().broken();
             let told: Watch = Box::pin(async move {
                 match select(watch, broken).await {

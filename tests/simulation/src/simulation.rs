@@ -1,30 +1,28 @@
-//! The real driver, locks, renewal and guards on virtual time, over nodes, clocks and a network that misbehave: one seed a run.
+//! The library on virtual time, over nodes, clocks and a network with faults. One seed is one run.
 //!
-//! A run draws everything from its seed: its plan, how many nodes and clients there are and how each client is configured, what
-//! goes wrong, and every single delay. The same seed is the same run, to the last event; [`Outcome::trace`] shows it. What
-//! must hold is judged by invariants that see every event, with the true time at hand that no client knows.
+//! The seed decides the plan, the nodes, the clients, their calls, the faults and every delay. Invariants see
+//! every event together with the truth, which no client knows. [`replay`] describes a run line by line.
 //!
-//! # How to add to it
-//! - **A plan**, in `plans/`, has a name, a `setting` that draws the world (from `quiet`), and a `course`: the listed `troubles`, or a
-//!   script of its own. Seeds take turns in the plans of `plans::ALL`.
-//! - **An invariant**, in `invariants/`, is a rule that sees every `Event`. It excuses nothing silently: `is_excused` is for holds whose
-//!   clock stood still or whose nodes' clocks were set as one.
-//! - **A situation**, in `situations.rs`, is one that a set of runs must have come to.
+//! | part | job |
+//! |---|---|
+//! | `plans/` | draw a `Setting`, and play its faults. Four of five seeds have the plan `mixed` |
+//! | `workload/` | calls the public API, and reports each request and result (`call.rs`) |
+//! | `troubles.rs`, `network.rs` | inject faults |
+//! | `spy.rs`, `watched.rs` | report requests at the client and at the node |
+//! | `scene.rs`, `health.rs` | keep the truth |
+//! | `invariants/` | judge each event; `ledger.rs` calls them |
+//! | `situations.rs` | counts the cases that a set of runs must reach |
 //!
-//! What clients do is in `life.rs` and `candidates.rs`, what goes wrong is a `Trouble`. A plan that does not notice that a mechanism's
-//! safeguard is off proves nothing.
-//!
-//! # Limits
-//! Nodes are tables in memory with a marker, not Redis. Of a message's duplicates none is overtaken by what was sent later (no
-//! client sends anything twice). Who campaigns has a clock that does not stand still, and nodes whose clocks nobody sets. In `clocks` all clients set the same share aside for drift.
+//! docs/testing.md says how to add a feature, and lists the limits.
 
-mod candidates;
+mod call;
 mod event;
+mod health;
 mod invariants;
+mod journal;
 mod ledger;
-mod life;
 mod many;
-mod office;
+mod network;
 mod outcome;
 mod plans;
 mod run;
@@ -36,9 +34,10 @@ mod situations;
 mod spy;
 mod troubles;
 mod watched;
+mod workload;
 mod world;
 
 pub use many::{Summary, first_violation, first_violation_in, plan_names, run_many, run_many_in};
 pub use outcome::{Outcome, Run, Violation, command};
-pub use run::run;
+pub use run::{replay, run};
 pub use situations::Record;

@@ -97,7 +97,7 @@ impl fmt::Display for StopReason {
 /// * [`epoch`](Term::epoch) for resources that can refuse an older one
 #[derive(Clone)]
 pub struct Term {
-    pub(super) held: Held,
+    pub(crate) held: Held,
     pub(super) epoch: FencingToken,
     pub(super) candidate: Candidate,
     pub(super) description: CandidateText,

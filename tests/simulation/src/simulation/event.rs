@@ -1,15 +1,39 @@
 //! What happens in a run, as invariants and situations see it.
 
+use std::fmt;
 use std::hash::{Hash, Hasher};
+use std::time::Duration;
 
 use redlock::node::{Inspection, Mark, NodeError, Reply};
 use redlock::testing::faulty::Op;
-use redlock::{Instant, LockName, LostReason, Observation, OwnerToken, Ttl};
+use redlock::{Instant, LockName, LostReason, OwnerToken, Ttl};
+
+use super::call::CallResult;
+use super::spy::Group;
 
 /// Something that happened now.
 #[derive(Debug)]
 pub(crate) enum Event<'a> {
+    Began {
+        call: usize,
+    },
+    /// The caller stops polling the call for this time.
+    Stalled {
+        call: usize,
+        time: Duration,
+    },
+    Ended {
+        call: usize,
+        result: &'a CallResult,
+    },
+    /// A process sends an acquire, an extend, a raise or a revocation (`Op::Mark`).
     Asked(&'a Asked),
+    /// A process asks a node to change its marker.
+    Marking {
+        process: usize,
+        fleet: u64,
+        node: usize,
+    },
     /// A client has an answer to a request that is still awaited.
     Heard(&'a Asked, &'a Result<Reply, NodeError>),
     /// A node has run an acquire, an extend or a raise.
@@ -45,10 +69,6 @@ pub(crate) enum Event<'a> {
     },
     /// A client was told that its list of nodes is an old one.
     ShutOut,
-    /// Somebody who waited in line does so no longer, and did not get the lock.
-    Left {
-        place: u64,
-    },
     /// A holder that waited for it was told of its loss.
     Told {
         hold: usize,
@@ -59,32 +79,24 @@ pub(crate) enum Event<'a> {
         client: usize,
         until: Instant,
     },
-    /// A leadership was given to a candidate: its number.
-    Led {
-        office: usize,
-    },
-    /// The work of a leader has returned, or was dropped; what is left is to resign.
-    WorkEnded {
-        office: usize,
-    },
-    /// A client that watches who leads was told something new.
-    Observed {
-        client: usize,
-        observation: &'a Observation,
-    },
+    /// A fault, described for the journal.
+    Fault(fmt::Arguments<'a>),
     Crashed {
         client: usize,
     },
-    /// Nothing that others saw: a moment to look.
-    Look,
+    /// Some time has passed.
+    Tick,
 }
 
 /// A request as its client sends it.
 #[derive(Debug, Clone)]
 pub(crate) struct Asked {
+    pub(crate) process: usize,
     pub(crate) client: usize,
     pub(crate) node: usize,
+    pub(crate) group: Group,
     pub(crate) op: Op,
+    pub(crate) name: LockName,
     pub(crate) owner: OwnerToken,
     pub(crate) sent: Instant,
 }
@@ -119,7 +131,12 @@ impl Event<'_> {
     /// Takes it into the trace of the run.
     pub(crate) fn trace(&self, trace: &mut impl Hasher) {
         match self {
-            Self::Asked(_) | Self::Heard(..) | Self::Look | Self::ShutOut => {}
+            Self::Asked(_)
+            | Self::Heard(..)
+            | Self::Marking { .. }
+            | Self::Fault(_)
+            | Self::Tick
+            | Self::ShutOut => {}
             Self::Ran(ran) => {
                 let name = ran.name.as_bytes();
                 (1, ran.node, ran.op as u8, name, ran.granted(), ran.after.counter, ran.after.remaining)
@@ -133,18 +150,11 @@ impl Event<'_> {
             Self::Deleted { node, name } => (5, node, name).hash(trace),
             Self::Acquired { hold } => (6, hold).hash(trace),
             Self::LetGo { hold } => (9, hold).hash(trace),
-            Self::Left { place } => (10, place).hash(trace),
+            Self::Began { call } => (10, call).hash(trace),
             Self::Told { hold, reason } => (7, hold, format!("{reason:?}")).hash(trace),
             Self::Stood { client, until } => (8, client, until).hash(trace),
-            Self::Led { office } => (12, office).hash(trace),
-            Self::WorkEnded { office } => (13, office).hash(trace),
-            Self::Observed { client, observation } => {
-                let epoch = match observation {
-                    Observation::Leader(leader) => Some(leader.epoch.get()),
-                    _ => None,
-                };
-                (14, client, epoch, std::mem::discriminant(*observation)).hash(trace);
-            }
+            Self::Stalled { call, time } => (11, call, time).hash(trace),
+            Self::Ended { call, result } => (12, call, std::mem::discriminant(*result)).hash(trace),
             Self::Crashed { client } => (15, client).hash(trace),
         }
     }

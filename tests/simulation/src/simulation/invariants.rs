@@ -1,8 +1,12 @@
-//! What must always hold.
+//! The invariants, by name.
 
+mod effects;
 mod holds;
 mod leaders;
 mod nodes;
+mod order;
+mod progress;
+mod queries;
 
 use super::event::Event;
 use super::scene::Scene;
@@ -17,24 +21,33 @@ pub(crate) type Rule = Box<dyn FnMut(&Scene, &Event<'_>) -> Verdict + Send>;
 pub(crate) fn before() -> Vec<(&'static str, Rule)> {
     vec![
         ("exclusion", Box::new(holds::exclusion)),
+        ("as requested", Box::new(holds::as_requested)),
         ("tokens", holds::tokens()),
         ("validity", Box::new(holds::validity)),
         ("return of the lost", holds::return_of_the_lost()),
         ("told in time", Box::new(holds::told_in_time)),
         ("heard", holds::heard()),
         ("standstill", Box::new(holds::standstill)),
-        ("line", Box::new(holds::line)),
-        ("turns of others", Box::new(holds::turns)),
-        ("worth", Box::new(holds::worth)),
+        ("local order", Box::new(order::local_order)),
+        ("order", Box::new(order::first_come)),
+        ("turns of others", Box::new(order::turns)),
+        ("worth", Box::new(order::worth)),
         ("revoked", Box::new(holds::revoked)),
         ("least time", Box::new(holds::least_time)),
         ("quarantine", Box::new(nodes::quarantine)),
         ("nodes", Box::new(nodes::promises)),
         ("stored tokens", Box::new(nodes::stored_tokens)),
-        ("leaders", Box::new(leaders::leaders)),
         ("work", leaders::work()),
-        ("takeover", Box::new(leaders::takeover)),
-        ("observers", leaders::observers()),
+        ("takeover", Box::new(holds::takeover)),
+        ("one wins", progress::one_wins()),
+        ("no idle waiter", progress::no_idle_waiter()),
+        ("no loss", Box::new(progress::no_loss)),
+        ("available", Box::new(progress::available)),
+        ("one fleet", Box::new(progress::one_fleet)),
+        ("true results", queries::true_results()),
+        ("nothing left", Box::new(effects::nothing_left)),
+        ("no stray write", Box::new(effects::no_stray_write)),
+        ("shutdown", Box::new(effects::shutdown)),
     ]
 }
 

@@ -1,6 +1,6 @@
 //! Where everything that happens in a run is told, and judged.
 
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::hash::{DefaultHasher, Hash as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,6 +10,7 @@ use redlock::testing::virtual_env::VirtualEnv;
 
 use super::event::Event;
 use super::invariants::{self, Rule};
+use super::journal;
 use super::outcome::Violation;
 use super::scene::Scene;
 use super::situations::Record;
@@ -26,14 +27,13 @@ pub(crate) struct State {
     pub(crate) acquired: u64,
     /// A hash of everything that happened.
     pub(crate) trace: DefaultHasher,
-    /// What went wrong, the first few of it.
+    /// One line for each event, if the run is a replay.
+    pub(crate) journal: Option<String>,
+    /// Events after the first violation are not judged: their faults mostly follow from it.
     pub(crate) violations: Vec<Violation>,
     before: Vec<(&'static str, Rule)>,
     behind: Vec<(&'static str, Rule)>,
 }
-
-/// One violation tells enough; the next ones mostly follow from it.
-const MOST_VIOLATIONS: usize = 8;
 
 impl Ledger {
     pub(crate) fn new(sim: &VirtualEnv, scene: Scene) -> Arc<Self> {
@@ -42,6 +42,7 @@ impl Ledger {
             record: Record::default(),
             acquired: 0,
             trace: DefaultHasher::default(),
+            journal: None,
             violations: Vec::new(),
             before: invariants::before(),
             behind: invariants::behind(),
@@ -66,6 +67,16 @@ impl Ledger {
 
 impl State {
     pub(crate) fn tell(&mut self, event: &Event<'_>) {
+        if !self.violations.is_empty() {
+            return self.scene.take_in(event);
+        }
+        if let Some(journal) = &mut self.journal
+            && let Some(line) = journal::describe(&self.scene, event)
+        {
+            let seconds = self.scene.now.saturating_since(VirtualEnv::START).as_secs_f64();
+            // Writing to a string cannot fail.
+            let _ = writeln!(journal, "{seconds:8.4}  {line}");
+        }
         self.scene.now.hash(&mut self.trace);
         event.trace(&mut self.trace);
         self.acquired += u64::from(matches!(event, Event::Acquired { .. }));
@@ -77,10 +88,8 @@ impl State {
     }
 
     pub(crate) fn violate(&mut self, invariant: &'static str, what: String) {
-        if self.violations.len() < MOST_VIOLATIONS {
-            let at: Duration = self.scene.now.saturating_since(VirtualEnv::START);
-            self.violations.push(Violation { invariant, at, what });
-        }
+        let at: Duration = self.scene.now.saturating_since(VirtualEnv::START);
+        self.violations.push(Violation { invariant, at, what });
     }
 }
 

@@ -1,17 +1,15 @@
 //! Many runs at once, and what they come to together.
 
-use std::any::Any;
 use std::ops::Range;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
-use std::time::Duration;
 
 use redlock::Protections;
+use redlock::testing::virtual_env::VirtualEnv;
 
-use super::outcome::{Outcome, Run, Violation};
-use super::plans;
+use super::outcome::{Outcome, Run};
+use super::plans::{self, Dice};
 use super::run::run;
 use super::situations::Record;
 
@@ -74,7 +72,7 @@ pub fn run_many_in(
     threads: usize,
     progress: &(dyn Fn(u64) + Sync),
 ) -> Summary {
-    run_seeds(numbers, &seeds_of(plan), protections, threads, progress)
+    run_seeds(numbers, &plans::seeds_of(plan), protections, threads, progress)
 }
 
 fn run_seeds(
@@ -95,7 +93,7 @@ fn run_seeds(
                     if seed >= seeds.end {
                         return;
                     }
-                    let run = caught(seed_of(seed), protections);
+                    let run = run(seed_of(seed), protections);
                     let runs = {
                         let mut sum = sum();
                         sum.add(run);
@@ -116,41 +114,32 @@ pub fn first_violation(protections: Protections, limit: u64) -> Option<(u64, Str
     (0..limit).find_map(|seed| violation_of(seed, protections))
 }
 
-/// The same among the first `limit` seeds of one plan, by its name.
+/// The same among the first `limit` seeds of one plan whose settings have all of these switches on: the names
+/// of operations, features and faults, as a journal shows them.
 ///
 /// # Panics
 /// If there is no such plan.
-pub fn first_violation_in(plan: &str, protections: Protections, limit: u64) -> Option<(u64, String)> {
-    let seed_of = seeds_of(plan);
-    (0..limit).find_map(|number| violation_of(seed_of(number), protections))
+pub fn first_violation_in(
+    plan: &str,
+    switches: &[&str],
+    protections: Protections,
+    limit: u64,
+) -> Option<(u64, String)> {
+    /// Ends the search for switches that no seed has.
+    const MAX_SEEDS: u64 = 100_000;
+    let has_switches = |&seed: &u64| {
+        let on = (plans::of(seed).setting)(&Dice(&VirtualEnv::new(seed))).switches();
+        switches.iter().all(|switch| on.iter().any(|known| known == switch))
+    };
+    let seeds = (0..MAX_SEEDS).map(plans::seeds_of(plan)).filter(has_switches);
+    seeds.take(limit as usize).find_map(|seed| violation_of(seed, protections))
 }
 
-/// The seeds of a plan, by their numbers among those.
-fn seeds_of(plan: &str) -> impl Fn(u64) -> u64 + Sync + use<> {
-    let count = plans::ALL.len() as u64;
-    let first = plans::ALL.iter().position(|known| known.name == plan).expect("a plan that there is") as u64;
-    move |number| first + number * count
-}
-
-/// The names of all plans, in the order in which seeds take turns in them.
+/// The names of all plans.
 pub fn plan_names() -> impl Iterator<Item = &'static str> {
-    plans::ALL.iter().map(|plan| plan.name)
+    plans::all().map(|plan| plan.name)
 }
 
 fn violation_of(seed: u64, protections: Protections) -> Option<(u64, String)> {
-    Some((seed, caught(seed, protections).outcome.violations.first()?.to_string()))
-}
-
-/// A run; a panic in it is a violation like any other.
-fn caught(seed: u64, protections: Protections) -> Run {
-    catch_unwind(AssertUnwindSafe(|| run(seed, protections))).unwrap_or_else(|panic| {
-        let violations = vec![Violation { invariant: "no panic", at: Duration::ZERO, what: text(&*panic) }];
-        let outcome = Outcome { seed, plan: plans::of(seed).name, acquired: 0, violations, trace: 0 };
-        Run { outcome, record: Record::default() }
-    })
-}
-
-fn text(panic: &(dyn Any + Send)) -> String {
-    let known = panic.downcast_ref::<String>().cloned();
-    known.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
+    Some((seed, run(seed, protections).outcome.violations.first()?.to_string()))
 }

@@ -1,17 +1,17 @@
 //! What runs are about.
 
 mod absences;
+mod clocks;
 mod deletions;
-mod elections;
 mod erosion;
 mod growth;
 mod heirlooms;
-mod revocations;
+mod mixed;
 mod setback;
 mod sets;
 mod swaps;
-mod troubled;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use futures::future::BoxFuture;
 use redlock::testing::virtual_env::VirtualEnv;
 
 use super::setting::{Network, Profile, Setting};
+use super::workload::{Feature, Operation};
 use super::world::World;
 
 /// What a run is about: the world that it draws, and the course of it.
@@ -31,30 +32,37 @@ pub(crate) struct Plan {
     pub(crate) course: fn(Arc<World>) -> BoxFuture<'static, ()>,
 }
 
-/// All of them. The seed's remainder says which one a run has.
-pub(crate) const ALL: [&Plan; 18] = [
-    &troubled::LEFTOVERS,
-    &troubled::MEMORIES,
-    &troubled::CLOCKS,
-    &troubled::NETWORK,
-    &troubled::RATES,
+/// Plans for faults that need a script, or that suspend some promises.
+const SPECIAL: [&Plan; 10] = [
+    &clocks::JUMPS,
+    &clocks::RATES,
     &erosion::PLAN,
     &deletions::PLAN,
     &setback::PLAN,
-    &troubled::LINES,
     &heirlooms::PLAN,
-    &elections::PLAN,
     &sets::PLAN,
     &swaps::PLAN,
     &growth::PLAN,
     &absences::PLAN,
-    &troubled::PERMITS,
-    &troubled::PERIODS,
-    &revocations::PLAN,
 ];
 
+/// One of this many seeds has a special plan. The others have the mixed plan.
+const PERIOD: u64 = 5;
+
+pub(crate) fn all() -> impl Iterator<Item = &'static Plan> {
+    std::iter::once(&mixed::PLAN).chain(SPECIAL)
+}
+
 pub(crate) fn of(seed: u64) -> &'static Plan {
-    ALL[(seed % ALL.len() as u64) as usize]
+    if seed % PERIOD < PERIOD - 1 { &mixed::PLAN } else { SPECIAL[(seed / PERIOD) as usize % SPECIAL.len()] }
+}
+
+/// Maps 0, 1, 2 and so on to the seeds of a plan.
+pub(crate) fn seeds_of(plan: &str) -> impl Fn(u64) -> u64 + Sync + use<> {
+    let cycle = PERIOD * SPECIAL.len() as u64;
+    let first: Vec<_> = (0..cycle).filter(|&seed| of(seed).name == plan).collect();
+    assert!(!first.is_empty(), "there is no plan {plan:?}");
+    move |number| number / first.len() as u64 * cycle + first[number as usize % first.len()]
 }
 
 /// The course of most plans: troubles, as the setting lists them.
@@ -69,11 +77,11 @@ impl Dice<'_> {
         self.0.random() % bound
     }
 
-    fn one_of<T: Copy>(&self, choices: &[T]) -> T {
+    pub(crate) fn one_of<T: Copy>(&self, choices: &[T]) -> T {
         choices[self.below(choices.len() as u64) as usize]
     }
 
-    fn coin(&self) -> bool {
+    pub(crate) fn coin(&self) -> bool {
         self.below(2) == 0
     }
 
@@ -82,18 +90,17 @@ impl Dice<'_> {
         self.below(2 * most + 1) as i32 - most as i32
     }
 
-    /// Configurations that differ in everything in which those of clients may.
-    fn differing(&self, count: usize, base: &Profile) -> Vec<Profile> {
-        let profile = |_| Profile {
-            rate_ppm: self.rate(4_500),
-            drift_factor: self.one_of(&[0.01, 0.01, 0.02, 0.05]),
-            node_timeout: self.one_of(&[None, None, Some(20), Some(200)]).map(Duration::from_millis),
-            acquire_interval: Duration::from_millis(self.one_of(&[5, 20, 20, 100])),
-            retries: self.one_of(&[None, None, None, Some(0), Some(3)]),
-            renew_limit: self.one_of(&[None, None, None, Some(1_000)]).map(Duration::from_millis),
-            ..base.clone()
-        };
-        (0..count).map(profile).collect()
+    pub(crate) fn weighted<T: Copy>(&self, choices: &[(u64, T)]) -> Option<T> {
+        let mut left = self.below(choices.iter().map(|(weight, _)| weight).sum::<u64>().max(1));
+        choices.iter().find_map(|&(weight, choice)| {
+            let is_hit = left < weight;
+            left = left.saturating_sub(weight);
+            is_hit.then_some(choice)
+        })
+    }
+
+    pub(crate) fn millis_in(&self, range: &Range<u64>) -> Duration {
+        Duration::from_millis(range.start + self.below(range.end - range.start))
     }
 
     /// The same configuration for all, with clocks of their own.
@@ -108,8 +115,10 @@ fn quiet(dice: &Dice<'_>, nodes: usize, longest_ttl: Duration, clients: Vec<Prof
         nodes,
         spare: 0,
         names: 2,
-        has_permits: false,
-        least: Duration::ZERO,
+        operations: vec![(1, Operation::Acquire)],
+        features: vec![Feature::Cancel],
+        old_group: "old",
+        tracks_health: false,
         longest_ttl,
         init: true,
         nodes_keep: false,
@@ -118,7 +127,7 @@ fn quiet(dice: &Dice<'_>, nodes: usize, longest_ttl: Duration, clients: Vec<Prof
         clients,
         late: 1,
         network: Network::Bad,
-        may_crash: false,
+        dead_node: None,
         troubles: Vec::new(),
         steps: 30,
         recovery: Duration::from_secs(10),

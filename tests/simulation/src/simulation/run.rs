@@ -1,52 +1,48 @@
 //! One run, from its seed to its outcome.
 
+use std::any::Any;
 use std::hash::Hasher as _;
-use std::sync::{Arc, PoisonError};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::channel::oneshot;
-use futures::future::{join, join_all};
+use futures::future::{Either, join, join_all, select};
 use redlock::Protections;
 
-use super::life::Calm;
+use super::call::Action;
+use super::event::Event;
 use super::outcome::{Outcome, Run};
-use super::plans;
+use super::plans::{self, Plan};
+use super::workload::{Operation, Process};
 use super::world::World;
 
-/// Runs the simulation that follows from `seed`, on a library that has these safeguards.
-///
-/// # Panics
-/// If the library panics, or comes to a point from which nothing can go on.
+/// The interval at which invariants see the scene when nothing happens.
+const TICK: Duration = Duration::from_millis(40);
+/// A run with more ticks than these hangs.
+const MAX_TICKS: usize = 50_000;
+
+/// Runs the simulation that follows from `seed`, on a library with these safeguards. A panic is a violation.
 pub fn run(seed: u64, protections: Protections) -> Run {
+    run_with(seed, protections, false).0
+}
+
+/// As [`run`], and returns the journal: the setting, and one line for each event up to the first violation.
+pub fn replay(seed: u64, protections: Protections) -> (Run, String) {
+    run_with(seed, protections, true)
+}
+
+fn run_with(seed: u64, protections: Protections, keeps_journal: bool) -> (Run, String) {
     let plan = plans::of(seed);
     let world = World::new(seed, plan, protections);
-    let sim = &world.sim;
-    let (calm, has_calmed) = oneshot::channel();
-    let has_calmed = Calm(has_calmed.shared());
-    let early = world.clients.len() - world.setting.late;
-    let build = |client| {
-        sim.block_on(world.build(client, world.setting.init && client == 0)).expect("all is well yet")
-    };
-    let locks: Vec<_> = (0..early).map(build).collect();
-    *world.locks.lock().unwrap_or_else(PoisonError::into_inner) = locks.clone();
-    world.stir();
-    let locks = locks.into_iter().map(Some).chain((0..world.setting.late).map(|_| None));
-    let lives = locks.enumerate().map(|(client, locks)| {
-        let life = Arc::clone(&world).live(client, locks, has_calmed.clone());
-        world.clients[client].env.run(life)
-    });
-    let lives = join_all(lives.collect::<Vec<_>>());
-    let (ends, ()) = sim.block_on(join(lives, async {
-        (plan.course)(Arc::clone(&world)).await;
-        world.locks.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        world.calm();
-        // Everybody may have crashed.
-        let _ = calm.send(());
-    }));
-    sim.advance(Duration::from_secs(5));
-    let crashed = ends.iter().any(Option::is_none);
-    world.close(crashed);
+    world.ledger.now().journal =
+        keeps_journal.then(|| format!("seed {seed}, plan {}\n{}\n", plan.name, world.setting));
+    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| play(&world, plan))) {
+        world.ledger.violate("no panic", message_of(&*panic));
+    }
+    world.abort();
     let mut state = world.ledger.now();
     let outcome = Outcome {
         seed,
@@ -55,5 +51,55 @@ pub fn run(seed: u64, protections: Protections) -> Run {
         violations: std::mem::take(&mut state.violations),
         trace: state.trace.finish(),
     };
-    Run { outcome, record: std::mem::take(&mut state.record) }
+    (Run { outcome, record: std::mem::take(&mut state.record) }, state.journal.take().unwrap_or_default())
+}
+
+fn play(world: &Arc<World>, plan: &Plan) {
+    world.heal();
+    let Some(first) = world.sim.block_on(first_processes(world)) else {
+        return world.ledger.violate("available", "a client cannot start before the first fault".to_owned());
+    };
+    *world.first_processes() = first.iter().map(Arc::downgrade).collect();
+    world.mend();
+    let (faults_end, calm) = oneshot::channel::<()>();
+    let (calm, mut first) = (calm.shared(), first.into_iter());
+    let lives =
+        world.clients.iter().enumerate().map(|(number, client)| {
+            client.env.run(Arc::clone(world).live(number, first.next(), calm.clone()))
+        });
+    let all = join(join_all(lives), async {
+        (plan.course)(Arc::clone(world)).await;
+        world.calm();
+        drop(faults_end);
+    });
+    if let Either::Left(_) = world.sim.block_on(select(pin!(all), pin!(tick_until_violation(world)))) {
+        world.close();
+    }
+}
+
+/// Starts the clients that are there from the beginning.
+async fn first_processes(world: &Arc<World>) -> Option<Vec<Arc<Process>>> {
+    let setting = &world.setting;
+    let early = setting.clients.len() - setting.late;
+    let with_init = if setting.does(Operation::Init) { early } else { usize::from(setting.init) };
+    let mut all = join_all((0..with_init).map(|client| world.try_start(client, Action::Init))).await;
+    all.extend(join_all((with_init..early).map(|client| world.try_start(client, Action::Build))).await);
+    all.into_iter().collect()
+}
+
+async fn tick_until_violation(world: &World) {
+    for _ in 0..MAX_TICKS {
+        world.sim.sleep(TICK).await;
+        world.ledger.tell(&Event::Tick);
+        if !world.ledger.now().violations.is_empty() {
+            return;
+        }
+    }
+    let calls: Vec<_> = world.ledger.now().scene.open_calls().map(|(number, _)| number).collect();
+    world.ledger.violate("termination", format!("the run does not end; calls {calls:?} are in progress"));
+}
+
+fn message_of(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().cloned();
+    text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
 }

@@ -1,74 +1,126 @@
-//! What is true at one moment of a run, whoever knows of it.
+//! The truth at one moment of a run, which no client knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use redlock::backend::memory::MemoryNode;
 use redlock::env::Env;
-use redlock::node::Node;
+use redlock::node::{Mark, MemoryStatus, Node};
 use redlock::testing::faulty::Op;
-use redlock::testing::virtual_env::VirtualEnv;
+use redlock::testing::virtual_env::{ClientEnv, VirtualEnv};
 use redlock::{Held, Instant, LockName, OwnerToken, Term};
 
-use super::event::{Event, Ran};
-use super::office::Office;
+use super::call::{Action, Call, Request, Target};
+use super::event::{Asked, Event, Ran};
+use super::health::Health;
+use super::setting::Setting;
+use super::spy::Group;
 
 /// The state of the world that invariants judge by.
 #[derive(Debug)]
 pub(crate) struct Scene {
     pub(crate) now: Instant,
+    pub(crate) setting: Setting,
     pub(crate) quorum: usize,
-    pub(crate) longest_ttl: Duration,
-    /// How many times each client may hand a lease over.
-    pub(crate) bounds: Vec<usize>,
-    /// How long nobody else may get a lock, however early it is let go.
-    pub(crate) least: Duration,
-    /// Nodes lose nothing and nobody sets their clocks: what they promised they keep.
-    pub(crate) nodes_keep: bool,
+    pub(crate) health: Health,
+    pub(crate) processes: Vec<ProcessState>,
+    pub(crate) calls: Vec<Call>,
+    open_calls: Vec<usize>,
     pub(crate) holds: Vec<Hold>,
+    /// The holds that were not let go, or only a moment ago.
     pub(crate) open: Vec<usize>,
-    pub(crate) offices: Vec<Office>,
-    pub(crate) is_calm: bool,
-    pub(crate) crashed: Vec<bool>,
-    /// What each node has promised: who has a name there at least until when, in the node's time.
-    pub(crate) promises: Vec<BTreeMap<LockName, Promise>>,
-    /// When each node lost its memory last.
-    pub(crate) forgot: Vec<Option<Instant>>,
-    /// Who waits in the lines of clients, in the order in which they came.
-    pub(crate) lines: Vec<InLine>,
-    /// Everybody who waited in line has a number.
-    places: u64,
-    /// Leases that their last holder has let go of and that are extended all the same: they wait for their next holder.
-    pub(crate) between: Vec<(OwnerToken, usize)>,
-    pub(crate) counters: Vec<BTreeMap<LockName, u64>>,
+    pub(crate) leases: HashMap<OwnerToken, Lease>,
+
+    // By node.
     nodes: Vec<Arc<MemoryNode>>,
-    /// Until when a client's clock stood still last.
+    pub(crate) promises: Vec<BTreeMap<LockName, Promise>>,
+    pub(crate) counters: Vec<BTreeMap<LockName, u64>>,
+    /// The latest loss of memory.
+    pub(crate) forgot: Vec<Option<Instant>>,
+
+    // By client.
+    envs: Vec<Arc<ClientEnv>>,
+    pub(crate) crashed: Vec<bool>,
+    /// The end of the latest standstill of the clock.
     stopped: Vec<Option<Instant>>,
-    /// Until when a client was paused last.
+    /// The end of the latest pause.
     pub(crate) paused: Vec<Instant>,
-    /// When each client has sent an extend last.
+    /// The time of the latest extend request.
     pub(crate) renewed: Vec<Option<Instant>>,
-    /// What was asked for before this point may be wrong about the time, or may have been taken away.
+
+    /// Locks from before this time may be wrong about the time, or may have been deleted.
     excused: Instant,
 }
 
-/// A lock that was acquired.
+#[derive(Debug)]
+pub(crate) struct ProcessState {
+    pub(crate) client: usize,
+    pub(crate) role: Role,
+    pub(crate) phase: Phase,
+    pub(crate) started: Instant,
+    pub(crate) last_request: Option<Instant>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Member,
+    /// The process only runs queries.
+    Reader,
+    /// The process disagrees with the fleet about `max_ttl`.
+    Misconfigured,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    Running,
+    /// `shutdown` was called.
+    Closing,
+    /// `shutdown` has returned.
+    Closed,
+}
+
+/// One owner token, from its first request on.
+#[derive(Debug)]
+pub(crate) struct Lease {
+    pub(crate) number: usize,
+    pub(crate) process: usize,
+    pub(crate) group: Group,
+    pub(crate) name: LockName,
+    pub(crate) sent: Instant,
+    pub(crate) granted_by: BTreeSet<usize>,
+    /// The fencing counters that came with those grants.
+    pub(crate) counters: Vec<u64>,
+    /// The latest hold; `None` if no caller ever got the lease.
+    pub(crate) hold: Option<usize>,
+    /// The calls that may have sent a revocation.
+    pub(crate) revoked_by: BTreeSet<usize>,
+}
+
+/// A lock, permit or leadership that a caller got.
 #[derive(Debug)]
 pub(crate) struct Hold {
+    /// The key that follows from the request.
     pub(crate) name: LockName,
+    pub(crate) call: usize,
+    pub(crate) process: usize,
     pub(crate) client: usize,
+    /// The owner token in the main group.
     pub(crate) owner: OwnerToken,
-    /// It came from another holder of the same process: the how manieth hand-over of the lease this was.
+    /// The owner tokens in all groups.
+    pub(crate) owners: Vec<OwnerToken>,
+    /// The number of earlier holds of the same lease.
     pub(crate) handed: usize,
-    /// Where it was in its line.
-    pub(crate) place: Option<u64>,
-    pub(crate) asked: Instant,
     pub(crate) acquired: Instant,
+    /// The validity that was left when the caller got the lock.
+    pub(crate) validity: Duration,
+    /// A holder that crashes never lets go.
     pub(crate) let_go: Option<Instant>,
     pub(crate) held: Held,
-    /// Whose clock it goes by.
-    pub(crate) env: Arc<dyn Env>,
+    pub(crate) term: Option<Term>,
+    /// The holder's clock.
+    pub(crate) env: Arc<ClientEnv>,
 }
 
 impl Hold {
@@ -78,25 +130,7 @@ impl Hold {
     }
 }
 
-/// Somebody who waits in the line of a client.
-#[derive(Debug)]
-pub(crate) struct InLine {
-    pub(crate) place: u64,
-    pub(crate) client: usize,
-    pub(crate) name: LockName,
-    /// It waits no longer than that, by its own clock.
-    pub(crate) until: Instant,
-    env: Arc<dyn Env>,
-}
-
-impl InLine {
-    /// Whether it has waited long enough: it gives up as soon as it gets to run.
-    pub(crate) fn is_late(&self) -> bool {
-        self.env.now() >= self.until
-    }
-}
-
-/// Who has a name on a node, and until when at least.
+/// The owner of a name on a node, and the node's time until which it has the name at least.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Promise {
     pub(crate) owner: OwnerToken,
@@ -104,70 +138,99 @@ pub(crate) struct Promise {
 }
 
 impl Scene {
-    pub(crate) fn new(
-        nodes: Vec<Arc<MemoryNode>>,
-        bounds: Vec<usize>,
-        longest_ttl: Duration,
-        least: Duration,
-        nodes_keep: bool,
-    ) -> Self {
-        let clients = bounds.len();
+    pub(crate) fn new(setting: Setting, nodes: Vec<Arc<MemoryNode>>, envs: Vec<Arc<ClientEnv>>) -> Self {
+        let (now, clients) = (VirtualEnv::START, envs.len());
         Self {
-            bounds,
-            now: VirtualEnv::START,
+            now,
+            setting,
             quorum: nodes.len() / 2 + 1,
-            longest_ttl,
-            least,
-            nodes_keep,
+            health: Health::new(clients, nodes.len(), now),
+            processes: Vec::new(),
+            calls: Vec::new(),
+            open_calls: Vec::new(),
             holds: Vec::new(),
             open: Vec::new(),
-            offices: Vec::new(),
-            is_calm: false,
-            crashed: vec![false; clients],
+            leases: HashMap::new(),
             promises: vec![BTreeMap::new(); nodes.len()],
-            forgot: vec![None; nodes.len()],
-            lines: Vec::new(),
-            places: 0,
-            between: Vec::new(),
             counters: vec![BTreeMap::new(); nodes.len()],
+            forgot: vec![None; nodes.len()],
             nodes,
+            envs,
+            crashed: vec![false; clients],
             stopped: vec![None; clients],
-            paused: vec![VirtualEnv::START; clients],
+            paused: vec![now; clients],
             renewed: vec![None; clients],
-            excused: VirtualEnv::START,
+            excused: now,
         }
     }
 
-    /// The time that a node's clock shows.
-    pub(crate) fn node_time(&self, node: usize) -> Instant {
-        time_of(&self.nodes[node])
+    pub(crate) fn nodes(&self) -> Range<usize> {
+        0..self.nodes.len()
     }
 
-    /// Who has a name on a node now, as it has promised.
+    pub(crate) fn fleet_of(&self, node: usize) -> Option<u64> {
+        match self.nodes[node].standing() {
+            MemoryStatus::Marked(marker) => Some(marker.charter.fleet),
+            _ => None,
+        }
+    }
+
+    /// The promise for a name that binds a node now.
     pub(crate) fn promised(&self, node: usize, name: &LockName) -> Option<Promise> {
-        let now = self.node_time(node);
-        self.promises[node].get(name).filter(|promise| now < promise.until).copied()
+        self.promises[node].get(name).filter(|promise| time_of(&self.nodes[node]) < promise.until).copied()
     }
 
+    /// All keys on all nodes: node, name and owner.
+    pub(crate) fn stored(&self) -> impl Iterator<Item = (usize, &LockName, OwnerToken)> {
+        self.nodes().filter(|&node| !self.promises[node].is_empty()).flat_map(move |node| {
+            let now = time_of(&self.nodes[node]);
+            let live = self.promises[node].iter().filter(move |(_, promise)| now < promise.until);
+            live.map(move |(name, promise)| (node, name, promise.owner))
+        })
+    }
+
+    /// All keys that are no tombstones: node, owner and lease.
+    pub(crate) fn stored_leases(&self) -> impl Iterator<Item = (usize, OwnerToken, &Lease)> {
+        self.stored().filter_map(|(node, _, owner)| Some((node, owner, self.leases.get(&owner)?)))
+    }
+
+    /// The number of nodes that keep others out for this owner, also by its tombstone.
     pub(crate) fn nodes_of(&self, name: &LockName, owner: OwnerToken) -> usize {
-        // A tombstone keeps others out for its owner.
-        let has = |&node: &usize| {
-            self.promised(node, name)
-                .is_some_and(|promise| [owner, owner.tombstone()].contains(&promise.owner))
-        };
-        (0..self.promises.len()).filter(has).count()
+        let is_own = |promise: Promise| promise.owner == owner || promise.owner == owner.tombstone();
+        self.nodes().filter(|&node| self.promised(node, name).is_some_and(is_own)).count()
+    }
+
+    /// Whether no node has the key.
+    pub(crate) fn is_free(&self, name: &LockName) -> bool {
+        self.nodes().all(|node| self.promised(node, name).is_none())
     }
 
     pub(crate) fn open_holds(&self) -> impl Iterator<Item = (usize, &Hold)> {
         self.open.iter().map(|&hold| (hold, &self.holds[hold]))
     }
 
-    /// Whether a lock may be wrong about the time, or was taken away, through no fault of the library.
-    pub(crate) fn is_excused(&self, hold: &Hold) -> bool {
-        self.stopped[hold.client].is_some_and(|until| hold.asked < until) || hold.asked < self.excused
+    pub(crate) fn open_calls(&self) -> impl Iterator<Item = (usize, &Call)> {
+        self.open_calls.iter().map(|&call| (call, &self.calls[call]))
     }
 
-    /// Excuses whatever was asked for until now.
+    /// The calls in the queue of a process, the earliest first.
+    pub(crate) fn waiters(&self, process: usize, target: &Target) -> impl Iterator<Item = (usize, &Call)> {
+        self.open_calls().filter(move |(_, call)| {
+            call.process == process && call.request().and_then(Request::queue) == Some(target)
+        })
+    }
+
+    pub(crate) fn request_of(&self, hold: &Hold) -> &Request {
+        self.calls[hold.call].request().expect("only an acquiring call gets a lock")
+    }
+
+    /// Whether a lock may be wrong about the time, or was deleted, through no fault of the library.
+    pub(crate) fn is_excused(&self, hold: &Hold) -> bool {
+        let asked = self.calls[hold.call].began;
+        self.stopped[hold.client].is_some_and(|until| asked < until) || asked < self.excused
+    }
+
+    /// Excuses every lock that was requested until now.
     pub(crate) fn excuse(&mut self) {
         self.excused = self.now;
         self.forgot.fill(None);
@@ -181,104 +244,164 @@ impl Scene {
         self.stopped[client] = self.stopped[client].max(Some(until));
     }
 
-    /// Somebody begins to wait in line; returns its place.
-    pub(crate) fn waits(&mut self, client: usize, name: LockName, until: Instant, env: Arc<dyn Env>) -> u64 {
-        self.places += 1;
-        self.lines.push(InLine { place: self.places, client, name, until, env });
-        self.places
+    pub(crate) fn cancel_next_waiter(&mut self, process: usize, target: &Target) {
+        let next = self.waiters(process, target).next().map(|(call, _)| call);
+        if let Some(call) = next {
+            self.calls[call].cancels_on_wake = true;
+        }
     }
 
-    pub(crate) fn first_in_line(&self, client: usize, name: &LockName) -> Option<u64> {
-        let line = self.lines.iter().filter(|one| one.client == client && one.name == *name);
-        line.map(|one| one.place).min()
+    /// Adds a process, and returns its number.
+    pub(crate) fn spawn(&mut self, client: usize, role: Role) -> usize {
+        let (phase, started) = (Phase::Running, self.now);
+        self.processes.push(ProcessState { client, role, phase, started, last_request: None });
+        self.processes.len() - 1
     }
 
-    pub(crate) fn acquired(
-        &mut self,
-        client: usize,
-        name: LockName,
-        place: Option<u64>,
-        asked: Instant,
-        held: Held,
-        env: Arc<dyn Env>,
-    ) -> usize {
-        let owner = redlock::testing::owner_of(&held);
-        let before = self.holds.iter().rev().find(|hold| hold.client == client && hold.owner == owner);
-        let handed = before.map_or(0, |before| before.handed + 1);
-        let acquired = self.now;
+    /// Adds a call, and returns its number.
+    pub(crate) fn begin(&mut self, process: usize, action: Action) -> usize {
+        let state = &mut self.processes[process];
+        if action == Action::Shutdown {
+            state.phase = state.phase.max(Phase::Closing);
+        }
+        self.open_calls.push(self.calls.len());
+        self.calls.push(Call {
+            process,
+            client: state.client,
+            action,
+            began: self.now,
+            ended: None,
+            stalled_until: None,
+            cancels_on_wake: false,
+            holds: 0,
+        });
+        self.calls.len() - 1
+    }
+
+    /// Adds a hold, and returns its number.
+    pub(crate) fn acquired(&mut self, call: usize, name: LockName, held: Held, term: Option<Term>) -> usize {
+        let (number, owners) = (self.holds.len(), redlock::testing::owners_of(&held));
+        let main = owners.iter().find(|owner| self.leases[owner].group == Group::Main);
+        let owner = *main.unwrap_or(&owners[0]);
+        let handed = self.leases[&owner].hold.map_or(0, |before| self.holds[before].handed + 1);
+        for owner in &owners {
+            self.leases.entry(*owner).and_modify(|lease| lease.hold = Some(number));
+        }
+        self.calls[call].holds += 1;
+        let Call { process, client, .. } = self.calls[call];
+        self.open.push(number);
         self.holds.push(Hold {
             name,
+            call,
+            process,
             client,
             owner,
+            owners,
             handed,
-            place,
-            asked,
-            acquired,
+            acquired: self.now,
+            validity: held.remaining(),
             let_go: None,
             held,
-            env,
+            term,
+            env: Arc::clone(&self.envs[client]),
         });
-        let hold = self.holds.len() - 1;
-        self.open.push(hold);
-        hold
-    }
-
-    pub(crate) fn led(&mut self, client: usize, term: Term, delay: Duration, env: Arc<dyn Env>) -> usize {
-        self.offices.push(Office { client, term, delay, works: true, left: None, env });
-        self.offices.len() - 1
+        number
     }
 
     pub(crate) fn take_in(&mut self, event: &Event<'_>) {
         match event {
-            Event::Asked(asked) if asked.op == Op::Extend => {
-                self.renewed[asked.client] = Some(self.now);
-                let last = self.open.iter().rev().map(|&hold| &self.holds[hold]);
-                let last =
-                    last.filter(|hold| hold.owner == asked.owner).find(|hold| hold.client == asked.client);
-                if last.is_some_and(|last| last.let_go.is_some()) {
-                    self.between.push((asked.owner, asked.client));
+            Event::Asked(asked) => self.on_request(asked),
+            Event::Ran(ran) if ran.granted() => self.on_grant(ran),
+            Event::Released { node, name, was_held: true, .. } | Event::Deleted { node, name } => {
+                self.promises[*node].remove(name);
+            }
+            Event::Marked { node, was_admitted, is_admitted, mark } => {
+                // Clients must learn of a final floor too. A repeated `init` must not disturb them.
+                if was_admitted != is_admitted || matches!(mark, Mark::Admit { .. }) {
+                    self.health.set_admitted(*node, *is_admitted, self.now);
                 }
             }
-            Event::Ran(ran) if ran.granted() => {
-                self.counters[ran.node].insert(ran.name.clone(), ran.after.counter.unwrap_or(0));
-                if ran.op != Op::Raise {
-                    self.promise(ran);
-                }
-            }
-            Event::Released { node, name, owner, was_held: true } => {
-                self.promises[*node].remove(name);
-                self.between.retain(|(between, _)| between != owner);
-            }
-            Event::Deleted { node, name } => {
-                self.promises[*node].remove(name);
+            Event::Marking { process, fleet, .. } => {
+                self.health.has_second_fleet |= self.founds_second_fleet(*process, *fleet);
             }
             Event::Forgot { node } => {
                 self.promises[*node].clear();
                 self.counters[*node].clear();
                 self.forgot[*node] = Some(self.now);
+                self.health.set_admitted(*node, false, self.now);
             }
-            Event::Acquired { hold } => {
-                let &Hold { place, owner, .. } = &self.holds[*hold];
-                self.between.retain(|(between, _)| *between != owner);
-                self.lines.retain(|one| Some(one.place) != place);
-                self.close_old_holds();
-            }
-            Event::Left { place } => self.lines.retain(|one| one.place != *place),
+            Event::Stalled { call, time } => self.calls[*call].stalled_until = Some(self.now + *time),
+            Event::Ended { call, .. } => self.on_end(*call),
             Event::Crashed { client } => self.crashed[*client] = true,
-            Event::WorkEnded { office } => {
-                let office = &mut self.offices[*office];
-                office.works = false;
-                office.left = (!self.crashed[office.client]).then_some(self.now);
+            Event::LetGo { hold } if !self.crashed[self.holds[*hold].client] => {
+                self.holds[*hold].let_go = Some(self.now);
             }
-            Event::LetGo { hold } => self.holds[*hold].let_go = Some(self.now),
+            Event::Tick => {
+                let holds = &self.holds;
+                self.open.retain(|&hold| holds[hold].let_go.is_none() || holds[hold].held.is_valid());
+            }
             _ => {}
         }
     }
 
-    fn promise(&mut self, ran: &Ran) {
-        // A node tells its time in microseconds.
-        let until = ran.node_time.saturating_add(ran.ttl.get()).as_nanos() / 1_000 * 1_000;
-        let until = Instant::from_nanos(until);
+    fn on_end(&mut self, number: usize) {
+        self.open_calls.retain(|&call| call != number);
+        let call = &mut self.calls[number];
+        call.ended = Some(self.now);
+        match call.action {
+            Action::Shutdown => self.processes[call.process].phase = Phase::Closed,
+            // The process knows the markers that were written during the call.
+            Action::Init => self.processes[call.process].started = self.now,
+            _ => {}
+        }
+    }
+
+    fn on_request(&mut self, asked: &Asked) {
+        self.processes[asked.process].last_request = Some(self.now);
+        match asked.op {
+            Op::Acquire => {
+                let number = self.leases.len();
+                self.leases.entry(asked.owner).or_insert_with(|| Lease {
+                    number,
+                    process: asked.process,
+                    group: asked.group,
+                    name: asked.name.clone(),
+                    sent: asked.sent,
+                    granted_by: BTreeSet::new(),
+                    counters: Vec::new(),
+                    hold: None,
+                    revoked_by: BTreeSet::new(),
+                });
+            }
+            Op::Extend => self.renewed[asked.client] = Some(self.now),
+            Op::Mark => {
+                let revoke = Action::Revoke(asked.name.clone());
+                let calls = self
+                    .open_calls()
+                    .filter(|(_, call)| call.process == asked.process && call.action == revoke);
+                let calls: Vec<_> = calls.map(|(number, _)| number).collect();
+                // A second revocation names the tombstone of the first.
+                let tombstone = asked.owner.tombstone();
+                let revoked = self.leases.iter_mut().filter(|(owner, _)| owner.tombstone() == tombstone);
+                revoked.for_each(|(_, lease)| lease.revoked_by.extend(&calls));
+            }
+            _ => {}
+        }
+    }
+
+    fn on_grant(&mut self, ran: &Ran) {
+        self.counters[ran.node].insert(ran.name.clone(), ran.after.counter.unwrap_or(0));
+        if ran.op == Op::Raise {
+            return;
+        }
+        if ran.op == Op::Acquire
+            && let Some(lease) = self.leases.get_mut(&ran.owner)
+        {
+            lease.granted_by.insert(ran.node);
+            lease.counters.extend(ran.after.counter);
+        }
+        // A node reports its time in microseconds.
+        let until = Instant::from_nanos((ran.node_time + ran.ttl.get()).as_nanos() / 1_000 * 1_000);
         let earlier = self.promises[ran.node].get(&ran.name).copied();
         let is_own = |earlier: &Promise| {
             earlier.owner == ran.owner || (ran.op == Op::Mark && earlier.owner.tombstone() == ran.owner)
@@ -286,14 +409,6 @@ impl Scene {
         let own = earlier.filter(|earlier| is_own(earlier) && ran.node_time < earlier.until);
         let until = own.map_or(until, |own| own.until.max(until));
         self.promises[ran.node].insert(ran.name.clone(), Promise { owner: ran.owner, until });
-    }
-
-    /// What has been over for long cannot come back.
-    fn close_old_holds(&mut self) {
-        let (holds, now) = (&self.holds, self.now);
-        let long = Duration::from_secs(3);
-        self.open
-            .retain(|&hold| holds[hold].held.is_valid() || now.saturating_since(holds[hold].acquired) < long);
     }
 }
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use redlock::LockGuard;
 
+use super::call::{Kind, Request, Target};
+use super::workload::Holder;
 use super::world::World;
 
 /// Longer than nodes take to be admitted, one retry after the other.
@@ -12,24 +14,20 @@ const PATIENCE: usize = 200;
 
 impl World {
     /// Lets a client acquire a name, as it does by habit; `None` if it does not get it.
-    pub(crate) async fn take(self: &Arc<Self>, client: usize, name: usize) -> Option<LockGuard> {
-        let locks = self.locks.lock().unwrap_or_else(std::sync::PoisonError::into_inner).get(client)?.clone();
+    pub(crate) async fn take(self: &Arc<Self>, client: usize, name: usize) -> Option<(Holder, LockGuard)> {
+        let process = self.first_processes().get(client)?.upgrade()?;
         let profile = &self.setting.clients[client];
-        let lock = locks.lock(self.names[name].as_bytes()).ttl(Duration::from_millis(profile.ttl.start));
-        let lock = lock.wait_at_most(Duration::from_millis(profile.wait.end));
-        let world = Arc::clone(self);
-        let acquiring = self.clients[client].env.run(async move {
-            let asked = world.sim.now();
-            let guard = lock.acquire().await.ok()?;
-            world.acquired(client, name, None, asked, guard.held());
-            Some(guard)
-        });
-        acquiring.await.flatten()
+        let [ttl, wait] = [profile.ttl.start, profile.wait.end].map(Duration::from_millis);
+        let request = Request::new(Target::new(&self.names[name], Kind::Lock), ttl, wait);
+        self.clients[client].env.run(async move { process.take(request).await.ok() }).await.flatten()
     }
 
     /// Lets a client release what it has.
-    pub(crate) async fn give_back(&self, client: usize, guard: LockGuard) {
-        let released = self.clients[client].env.run(async move { drop(guard.release().await) });
+    pub(crate) async fn give_back(&self, client: usize, (holder, guard): (Holder, LockGuard)) {
+        let released = self.clients[client].env.run(async move {
+            drop(holder);
+            guard.finish().await;
+        });
         released.await;
     }
 

@@ -72,7 +72,7 @@ impl Sets {
         self.state().beyond = None;
     }
 
-    fn is_outdated(&self, client: usize) -> bool {
+    pub(crate) fn is_outdated(&self, client: usize) -> bool {
         let state = self.state();
         state.running[client] != state.configured[client]
     }
@@ -92,16 +92,6 @@ struct Operator {
 const TRIES: usize = 60;
 
 impl World {
-    /// The process of a client, or a new one where it is to have another list.
-    pub(crate) async fn restarted(&self, client: usize, locks: Locks) -> Locks {
-        if !self.sets.is_outdated(client) {
-            return locks;
-        }
-        locks.shutdown(Duration::from_secs(5)).await;
-        drop(locks);
-        self.start(client).await
-    }
-
     /// Adds this node, or removes it, while locks are held; clients are restarted, but not always all of them.
     pub(crate) async fn change_set(self: &Arc<Self>, node: usize) {
         let Some(change) = self.open_set(node).await else { return };

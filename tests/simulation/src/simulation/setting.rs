@@ -1,9 +1,11 @@
 //! What a run begins with: its nodes, its clients and their configurations.
 
+use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
 use super::troubles::Trouble;
+use super::workload::{Feature, Operation};
 
 /// The world of one run, as its plan has drawn it.
 #[derive(Debug, Clone)]
@@ -12,10 +14,13 @@ pub(crate) struct Setting {
     /// So many more are there, which no client has in its list until the set changes.
     pub(crate) spare: usize,
     pub(crate) names: usize,
-    /// The names are the slots of one semaphore.
-    pub(crate) has_permits: bool,
-    /// How long nobody else may get a lock, however early it is let go.
-    pub(crate) least: Duration,
+    /// The operations that tasks draw from, with their weights.
+    pub(crate) operations: Vec<(u64, Operation)>,
+    pub(crate) features: Vec<Feature>,
+    /// The name of the group that locks leave, with [`Feature::Groups`].
+    pub(crate) old_group: &'static str,
+    /// Whether [`super::health`] knows all faults of the plan. Otherwise no node counts as healthy.
+    pub(crate) tracks_health: bool,
     /// The longest TTL, which quarantines last.
     pub(crate) longest_ttl: Duration,
     /// The operator says that nobody holds a lock, so that nobody waits at the start.
@@ -30,14 +35,56 @@ pub(crate) struct Setting {
     /// So many clients, the last ones, join late.
     pub(crate) late: usize,
     pub(crate) network: Network,
-    /// One client may be gone for good, and leave what it held.
-    pub(crate) may_crash: bool,
+    /// A node that is down until the faults end.
+    pub(crate) dead_node: Option<usize>,
     /// What goes wrong besides single messages, by weight.
     pub(crate) troubles: Vec<(u64, Trouble)>,
     /// So often something goes wrong.
     pub(crate) steps: usize,
     /// So long after the faults everybody must be able to acquire.
     pub(crate) recovery: Duration,
+}
+
+impl Setting {
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    pub(crate) fn does(&self, operation: Operation) -> bool {
+        self.operations.iter().any(|(_, known)| *known == operation)
+    }
+
+    pub(crate) fn suffers(&self, trouble: Trouble) -> bool {
+        self.troubles.iter().any(|(_, known)| *known == trouble)
+    }
+
+    /// The names of the operations, features and faults that are on.
+    pub(crate) fn switches(&self) -> Vec<String> {
+        let operations = self.operations.iter().map(|(_, operation)| format!("{operation:?}"));
+        let features = self.features.iter().map(|feature| format!("{feature:?}"));
+        let faults = self.troubles.iter().map(|(_, trouble)| format!("{trouble:?}"));
+        operations.chain(features).chain(faults).chain([format!("{:?}Network", self.network)]).collect()
+    }
+}
+
+impl fmt::Display for Setting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { nodes, dead_node, longest_ttl, tells, .. } = self;
+        writeln!(f, "{nodes} nodes, down: {dead_node:?}, max_ttl: {longest_ttl:?}, notifications: {tells}")?;
+        writeln!(f, "switches: {}", self.switches().join(" "))?;
+        self.clients
+            .iter()
+            .enumerate()
+            .try_for_each(|(client, profile)| writeln!(f, "client {client}: {profile:?}"))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lifetime {
+    /// One process, which starts even without a quorum.
+    Service,
+    /// A new process for each operation, like a command.
+    OneOperation,
 }
 
 /// What becomes of single messages.
@@ -53,6 +100,11 @@ pub(crate) enum Network {
 /// A client: its clock, its configuration and its habits.
 #[derive(Debug, Clone)]
 pub(crate) struct Profile {
+    pub(crate) lifetime: Lifetime,
+    /// The one-way latency to each node. If empty, each message takes up to 3 ms.
+    pub(crate) distances: Vec<Duration>,
+    pub(crate) fencing: bool,
+    pub(crate) wait_queue: bool,
     pub(crate) rate_ppm: i32,
     /// So many tasks of it want locks at the same time.
     pub(crate) tasks: usize,
@@ -73,12 +125,19 @@ pub(crate) struct Profile {
     pub(crate) wait: Range<u64>,
     /// How long it mostly holds a lock at most, and how long now and then, in milliseconds.
     pub(crate) hold: (u64, u64),
+    /// The longest pause between two operations, in milliseconds.
+    pub(crate) think: u64,
+    /// The most operations of each task.
     pub(crate) rounds: usize,
 }
 
 impl Profile {
     pub(crate) fn new(ttl: Range<u64>) -> Self {
         Self {
+            lifetime: Lifetime::Service,
+            distances: Vec::new(),
+            fencing: true,
+            wait_queue: true,
             rate_ppm: 0,
             tasks: 1,
             usual_ttl: Duration::from_millis(500),
@@ -92,6 +151,7 @@ impl Profile {
             ttl,
             wait: 10..3_000,
             hold: (500, 3_000),
+            think: 50,
             rounds: 6,
         }
     }

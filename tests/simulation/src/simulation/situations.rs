@@ -4,17 +4,19 @@ use std::collections::BTreeMap;
 
 use redlock::node::{Mark, RefusalReason, Reply};
 use redlock::testing::faulty::Op;
-use redlock::{LockState, LostReason, Observation};
+use redlock::{LockState, LostReason};
 
+use super::call::{Action, CallResult, Claim, Method};
 use super::event::{Event, Ran};
 use super::scene::Scene;
 
-const ALL: [&str; 20] = [
+const ALL: &[&str] = &[
     "split vote",
     "raise round",
     "stale refusal",
     "quarantine",
     "restore",
+    "refused behind an earlier waiter",
     "clock of a node moved",
     "admission with a floor from others",
     "admission while others are away",
@@ -24,12 +26,21 @@ const ALL: [&str; 20] = [
     "an extension fails",
     "handed over",
     "span used up",
-    "led after another had resigned",
-    "led after another had expired",
+    "elected",
     "a leader seen",
     "shut out with an old node set",
     "a permit of another slot",
     "lost since it was revoked",
+    "held in two groups",
+    "several locks held",
+    "acquired after a stall",
+    "a race lost on healthy nodes",
+    "an acquire cancelled",
+    "an acquire ended by shutdown",
+    "a holder seen",
+    "a query without a result",
+    "a revocation completed",
+    "other settings rejected",
 ];
 
 /// How often each situation came up, in one run or in many.
@@ -51,7 +62,7 @@ impl Record {
 
     /// Every situation there is, with how often it came up.
     pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        ALL.into_iter().map(|situation| (situation, self.0.get(situation).copied().unwrap_or(0)))
+        ALL.iter().map(|&situation| (situation, self.0.get(situation).copied().unwrap_or(0)))
     }
 }
 
@@ -70,8 +81,14 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
             _ => return None,
         },
         Event::Acquired { hold } => match &scene.holds[*hold] {
-            new if new.handed > 0 && new.handed == scene.bounds[new.client] => "span used up",
+            new if new.handed > 0 && new.handed == scene.setting.clients[new.client].handoff as usize => {
+                "span used up"
+            }
             new if new.handed > 0 => "handed over",
+            new if new.term.is_some() => "elected",
+            new if new.owners.len() > 1 => "held in two groups",
+            new if scene.calls[new.call].holds > 1 => "several locks held",
+            new if scene.calls[new.call].stalled_until.is_some() => "acquired after a stall",
             new if new.name.permit().is_some_and(|(_, slot)| slot > 0) => "a permit of another slot",
             _ => return None,
         },
@@ -81,20 +98,41 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
             LockState::Lost(LostReason::Revoked) => "lost since it was revoked",
             _ => return None,
         },
-        Event::Led { office } => match scene.offices[..*office].last()? {
-            last if last.has_expired() => "led after another had expired",
-            _ => "led after another had resigned",
-        },
-        Event::Observed { observation: Observation::Leader(_), .. } => "a leader seen",
+        Event::Ended { call, result } => return of_result(scene, *call, result),
         Event::ShutOut => "shut out with an old node set",
         _ => return None,
     })
+}
+
+fn of_result(scene: &Scene, call: usize, result: &CallResult) -> Option<&'static str> {
+    let call = &scene.calls[call];
+    match (&call.action, result) {
+        (Action::Acquire(request), CallResult::Busy) if request.method == Method::Try => {
+            let rivals = scene.calls.iter().filter(|other| other.began == call.began).count() - 1;
+            let is_healthy = scene.healthy_nodes(call.process, call.began) >= scene.quorum;
+            (rivals > 0 && is_healthy).then_some("a race lost on healthy nodes")
+        }
+        (Action::Acquire(_), CallResult::Cancelled) => Some("an acquire cancelled"),
+        (Action::Acquire(_), CallResult::Closed) => Some("an acquire ended by shutdown"),
+        (Action::List | Action::Look(_), CallResult::Unavailable(_)) => Some("a query without a result"),
+        (Action::Build, CallResult::Rejected(_)) if scene.setting.spare == 0 => {
+            Some("other settings rejected")
+        }
+        (_, CallResult::Claims(claims)) => match claims.first()? {
+            Claim::Held(..) => Some("a holder seen"),
+            Claim::Leader(..) => Some("a leader seen"),
+            Claim::Ended(_) => Some("a revocation completed"),
+            _ => None,
+        },
+        _ => None,
+    }
 }
 
 fn of_request(scene: &Scene, ran: &Ran) -> Option<&'static str> {
     match (&ran.reply, ran.op) {
         (Reply::Refused(refusal), _) => match refusal.reason {
             RefusalReason::Quarantined => Some("quarantine"),
+            RefusalReason::Queued => Some("refused behind an earlier waiter"),
             RefusalReason::Stale => Some("stale refusal"),
             _ => None,
         },

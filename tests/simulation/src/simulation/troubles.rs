@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use redlock::Instant;
-use redlock::testing::faulty::Fault;
 
 use super::event::Event;
+use super::network::Cut;
 use super::world::World;
 
 /// Something that goes wrong.
@@ -39,8 +39,8 @@ pub(crate) enum Trouble {
     Slew,
     /// A quorum of clocks is set at once.
     SetMost,
-    /// One client is shut down while its tasks still want locks, once in a run.
-    ShutDown,
+    /// A client is killed for good, once in a run. A holder is preferred.
+    Crash,
 }
 
 /// What has been done.
@@ -49,33 +49,16 @@ pub(crate) struct Dials {
     /// How far each is ahead, in microseconds.
     ahead: Vec<i64>,
     set: Vec<Option<Instant>>,
-    shut_down: bool,
 }
 
 impl World {
     pub(crate) async fn trouble(&self) {
         let count = self.nodes.len();
-        let mut dials = Dials { ahead: vec![0; count], set: vec![None; count], shut_down: false };
-        // Which kinds there are, the seed says.
-        let mut kinds = self.setting.troubles.clone();
-        kinds.retain(|(_, trouble)| *trouble == Trouble::Mend || self.below(4) > 0);
-        let total: u64 = kinds.iter().map(|(weight, _)| weight).sum();
-        let crash =
-            (self.setting.may_crash && self.below(2) == 0).then(|| self.below(self.setting.steps as u64));
-        for step in 0..self.setting.steps {
+        let mut dials = Dials { ahead: vec![0; count], set: vec![None; count] };
+        for _ in 0..self.setting.steps {
             self.sim.sleep(self.millis(250)).await;
-            if crash == Some(step as u64) {
-                self.ledger.tell(&Event::Crashed { client: 0 });
-                self.clients[0].env.crash();
-            }
-            let mut left = self.below(total.max(1));
-            let chosen = kinds.iter().find(|(weight, _)| {
-                let hit = left < *weight;
-                left = left.saturating_sub(*weight);
-                hit
-            });
-            if let Some((_, trouble)) = chosen {
-                self.make(*trouble, &mut dials).await;
+            if let Some(trouble) = self.dice().weighted(&self.setting.troubles) {
+                self.make(trouble, &mut dials).await;
             }
         }
     }
@@ -87,28 +70,17 @@ impl World {
                 self.pause(client, self.in_less_than(1_500));
             }
             Trouble::PauseRenewing => self.pause_renewing().await,
-            Trouble::Hang => {
-                self.clients.iter().for_each(|client| client.ways[node].hang());
-            }
-            Trouble::Break => {
-                // One, or all of this client.
-                if self.below(2) == 0 {
-                    self.clients[client].ways[node].break_connection();
-                } else {
-                    self.clients[client].ways.iter().for_each(|way| way.break_connection());
-                }
-            }
+            Trouble::Hang => (0..self.clients.len()).for_each(|client| self.cut(client, node, Cut::Hung)),
+            Trouble::Break if self.dice().coin() => self.reset(client, node),
+            Trouble::Break => (0..self.nodes.len()).for_each(|node| self.reset(client, node)),
             Trouble::Partition => self.part(),
             Trouble::Outage => {
-                for client in &self.clients {
-                    client.ways[node].break_connection();
-                    client.ways[node].set(Fault::refuse());
+                for client in 0..self.clients.len() {
+                    self.reset(client, node);
+                    self.cut(client, node, Cut::Refused);
                 }
             }
-            Trouble::Mend => {
-                self.ways().for_each(|way| way.resume());
-                self.stir();
-            }
+            Trouble::Mend => self.mend(),
             Trouble::Forget => self.forget(node),
             Trouble::ForgetOne => {
                 let in_order = |other: &usize| *other != node && self.nodes[*other].is_admitted();
@@ -143,24 +115,19 @@ impl World {
                 // So that what a minority does next is not taken for a part of it.
                 self.sim.sleep(Duration::from_millis(1_500)).await;
             }
-            Trouble::ShutDown => {
-                if !std::mem::replace(&mut dials.shut_down, true) {
-                    self.shut_down_between().await;
-                }
-            }
+            Trouble::Crash => self.crash(client),
         }
     }
 
-    /// Waits for a lease that is between two holders, and shuts its client down; the first one if none comes.
-    async fn shut_down_between(&self) {
-        for _ in 0..600 {
-            self.sim.sleep(Duration::from_micros(500)).await;
-            let between = self.ledger.now().scene.between.first().copied();
-            if let Some((_, client)) = between {
-                return self.shut_down(client);
-            }
+    fn crash(&self, fallback: usize) {
+        let mut state = self.ledger.now();
+        if state.scene.crashed.contains(&true) {
+            return;
         }
-        self.shut_down(0);
+        let client = state.scene.open_holds().next().map_or(fallback, |(_, hold)| hold.client);
+        state.tell(&Event::Crashed { client });
+        drop(state);
+        self.clients[client].env.crash();
     }
 
     /// Waits until a client renews, and stops it before it has the answers.
@@ -181,18 +148,12 @@ impl World {
     /// Parts a group of clients from a group of nodes.
     fn part(&self) {
         let (clients, nodes) = (self.below(1 << self.clients.len()), self.below(1 << self.nodes.len()));
-        let direction = self.below(3);
-        for (number, client) in
-            self.clients.iter().enumerate().filter(|(number, _)| (clients >> number) & 1 == 1)
+        let cuts = [Cut::RepliesLost, Cut::RequestsLost, Cut::Refused];
+        let same = self.dice().coin().then(|| self.dice().one_of(&cuts));
+        for (client, node) in
+            self.links().filter(|(client, node)| (clients >> client) & (nodes >> node) & 1 == 1)
         {
-            for (node, way) in client.ways.iter().enumerate().filter(|(node, _)| (nodes >> node) & 1 == 1) {
-                let is_heard = match direction {
-                    0 => true,
-                    1 => false,
-                    _ => (number + node).is_multiple_of(2),
-                };
-                way.set(if is_heard { Fault::drop_reply() } else { Fault::drop_request() });
-            }
+            self.cut(client, node, same.unwrap_or_else(|| self.dice().one_of(&cuts)));
         }
     }
 
@@ -203,7 +164,7 @@ impl World {
             return;
         }
         self.nodes[node].node.crash_losing_memory();
-        self.clients.iter().for_each(|client| client.ways[node].break_connection());
+        (0..self.clients.len()).for_each(|client| self.reset(client, node));
     }
 
     async fn stand_still(&self, client: usize) {
@@ -238,6 +199,7 @@ impl World {
     }
 
     fn turn(&self, dials: &mut Dials, node: usize, micros: i64) {
+        self.ledger.tell(&Event::Fault(format_args!("the clock of node {node} moves by {micros} us")));
         self.nodes[node].node.step_clock(micros);
         dials.ahead[node] += micros;
         dials.set[node] = Some(self.sim.now());

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use redlock::backend::memory::MemoryNode;
 use redlock::node::{
-    Abilities, AcquireRequest, ClockReading, ExtendRequest, Identity, Incarnation, Inspection, MarkRequest,
-    MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply,
-    RevokeRequest, Watch,
+    Abilities, AcquireRequest, Blocker, ClockReading, ExtendRequest, Identity, Incarnation, Inspection,
+    MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, QueuePlace, RaiseRequest,
+    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use redlock::testing::faulty::Op;
 use redlock::{Instant, LockName, OwnerToken, Ttl};
@@ -14,7 +14,6 @@ use redlock::{Instant, LockName, OwnerToken, Ttl};
 use super::event::{Event, Ran};
 use super::ledger::Ledger;
 use super::scene::time_of;
-use super::spy::hand_on;
 
 /// A node of the world; it tells the ledger what it has run.
 #[derive(Debug)]
@@ -69,7 +68,37 @@ impl Watched {
 }
 
 impl Node for Watched {
-    hand_on!(node: address abilities probe inspect clock standing incarnation);
+    fn address(&self) -> &str {
+        self.node.address()
+    }
+
+    fn abilities(&self) -> Abilities {
+        self.node.abilities()
+    }
+
+    fn clock(&self) -> Option<ClockReading> {
+        self.node.clock()
+    }
+
+    fn standing(&self) -> MemoryStatus {
+        self.node.standing()
+    }
+
+    fn incarnation(&self) -> Option<Incarnation> {
+        self.node.incarnation()
+    }
+
+    fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
+        Arc::clone(&self.node).probe()
+    }
+
+    fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
+        Arc::clone(&self.node).list()
+    }
+
+    fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
+        Arc::clone(&self.node).inspect(name)
+    }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
         let AcquireRequest { owner, ttl, deadline, .. } = request;
@@ -122,6 +151,22 @@ impl Node for Watched {
         let detail = "this node does not tell";
         let error = NodeError::without_effect(&self.address().into(), NodeErrorKind::Unsupported, detail);
         Box::pin(std::future::ready(Err(error)))
+    }
+
+    fn has_queue(&self) -> bool {
+        self.node.has_queue()
+    }
+
+    fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
+        Arc::clone(&self.node).leave_queue(place)
+    }
+
+    fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
+        if self.tells {
+            Arc::clone(&self.node).watch_blocker(blocker)
+        } else {
+            self.watch(blocker.name().clone())
+        }
     }
 
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {

@@ -22,7 +22,7 @@ fn threads() -> usize {
 
 #[test]
 fn nobody_holds_what_somebody_else_holds_and_nothing_is_left_behind() {
-    let seeds = number("REDLOCK_SEEDS").unwrap_or(150);
+    let seeds = number("REDLOCK_SEEDS").unwrap_or(300);
     let summary = simulation::run_many(0..seeds, Protections::default(), threads(), &|_| {});
     for (situation, count) in summary.record.counts() {
         println!("{count:>10} {situation}");
@@ -40,8 +40,8 @@ fn nobody_holds_what_somebody_else_holds_and_nothing_is_left_behind() {
 #[test]
 fn one_seed() {
     let seed = number("REDLOCK_SEED").unwrap_or(0);
-    let run = simulation::run(seed, Protections::default());
-    println!("{:#?}", run.outcome);
+    let (run, journal) = simulation::replay(seed, Protections::default());
+    print!("{journal}");
     if let Some(complaint) = run.outcome.complaint() {
         panic!("{complaint}");
     }
@@ -49,8 +49,9 @@ fn one_seed() {
 
 #[test]
 fn a_seed_repeats_itself_to_the_last_event_and_is_like_no_other() {
-    let plans = plan_names().count() as u64;
-    for seed in 0..plans {
+    // The plans repeat after this many seeds. Every fifth seed has a special one.
+    let plans = 5 * (plan_names().count() as u64 - 1);
+    for seed in (0..plans).filter(|seed| *seed < 15 || seed % 5 == 4) {
         let run = |seed| simulation::run(seed, Protections::default());
         let first = run(seed);
         assert_eq!(first, run(seed), "{}", command(seed));
@@ -61,8 +62,10 @@ fn a_seed_repeats_itself_to_the_last_event_and_is_like_no_other() {
 #[test]
 fn a_bad_run_names_the_command_that_shows_it_again_and_a_poor_set_what_it_lacks() {
     let protections = Protections::without("adopt_stragglers").unwrap();
-    let (seed, what) = simulation::first_violation_in("leftovers", protections, 20).unwrap();
-    let complaint = simulation::run(seed, protections).outcome.complaint().unwrap();
+    let (seed, what) = simulation::first_violation_in("mixed", &["Cancel"], protections, 20).unwrap();
+    let (run, journal) = simulation::replay(seed, protections);
+    assert!(journal.contains("switches: ") && journal.contains("call 0 returns Ok"), "{journal}");
+    let complaint = run.outcome.complaint().unwrap();
     assert!(complaint.contains(&what) && complaint.contains(&format!("REDLOCK_SEED={seed} cargo test")));
     let complaint = simulation::run_many(0..1, Protections::default(), 1, &|_| {}).complaint().unwrap();
     assert!(complaint.contains("never came to: ") && complaint.contains("own clock"), "{complaint}");

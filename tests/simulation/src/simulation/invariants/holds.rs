@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use redlock::env::Env;
 use redlock::node::{RefusalReason, Reply};
 use redlock::testing::faulty::Op;
 use redlock::{FencingToken, Instant, LockName, LockState, LostReason};
@@ -12,7 +13,7 @@ use crate::simulation::event::{Asked, Event};
 use crate::simulation::scene::{Hold, Scene};
 
 /// The hold that begins with this event.
-fn begun<'a>(scene: &'a Scene, event: &Event<'_>) -> Option<(usize, &'a Hold)> {
+pub(super) fn begun<'a>(scene: &'a Scene, event: &Event<'_>) -> Option<(usize, &'a Hold)> {
     match event {
         Event::Acquired { hold } => Some((*hold, &scene.holds[*hold])),
         _ => None,
@@ -37,6 +38,16 @@ pub(super) fn exclusion(scene: &Scene, event: &Event<'_>) -> Verdict {
     }
 }
 
+/// A guard is for the lock that the caller asked for. A permit has a slot of the caller's own semaphore, so
+/// exclusion for each slot limits the holders to the greatest number of permits that any of them asked for.
+pub(super) fn as_requested(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
+    let (call, lease) = (&scene.calls[hold.call], &scene.leases[&hold.owner]);
+    forbid(lease.name != hold.name || *hold.held.name() != hold.name, || {
+        format!("call {} ({}) got {:?}", hold.call, call.action, lease.name)
+    })
+}
+
 /// Fencing tokens rise in the order of holding.
 pub(super) fn tokens() -> Rule {
     let mut largest = BTreeMap::<LockName, FencingToken>::new();
@@ -45,6 +56,9 @@ pub(super) fn tokens() -> Rule {
         let holds = |hold: &Hold| hold.held.is_valid() && !scene.is_excused(hold);
         let Some((_, hold)) = begun(scene, event).filter(|(_, hold)| holds(hold)) else { return Ok(()) };
         let (client, name) = (hold.client, &hold.name);
+        if !scene.setting.clients[client].fencing {
+            return Ok(());
+        }
         let token = hold.held.fencing_token();
         let token = token.ok_or_else(|| format!("client {client} holds {name:?} without a fencing token"))?;
         let earlier = largest.get(name).copied();
@@ -67,7 +81,11 @@ pub(super) fn validity(scene: &Scene, event: &Event<'_>) -> Verdict {
 
 pub(super) fn return_of_the_lost() -> Rule {
     let mut ended = BTreeSet::new();
-    Box::new(move |scene, _| {
+    Box::new(move |scene, event| {
+        // Only a reply can bring a lock back, and it takes effect before one of these events.
+        if !matches!(event, Event::Heard(..) | Event::Tick | Event::LetGo { .. }) {
+            return Ok(());
+        }
         for (number, hold) in scene.open_holds() {
             if !hold.held.is_valid() {
                 ended.insert(number);
@@ -181,57 +199,41 @@ pub(super) fn revoked(scene: &Scene, event: &Event<'_>) -> Verdict {
 
 /// Nobody gets a lock before the least time of its holder before has passed, however early that one has let go.
 pub(super) fn least_time(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let Some((number, new)) = begun(scene, event).filter(|_| !scene.least.is_zero()) else { return Ok(()) };
-    let Some(old) = scene.holds[..number].iter().rev().find(|old| old.name == new.name) else {
-        return Ok(());
-    };
-    let apart = new.acquired.saturating_since(old.asked);
+    let Some((old, new)) = succession(scene, event) else { return Ok(()) };
+    let (least, apart) =
+        (scene.request_of(old).at_least, scene.now.saturating_since(scene.leases[&old.owner].sent));
     // Clocks may run at other rates.
-    forbid(apart < scene.least - scene.least / 50 && !scene.is_excused(old), || {
-        format!("client {} acquired {:?} only {apart:?} after client {}", new.client, new.name, old.client)
+    forbid(apart < least - least / 50, || {
+        format!("call {} acquired {:?} only {apart:?} after call {}", new.call, new.name, old.call)
     })
 }
 
-/// Whoever has let go does not hold, whoever has the lease now.
-pub(super) fn former(scene: &Scene, _: &Event<'_>) -> Verdict {
+/// Others are kept out for the takeover delay of a holder that has not let go.
+pub(super) fn takeover(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Some((old, new)) = succession(scene, event) else { return Ok(()) };
+    let has_expired =
+        matches!(old.held.state(), LockState::Lost(LostReason::Expired | LostReason::RenewLimit));
+    let has_kept = old.let_go.is_none() && (scene.crashed[old.client] || has_expired);
+    // By the holder's clock. Those of the nodes may be faster, by less than the allowance for drift.
+    let waited = old.env.now().saturating_since(old.held.valid_until());
+    let delay = scene.request_of(old).takeover_delay;
+    forbid(has_kept && waited + Duration::from_millis(2) < delay * 99 / 100, || {
+        format!("call {} took over {waited:?} after call {}, which asked for {delay:?}", new.call, old.call)
+    })
+}
+
+/// The previous hold of a name, and the one that begins with this event.
+fn succession<'a>(scene: &'a Scene, event: &Event<'_>) -> Option<(&'a Hold, &'a Hold)> {
+    let (number, new) = begun(scene, event)?;
+    let old = scene.holds[..number].iter().rev().find(|old| old.name == new.name)?;
+    (!scene.is_excused(old)).then_some((old, new))
+}
+
+/// A holder that has let go does not hold, whoever has the lease now.
+pub(super) fn former(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Event::Tick = event else { return Ok(()) };
     match scene.open_holds().find(|(_, hold)| hold.let_go.is_some() && hold.held.is_valid()) {
         None => Ok(()),
-        Some((_, hold)) => Err(format!("client {} has let go of {:?}, and holds it", hold.client, hold.name)),
+        Some((_, hold)) => Err(format!("call {} has let go of {:?}, and holds it", hold.call, hold.name)),
     }
-}
-
-/// Who waits in the line of one process is served before those who came later, unless its time is up.
-pub(super) fn line(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
-    let Some(place) = hold.place else { return Ok(()) };
-    let mut line = scene.lines.iter().filter(|one| one.client == hold.client && one.name == hold.name);
-    forbid(line.any(|one| one.place < place && !one.is_late()), || {
-        format!("in client {} number {place} got {:?} before its turn", hold.client, hold.name)
-    })
-}
-
-/// A lease goes from hand to hand so many times, and for so long, and then others get their turn.
-pub(super) fn turns(scene: &Scene, event: &Event<'_>) -> Verdict {
-    /// What a lease may be handed over in, by a clock that is somewhat slow.
-    const LONGEST: Duration = Duration::from_millis(101);
-    let Some((number, new)) = begun(scene, event) else { return Ok(()) };
-    let bound = scene.bounds[new.client];
-    forbid(new.handed > bound, || format!("client {} hands {:?} on too often", new.client, new.name))?;
-    let of_lease = |hold: &&Hold| hold.client == new.client && hold.owner == new.owner;
-    let before: Vec<_> = scene.holds[..number].iter().rev().filter(of_lease).take(new.handed).collect();
-    let (Some(last), Some(first)) = (before.first(), before.last()) else { return Ok(()) };
-    // A clock that stands still tells no end.
-    let tenure = last.let_go.map_or(Duration::ZERO, |let_go| let_go.saturating_since(first.acquired));
-    forbid(tenure >= LONGEST && !scene.is_excused(new), || {
-        format!("client {} has handed {:?} over after {tenure:?}", new.client, new.name)
-    })
-}
-
-/// Whoever is handed a lock has time to use it: half of the TTL that it asked for, at least.
-pub(super) fn worth(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
-    let (left, ttl) = (hold.held.remaining(), hold.held.ttl().get());
-    forbid(hold.handed > 0 && hold.held.is_valid() && left < ttl / 2, || {
-        format!("client {} was handed {:?} for {left:?}, of a TTL of {ttl:?}", hold.client, hold.name)
-    })
 }

@@ -13,7 +13,7 @@ pub(super) fn quarantine(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Ran(ran) = event else { return Ok(()) };
     let Some(forgot) = scene.forgot[ran.node] else { return Ok(()) };
     let since = scene.now.saturating_since(forgot);
-    forbid(ran.op == Op::Acquire && ran.granted() && since < scene.longest_ttl, || {
+    forbid(ran.op == Op::Acquire && ran.granted() && since < scene.setting.longest_ttl, || {
         format!("node {} granted {:?} only {since:?} after it had lost its memory", ran.node, ran.name)
     })
 }
@@ -50,6 +50,8 @@ fn granted(ran: &Ran, promise: Option<Promise>, scene: &Scene) -> Verdict {
             wrong(promise.is_some() && ran.after.remaining < ran.before.remaining, "and shortened it")?;
             // Of those who had the lease one after the other the last one counts.
             let own = scene.open.iter().rev().find(|&&hold| scene.holds[hold].owner == ran.owner);
+            // The token of a lock in two groups was raised later, so an extension in flight may lack it.
+            let own = own.filter(|&&hold| scene.holds[hold].owners.len() == 1);
             let token = own.and_then(|&hold| scene.holds[hold].held.fencing_token());
             wrong(token.is_some_and(|token| after < token.get()), "and does not store its token")
         }
@@ -66,8 +68,9 @@ fn granted(ran: &Ran, promise: Option<Promise>, scene: &Scene) -> Verdict {
 
 /// What is held is stored on a quorum of nodes, where nodes keep what they have.
 pub(super) fn stored(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let changes = matches!(event, Event::Released { .. } | Event::Acquired { .. } | Event::Ran(_));
-    if !scene.nodes_keep || !changes {
+    let changes =
+        matches!(event, Event::Released { was_held: true, .. } | Event::Acquired { .. } | Event::Tick);
+    if !scene.setting.nodes_keep || !changes {
         return Ok(());
     }
     let mut held = scene.open_holds().map(|(_, hold)| hold).filter(|hold| hold.held.is_valid());
@@ -87,7 +90,7 @@ pub(super) fn stored_tokens(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some(token) = hold.held.fencing_token() else { return Ok(()) };
     let counters = scene.counters.iter().map(|counters| counters.get(&hold.name).copied().unwrap_or(0));
     let stored = counters.filter(|counter| *counter >= token.get()).count();
-    forbid(scene.nodes_keep && hold.held.is_valid() && stored < scene.quorum, || {
+    forbid(scene.setting.nodes_keep && hold.held.is_valid() && stored < scene.quorum, || {
         format!("client {} got {:?} with token {token}, which {stored} nodes store", hold.client, hold.name)
     })
 }

@@ -43,10 +43,7 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
                 world.sim.sleep(world.millis(300)).await;
                 world.give_back(1, others).await;
             }
-            for _ in 0..30 {
-                world.sim.sleep(Duration::from_millis(TTL / 20)).await;
-                world.ledger.tell(&Event::Look);
-            }
+            world.sim.sleep(Duration::from_millis(TTL * 3 / 2)).await;
             world.give_back(0, guard).await;
         }
     })

@@ -25,7 +25,7 @@ fn setting(dice: &Dice<'_>) -> Setting {
 
 fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let Some(guard) = world.take(0, 0).await else {
+        let Some((holder, guard)) = world.take(0, 0).await else {
             return world.ledger.violate("erosion", "a free lock was not acquired".to_owned());
         };
         let mut nodes: Vec<usize> = (0..world.nodes.len()).collect();
@@ -44,6 +44,6 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
             // Others ask, in vain.
             drop(world.take(1, 0).await);
         }
-        world.give_back(0, guard).await;
+        world.give_back(0, (holder, guard)).await;
     })
 }

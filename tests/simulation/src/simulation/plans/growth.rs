@@ -54,7 +54,7 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
         };
         join(changes, join(comes_back, troubles)).await;
         world.sim.sleep(longest * 4).await;
-        world.stir();
+        world.mend();
         (0..world.clients.len()).for_each(|client| world.sets.restart(client));
     })
 }

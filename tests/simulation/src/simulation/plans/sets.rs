@@ -56,8 +56,7 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
         let troubles = async {
             world.trouble().await;
             // Messages get lost still; but whoever was away for long comes back.
-            world.ways().for_each(|way| way.resume());
-            world.stir();
+            world.mend();
         };
         join(changes, troubles).await;
         (0..world.clients.len()).for_each(|client| world.sets.restart(client));

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join};
-use redlock::testing::faulty::Fault;
 
 use super::{Dice, Plan, quiet};
 use crate::simulation::setting::{Network, Profile, Setting};
@@ -91,7 +90,7 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
         world.sim.sleep(world.millis(1_500)).await;
         join(world.trouble(), world.change_both(sides.changed, hidden)).await;
         world.sim.sleep(4 * world.setting.longest_ttl).await;
-        world.stir();
+        world.mend();
         (0..world.clients.len()).for_each(|client| world.sets.restart(client));
     })
 }
@@ -111,17 +110,6 @@ impl World {
             // Now and then long enough for a new node to be admitted.
             self.sim.sleep(self.millis(if self.below(2) == 0 { 600 } else { 4 * longest })).await;
             self.finish_set(&change).await;
-        }
-    }
-
-    /// From now on a client sees these nodes alone.
-    pub(super) fn see(&self, client: usize, nodes: &[usize]) {
-        for (node, way) in self.clients[client].ways.iter().enumerate() {
-            if nodes.contains(&node) {
-                self.stir_way(way);
-            } else {
-                way.set(Fault::refuse());
-            }
         }
     }
 }

@@ -4,13 +4,13 @@ use redlock::Protections;
 use redlock_simulation::ON_REAL_SERVERS;
 use redlock_simulation::simulation::first_violation_in;
 
-/// A test for each safeguard, with the plan in which so many runs show that it is off.
+/// A test for each safeguard, with a plan, the switches that its seeds must have, and the most runs.
 macro_rules! missed {
-    ($($plan:ident: $($safeguard:ident $limit:literal)+;)+) => {
+    ($($plan:ident $switches:tt: $($safeguard:ident $limit:literal)+;)+) => {
         $($(#[test]
         fn $safeguard() {
             let protections = Protections::without(stringify!($safeguard)).unwrap();
-            let found = first_violation_in(stringify!($plan), protections, $limit);
+            let found = first_violation_in(stringify!($plan), &$switches, protections, $limit);
             let (seed, what) = found.expect("the safeguard is off, and nothing happens");
             println!("seed {seed}: {what}");
         })+)+
@@ -20,22 +20,27 @@ macro_rules! missed {
 }
 
 missed! {
-    memories: marker_check 100 quarantine 100 quarantine_from_marker 100;
-    rates: drift_allowance 10 lost_ahead 10;
-    leftovers: fresh_owner 20 stale_deadline 20 release_unknown 20 adopt_stragglers 20 fence_quorum 60 fence_once 100;
-    network: release_owner_check 10;
-    deletions: extend_owner_check 10 lost_on_majority 10 restore_new_only 100;
-    clocks: validity_check 1_000 never_shorten 40 fence_clamp 100 clock_guard 100 own_clock 100;
-    lines: extend_in_time 100 handoff_hold 10 handoff_validity 40 handoff_token 10 handoff_bound 20;
-    erosion: fence_extend 100 restore 100;
-    setback: fence_floor 100;
-    absences: late_admission 40 provisional_floor 40 near_clocks 40;
-    heirlooms: fence_top 100;
-    elections: campaign_recheck 40 await_work 20 stop_in_time 20 takeover_delay 20;
-    swaps: node_set_epoch 100 node_set_wait 100 node_set_floor 100;
-    growth: node_set_closed 40;
-    periods: at_least 20;
-    revocations: revoke_seen 100 revoke_keeps_out 40;
+    mixed []: release_owner_check 100 fence_quorum 100;
+    mixed ["Forget"]: marker_check 100 quarantine 100 quarantine_from_marker 100;
+    mixed ["BadNetwork"]: stale_deadline 100 fence_once 100;
+    mixed ["BadNetwork", "LongTtl", "Break"]: fresh_owner 200 release_unknown 100 adopt_stragglers 100;
+    mixed ["PauseRenewing", "Stall"]: validity_check 500 extend_in_time 500;
+    mixed ["Tasks"]: handoff_hold 100 handoff_validity 500 handoff_token 100 handoff_bound 100;
+    mixed ["Elect", "Stall"]: campaign_recheck 500;
+    mixed ["Elect", "Partition"]: await_work 100 stop_in_time 200;
+    mixed ["TakeoverDelay", "Crash"]: takeover_delay 200;
+    mixed ["HoldAtLeast"]: at_least 100;
+    mixed ["Revoke"]: revoke_seen 500;
+    mixed ["Revoke", "Partition"]: revoke_keeps_out 1_000;
+    rates []: drift_allowance 40 lost_ahead 10;
+    deletions []: extend_owner_check 10 lost_on_majority 10 restore_new_only 100;
+    clocks []: never_shorten 100 fence_clamp 100 clock_guard 100 own_clock 300;
+    erosion []: fence_extend 100 restore 100;
+    setback []: fence_floor 100;
+    absences []: late_admission 40 provisional_floor 40 near_clocks 40;
+    heirlooms []: fence_top 100;
+    swaps []: node_set_epoch 100 node_set_wait 100 node_set_floor 100;
+    growth []: node_set_closed 40;
 }
 
 #[test]

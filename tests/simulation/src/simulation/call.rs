@@ -1,0 +1,191 @@
+//! Calls of the public API: the caller's request, and the result that it got.
+
+use std::fmt;
+use std::time::Duration;
+
+use redlock::node::OwnerId;
+use redlock::{Candidate, FencingToken, Instant, LockName, ShutdownReport};
+
+/// One call. Calls are numbered in the order in which they began.
+#[derive(Debug)]
+pub(crate) struct Call {
+    pub(crate) process: usize,
+    pub(crate) client: usize,
+    pub(crate) action: Action,
+    pub(crate) began: Instant,
+    pub(crate) ended: Option<Instant>,
+    /// The end of the period in which the caller did not poll the call.
+    pub(crate) stalled_until: Option<Instant>,
+    /// The caller cancels the call when it is woken next, even if the lock is offered to it.
+    pub(crate) cancels_on_wake: bool,
+    /// The number of locks that the caller has got from this call.
+    pub(crate) holds: usize,
+}
+
+impl Call {
+    pub(crate) fn request(&self) -> Option<&Request> {
+        match &self.action {
+            Action::Acquire(request) => Some(request),
+            _ => None,
+        }
+    }
+
+    /// Whether the call was in progress at `time` or later.
+    pub(crate) fn lasted_until(&self, time: Instant) -> bool {
+        self.ended.is_none_or(|ended| ended >= time)
+    }
+
+    /// Whether the call may take this key.
+    pub(crate) fn wants(&self, key: &LockName) -> bool {
+        self.request().is_some_and(|request| request.targets.iter().any(|target| target.keys.contains(key)))
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Action {
+    Acquire(Request),
+    Look(LockName),
+    List,
+    Leader(LockName),
+    /// The next item of an observer, with the latest epoch that it has reported.
+    Observe(LockName, Option<FencingToken>),
+    Readiness,
+    View,
+    Revoke(LockName),
+    Build,
+    Init,
+    Shutdown,
+}
+
+/// The arguments of an acquiring call. Invariants judge by these, never by what a guard says of itself.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Request {
+    pub(crate) method: Method,
+    pub(crate) targets: Vec<Target>,
+    pub(crate) ttl: Duration,
+    pub(crate) wait: Duration,
+    pub(crate) retries: Option<u32>,
+    pub(crate) renew_limit: Option<Duration>,
+    pub(crate) at_least: Duration,
+    pub(crate) takeover_delay: Duration,
+}
+
+impl Request {
+    /// A plain `acquire`.
+    pub(crate) fn new(target: Target, ttl: Duration, wait: Duration) -> Self {
+        Self {
+            method: Method::Acquire,
+            targets: vec![target],
+            ttl,
+            wait,
+            retries: None,
+            renew_limit: None,
+            at_least: Duration::ZERO,
+            takeover_delay: Duration::ZERO,
+        }
+    }
+
+    /// The target of a call that needs one lease, and returns it to the caller if it gets it.
+    pub(crate) fn single(&self) -> Option<&Target> {
+        match (&self.targets[..], self.method) {
+            ([Target { kind: Kind::Election, .. }], Method::Run) => None,
+            ([target], _) if target.kind != Kind::Grouped => Some(target),
+            _ => None,
+        }
+    }
+
+    /// The target in whose queue the call waits from its first poll to its end.
+    pub(crate) fn queue(&self) -> Option<&Target> {
+        let waits = self.method != Method::Try && self.retries.is_none();
+        self.single().filter(|target| waits && target.kind != Kind::Election)
+    }
+}
+
+/// For an election, the first three are `campaign`, `try_campaign` and `run`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Method {
+    Acquire,
+    Try,
+    Run,
+    AcquireAll,
+    AcquireEach,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Target {
+    pub(crate) name: LockName,
+    pub(crate) kind: Kind,
+    /// The keys on the nodes, by slot. Any one of them satisfies the request.
+    pub(crate) keys: Vec<LockName>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Lock,
+    Semaphore(u32),
+    Election,
+    /// A lock of `LockGroups` during a change, which may need a lease in each of two groups.
+    Grouped,
+}
+
+impl Target {
+    pub(crate) fn new(name: &LockName, kind: Kind) -> Self {
+        let keys = match kind {
+            Kind::Semaphore(permits) => {
+                (0..permits).map(|slot| name.with_slot(slot).expect("a short name")).collect()
+            }
+            Kind::Lock | Kind::Election | Kind::Grouped => vec![name.clone()],
+        };
+        Self { name: name.clone(), kind, keys }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum CallResult {
+    Ok,
+    /// The lock was reported to be taken.
+    Busy,
+    /// Too few nodes were usable; contains the message.
+    Unavailable(String),
+    /// The settings were rejected; contains the message.
+    Rejected(String),
+    /// The call was refused because the process shuts down.
+    Closed,
+    Cancelled,
+    /// The result of a query or of a revocation.
+    Claims(Vec<Claim>),
+    Report(ShutdownReport),
+}
+
+/// A statement in the result of a call. A query that says "unknown" makes none.
+#[derive(Debug)]
+pub(crate) enum Claim {
+    Held(LockName, OwnerId),
+    NotHeld(LockName),
+    Leader(LockName, FencingToken, Candidate),
+    NoLeader(LockName),
+    /// The holder was revoked, and its lock has ended.
+    Ended(LockName),
+    Ready,
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self::Acquire(request) = self else { return write!(f, "{self:?}") };
+        write!(f, "{:?}", request.method)?;
+        for target in &request.targets {
+            write!(f, " {:?} {:?},", target.kind, target.name)?;
+        }
+        write!(f, " ttl {:?}", request.ttl)?;
+        let times = [
+            ("wait", if request.method == Method::Try { Duration::ZERO } else { request.wait }),
+            ("renew limit", request.renew_limit.unwrap_or_default()),
+            ("at least", request.at_least),
+            ("takeover delay", request.takeover_delay),
+        ];
+        for (option, time) in times.into_iter().filter(|(_, time)| !time.is_zero()) {
+            write!(f, ", {option} {time:.0?}")?;
+        }
+        request.retries.map_or(Ok(()), |retries| write!(f, ", {retries} retries"))
+    }
+}

@@ -1,0 +1,122 @@
+//! Records when connections, nodes and clients were free of faults. Promises of progress depend on that.
+
+use std::time::Duration;
+
+use redlock::Instant;
+
+use super::call::Call;
+use super::scene::Scene;
+
+/// The time that a running process may need to notice that a fault is over: one probe that times out, and
+/// the pause before the next one. A process that starts after the fault gets no such time.
+const RECOVERY: Duration = Duration::from_millis(2_100);
+
+/// The longest round trip of a connection without faults.
+pub(crate) const MAX_ROUND_TRIP: Duration = Duration::from_millis(30);
+
+/// The state of the connection between one client and one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Link {
+    /// Every request gets its reply within [`MAX_ROUND_TRIP`].
+    Good,
+    /// Some messages are lost or late.
+    Lossy,
+    /// No new request gets a reply.
+    Cut,
+}
+
+#[derive(Debug)]
+pub(crate) struct Health {
+    /// By client and node: the state, and when it began.
+    links: Vec<Vec<(Link, Instant)>>,
+    /// By node: whether it may grant, and since when that is so.
+    admitted: Vec<(bool, Instant)>,
+    /// A client has founded a new fleet on a majority that had forgotten, while it could not reach the rest.
+    /// The library then refuses the mixture until an operator acts.
+    pub(crate) has_second_fleet: bool,
+}
+
+impl Health {
+    pub(crate) fn new(clients: usize, nodes: usize, now: Instant) -> Self {
+        Self {
+            links: vec![vec![(Link::Good, now); nodes]; clients],
+            admitted: vec![(false, now); nodes],
+            has_second_fleet: false,
+        }
+    }
+
+    pub(crate) fn set_link(&mut self, client: usize, node: usize, link: Link, now: Instant) {
+        if self.links[client][node].0 != link {
+            self.links[client][node] = (link, now);
+        }
+    }
+
+    /// Records a fault without a duration, such as a reset.
+    pub(crate) fn interrupt(&mut self, client: usize, node: usize, now: Instant) {
+        self.links[client][node].1 = now;
+    }
+
+    pub(crate) fn set_admitted(&mut self, node: usize, is_admitted: bool, now: Instant) {
+        self.admitted[node] = (is_admitted, now);
+    }
+
+    /// Whether the connection has been in this state from `since` until now.
+    pub(crate) fn link_was(&self, client: usize, node: usize, link: Link, since: Instant) -> bool {
+        let (state, began) = self.links[client][node];
+        state == link && began <= since
+    }
+
+    /// Whether the node was allowed to grant at some time from `since` until now.
+    pub(crate) fn was_ever_admitted(&self, node: usize, since: Instant) -> bool {
+        let (is_admitted, changed) = self.admitted[node];
+        is_admitted || changed >= since
+    }
+}
+
+impl Scene {
+    /// Whether a process that marks a node for `fleet` cannot know the different fleet of the admitted nodes.
+    pub(crate) fn founds_second_fleet(&self, process: usize, fleet: u64) -> bool {
+        let process = &self.processes[process];
+        let admitted: Vec<_> = self.nodes().filter(|&node| self.health.admitted[node].0).collect();
+        let is_hidden = |&node: &usize| {
+            self.fleet_of(node) != Some(fleet)
+                && !self.health.link_was(process.client, node, Link::Good, process.started)
+        };
+        self.setting.tracks_health
+            && (1..self.quorum).contains(&admitted.len())
+            && admitted.iter().all(is_hidden)
+    }
+
+    /// Whether the client has run without a pause from `since` until now.
+    pub(crate) fn had_cpu(&self, client: usize, since: Instant) -> bool {
+        self.paused[client] <= since && !self.crashed[client]
+    }
+
+    /// Whether nothing has kept the process from using the node from `since` until now.
+    pub(crate) fn is_healthy(&self, process: usize, node: usize, since: Instant) -> bool {
+        let process = &self.processes[process];
+        let since = since.saturating_sub(RECOVERY).max(process.started.min(since));
+        let (is_admitted, changed) = self.health.admitted[node];
+        self.setting.tracks_health
+            && !self.health.has_second_fleet
+            && is_admitted
+            && changed <= since
+            && self.had_cpu(process.client, since)
+            && self.health.link_was(process.client, node, Link::Good, since)
+    }
+
+    /// Whether the call was always polled, and met no fault but a node that is down for everybody.
+    pub(crate) fn is_undisturbed(&self, call: &Call) -> bool {
+        // Just after that node has died, rounds can fail because a slow node has not been validated yet.
+        let settled = call.began.saturating_sub(10 * MAX_ROUND_TRIP);
+        let is_steady = |node| match self.setting.dead_node == Some(node) {
+            true => self.health.link_was(call.client, node, Link::Cut, settled),
+            false => self.is_healthy(call.process, node, call.began),
+        };
+        call.stalled_until.is_none() && self.nodes().all(is_steady)
+    }
+
+    pub(crate) fn healthy_nodes(&self, process: usize, since: Instant) -> usize {
+        self.nodes().filter(|&node| self.is_healthy(process, node, since)).count()
+    }
+}

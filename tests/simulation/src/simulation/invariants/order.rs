@@ -1,0 +1,104 @@
+//! The order in which waiters are served, and the limits of a hand-over within a process.
+
+use std::time::Duration;
+
+use super::holds::begun;
+use super::{Verdict, forbid};
+use crate::simulation::call::{Call, Method, Request, Target};
+use crate::simulation::event::Event;
+use crate::simulation::health::MAX_ROUND_TRIP;
+use crate::simulation::scene::{Hold, Phase, Scene};
+
+/// Waiters of one process are served in the order of their calls, unless their time is up.
+pub(super) fn local_order(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
+    let Some(target) = scene.request_of(hold).queue() else { return Ok(()) };
+    match scene
+        .waiters(hold.process, target)
+        .find(|(number, call)| *number < hold.call && has_time(scene, call))
+    {
+        Some((earlier, _)) => Err(format!("call {} got {:?} before call {earlier}", hold.call, hold.name)),
+        None => Ok(()),
+    }
+}
+
+/// Processes in the wait queue of the nodes are served in the order of their calls. Calls within a few round
+/// trips count as simultaneous.
+pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
+    let winner = &scene.calls[hold.call];
+    let is_handed_over = hold.handed > 0 || scene.leases[&hold.owner].sent < winner.began;
+    let Some(target) = queued_for(scene, winner).filter(|_| !is_handed_over) else { return Ok(()) };
+    let was_passed = |(number, call): &(usize, &Call)| {
+        call.began + 3 * MAX_ROUND_TRIP < winner.began
+            && queued_for(scene, call).is_some_and(|other| other.keys == target.keys)
+            && has_time(scene, call)
+            && is_first_of_its_process(scene, *number, target)
+    };
+    match scene.open_calls().find(was_passed) {
+        Some((earlier, _)) => Err(format!("call {} got {:?} before call {earlier}", hold.call, hold.name)),
+        None => Ok(()),
+    }
+}
+
+/// The target of a call that the wait queue of the nodes must serve in order.
+fn queued_for<'a>(scene: &Scene, call: &'a Call) -> Option<&'a Target> {
+    let request =
+        call.request().filter(|request| request.method != Method::Try && request.retries.is_none())?;
+    let can_queue = scene.setting.tells
+        && scene.setting.clients[call.client].wait_queue
+        && scene.processes[call.process].phase == Phase::Running;
+    request.single().filter(|_| can_queue && scene.is_undisturbed(call))
+}
+
+/// Whether the call went to the nodes at once and stayed there. Behind a holder or waiter of its own process it
+/// has no entry in their queue.
+fn is_first_of_its_process(scene: &Scene, number: usize, target: &Target) -> bool {
+    let call = &scene.calls[number];
+    let since = call.began.saturating_sub(3 * MAX_ROUND_TRIP);
+    let waited = |(other, rival): (usize, &Call)| {
+        let is_behind = other > number && rival.request().and_then(Request::queue) == Some(target);
+        other != number
+            && !is_behind
+            && rival.process == call.process
+            && rival.lasted_until(since)
+            && rival.wants(&target.keys[0])
+    };
+    let held = |hold: &Hold| {
+        hold.process == call.process
+            && target.keys.contains(&hold.name)
+            && hold.let_go.is_none_or(|at| at >= since)
+    };
+    !scene.calls.iter().enumerate().any(waited) && !scene.holds.iter().any(held)
+}
+
+/// Whether the wait limit of a call is still ahead, even by a fast clock.
+fn has_time(scene: &Scene, call: &Call) -> bool {
+    call.request().is_some_and(|request| scene.now < call.began + request.wait * 99 / 100)
+}
+
+/// A lease is handed over a limited number of times, and for a limited time. Then others get their turn.
+pub(super) fn turns(scene: &Scene, event: &Event<'_>) -> Verdict {
+    /// The time limit, by a clock that is somewhat slow.
+    const MAX_TENURE: Duration = Duration::from_millis(101);
+    let Some((number, new)) = begun(scene, event) else { return Ok(()) };
+    let bound = scene.setting.clients[new.client].handoff as usize;
+    forbid(new.handed > bound, || format!("client {} hands {:?} on too often", new.client, new.name))?;
+    let of_lease = |hold: &&Hold| hold.owner == new.owner;
+    let before: Vec<_> = scene.holds[..number].iter().rev().filter(of_lease).take(new.handed).collect();
+    let (Some(last), Some(first)) = (before.first(), before.last()) else { return Ok(()) };
+    let tenure = last.let_go.map_or(Duration::ZERO, |let_go| let_go.saturating_since(first.acquired));
+    forbid(tenure >= MAX_TENURE && !scene.is_excused(new), || {
+        format!("client {} has handed {:?} over after {tenure:?}", new.client, new.name)
+    })
+}
+
+/// A lock that is handed over is valid for at least half of the TTL that its new holder asked for.
+pub(super) fn worth(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
+    let request = scene.request_of(hold);
+    let (left, ttl) = (hold.validity, request.ttl);
+    forbid(hold.handed > 0 && request.single().is_some() && hold.held.is_valid() && left < ttl / 2, || {
+        format!("call {} was handed {:?} for {left:?}, of a TTL of {ttl:?}", hold.call, hold.name)
+    })
+}

@@ -1,0 +1,203 @@
+//! Promises that hold while a majority of nodes is healthy: locks are granted and kept, and calls succeed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use redlock::node::QueuePlace;
+use redlock::{Instant, LockName, LockState, LostReason};
+
+use super::{Rule, Verdict, forbid};
+use crate::simulation::call::{Action, Call, CallResult, Method, Target};
+use crate::simulation::event::Event;
+use crate::simulation::health::{Link, MAX_ROUND_TRIP};
+use crate::simulation::scene::{Phase, Role, Scene};
+
+/// Longer than any pause between two attempts of a waiter.
+const MAX_IDLE: Duration = Duration::from_millis(700);
+/// The same for waiters in the wait queue, which are notified and do not back off.
+const MAX_IDLE_IN_QUEUE: Duration = Duration::from_millis(200);
+
+/// Calls for one lock or semaphore that overlap in time.
+struct Race {
+    began: Instant,
+    calls: Vec<usize>,
+    /// The keys that every caller accepts, and that nobody outside of the race has had since it began.
+    free: Vec<LockName>,
+}
+
+/// Of several callers that ask for a free lock one wins, and on a semaphore as many as it has free permits.
+pub(super) fn one_wins() -> Rule {
+    // By the first key of the target, which semaphores of one name share.
+    let mut races = BTreeMap::<LockName, Race>::new();
+    Box::new(move |scene, event| {
+        match event {
+            Event::Began { call } => {
+                for target in targets(scene, *call) {
+                    let race = races.entry(target.keys[0].clone()).or_insert_with(|| Race {
+                        began: scene.now,
+                        calls: Vec::new(),
+                        free: target.keys.iter().filter(|key| scene.is_free(key)).cloned().collect(),
+                    });
+                    race.calls.push(*call);
+                    race.free.retain(|key| target.keys.contains(key));
+                }
+            }
+            Event::Ran(ran) if ran.granted() => {
+                let sent = scene.leases.get(&ran.owner).map(|lease| lease.sent);
+                let outsiders = races.values_mut().filter(|race| sent < Some(race.began));
+                outsiders.for_each(|race| race.free.retain(|key| *key != ran.name));
+            }
+            Event::Ended { call, result } => {
+                for key in targets(scene, *call).iter().map(|target| &target.keys[0]) {
+                    let Some(race) = races.get_mut(key) else { continue };
+                    if may_waste_a_win(scene, *call, result) {
+                        race.free.clear();
+                    }
+                    if race.calls.iter().all(|other| other == call || scene.calls[*other].ended.is_some()) {
+                        races.remove(key).map_or(Ok(()), |race| race.judge(scene))?;
+                    }
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    })
+}
+
+fn targets(scene: &Scene, call: usize) -> &[Target] {
+    scene.calls[call].request().map_or(&[], |request| &request.targets)
+}
+
+/// Whether the caller itself may be the reason why a lease was granted and not used.
+fn may_waste_a_win(scene: &Scene, call: usize, result: &CallResult) -> bool {
+    let call = &scene.calls[call];
+    let Some(request) = call.request() else { return false };
+    let is_hasty = request.method != Method::Try
+        && call.holds == 0
+        && request.wait < MAX_IDLE + queue_delay(scene, &request.targets[0].keys[0], call.began);
+    request.single().is_none()
+        || call.stalled_until.is_some()
+        || matches!(result, CallResult::Cancelled | CallResult::Closed)
+        || is_hasty
+}
+
+/// The time for which the entry of a dead, paused or unreachable waiter may have held up others since then.
+fn queue_delay(scene: &Scene, key: &LockName, since: Instant) -> Duration {
+    let since = since.saturating_sub(QueuePlace::MAX_LIFETIME);
+    let may_block = |call: &Call| {
+        scene.setting.clients[call.client].wait_queue
+            && call.lasted_until(since)
+            && call.wants(key)
+            && !scene.is_undisturbed(call)
+    };
+    if scene.calls.iter().any(may_block) { QueuePlace::MAX_LIFETIME } else { Duration::ZERO }
+}
+
+impl Race {
+    fn judge(&self, scene: &Scene) -> Verdict {
+        let calls = || self.calls.iter().map(|&call| &scene.calls[call]);
+        let winners = calls().filter(|call| call.holds > 0).count();
+        let is_healthy = |&node: &usize| calls().all(|call| scene.is_healthy(call.process, node, self.began));
+        let expected = self.calls.len().min(self.free.len());
+        forbid(winners < expected && scene.nodes().filter(is_healthy).count() >= scene.quorum, || {
+            format!("calls {:?} asked for {:?}, which nobody had, and {winners} won", self.calls, self.free)
+        })
+    }
+}
+
+/// A waiter does not sleep while its lock is free.
+pub(super) fn no_idle_waiter() -> Rule {
+    let mut last_taken = BTreeMap::<LockName, Instant>::new();
+    Box::new(move |scene, event| {
+        if let Event::Acquired { hold } = event {
+            last_taken.insert(scene.holds[*hold].name.clone(), scene.now);
+        }
+        let Event::Tick = event else { return Ok(()) };
+
+        for (number, call) in scene.open_calls() {
+            let Some(target) = call.request().and_then(|request| request.queue()) else { continue };
+            for key in &target.keys {
+                if !scene.is_free(key) {
+                    last_taken.insert(key.clone(), scene.now);
+                }
+                let since = last_taken.get(key).map_or(call.began, |&taken| taken.max(call.began));
+                let idle = scene.now.saturating_since(since);
+                let is_queued = scene.setting.tells && scene.setting.clients[call.client].wait_queue;
+                let limit = if is_queued { MAX_IDLE_IN_QUEUE } else { MAX_IDLE };
+                let is_idle = idle > limit
+                    && (!scene.setting.clients[call.client].wait_queue
+                        || idle > limit + queue_delay(scene, key, since));
+                // A caller that is not polled holds up the queue behind it.
+                let mut queue =
+                    scene.calls.iter().filter(|other| other.process == call.process && other.wants(key));
+                let is_wrong = is_idle
+                    && queue.all(|other| other.stalled_until < Some(since))
+                    && scene.healthy_nodes(call.process, call.began) >= scene.quorum;
+                forbid(is_wrong, || {
+                    format!("call {number} waits, and {key:?} has been free for {idle:.0?}")
+                })?;
+            }
+        }
+        Ok(())
+    })
+}
+
+/// A lock is not lost while a quorum of the nodes that granted it is healthy.
+pub(super) fn no_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Event::LetGo { hold } = event else { return Ok(()) };
+    let hold = &scene.holds[*hold];
+    let LockState::Lost(reason) = hold.held.state() else { return Ok(()) };
+    let leases = || hold.owners.iter().map(|owner| &scene.leases[owner]);
+    let is_intended = (reason == LostReason::RenewLimit && scene.request_of(hold).renew_limit.is_some())
+        || leases().any(|lease| !lease.revoked_by.is_empty())
+        || scene.processes[hold.process].phase == Phase::Closed;
+    // A caller that stalled until the very end of the validity has left no time for a renewal.
+    let had_no_time = hold.validity < MAX_ROUND_TRIP + Duration::from_millis(2);
+    let is_healthy = leases().all(|lease| {
+        let healthy =
+            lease.granted_by.iter().filter(|&&node| scene.is_healthy(hold.process, node, lease.sent));
+        healthy.count() >= scene.quorum
+    });
+    forbid(is_healthy && !is_intended && !had_no_time, || {
+        format!("call {} lost {:?} on healthy nodes: {reason}", hold.call, hold.name)
+    })
+}
+
+/// A call does not blame the nodes while those that it needs are healthy.
+pub(super) fn available(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Event::Ended { call: number, result: CallResult::Unavailable(message) } = event else {
+        return Ok(());
+    };
+    let call = &scene.calls[*number];
+    let is_wrong = match call.action {
+        // New nodes are in order for `init`.
+        Action::Init => {
+            let is_good = |node| scene.health.link_was(call.client, node, Link::Good, call.began);
+            scene.had_cpu(call.client, call.began) && scene.nodes().all(is_good)
+        }
+        // A single missing reply can leave it open whether somebody has a majority.
+        Action::List | Action::View | Action::Revoke(_) => {
+            scene.healthy_nodes(call.process, call.began) == scene.nodes().len()
+        }
+        _ => scene.healthy_nodes(call.process, call.began) >= scene.quorum,
+    };
+    forbid(is_wrong, || format!("call {number} ({}) failed on healthy nodes: {message}", call.action))
+}
+
+/// The nodes stay one fleet, which accepts clients with its settings and rejects others.
+pub(super) fn one_fleet(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Event::Ended { call: number, result } = event else { return Ok(()) };
+    let call = &scene.calls[*number];
+    match (scene.processes[call.process].role, result) {
+        (Role::Misconfigured, CallResult::Ok) => {
+            let is_wrong = scene.healthy_nodes(call.process, call.began) >= scene.quorum;
+            forbid(is_wrong, || format!("call {number} was accepted with another max_ttl"))
+        }
+        (Role::Member | Role::Reader, CallResult::Rejected(message)) => {
+            forbid(scene.setting.spare == 0 && !scene.health.has_second_fleet, || {
+                format!("call {number} was rejected: {message}")
+            })
+        }
+        _ => Ok(()),
+    }
+}

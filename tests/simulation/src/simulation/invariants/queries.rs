@@ -1,0 +1,133 @@
+//! A query says yes, no or unknown. Yes and no were true at some moment of the call.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use redlock::node::OwnerId;
+use redlock::{Candidate, FencingToken, LockName, LockState, LostReason, OwnerToken};
+
+use super::{Rule, Verdict, forbid};
+use crate::simulation::call::{Action, Call, CallResult, Claim};
+use crate::simulation::event::Event;
+use crate::simulation::health::Link;
+use crate::simulation::scene::{Hold, Scene};
+
+/// The keys that nodes had at some moment of a call: node, name and owner.
+type Stored = Vec<(usize, LockName, OwnerToken)>;
+
+pub(super) fn true_results() -> Rule {
+    let mut queries = BTreeMap::<usize, Stored>::new();
+    Box::new(move |scene, event| {
+        match event {
+            Event::Began { call } if scene.calls[*call].request().is_none() => {
+                let stored = scene.stored().map(|(node, name, owner)| (node, name.clone(), owner));
+                queries.insert(*call, stored.collect());
+            }
+            Event::Ran(ran) if ran.granted() && ran.before.owner != ran.after.owner => {
+                queries.values_mut().for_each(|stored| stored.push((ran.node, ran.name.clone(), ran.owner)));
+            }
+            Event::Ended { call: number, result } => {
+                if let (Some(stored), CallResult::Claims(claims)) = (queries.remove(number), result) {
+                    let truth = Truth { scene, number: *number, call: &scene.calls[*number], stored };
+                    for claim in claims {
+                        let action = &truth.call.action;
+                        let wrong = |fact| format!("call {number} ({action}) says {claim:?}, but {fact}");
+                        truth.check(claim).map_err(wrong)?;
+                    }
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    })
+}
+
+/// The facts about the duration of one call, which ends now.
+struct Truth<'a> {
+    scene: &'a Scene,
+    number: usize,
+    call: &'a Call,
+    stored: Stored,
+}
+
+impl Truth<'_> {
+    fn check(&self, claim: &Claim) -> Verdict {
+        match claim {
+            Claim::Held(name, owner) => self.had_quorum(name, *owner),
+            Claim::NotHeld(name) => {
+                self.had_no_holder(name, |_| true).and_then(|()| self.revoked_nobody(name))
+            }
+            Claim::Leader(name, epoch, candidate) => self.led(name, *epoch, candidate),
+            Claim::NoLeader(name) => self.had_no_holder(name, |hold| hold.term.is_some()),
+            Claim::Ended(name) => self.had_no_holder(name, |_| true).and_then(|()| self.has_ended(name)),
+            Claim::Ready => self.was_ready(),
+        }
+    }
+
+    /// No client can read all nodes at one instant, so each node may have had the key at another moment.
+    fn had_quorum(&self, name: &LockName, owner: OwnerId) -> Verdict {
+        let own = self.stored.iter().filter(|(_, key, token)| key == name && OwnerId::from(token) == owner);
+        let nodes: BTreeSet<_> = own.map(|(node, ..)| node).collect();
+        forbid(nodes.len() < self.scene.quorum, || format!("only nodes {nodes:?} had that owner"))
+    }
+
+    fn had_no_holder(&self, name: &LockName, counts: impl Fn(&Hold) -> bool) -> Verdict {
+        let mut holds = self.scene.open_holds().map(|(_, hold)| hold).filter(|hold| hold.name == *name);
+        match holds.find(|hold| hold.acquired <= self.call.began && hold.held.is_valid() && counts(hold)) {
+            Some(hold) => Err(format!("call {} held it all the time", hold.call)),
+            None => Ok(()),
+        }
+    }
+
+    /// The holds that this call, and no other, has tried to revoke.
+    fn revoked(&self, name: &LockName) -> impl Iterator<Item = &Hold> {
+        let holds = self.scene.holds.iter().filter(move |hold| hold.name == *name);
+        holds.filter(|hold| self.scene.leases[&hold.owner].revoked_by.iter().eq([&self.number]))
+    }
+
+    fn revoked_nobody(&self, name: &LockName) -> Verdict {
+        match self.revoked(name).find(|hold| hold.held.state() == LockState::Lost(LostReason::Revoked)) {
+            Some(hold) => Err(format!("it has revoked the lock of call {}", hold.call)),
+            None => Ok(()),
+        }
+    }
+
+    /// The revoked holder has no time left to act, and its keys keep nobody out.
+    fn has_ended(&self, name: &LockName) -> Verdict {
+        self.revoked(name).try_for_each(|hold| {
+            let is_stopping = hold.held.state() == LockState::Lost(LostReason::Revoked) && !hold.is_past();
+            let may_act = hold.let_go.is_none() && (is_stopping || hold.held.is_valid());
+            forbid(may_act, || format!("call {} still has time left", hold.call))?;
+            let nodes = self.scene.nodes_of(name, hold.owner);
+            forbid(nodes + self.scene.quorum > self.scene.nodes().len(), || {
+                format!("{nodes} nodes still keep it for call {}", hold.call)
+            })
+        })
+    }
+
+    fn led(&self, name: &LockName, epoch: FencingToken, candidate: &Candidate) -> Verdict {
+        if let Action::Observe(_, Some(latest)) = self.call.action {
+            forbid(epoch < latest, || format!("the observer has reported epoch {latest} before"))?;
+        }
+        let mut holds = self.scene.holds.iter().filter(|hold| hold.name == *name);
+        if let Some(hold) = holds.find(|hold| hold.held.fencing_token() == Some(epoch)) {
+            let is_right = hold.term.as_ref().is_some_and(|term| term.candidate() == candidate);
+            forbid(!is_right, || format!("that epoch belongs to call {}", hold.call))?;
+            return self.had_quorum(name, OwnerId::from(&hold.owner));
+        }
+        // A winner announces itself before its campaign returns, and the caller may cancel in between.
+        let has_won = |(_, _, owner): &(_, _, OwnerToken)| {
+            self.scene.leases.get(owner).is_some_and(|lease| lease.counters.contains(&epoch.get()))
+                && self.had_quorum(name, OwnerId::from(owner)).is_ok()
+        };
+        forbid(!self.stored.iter().any(has_won), || "no owner with that epoch had a quorum".to_owned())
+    }
+
+    fn was_ready(&self) -> Verdict {
+        let (health, Call { client, began, .. }) = (&self.scene.health, self.call);
+        let was_usable = |&node: &usize| {
+            health.was_ever_admitted(node, *began) && !health.link_was(*client, node, Link::Cut, *began)
+        };
+        let usable = self.scene.nodes().filter(was_usable).count();
+        forbid(usable < self.scene.quorum, || format!("only {usable} nodes could grant"))
+    }
+}

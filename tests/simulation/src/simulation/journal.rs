@@ -1,0 +1,57 @@
+//! Describes the events of a run for people, one per line.
+
+use redlock::OwnerToken;
+use redlock::node::Reply;
+use redlock::testing::faulty::Op;
+
+use super::event::Event;
+use super::scene::Scene;
+
+/// The line for an event; `None` if it is of no interest.
+pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
+    let caller = |call: usize| format!("client {}  call {call}", scene.calls[call].client);
+    let holder = |hold: usize| caller(scene.holds[hold].call);
+    Some(match event {
+        Event::Began { call } => format!("{}: {}", caller(*call), scene.calls[*call].action),
+        Event::Stalled { call, time } => format!("{} is not polled for {time:.1?}", caller(*call)),
+        Event::Ended { call, result } => format!("{} returns {result:?}", caller(*call)),
+        Event::Acquired { hold: number } => {
+            let hold = &scene.holds[*number];
+            let (owner, left) = (owner(scene, hold.owner), hold.held.remaining());
+            format!("{} holds {:?} as {owner}, valid for {left:.1?}", holder(*number), hold.name)
+        }
+        Event::LetGo { hold: number } => {
+            let hold = &scene.holds[*number];
+            format!("{} lets go of {:?} ({:?})", holder(*number), hold.name, hold.held.state())
+        }
+        Event::Told { hold, reason } => format!("{} is notified of a loss: {reason:?}", holder(*hold)),
+        Event::Heard(asked, Err(error)) => format!("client {}  {:?} fails: {error}", asked.client, asked.op),
+        Event::Ran(ran) => {
+            let op = if ran.op == Op::Mark { "Revoke".to_owned() } else { format!("{:?}", ran.op) };
+            let reply = match &ran.reply {
+                Reply::Granted(_) => format!("granted for {:.1?}", ran.after.remaining.unwrap_or_default()),
+                Reply::Refused(refusal) => format!("refused ({:?})", refusal.reason),
+            };
+            format!("  node {}  {op} {:?} of {}: {reply}", ran.node, ran.name, owner(scene, ran.owner))
+        }
+        Event::Released { node, name, owner: token, was_held: true } => {
+            format!("  node {node}  Release {name:?} of {}", owner(scene, *token))
+        }
+        Event::Marked { node, mark, is_admitted, .. } => {
+            format!("  node {node}  {mark:?}: {}", if *is_admitted { "admitted" } else { "in quarantine" })
+        }
+        Event::Fault(text) => format!("fault     {text}"),
+        Event::Forgot { node } => format!("fault     node {node} loses its memory"),
+        Event::Deleted { node, name } => format!("fault     {name:?} is deleted on node {node}"),
+        Event::Crashed { client } => format!("fault     client {client} crashes"),
+        _ => return None,
+    })
+}
+
+/// Names an owner token by its client and its number, for example `owner 2.17`.
+pub(crate) fn owner(scene: &Scene, token: OwnerToken) -> String {
+    match scene.leases.iter().find(|(owner, _)| [**owner, owner.tombstone()].contains(&token)) {
+        Some((_, lease)) => format!("owner {}.{}", scene.processes[lease.process].client, lease.number),
+        None => "an unknown owner".to_owned(),
+    }
+}

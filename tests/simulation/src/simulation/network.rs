@@ -1,0 +1,120 @@
+//! The connections between clients and nodes. Every change is recorded in [`super::health`].
+
+use std::time::Duration;
+
+use redlock::testing::faulty::{Fault, Op};
+
+use super::event::Event;
+use super::health::Link;
+use super::setting::Network;
+use super::world::World;
+
+/// The ways in which a connection stops working.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Cut {
+    Refused,
+    RequestsLost,
+    RepliesLost,
+    /// Requests queue up until [`World::mend`].
+    Hung,
+}
+
+impl World {
+    /// Every pair of client and node.
+    pub(crate) fn links(&self) -> impl Iterator<Item = (usize, usize)> + use<> {
+        let nodes = self.nodes.len();
+        (0..self.clients.len()).flat_map(move |client| (0..nodes).map(move |node| (client, node)))
+    }
+
+    /// Returns all connections to the normal state of this run.
+    pub(crate) fn mend(&self) {
+        self.ledger.tell(&Event::Fault(format_args!("all connections are back to normal")));
+        for (client, node) in self.links() {
+            if self.setting.dead_node == Some(node) {
+                self.clients[client].ways[node].set(Fault::refuse());
+                self.record(client, node, Link::Cut);
+            } else {
+                self.connect(client, node, self.setting.network);
+            }
+        }
+    }
+
+    /// Removes all faults from all connections. Their latency stays.
+    pub(crate) fn heal(&self) {
+        self.links().for_each(|(client, node)| self.connect(client, node, Network::Slow));
+    }
+
+    /// Lets a client reach these nodes and no others.
+    pub(crate) fn see(&self, client: usize, nodes: &[usize]) {
+        for node in 0..self.nodes.len() {
+            if nodes.contains(&node) {
+                self.connect(client, node, self.setting.network);
+            } else {
+                self.cut(client, node, Cut::Refused);
+            }
+        }
+    }
+
+    pub(crate) fn cut(&self, client: usize, node: usize, cut: Cut) {
+        self.ledger.tell(&Event::Fault(format_args!("client {client} to node {node}: {cut:?}")));
+        self.record(client, node, Link::Cut);
+        let way = &self.clients[client].ways[node];
+        match cut {
+            Cut::Refused => way.set(Fault::refuse()),
+            Cut::RequestsLost => way.set(Fault::drop_request()),
+            Cut::RepliesLost => way.set(Fault::drop_reply()),
+            Cut::Hung => way.hang(),
+        }
+    }
+
+    /// Lets the revocations and marks of a client reach one node only, until [`World::mend`].
+    pub(crate) fn confine_revocations(&self, client: usize) {
+        let reached = self.any_node();
+        self.ledger.tell(&Event::Fault(format_args!("client {client} can revoke on node {reached} only")));
+        for node in (0..self.nodes.len()).filter(|&node| node != reached) {
+            self.clients[client].ways[node].set_for(Op::Mark, Fault::refuse());
+            self.record(client, node, Link::Lossy);
+        }
+    }
+
+    /// Breaks a connection. Requests on the next one may overtake those in flight.
+    pub(crate) fn reset(&self, client: usize, node: usize) {
+        self.ledger.tell(&Event::Fault(format_args!("client {client} to node {node}: Reset")));
+        self.ledger.now().scene.health.interrupt(client, node, self.sim.now());
+        self.clients[client].ways[node].break_connection();
+    }
+
+    fn connect(&self, client: usize, node: usize, network: Network) {
+        let ms = Duration::from_millis;
+        let latency = || match self.setting.clients[client].distances.get(node) {
+            Some(&distance) => distance..distance + distance / 5,
+            None => ms(0)..ms(3),
+        };
+        let slow = Fault::delay(latency(), latency());
+        let way = &self.clients[client].ways[node];
+        match network {
+            Network::Slow => way.set(slow),
+            Network::Forgetful => {
+                way.set_random([(98, slow), (2, Fault::drop_reply().with_delay(latency(), ms(0)))]);
+            }
+            Network::Bad => way.set_random([
+                (83, slow),
+                (4, Fault::drop_request()),
+                (4, Fault::drop_reply().with_delay(ms(0)..ms(30), ms(0))),
+                (4, Fault::delay(ms(0)..ms(400), ms(0)..ms(10))),
+                (3, Fault::refuse()),
+                // No later request runs between a request and its duplicate.
+                (2, Fault::duplicate(ms(0)).with_delay(latency(), latency())),
+            ]),
+        }
+        way.resume();
+        self.record(client, node, if network == Network::Slow { Link::Good } else { Link::Lossy });
+    }
+
+    fn record(&self, client: usize, node: usize, link: Link) {
+        // A request that was delayed earlier still holds up those behind it.
+        let has_backlog = link == Link::Good && self.setting.network == Network::Bad;
+        let from = self.sim.now() + Duration::from_millis(if has_backlog { 400 } else { 0 });
+        self.ledger.now().scene.health.set_link(client, node, link, from);
+    }
+}

@@ -1,0 +1,118 @@
+//! The whole public API at once. Each seed switches on a random subset of operations, features and faults.
+
+use std::time::Duration;
+
+use super::{Dice, Plan, quiet, troubles};
+use crate::simulation::setting::{Lifetime, Network, Profile, Setting};
+use crate::simulation::troubles::Trouble;
+use crate::simulation::workload::{Feature, Operation};
+
+pub(super) const PLAN: Plan = Plan { name: "mixed", setting, course: troubles };
+
+/// The faults to choose from, with their weights.
+const FAULTS: [(u64, Trouble); 9] = [
+    (2, Trouble::Pause),
+    (3, Trouble::PauseRenewing),
+    (1, Trouble::Hang),
+    (2, Trouble::Break),
+    (2, Trouble::Partition),
+    (1, Trouble::Outage),
+    (2, Trouble::ForgetOne),
+    (2, Trouble::Forget),
+    (1, Trouble::Crash),
+];
+
+fn setting(dice: &Dice<'_>) -> Setting {
+    let features = Feature::ALL.into_iter().filter(|(percent, _)| dice.below(100) < *percent);
+    let features: Vec<_> = features.map(|(_, feature)| feature).collect();
+    let max_ttl = Duration::from_secs(if features.contains(&Feature::LongTtl) { 60 } else { 1 });
+    let mut setting = Setting {
+        names: dice.one_of(&[2, 3]),
+        features,
+        operations: Operation::ALL.into_iter().filter(|_| dice.coin()).collect(),
+        // The order of the group names decides which lease is acquired first.
+        old_group: dice.one_of(&["legacy", "old"]),
+        tracks_health: true,
+        tells: dice.below(4) > 0,
+        init: dice.below(6) > 0,
+        late: dice.one_of(&[0, 1]),
+        network: dice.one_of(&[Network::Slow, Network::Slow, Network::Forgetful, Network::Bad]),
+        steps: dice.one_of(&[8, 16, 32]),
+        recovery: Duration::from_secs(30),
+        ..quiet(dice, dice.one_of(&[1, 2, 3, 3, 3, 3, 4, 5, 5]), max_ttl, Vec::new())
+    };
+    if !setting.does(Operation::Acquire) {
+        setting.operations.push((1, Operation::Acquire));
+    }
+    if setting.nodes > 2 && dice.below(6) == 0 {
+        setting.dead_node = Some(dice.below(setting.nodes as u64) as usize);
+    }
+    let percent = dice.one_of(&[0, 20, 40, 70]);
+    setting.troubles = FAULTS.into_iter().filter(|_| dice.below(100) < percent).collect();
+    setting.troubles.push((dice.one_of(&[3, 10]), Trouble::Mend));
+    keep_within_promises(&mut setting);
+    setting.nodes_keep = !setting.suffers(Trouble::Forget) && !setting.suffers(Trouble::ForgetOne);
+    setting.clients = clients(dice, &setting);
+    setting
+}
+
+/// Removes the combinations for which the library promises nothing, or that would outlast the run.
+fn keep_within_promises(setting: &mut Setting) {
+    if setting.has(Feature::LongTtl) {
+        // Each of these blocks a name for a whole TTL.
+        setting.init = true;
+        setting.features.retain(|feature| *feature != Feature::HoldAtLeast);
+        setting.operations.retain(|(_, operation)| *operation != Operation::Revoke);
+        let blocking = [Trouble::Forget, Trouble::ForgetOne, Trouble::Crash];
+        setting.troubles.retain(|(_, trouble)| !blocking.contains(trouble));
+    }
+    let may_all_be_new = !setting.init || setting.suffers(Trouble::Forget);
+    if may_all_be_new {
+        // On new nodes the first client decides the settings.
+        setting.operations.retain(|(_, operation)| *operation != Operation::Misconfigure);
+    }
+    if may_all_be_new || setting.suffers(Trouble::ForgetOne) {
+        // The caller of `init` states that no node has forgotten a lock.
+        setting.operations.retain(|(_, operation)| *operation != Operation::Init);
+    }
+}
+
+fn clients(dice: &Dice<'_>, setting: &Setting) -> Vec<Profile> {
+    let base = Profile {
+        wait: 10..dice.one_of(&[1_500, 1_500, 5_000]),
+        wait_queue: setting.has(Feature::WaitQueue),
+        hold: dice.one_of(&[(10, 300), (100, 600), (300, 1_500)]),
+        think: dice.one_of(&[50, 200, 600]),
+        rounds: 12,
+        // The tolerance for clocks follows from this TTL, and the age of their readings from the longest one.
+        usual_ttl: (setting.longest_ttl / 2).min(Duration::from_secs(10)),
+        ..Profile::new(if setting.has(Feature::LongTtl) { 50_000..60_000 } else { 60..1_000 })
+    };
+    let mut clients = dice.alike(dice.one_of(&[3, 4]), &base);
+    for client in &mut clients {
+        if setting.has(Feature::ShortLives) && dice.coin() {
+            client.lifetime = Lifetime::OneOperation;
+        } else if setting.has(Feature::Tasks) {
+            client.tasks = dice.one_of(&[1, 2, 4]);
+            client.handoff = dice.one_of(&[0, 1, 3, 64, 256]);
+        }
+        if setting.has(Feature::Distances) {
+            let distance = |_| Duration::from_micros(dice.one_of(&[100, 100, 1_000, 5_000, 12_000]));
+            client.distances = (0..setting.nodes).map(distance).collect();
+            // An acquisition takes up to two round trips, and a campaign three.
+            client.ttl.start = client.ttl.start.max(250);
+        }
+        if setting.has(Feature::OtherSettings) {
+            let short = if setting.has(Feature::Distances) { 40 } else { 20 };
+            client.node_timeout =
+                dice.one_of(&[None, None, Some(short), Some(200)]).map(Duration::from_millis);
+            client.drift_factor = dice.one_of(&[0.01, 0.01, 0.02, 0.05]);
+            client.acquire_interval = Duration::from_millis(dice.one_of(&[5, 20, 20, 100]));
+            client.retries = dice.one_of(&[None, None, None, Some(0), Some(3)]);
+            client.renew_limit = dice.one_of(&[None, None, None, Some(400)]).map(Duration::from_millis);
+            client.wait_queue &= dice.below(5) > 0;
+            client.fencing = dice.below(8) > 0;
+        }
+    }
+    clients
+}

@@ -1,0 +1,101 @@
+//! The workload: clients draw operations from the whole public API, on the same few names.
+
+mod caller;
+mod elections;
+mod features;
+mod locking;
+mod process;
+mod queries;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use futures::future::{Shared, join_all};
+
+pub(crate) use caller::Holder;
+pub(crate) use features::{Feature, Operation};
+pub(crate) use process::Process;
+
+use super::call::{Action, Method};
+use super::setting::Lifetime;
+use super::world::World;
+
+/// Completes when the faults have ended.
+pub(crate) type Calm = Shared<oneshot::Receiver<()>>;
+
+impl World {
+    /// The life of a client: one process after the other while faults last, then a last acquire.
+    pub(crate) async fn live(self: Arc<Self>, client: usize, first: Option<Arc<Process>>, calm: Calm) {
+        let (profile, env) = (&self.setting.clients[client], &self.clients[client].env);
+        let mut process = match first {
+            Some(process) => process,
+            None => {
+                self.rest(client, self.millis(4_000)).await;
+                self.start(client).await
+            }
+        };
+        let mut rounds = vec![profile.rounds; profile.tasks];
+        loop {
+            let tasks = rounds.iter().map(|&left| env.run(Arc::clone(&process).work(left)));
+            rounds = join_all(tasks).await.into_iter().flatten().collect();
+            if rounds.iter().all(|&left| left == 0) {
+                // Idle clients are restarted too, because only clients of a new set admit its nodes.
+                match self.setting.spare {
+                    0 => drop(calm.clone().await),
+                    _ => process.rest(Duration::from_millis(300)).await,
+                }
+            }
+            if process.must_restart() || profile.lifetime == Lifetime::OneOperation {
+                process.shut_down(Duration::from_millis(500)).await;
+                drop(process);
+                self.rest(client, self.millis(profile.think)).await;
+                process = self.start(client).await;
+            }
+            if self.is_calm() && !process.must_restart() {
+                break;
+            }
+        }
+        process.acquire_after_faults().await;
+        if process.shut_down(Duration::from_secs(5)).await.open_guards > 0 {
+            self.ledger.violate("shutdown", format!("client {client} has no guard, but shutdown finds one"));
+        }
+    }
+}
+
+impl Process {
+    /// One task. Returns how many of its operations are left for the client's next process.
+    async fn work(self: Arc<Self>, mut rounds: usize) -> usize {
+        if self.profile().lifetime == Lifetime::OneOperation && rounds > 0 {
+            self.operate().await;
+            return rounds - 1;
+        }
+        while rounds > 0 && !self.world.is_calm() && !self.must_restart() {
+            self.rest(self.world.millis(self.profile().think)).await;
+            self.operate().await;
+            rounds -= 1;
+        }
+        rounds
+    }
+
+    async fn operate(&self) {
+        let world = &self.world;
+        match world.dice().weighted(&world.setting.operations).expect("every setting has an operation") {
+            Operation::Acquire => self.lock(self.draw_request(Method::Acquire)).await,
+            Operation::Try => self.lock(self.draw_request(Method::Try)).await,
+            Operation::Run => self.lock(self.draw_request(Method::Run)).await,
+            Operation::Several => self.lock(self.draw_several()).await,
+            Operation::Cron => self.cron().await,
+            Operation::Elect => self.elect().await,
+            Operation::Observe => self.observe().await,
+            Operation::Look => self.look().await,
+            Operation::List => self.list().await,
+            Operation::Readiness => self.readiness().await,
+            Operation::View => self.view().await,
+            Operation::Revoke => self.revoke().await,
+            Operation::Init => drop(world.try_start(self.client, Action::Init).await),
+            Operation::Misconfigure => world.start_misconfigured(self.client).await,
+            Operation::Shutdown => self.shut_down_while_busy().await,
+        }
+    }
+}

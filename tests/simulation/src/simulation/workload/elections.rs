@@ -1,0 +1,129 @@
+//! Campaigns, leads and resigns.
+
+use std::ops::ControlFlow;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::future::{Either, select};
+use redlock::testing::held_of;
+use redlock::{CampaignError, Election, Term};
+
+use super::Process;
+use super::caller::Caller;
+use crate::simulation::call::{Action, CallResult, Kind, Method, Request, Target};
+
+impl Process {
+    pub(super) async fn elect(&self) {
+        if !self.profile().fencing {
+            return;
+        }
+        let dice = self.world.dice();
+        let method = dice.one_of(&[Method::Acquire, Method::Try, Method::Run, Method::Run]);
+        let Request { ttl, wait, takeover_delay, .. } = self.draw_request(method);
+        let target = Target::new(self.draw_name(), Kind::Election);
+        let mut election = self
+            .locks
+            .election(&target.name)
+            .ttl(ttl)
+            .wait_at_most(wait)
+            .takeover_delay(takeover_delay)
+            .stop_margin(ttl / dice.one_of(&[2, 4, 8]));
+        if dice.coin() {
+            election = election.grace(self.world.millis(500));
+        }
+        let request = Request { method, takeover_delay, ..Request::new(target.clone(), ttl, wait) };
+        let caller = self.begin(Action::Acquire(request));
+        let result = match method {
+            Method::Run => Box::pin(self.run_election(&caller, &target, &election)).await,
+            _ => Box::pin(self.campaign(&caller, &target, &election, method)).await,
+        };
+        match result {
+            Ok(()) => {}
+            Err(CampaignError::Acquire(error)) => caller.end(&self.result_of(&error)),
+            Err(error) => panic!("a valid campaign has failed: {error}"),
+        }
+    }
+
+    /// Leads for one term at most.
+    async fn campaign(
+        &self,
+        caller: &Caller<'_>,
+        target: &Target,
+        election: &Election,
+        method: Method,
+    ) -> Result<(), CampaignError> {
+        let campaign = async {
+            match method {
+                Method::Try => election.try_campaign().await,
+                _ => election.campaign().await.map(Some),
+            }
+        };
+        let Some(result) = caller.drive(campaign).await else { return Ok(()) };
+        let Some(mut leadership) = result? else {
+            caller.end(&CallResult::Busy);
+            return Ok(());
+        };
+        let holder = caller.got(target, 0, held_of(&leadership), Some(leadership.term()));
+        caller.end(&CallResult::Ok);
+        select(pin!(leadership.stop_requested()), pin!(self.lead(&leadership))).await;
+        drop(holder);
+        match self.world.below(3) {
+            0 => drop(leadership),
+            1 => drop(self.within(self.world.millis(3), leadership.resign()).await),
+            _ => drop(leadership.resign().await),
+        }
+        Ok(())
+    }
+
+    /// Leads for any number of terms, with work that may be slow to stop or not stop at all.
+    async fn run_election(
+        &self,
+        caller: &Caller<'_>,
+        target: &Target,
+        election: &Election,
+    ) -> Result<(), CampaignError> {
+        let world = &self.world;
+        let work = |term: Term| {
+            let holder = caller.got(target, 0, held_of(&term), Some(term.clone()));
+            async move {
+                if world.below(3) == 0 {
+                    self.lead(&term).await;
+                } else if let Either::Left(_) =
+                    select(pin!(term.stop_requested()), pin!(self.lead(&term))).await
+                {
+                    self.rest(world.millis(world.dice().one_of(&[1, 20, 200, 1_000]))).await;
+                }
+                drop(holder);
+                if world.below(3) == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            }
+        };
+        let retire = async {
+            for is_eligible in [world.dice().coin(), true] {
+                self.rest(world.millis(600)).await;
+                election.set_eligible(is_eligible);
+            }
+            self.rest(world.millis(600)).await;
+            election.retire();
+            self.rest(Duration::from_secs(20)).await;
+        };
+        match select(pin!(caller.drive(election.run(work))), pin!(retire)).await {
+            Either::Left((Some(result), _)) => result.map(|_| caller.end(&CallResult::Ok))?,
+            Either::Left((None, _)) => {}
+            Either::Right(_) => {
+                world.ledger.violate("retire", format!("client {} has retired, and still runs", self.client));
+            }
+        }
+        Ok(())
+    }
+
+    /// The work of a leader.
+    async fn lead(&self, term: &Term) {
+        let time = self.draw_hold_time();
+        if self.world.below(3) == 0 {
+            drop(term.proclaim(format!("at {}", self.world.below(1_000))).await);
+            self.rest(time / 2).await;
+            drop(term.verify().await);
+        }
+        self.rest(time).await;
+    }
+}

@@ -1,0 +1,95 @@
+//! The parts of the workload that a seed switches on or off.
+
+/// One step of a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Operation {
+    Acquire,
+    Try,
+    Run,
+    /// `acquire_all` or `acquire_each`.
+    Several,
+    /// A `try_acquire` at the same instant as other clients.
+    Cron,
+    /// `campaign`, `try_campaign` or `Election::run`.
+    Elect,
+    /// `leader` or `observe`.
+    Observe,
+    Look,
+    List,
+    Readiness,
+    /// A new process that only reads.
+    View,
+    Revoke,
+    /// A new process that starts with `init`. The first processes of the run do so too, all at once.
+    Init,
+    /// A new process whose `max_ttl` is not that of the fleet.
+    Misconfigure,
+    /// `shutdown` while other tasks are busy. The client then starts a new process.
+    Shutdown,
+}
+
+impl Operation {
+    /// All operations, with their weights.
+    pub(crate) const ALL: [(u64, Self); 15] = [
+        (10, Self::Acquire),
+        (5, Self::Try),
+        (4, Self::Run),
+        (4, Self::Several),
+        (12, Self::Cron),
+        (6, Self::Elect),
+        (2, Self::Observe),
+        (3, Self::Look),
+        (3, Self::List),
+        (2, Self::Readiness),
+        (1, Self::View),
+        (3, Self::Revoke),
+        (1, Self::Init),
+        (2, Self::Misconfigure),
+        (1, Self::Shutdown),
+    ];
+}
+
+/// A variation that applies to several operations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Feature {
+    /// Semaphores with the names of the locks, and different numbers of permits.
+    Semaphores,
+    /// `LockGroups` in the middle of a change.
+    Groups,
+    /// Waiters use the wait queue of the nodes. With `OtherSettings`, some clients do not.
+    WaitQueue,
+    HoldAtLeast,
+    TakeoverDelay,
+    /// Callers drop their futures.
+    Cancel,
+    /// Callers do not poll their futures for a while. The library's own tasks keep running.
+    Stall,
+    /// Clients have several tasks, so locks are queued for and handed over.
+    Tasks,
+    /// Some clients start a new process for each operation.
+    ShortLives,
+    /// Each client has its own latency to each node.
+    Distances,
+    /// Clients differ in timeouts, retries, limits, drift factor and fencing.
+    OtherSettings,
+    /// Locks last for a minute, so that expiry hides no key that was left behind.
+    LongTtl,
+}
+
+impl Feature {
+    /// All features, with the percentage of seeds that have them.
+    pub(crate) const ALL: [(u64, Self); 12] = [
+        (70, Self::WaitQueue),
+        (50, Self::Semaphores),
+        (20, Self::Groups),
+        (35, Self::HoldAtLeast),
+        (35, Self::TakeoverDelay),
+        (50, Self::Cancel),
+        (40, Self::Stall),
+        (50, Self::Tasks),
+        (40, Self::ShortLives),
+        (50, Self::Distances),
+        (50, Self::OtherSettings),
+        (15, Self::LongTtl),
+    ];
+}

@@ -1,0 +1,243 @@
+//! Acquires, holds and releases locks and permits.
+
+use std::time::Duration;
+
+use futures::future::{join_all, select_all};
+use redlock::node::NodeErrorKind;
+use redlock::{AcquireError, Lock, LockGuard, LockName, NodeReport, NodeVote, Permit, RunError, Semaphore};
+
+use super::caller::{Caller, Holder};
+use super::{Feature, Process};
+use crate::simulation::call::{Action, CallResult, Kind, Method, Request, Target};
+use crate::simulation::event::Event;
+
+/// The most permits of a semaphore.
+pub(super) const MAX_PERMITS: u32 = 3;
+/// The interval at which cron jobs start, in nanoseconds.
+const CRON_PERIOD: u64 = 400_000_000;
+
+/// Applies the options of a request to a `Lock` or a `Semaphore`.
+macro_rules! with_options {
+    ($type:ident, $lock:expr, $request:expr) => {{
+        let lock = $lock.ttl($request.ttl).wait_at_most($request.wait);
+        let lock = lock.hold_at_least($request.at_least).takeover_delay($request.takeover_delay);
+        let lock = $request.retries.into_iter().fold(lock, $type::retries);
+        $request.renew_limit.into_iter().fold(lock, $type::renew_at_most)
+    }};
+}
+
+impl Process {
+    /// Mostly the first name, so that callers meet.
+    pub(super) fn draw_name(&self) -> &LockName {
+        let world = &self.world;
+        let any = || if world.below(3) == 0 { world.below(world.names.len() as u64) as usize } else { 0 };
+        &world.names[self.profile().name.unwrap_or_else(any)]
+    }
+
+    fn draw_exclusive(&self) -> Kind {
+        if self.world.sometimes(Feature::Groups, 2) { Kind::Grouped } else { Kind::Lock }
+    }
+
+    pub(super) fn draw_request(&self, method: Method) -> Request {
+        let (world, profile, dice) = (&self.world, self.profile(), self.world.dice());
+        let kind = match world.sometimes(Feature::Semaphores, 2) {
+            true => Kind::Semaphore(dice.one_of(&[1, 2, 2, MAX_PERMITS])),
+            false => self.draw_exclusive(),
+        };
+        let (ttl, max_ttl) = (dice.millis_in(&profile.ttl), world.setting.longest_ttl);
+        let up_to = |feature, max: Duration| match world.sometimes(feature, 3) {
+            true => max / dice.one_of(&[1, 2]),
+            false => Duration::ZERO,
+        };
+        Request {
+            method,
+            retries: profile.retries,
+            renew_limit: profile.renew_limit,
+            at_least: up_to(Feature::HoldAtLeast, max_ttl),
+            takeover_delay: up_to(Feature::TakeoverDelay, max_ttl.saturating_sub(ttl)),
+            ..Request::new(Target::new(self.draw_name(), kind), ttl, dice.millis_in(&profile.wait))
+        }
+    }
+
+    /// A request for two or more names, in any order.
+    pub(super) fn draw_several(&self) -> Request {
+        let (dice, kind) = (self.world.dice(), self.draw_exclusive());
+        let mut targets: Vec<_> = self.world.names.iter().map(|name| Target::new(name, kind)).collect();
+        targets.rotate_left(dice.below(self.world.names.len() as u64) as usize);
+        targets.truncate(dice.one_of(&[2, 3]));
+        Request { targets, ..self.draw_request(dice.one_of(&[Method::AcquireAll, Method::AcquireEach])) }
+    }
+
+    /// Waits for the next full period, and tries the same target as all other cron jobs of that period.
+    pub(super) async fn cron(&self) {
+        let world = &self.world;
+        let now = world.sim.now().as_nanos();
+        let period = now / CRON_PERIOD + 1;
+        world.sim.sleep(Duration::from_nanos(period * CRON_PERIOD - now)).await;
+        let kind = match period % 4 {
+            0 if world.setting.has(Feature::Semaphores) => Kind::Semaphore(2),
+            2 if world.setting.has(Feature::Semaphores) => Kind::Semaphore(MAX_PERMITS),
+            _ => Kind::Lock,
+        };
+        let targets = vec![Target::new(&world.names[world.names.len() - 1], kind)];
+        self.lock(Request { targets, ..self.draw_request(Method::Try) }).await;
+    }
+
+    /// Makes the call, works under the locks, and releases them.
+    pub(super) async fn lock(&self, request: Request) {
+        let caller = self.begin(Action::Acquire(request.clone()));
+        if request.method == Method::Run {
+            if let Some(Err(RunError::Acquire(error))) =
+                caller.drive(Box::pin(self.run(&caller, &request))).await
+            {
+                caller.end(&self.result_of(&error));
+            }
+            return;
+        }
+        let guards = match caller.drive(Box::pin(self.acquire(&request))).await {
+            Some(Ok(Some(guards))) => guards,
+            Some(Ok(None)) => return caller.end(&CallResult::Busy),
+            Some(Err(error)) => return caller.end(&self.result_of(&error)),
+            None => return,
+        };
+        assert_eq!(guards.len(), request.targets.len(), "one guard for each lock");
+        let mut targets: Vec<_> = request.targets.iter().collect();
+        if request.method == Method::AcquireAll {
+            targets.sort_by_key(|target| &target.name);
+        }
+        let got = targets.iter().zip(&guards);
+        let holders: Vec<_> =
+            got.map(|(target, (slot, guard))| caller.got(target, *slot, guard.held(), None)).collect();
+        caller.end(&CallResult::Ok);
+        self.hold(&holders).await;
+        if self.world.sometimes(Feature::Cancel, 8) {
+            self.world.ledger.now().scene.cancel_next_waiter(self.id, targets[0]);
+        }
+        drop(holders);
+        join_all(guards.into_iter().map(|(_, guard)| self.release(guard))).await;
+    }
+
+    /// Returns the guards with their slots, or `None` if a try finds the lock taken.
+    async fn acquire(&self, request: &Request) -> Result<Option<Vec<(u32, LockGuard)>>, AcquireError> {
+        let target = &request.targets[0];
+        if let Some(semaphore) = self.semaphore_for(target, request) {
+            let permit = match request.method {
+                Method::Try => semaphore.try_acquire().await?,
+                _ => Some(semaphore.acquire().await?),
+            };
+            return Ok(permit.map(|permit: Permit| vec![(permit.slot(), permit.into_guard())]));
+        }
+        let locks: Vec<_> = request.targets.iter().map(|target| self.lock_for(target, request)).collect();
+        let guards = match request.method {
+            Method::Try => locks[0].try_acquire().await?.map(|guard| vec![guard]),
+            Method::AcquireAll => Some(Lock::acquire_all(locks).await?),
+            Method::AcquireEach => Some(Lock::acquire_each(locks).await?),
+            Method::Acquire | Method::Run => Some(vec![locks[0].acquire().await?]),
+        };
+        Ok(guards.map(|guards| guards.into_iter().map(|guard| (0, guard)).collect()))
+    }
+
+    async fn run(&self, caller: &Caller<'_>, request: &Request) -> Result<(), RunError> {
+        let target = &request.targets[0];
+        let work = |held, slot| {
+            let holder = caller.got(target, slot, held, None);
+            caller.end(&CallResult::Ok);
+            async move { self.hold(&[holder]).await }
+        };
+        match self.semaphore_for(target, request) {
+            Some(semaphore) => semaphore.run(work).await,
+            None => self.lock_for(target, request).run(|held| work(held, 0)).await,
+        }
+    }
+
+    fn lock_for(&self, target: &Target, request: &Request) -> Lock {
+        let lock = match target.kind {
+            Kind::Grouped => self.groups.lock(&target.name),
+            _ => self.locks.lock(&target.name),
+        };
+        with_options!(Lock, lock, request)
+    }
+
+    fn semaphore_for(&self, target: &Target, request: &Request) -> Option<Semaphore> {
+        let Kind::Semaphore(permits) = target.kind else { return None };
+        Some(with_options!(Semaphore, self.locks.semaphore(&target.name, permits), request))
+    }
+
+    /// Mostly short; sometimes long enough for renewals and faults.
+    pub(super) fn draw_hold_time(&self) -> Duration {
+        let (mostly, sometimes) = self.profile().hold;
+        self.world.millis(if self.world.below(3) == 0 { sometimes } else { mostly })
+    }
+
+    /// Works for a while, or until one of the locks is lost.
+    async fn hold(&self, holders: &[Holder]) {
+        let lost = select_all(holders.iter().map(|holder| Box::pin(holder.lost())));
+        let is_lost = self.within(self.draw_hold_time(), lost).await.is_some();
+        let (world, held) = (&self.world, holders[0].held());
+        match world.below(8) {
+            0 | 1 => drop(self.within(world.millis(20), held.extend()).await),
+            2 => drop(self.within(world.millis(20), held.describe("almost done")).await),
+            // Some holders are slow to stop.
+            3..6 if is_lost => self.rest(world.millis(500)).await,
+            _ => {}
+        }
+    }
+
+    async fn release(&self, guard: LockGuard) {
+        match self.world.below(4) {
+            0 => drop(guard),
+            1 => drop(self.within(self.world.millis(2), guard.release()).await),
+            2 => guard.finish().await,
+            _ => drop(guard.release().await),
+        }
+    }
+
+    /// Every client must get the lock once the faults have ended.
+    pub(super) async fn acquire_after_faults(&self) {
+        let (setting, target) = (&self.world.setting, Target::new(&self.world.names[0], Kind::Lock));
+        let ttl = Duration::from_millis(500).min(setting.longest_ttl);
+        match self.take(Request::new(target, ttl, setting.recovery)).await {
+            Ok((holder, guard)) => {
+                drop(holder);
+                guard.finish().await;
+            }
+            Err(error) => {
+                self.world.ledger.violate("recovery", format!("client {} starved: {error}", self.client));
+            }
+        }
+    }
+
+    /// Acquires one lock, with a caller that neither cancels nor stalls.
+    pub(crate) async fn take(&self, request: Request) -> Result<(Holder, LockGuard), AcquireError> {
+        let (caller, target) = (self.begin(Action::Acquire(request.clone())), &request.targets[0]);
+        let acquired = self.lock_for(target, &request).acquire().await;
+        let guard = acquired.inspect_err(|error| caller.end(&self.result_of(error)))?;
+        let holder = caller.got(target, 0, guard.held(), None);
+        caller.end(&CallResult::Ok);
+        Ok((holder, guard))
+    }
+
+    /// Classifies an error. A client with an old node set is also marked for a restart.
+    pub(super) fn result_of(&self, error: &AcquireError) -> CallResult {
+        let is_foreign = |report: &NodeReport| match &report.vote {
+            NodeVote::Failed(error) => error.kind == NodeErrorKind::Foreign,
+            _ => false,
+        };
+        match error {
+            AcquireError::Busy { nodes, .. } | AcquireError::Unavailable { nodes, .. }
+                if nodes.iter().any(is_foreign) =>
+            {
+                CallResult::Rejected(error.to_string())
+            }
+            AcquireError::Busy { .. } | AcquireError::NoPermit { .. } => CallResult::Busy,
+            AcquireError::Unavailable { .. } => CallResult::Unavailable(error.to_string()),
+            AcquireError::ShutDown => CallResult::Closed,
+            AcquireError::NodeSetChanged { .. } => {
+                self.world.ledger.tell(&Event::ShutOut);
+                self.world.sets.restart(self.client);
+                CallResult::Rejected(error.to_string())
+            }
+            _ => panic!("a valid request has failed: {error}"),
+        }
+    }
+}

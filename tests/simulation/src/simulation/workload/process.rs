@@ -1,0 +1,176 @@
+//! Starts and stops the processes of a client.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, try_join};
+use redlock::env::Env;
+use redlock::node::{MemoryStatus, Node};
+use redlock::{BuildError, LockGroups, Locks, LocksBuilder, ShutdownReport};
+
+use super::Feature;
+use super::caller::Caller;
+use crate::simulation::call::{Action, CallResult};
+use crate::simulation::scene::{Phase, Role};
+use crate::simulation::setting::{Lifetime, Profile};
+use crate::simulation::spy::{Group, Spy};
+use crate::simulation::watched::Watched;
+use crate::simulation::world::World;
+
+/// Far more attempts than any fault can make a client need.
+const MAX_STARTS: usize = 2_000;
+/// A lost request never fails in the simulation, so this limit stands in for the timeouts of a backend.
+pub(super) const START_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// A running program of a client.
+pub(crate) struct Process {
+    pub(super) world: Arc<World>,
+    pub(super) id: usize,
+    pub(super) client: usize,
+    pub(super) locks: Locks,
+    /// Contains `locks` as the group that every name belongs to.
+    pub(super) groups: LockGroups,
+}
+
+impl World {
+    /// Starts a process, with as many attempts as it takes.
+    pub(super) async fn start(self: &Arc<Self>, client: usize) -> Arc<Process> {
+        for _ in 0..MAX_STARTS {
+            if let Some(process) = self.try_start(client, Action::Build).await {
+                return process;
+            }
+            self.rest(client, Duration::from_millis(100)).await;
+        }
+        panic!("client {client} cannot start, and nothing changes any more");
+    }
+
+    /// Starts a process with [`Action::Build`] or [`Action::Init`].
+    pub(crate) async fn try_start(self: &Arc<Self>, client: usize, action: Action) -> Option<Arc<Process>> {
+        let id = self.ledger.now().scene.spawn(client, Role::Member);
+        let caller = self.begin(id, action.clone());
+        let built = self.within(client, START_TIMEOUT, Box::pin(self.build(id, client, &action))).await?;
+        caller.end(&result_of(&built));
+        if matches!(built, Err(BuildError::NodeSetChanged { .. })) {
+            self.sets.restart(client);
+        }
+        let (locks, groups) = built.ok()?;
+        Some(Arc::new(Process { world: Arc::clone(self), id, client, locks, groups }))
+    }
+
+    async fn build(
+        &self,
+        id: usize,
+        client: usize,
+        action: &Action,
+    ) -> Result<(Locks, LockGroups), BuildError> {
+        let groups = |groups: &[(&str, &Locks)]| {
+            let groups = groups.iter().map(|&(name, locks)| (name, locks.clone()));
+            LockGroups::new(groups).expect("distinct groups")
+        };
+        let main = self.builder(id, client, Group::Main);
+        // The other processes have finished the change of groups already.
+        if *action == Action::Init || !self.sometimes(Feature::Groups, 2) {
+            let main = if *action == Action::Init { main.init().await } else { main.build().await }?;
+            return Ok((main.clone(), groups(&[("main", &main)])));
+        }
+        let (main, old) = try_join(main.build(), self.builder(id, client, Group::Old).build()).await?;
+        let (before, after) = (groups(&[(self.setting.old_group, &old)]), groups(&[("main", &main)]));
+        Ok((main, LockGroups::changing(&before, &after).expect("a valid change")))
+    }
+
+    /// Starts a process with another `max_ttl` than the fleet's, and ends it.
+    pub(super) async fn start_misconfigured(&self, client: usize) {
+        // Such a process does most harm on a node that no other client has marked yet.
+        let is_unmarked = |node: &Arc<Watched>| matches!(node.standing(), MemoryStatus::Unmarked(_));
+        let limit = self.sim.now() + Duration::from_secs(1);
+        while !self.setting.nodes_keep && self.sim.now() < limit && !self.nodes.iter().any(is_unmarked) {
+            self.rest(client, Duration::from_millis(5)).await;
+        }
+        let id = self.ledger.now().scene.spawn(client, Role::Misconfigured);
+        let max_ttl = self.setting.longest_ttl * self.dice().one_of(&[1, 4]) / 2;
+        let build = self.builder(id, client, Group::Main).max_ttl(max_ttl).build();
+        let caller = self.begin(id, Action::Build);
+        if let Some(built) = self.within(client, START_TIMEOUT, Box::pin(build)).await {
+            caller.end(&result_of(&built));
+        }
+    }
+
+    pub(super) fn builder(&self, process: usize, client: usize, group: Group) -> LocksBuilder {
+        let (env, profile) = (&self.clients[client].env, &self.setting.clients[client]);
+        let mut builder = Locks::builder()
+            .env(Arc::clone(env) as Arc<dyn Env>)
+            .protections(self.protections)
+            .ttl(profile.usual_ttl)
+            .max_ttl(self.setting.longest_ttl)
+            .drift_factor(profile.drift_factor)
+            .handoff(profile.handoff)
+            .fencing(profile.fencing)
+            .wait_queue(profile.wait_queue)
+            .acquire_interval(profile.acquire_interval);
+        builder = profile.node_timeout.into_iter().fold(builder, LocksBuilder::node_timeout);
+        if profile.lifetime == Lifetime::Service {
+            builder = builder.start_without_quorum();
+        }
+        let (number, nodes) = self.sets.configured(client);
+        for node in nodes {
+            let inner = env.reach(Arc::clone(&self.clients[client].ways[node]) as Arc<dyn Node>);
+            let (ledger, is_connected) = (Arc::clone(&self.ledger), false.into());
+            let spy = Spy { inner, process, client, node, group, ledger, is_connected };
+            builder = builder.node(Arc::new(spy));
+        }
+        builder.node_set(number)
+    }
+}
+
+fn result_of<T>(built: &Result<T, BuildError>) -> CallResult {
+    match built {
+        Ok(_) => CallResult::Ok,
+        Err(error @ (BuildError::NoQuorum { .. } | BuildError::InitIncomplete { .. })) => {
+            CallResult::Unavailable(error.to_string())
+        }
+        Err(error) => CallResult::Rejected(error.to_string()),
+    }
+}
+
+impl Process {
+    pub(super) fn profile(&self) -> &Profile {
+        &self.world.setting.clients[self.client]
+    }
+
+    pub(crate) fn begin(&self, action: Action) -> Caller<'_> {
+        self.world.begin(self.id, action)
+    }
+
+    pub(super) fn rest(&self, time: Duration) -> BoxFuture<'static, ()> {
+        self.world.rest(self.client, time)
+    }
+
+    pub(super) async fn within<T>(&self, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+        self.world.within(self.client, limit, future).await
+    }
+
+    pub(super) fn must_restart(&self) -> bool {
+        self.world.sets.is_outdated(self.client)
+            || self.world.ledger.now().scene.processes[self.id].phase != Phase::Running
+    }
+
+    pub(super) async fn shut_down(&self, timeout: Duration) -> ShutdownReport {
+        let caller = self.begin(Action::Shutdown);
+        let report = self.groups.shutdown(timeout).await;
+        caller.end(&CallResult::Report(report));
+        report
+    }
+
+    /// Shuts down, if possible while a request of another task is in flight.
+    pub(super) async fn shut_down_while_busy(&self) {
+        let last_request = || self.world.ledger.now().scene.processes[self.id].last_request;
+        let before = last_request();
+        for _ in 0..100 {
+            self.rest(self.world.millis(4)).await;
+            if last_request() != before {
+                break;
+            }
+        }
+        self.shut_down(Duration::from_millis(self.world.dice().one_of(&[0, 20, 2_000, 2_000]))).await;
+    }
+}

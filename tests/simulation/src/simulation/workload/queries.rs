@@ -1,0 +1,167 @@
+//! Queries and revocations. Their results are translated into [`Claim`]s.
+
+use std::time::Duration;
+
+use redlock::{
+    BuildError, Disconnected, Leader, LeaderError, ListError, LockName, LockView, Observation, Readiness,
+};
+
+use super::locking::MAX_PERMITS;
+use super::process::START_TIMEOUT;
+use super::{Feature, Process};
+use crate::simulation::call::{Action, CallResult, Claim, Kind, Target};
+use crate::simulation::scene::Role;
+use crate::simulation::spy::Group;
+use crate::simulation::troubles::Trouble;
+
+impl Process {
+    async fn query<T>(
+        &self,
+        action: Action,
+        query: impl Future<Output = T>,
+        translate: impl FnOnce(T) -> CallResult,
+    ) {
+        let caller = self.begin(action);
+        if let Some(output) = caller.drive(Box::pin(query)).await {
+            caller.end(&translate(output));
+        }
+    }
+
+    /// The name of a lock, or of one permit.
+    fn draw_key(&self) -> LockName {
+        let name = self.draw_name();
+        match self.world.sometimes(Feature::Semaphores, 3) {
+            true => name.with_slot(self.world.below(2) as u32).expect("a short name"),
+            false => name.clone(),
+        }
+    }
+
+    pub(super) async fn look(&self) {
+        let key = self.draw_key();
+        self.query(Action::Look(key.clone()), self.locks.look(key), |view| {
+            result_of_look(&view.expect("a valid name"))
+        })
+        .await;
+    }
+
+    pub(super) async fn list(&self) {
+        self.query(Action::List, self.locks.list(), |list| self.result_of_list(list)).await;
+    }
+
+    /// A complete list also claims that every name which it omits is not held.
+    fn result_of_list(&self, list: Result<Vec<LockView>, ListError>) -> CallResult {
+        let views = match list {
+            Ok(views) => views,
+            // No node is blamed: a revocation is in progress.
+            Err(error) if error.nodes.is_empty() => return CallResult::Claims(Vec::new()),
+            Err(error) => return unavailable(error),
+        };
+        let names = self.world.names.iter();
+        let permits = names.clone().flat_map(|name| Target::new(name, Kind::Semaphore(MAX_PERMITS)).keys);
+        let omitted = names.cloned().chain(permits).filter(|key| views.iter().all(|view| view.name != *key));
+        CallResult::Claims(views.iter().flat_map(claims_of).chain(omitted.map(Claim::NotHeld)).collect())
+    }
+
+    pub(super) async fn readiness(&self) {
+        self.query(Action::Readiness, self.locks.readiness(), |readiness| result_of_readiness(&readiness))
+            .await;
+    }
+
+    /// Inspects the fleet from a process of its own, as `redlock status` and `redlock list` do.
+    pub(super) async fn view(&self) {
+        let world = &self.world;
+        let reader = world.ledger.now().scene.spawn(self.client, Role::Reader);
+        let builder = world.builder(reader, self.client, Group::Main);
+        let caller = world.begin(reader, Action::View);
+        let read = async {
+            if world.dice().coin() {
+                let view = builder.view(&world.names).await?;
+                let ready = view.readiness.is_ready().then_some(Claim::Ready);
+                return Ok(CallResult::Claims(view.locks.iter().flat_map(claims_of).chain(ready).collect()));
+            }
+            Ok(self.result_of_list(builder.inspector().await?.list().await))
+        };
+        if let Some(result) = self.within(START_TIMEOUT, Box::pin(read)).await {
+            caller.end(&result.unwrap_or_else(|error: BuildError| CallResult::Rejected(error.to_string())));
+        }
+    }
+
+    pub(super) async fn revoke(&self) {
+        let world = &self.world;
+        if world.setting.suffers(Trouble::Partition) && !world.is_calm() && world.dice().coin() {
+            world.confine_revocations(self.client);
+        }
+        let key = self.draw_key();
+        self.query(Action::Revoke(key.clone()), self.locks.revoke(key.clone()), |revoked| match revoked {
+            Ok(Some(_)) => CallResult::Claims(vec![Claim::Ended(key)]),
+            Ok(None) => CallResult::Claims(vec![Claim::NotHeld(key)]),
+            Err(error) => unavailable(error),
+        })
+        .await;
+    }
+
+    /// Asks who leads, and then follows the changes for a while.
+    pub(super) async fn observe(&self) {
+        let name = self.draw_name();
+        let election = self.locks.election(name).poll_interval(Duration::from_millis(100));
+        let claim = |leader: Option<Leader>| {
+            CallResult::Claims(vec![match leader {
+                Some(leader) => Claim::Leader(name.clone(), leader.epoch, leader.candidate),
+                None => Claim::NoLeader(name.clone()),
+            }])
+        };
+        let action = Action::Leader(name.clone());
+        self.query(action, election.leader(), |leader| match leader {
+            Ok(leader) => claim(leader),
+            Err(LeaderError::Disconnected(why)) => unknown_leader(&why),
+            Err(error) => panic!("{error}"),
+        })
+        .await;
+        let (mut observer, mut latest) = (election.observe().expect("a valid name"), None);
+        let follow = async {
+            loop {
+                let caller = self.begin(Action::Observe(name.clone(), latest));
+                caller.end(&match observer.next().await {
+                    Observation::Leader(leader) => {
+                        latest = Some(leader.epoch);
+                        claim(Some(leader))
+                    }
+                    Observation::NoLeader => claim(None),
+                    Observation::Disconnected(why) => unknown_leader(&why),
+                    other => panic!("no claim is defined for {other:?}"),
+                });
+            }
+        };
+        self.within(self.world.millis(1_000), follow).await;
+    }
+}
+
+fn unavailable(reason: impl ToString) -> CallResult {
+    CallResult::Unavailable(reason.to_string())
+}
+
+fn result_of_readiness(readiness: &Readiness) -> CallResult {
+    if readiness.is_ready() { CallResult::Claims(vec![Claim::Ready]) } else { unavailable(readiness) }
+}
+
+fn result_of_look(view: &LockView) -> CallResult {
+    match claims_of(view) {
+        claims if claims.is_empty() && !view.is_known() => unavailable("too few replies"),
+        claims => CallResult::Claims(claims),
+    }
+}
+
+/// The leader is unknown on healthy nodes too, during a revocation or before the winner's announcement.
+fn unknown_leader(why: &Disconnected) -> CallResult {
+    if why.view.is_known() { CallResult::Claims(Vec::new()) } else { unavailable(why) }
+}
+
+fn claims_of(view: &LockView) -> Vec<Claim> {
+    let owners = || view.nodes.iter().filter_map(|node| node.answer.as_ref().ok()?.owner);
+    let held = view.holder().map(|_| {
+        let owner = owners().max_by_key(|owner| owners().filter(|other| other == owner).count());
+        Claim::Held(view.name.clone(), owner.expect("a holder is named by a node"))
+    });
+    let not_held = (view.is_free() || view.is_held_by_nobody()).then(|| Claim::NotHeld(view.name.clone()));
+    held.into_iter().chain(not_held).collect()
+}
