@@ -153,7 +153,7 @@ impl Driver {
     pub(crate) fn validate_vote(&self, node: usize, answer: &mut Result<Reply, NodeError>) {
         let why = self.monitor.as_ref().and_then(|monitor| {
             let reading = self.nodes[node].clock();
-            monitor.weigh(node, &self.addresses[node], reading, self.env.now(), answer)
+            monitor.validate_vote(node, &self.addresses[node], reading, self.env.now(), answer)
         });
         if let Some(why) = why {
             *answer = Err(why);

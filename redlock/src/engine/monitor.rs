@@ -7,7 +7,10 @@ mod clocks;
 mod init;
 mod max_ttl;
 mod memories;
+mod mismatches;
 mod outlook;
+mod shift;
+mod votes;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -17,13 +20,15 @@ use tokio::sync::Notify;
 
 use crate::engine::driver::Driver;
 use crate::engine::renewal::Renewal;
+use crate::engine::settings::Settings;
 use crate::env::{jitter, random_number};
-use crate::id::{Incarnation, Instant, Marker, MemoryStatus, NodeSetConfig, Ttl};
-use crate::node::{ClockReading, Node, NodeError, NodeErrorKind, RefusalReason, Reply};
+use crate::id::{Incarnation, Instant, Marker, MemoryStatus, NodeSetConfig};
+use crate::node::{ClockReading, Node};
 use crate::protections::Protections;
-use crate::protocol::restart::{self, ConfigMismatch, ObservedNode};
-use crate::protocol::{Clocks, DriftFactor, Quorum, Trust};
+use crate::protocol::restart::{ConfigMismatch, ObservedNode};
+use crate::protocol::{Clocks, Quorum};
 use crate::telemetry::events;
+use shift::Shift;
 
 /// Fencing counters are at most one second ahead of their node's time, unless the node has recorded a higher
 /// value. In microseconds.
@@ -86,16 +91,15 @@ enum LoggedState {
 }
 
 impl NodeMonitor {
-    /// `fleet` is a random number for nodes that belong to no fleet yet. `node_set` is the number of this
-    /// client's node set.
+    /// `fleet` is a random number for nodes that belong to no fleet yet.
     pub(crate) fn new(
         quorum: Quorum,
-        (ttl, max_ttl): (Ttl, Ttl),
-        drift: DriftFactor,
+        settings: &Settings,
         protections: Protections,
         nodes: &[Arc<dyn Node>],
-        (fleet, node_set): (u64, u64),
+        fleet: u64,
     ) -> Self {
+        let &Settings { ttl, max_ttl, drift_factor: drift, node_set, .. } = settings;
         let whole = Duration::from_millis(crate::id::millis_up(max_ttl.get()));
         let size = |nodes: usize| u32::try_from(nodes).unwrap_or(u32::MAX);
         let wanted = NodeSetConfig::new(fleet, node_set, size(quorum.nodes()), size(quorum.size()), whole);
@@ -144,93 +148,6 @@ impl NodeMonitor {
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         self.wake.notify_one();
-    }
-
-    /// Returns an error if a grant of this node must not count, because the node cannot be trusted. Problems
-    /// also wake the background task.
-    pub(crate) fn weigh(
-        &self,
-        node: usize,
-        address: &Arc<str>,
-        reading: Option<ClockReading>,
-        now: Instant,
-        answer: &Result<Reply, NodeError>,
-    ) -> Option<NodeError> {
-        let is_fenced = match answer {
-            Ok(Reply::Granted(grant)) => {
-                // Use the marker that came with the grant. The known marker may be older or newer.
-                let has_epochs = self.protections.node_set_epoch();
-                let mismatch_except_fleet = grant
-                    .charter
-                    .and_then(|theirs| restart::mismatch_except_fleet(&theirs, &self.wanted, has_epochs));
-                if let Some(mismatch) = mismatch_except_fleet {
-                    self.wake.notify_one();
-                    let detail = mismatch.to_string();
-                    return Some(NodeError::with_unknown_effect(address, NodeErrorKind::Foreign, detail));
-                }
-                grant.counter.is_some()
-            }
-            Ok(Reply::Refused(refusal)) => {
-                if refusal.reason == RefusalReason::Quarantined {
-                    self.wake.notify_one();
-                }
-                return None;
-            }
-            Err(error) => {
-                if error.kind == NodeErrorKind::NotReady {
-                    self.wake.notify_one();
-                }
-                return None;
-            }
-        };
-        let mut state = self.state();
-        if let Some(mismatch) = state.nodes.get(node).and_then(|known| known.mismatch) {
-            return Some(NodeError::with_unknown_effect(
-                address,
-                NodeErrorKind::Foreign,
-                mismatch.to_string(),
-            ));
-        }
-        if !self.is_watched(node) {
-            return None;
-        }
-        if let Some(reading) = reading {
-            state.clocks.observe(node, reading.least, reading.most, reading.taken);
-        }
-        let trust = state.clocks.trust(node, now);
-        let clock_too_far = if is_fenced { self.clock_too_far(&state.clocks, node, now) } else { None };
-        drop(state);
-        let detail = match trust {
-            Trust::Trusted => match clock_too_far {
-                None => return None,
-                Some(by) => format!(
-                    "its clock is {}, which is more than maxExpiration; its vote does not count with fencing tokens: \
-                     synchronise the clocks",
-                    Shift(by).relative_to(MEDIAN)
-                ),
-            },
-            Trust::Moved(moved) => {
-                self.wake.notify_one();
-                format!(
-                    "its clock has moved and is {}; its vote does not count",
-                    Shift(moved.by).relative_to("what it was")
-                )
-            }
-            Trust::Unwatched(distance) => {
-                let window = self.quarantine;
-                let why = match distance {
-                    Some(distance) => format!("is {}", Shift(distance).relative_to(MEDIAN)),
-                    None => "cannot be compared with those of a quorum of nodes yet".to_owned(),
-                };
-                format!("its clock {why}; its vote counts once the clock was watched for {window:.1?}")
-            }
-        };
-        Some(NodeError::with_unknown_effect(address, NodeErrorKind::Clock, detail))
-    }
-
-    /// How far the clock of a node is from the others, if that is too far for fencing tokens.
-    fn clock_too_far(&self, clocks: &Clocks, node: usize, now: Instant) -> Option<i64> {
-        clocks.distance_if_above(node, now, self.wanted.max_ttl).filter(|_| self.protections.near_clocks())
     }
 
     /// Looks at the nodes until it is closed.
@@ -339,49 +256,6 @@ impl NodeMonitor {
         // Clients may use different drift factors, up to a half.
         marker.until > reading.at(now).saturating_add(micros(2 * self.quarantine))
     }
-
-    /// The nodes that this client cannot use, with the reasons, if they prevent a start. Nodes that missed a
-    /// change of the node set do not prevent it while there are enough others.
-    pub(crate) fn mismatches(&self, driver: &Driver) -> Vec<NodeError> {
-        let state = self.state();
-        let mismatches = || state.nodes.iter().filter_map(|known| known.mismatch);
-        let behind =
-            mismatches().filter(|mismatch| matches!(mismatch, ConfigMismatch::Behind { .. })).count();
-        if behind == mismatches().count() && !self.quorum.blocked_by(behind) {
-            return Vec::new();
-        }
-        let nodes = driver.nodes().iter().zip(&state.nodes);
-        nodes
-            .filter_map(|(node, known)| {
-                let detail = known.mismatch?.to_string();
-                Some(NodeError::without_effect(&node.address().into(), NodeErrorKind::Foreign, detail))
-            })
-            .collect()
-    }
-
-    /// The nodes that this client cannot use in their current state, with the reasons. Asks and changes
-    /// nothing.
-    pub(crate) fn foreign(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
-        let seen = nodes.iter().map(|node| ObservedNode { standing: node.standing(), ceiling: None });
-        let has_epochs = self.protections.node_set_epoch();
-        let seen: Vec<_> = seen.collect();
-        let steps = restart::steps(&seen, restart::agree(self.wanted, &seen, has_epochs), has_epochs);
-        let mismatches = nodes.iter().zip(steps).filter_map(|(node, step)| match step {
-            restart::Step::Foreign(mismatch) => Some((node, mismatch)),
-            _ => None,
-        });
-        let mismatches: Vec<_> = mismatches.collect();
-        // As in `mismatches`: these nodes only missed a change of the node set, and the others are enough.
-        let are_behind =
-            mismatches.iter().all(|(_, mismatch)| matches!(mismatch, ConfigMismatch::Behind { .. }));
-        if are_behind && !self.quorum.blocked_by(mismatches.len()) {
-            return Vec::new();
-        }
-        let foreign = mismatches.into_iter().map(|(node, mismatch)| {
-            NodeError::without_effect(&node.address().into(), NodeErrorKind::Foreign, mismatch.to_string())
-        });
-        foreign.collect()
-    }
 }
 
 fn new_incarnation(driver: &Driver) -> Incarnation {
@@ -390,30 +264,4 @@ fn new_incarnation(driver: &Driver) -> Incarnation {
 
 fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
-}
-
-/// What the clock of a node is compared with.
-const MEDIAN: &str = "the median of the nodes' clocks";
-
-/// A difference between clocks in microseconds, formatted for people.
-struct Shift(i64);
-
-impl Shift {
-    fn relative_to(&self, reference: &str) -> String {
-        let of = if self.0 < 0 { "" } else { " of" };
-        format!("{self}{of} {reference}")
-    }
-}
-
-impl std::fmt::Display for Shift {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let duration = Duration::from_micros(self.0.unsigned_abs());
-        write!(f, "{duration:.1?} {}", if self.0 < 0 { "behind" } else { "ahead" })
-    }
-}
-
-#[test]
-fn a_difference_between_clocks_is_a_sentence_in_both_directions() {
-    assert_eq!(Shift(60_000_000).relative_to("the others"), "60.0s ahead of the others");
-    assert_eq!(Shift(-1_500_000).relative_to("the others"), "1.5s behind the others");
 }

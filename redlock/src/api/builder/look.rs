@@ -154,9 +154,8 @@ impl LocksBuilder {
         env: &Arc<dyn Env>,
         nodes: &[Arc<dyn Node>],
     ) -> Option<NodeMonitor> {
-        let ttls = (settings.ttl, settings.max_ttl);
-        let (drift, protections) = (settings.drift_factor, self.protections);
-        let number = || (random_number(&**env), settings.node_set);
-        settings.restart_guard.then(|| NodeMonitor::new(quorum, ttls, drift, protections, nodes, number()))
+        settings
+            .restart_guard
+            .then(|| NodeMonitor::new(quorum, settings, self.protections, nodes, random_number(&**env)))
     }
 }

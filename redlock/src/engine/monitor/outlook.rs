@@ -33,7 +33,7 @@ impl NodeMonitor {
                         _ => None,
                     };
                     let grant = Ok(Reply::Granted(Grant::default().under(charter)));
-                    ObstacleKind::Failed(self.weigh(index, &address, reading, now, &grant)?)
+                    ObstacleKind::Failed(self.validate_vote(index, &address, reading, now, &grant)?)
                 }
             };
             Some(Obstacle { node: address, kind })
