@@ -67,9 +67,8 @@ impl fmt::Display for By<'_> {
             Self(None, nodes) if nodes.iter().any(is_queued) => {
                 f.write_str("earlier waiters were first in the queue")
             }
-            Self(None, nodes) if nodes.is_empty() || nodes.iter().any(has_refused) => {
-                f.write_str("it is held by somebody else")
-            }
+            Self(None, []) => f.write_str("no holder was seen"),
+            Self(None, nodes) if nodes.iter().any(has_refused) => f.write_str("it is held by somebody else"),
             Self(None, _) => f.write_str("the nodes had too little time to answer"),
         }
     }

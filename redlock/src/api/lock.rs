@@ -229,6 +229,8 @@ impl Lock {
     /// are an error at once if they keep a quorum from granting: a missing permission, a wrong password, a
     /// key that holds something else, a TTL that the nodes cannot grant.
     ///
+    /// A future that is kept but no longer polled blocks the later waiters of its `Locks`, as with any fair mutex.
+    ///
     /// Cancel safe: a dropped future holds nothing, and whatever it was granted is released in the
     /// background. It also loses its place in the queue. So do not call `acquire()` in each turn of a
     /// `select!` loop: every call starts at the end of the queue, and may never get the lock. Create the

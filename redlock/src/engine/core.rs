@@ -46,7 +46,7 @@ impl Core {
         }
         let by = settings.describe_holder.then(HolderInfo::of_this_process);
         Arc::new(Self {
-            has_wait_queue: settings.wait_queue && driver.nodes().iter().all(|node| node.has_queue()),
+            has_wait_queue: settings.wait_queue && driver.has_queue(),
             surveys: Surveys::new(&driver),
             driver,
             settings,
@@ -65,7 +65,7 @@ impl Core {
     pub(crate) async fn drain(&self, timeout: Duration) {
         self.close();
         self.undelivered.shut_down(&self.renewal);
-        self.queue.withdraw_offers();
+        self.queue.shut_down();
         self.shutdown.send_replace(true);
         let env = &*self.driver.env;
         let drained = async {

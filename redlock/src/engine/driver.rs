@@ -80,6 +80,11 @@ impl Driver {
         &self.nodes
     }
 
+    /// Whether all nodes keep a wait queue.
+    pub(crate) fn has_queue(&self) -> bool {
+        self.nodes.iter().all(|node| node.has_queue())
+    }
+
     /// Whether this process was forked off the one that has built it: threads and connections are the parent's.
     pub(crate) fn was_left_by_fork(&self) -> bool {
         self.process.was_left()

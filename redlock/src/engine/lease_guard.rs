@@ -167,6 +167,7 @@ impl Drop for LeaseGuard {
             &self.key,
             &self.lease,
             self.yields.then(|| turn_of_others(env, self.lease.took())),
+            env,
         );
     }
 }

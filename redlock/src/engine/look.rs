@@ -40,6 +40,8 @@ pub struct LockView {
     pub nodes: Vec<NodeView>,
     /// The wall clock of this machine at the time of the look, in milliseconds since 1970.
     pub at: u64,
+    /// Whether all nodes keep a wait queue.
+    has_queue: bool,
 }
 
 /// What one node says about a lock.
@@ -111,14 +113,14 @@ impl LockView {
     }
 
     /// How many clients are in the [wait queue](crate::LocksBuilder::wait_queue): the median of the nodes that
-    /// replied, or `None` if no quorum did. All tasks of one `Locks` count as one client.
+    /// replied, or `None` if no quorum with a queue did. All tasks of one `Locks` count as one client.
     ///
     /// Nodes store at most [64](crate::node::QueuePlace::MAX_ENTRIES) entries. The waiters of a semaphore are
     /// counted at its highest slot.
     pub fn waiters(&self) -> Option<usize> {
         let mut counts: Vec<usize> = self.answers().map(|answer| answer.waiters).collect();
         counts.sort_unstable();
-        (counts.len() >= self.quorum.size()).then(|| counts[(counts.len() - 1) / 2])
+        (self.has_queue && counts.len() >= self.quorum.size()).then(|| counts[(counts.len() - 1) / 2])
     }
 
     /// Whether the lock is available now: on a quorum of nodes nobody has it, and these nodes may grant.
@@ -271,5 +273,5 @@ fn view(driver: &Driver, name: LockName, mut answers: Vec<Answered<Inspection>>,
         NodeView { address, standing: node.standing(), answer, forgot: may_have_forgotten(&**node, asked) }
     };
     let nodes = driver.nodes().iter().enumerate().map(node).collect();
-    LockView { name, quorum: driver.quorum, nodes, at }
+    LockView { name, quorum: driver.quorum, nodes, at, has_queue: driver.has_queue() }
 }

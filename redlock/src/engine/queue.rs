@@ -7,12 +7,13 @@
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::sync::{Notify, Semaphore};
 
 use crate::engine::lease::Lease;
 use crate::engine::lease_guard::LeaseGuard;
+use crate::engine::wait_queue::QueueEntries;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 
@@ -82,6 +83,10 @@ struct Line {
     offered: Vec<Box<LeaseGuard>>,
     /// Until then other processes may ask the nodes first.
     yield_until: Option<Instant>,
+    /// The latest release by a holder from this line.
+    released_at: Instant,
+    /// The entries of the head in the wait queue of the nodes.
+    entries: Weak<QueueEntries>,
 }
 
 #[derive(Debug)]
@@ -177,21 +182,31 @@ impl LocalQueue {
         Ok(())
     }
 
-    /// Releases the leases that were offered and not taken.
-    pub(crate) fn withdraw_offers(&self) {
-        let offers: Vec<_> =
-            self.state().lines.values_mut().flat_map(|line| line.offered.drain(..)).collect();
+    /// Releases the leases that were offered and not taken, and leaves the wait queues of the nodes.
+    pub(crate) fn shut_down(&self) {
+        let mut state = self.state();
+        let offers: Vec<_> = state.lines.values_mut().flat_map(|line| line.offered.drain(..)).collect();
+        let entries: Vec<_> = state.lines.values().filter_map(|line| line.entries.upgrade()).collect();
+        drop(state);
+        entries.iter().for_each(QueueEntries::leave_all);
         // Each release calls the queue again, so the mutex must be free.
         drop(offers);
     }
 
     /// Notes that a lease was released in this process, and wakes the heads of the queues that compete for it.
     /// With `yield_until`, the queue of `key` lets all others ask the nodes first.
-    pub(crate) fn released(&self, key: &QueueKey, lease: &Arc<Lease>, yield_until: Option<Instant>) {
+    pub(crate) fn released(
+        &self,
+        key: &QueueKey,
+        lease: &Arc<Lease>,
+        yield_until: Option<Instant>,
+        env: &dyn Env,
+    ) {
         let mut state = self.state();
         let was_holder = state.take_holder(lease);
-        if let Some((until, line)) = yield_until.zip(state.lines.get_mut(key)) {
-            line.yield_until = Some(until);
+        if let Some(line) = state.lines.get_mut(key) {
+            line.yield_until = yield_until.or(line.yield_until);
+            line.released_at = env.now();
         }
         let signals: Vec<_> =
             state.lines.range_mut(key.competitors()).filter_map(|(_, line)| line.mark_changed()).collect();
@@ -241,6 +256,18 @@ impl QueueTicket<'_> {
             return QueueView::Held(leases);
         }
         line.yield_until.filter(|&until| env.now() < until).map_or(QueueView::Free, QueueView::Yield)
+    }
+
+    /// Records the head's entries on the nodes, for a shutdown.
+    pub(crate) fn set_entries(&self, entries: &Arc<QueueEntries>) {
+        if let Some(line) = self.queue.state().lines.get_mut(&self.key) {
+            line.entries = Arc::downgrade(entries);
+        }
+    }
+
+    /// The latest release by a holder from this queue.
+    pub(crate) fn released_at(&self) -> Instant {
+        self.queue.state().lines.get(&self.key).map(|line| line.released_at).unwrap_or_default()
     }
 
     /// Removes a lease that has ended without a notice to the queue.

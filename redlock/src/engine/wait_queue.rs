@@ -50,13 +50,7 @@ impl Drop for Enqueued {
         if entries.driver.was_left_by_fork() {
             return;
         }
-        let mut state = entries.state();
-        state.has_left = true;
-        let entered = state.entered;
-        drop(state);
-        (0..entries.driver.nodes().len())
-            .filter(|&node| entered.contains(node))
-            .for_each(|node| entries.leave(node));
+        entries.leave_all();
     }
 }
 
@@ -86,6 +80,17 @@ impl QueueEntries {
             drop(state);
             self.leave(node);
         }
+    }
+
+    /// Leaves the queue on every node that may have an entry.
+    pub(crate) fn leave_all(self: &Arc<Self>) {
+        let mut state = self.state();
+        let entered = if state.has_left { NodeSet::default() } else { state.entered };
+        state.has_left = true;
+        drop(state);
+        (0..self.driver.nodes().len())
+            .filter(|&node| entered.contains(node))
+            .for_each(|node| self.leave(node));
     }
 
     /// Removes the entry from one node. A shutdown waits for that as for a release.

@@ -25,9 +25,16 @@ impl Acquisition<'_> {
             return None;
         }
         // Without the nodes' time, a ticket would rank before all others.
-        if self.enqueued.is_none() && hint > 0 {
-            let place = QueuePlace::new(self.request.queue_name().clone(), Ticket::new(hint, self.random()));
-            self.enqueued = Some(Enqueued::new(&self.core.driver, place, self.request.options.node_timeout));
+        if let Some(head) = self.head.as_ref().filter(|_| self.enqueued.is_none() && hint > 0) {
+            // The time behind local tasks that gave up counts, or a process with wait limits would starve. After
+            // its turn, a process goes to the end.
+            let waited = self.env().now().saturating_since(self.request.started.max(head.released_at()));
+            let arrival = hint.saturating_sub(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX));
+            let place =
+                QueuePlace::new(self.request.queue_name().clone(), Ticket::new(arrival, self.random()));
+            let enqueued = Enqueued::new(&self.core.driver, place, self.request.options.node_timeout);
+            head.set_entries(enqueued.entries());
+            self.enqueued = Some(enqueued);
         }
         self.enqueued.as_ref().map(|enqueued| Arc::clone(enqueued.entries()))
     }

@@ -7,7 +7,7 @@ fn view(answers: Vec<Result<Inspection, NodeError>>) -> LockView {
     let node =
         |answer| NodeView { address: "n".into(), standing: MemoryStatus::Unguarded, answer, forgot: false };
     let nodes = answers.into_iter().map(node).collect();
-    LockView { name: LockName::new("x").unwrap(), quorum, nodes, at: 10_000 }
+    LockView { name: LockName::new("x").unwrap(), quorum, nodes, at: 10_000, has_queue: false }
 }
 
 fn held(by: &[u8], left: u64, counter: u64) -> Result<Inspection, NodeError> {

@@ -136,3 +136,30 @@ fn a_try_gets_a_free_lock_whatever_the_queue() {
     world.sim.advance(MS);
     assert!(world.within(MS, world.client().locks.lock("a").try_acquire()).unwrap().is_some());
 }
+
+#[test]
+fn a_task_keeps_its_rank_when_an_earlier_task_of_its_process_gives_up() {
+    let world = World::new(3);
+    (0..3).for_each(|node| world.occupy(node, SECOND));
+    let (service, other) = (world.client(), world.client());
+    let token = async |(client, arrival, limit): (&Client, u32, u32)| {
+        world.sim.sleep(arrival * MS).await;
+        client.locks.lock("a").wait_at_most(limit * MS).acquire().await.ok()?.fencing_token()
+    };
+    let tasks = [(&service, 0, 700), (&service, 200, 5_000), (&other, 400, 5_000)];
+    let tokens = world.within(2 * SECOND, join_all(tasks.map(&token)));
+    assert!(matches!(tokens[..], [None, Some(second), Some(third)] if second < third), "{tokens:?}");
+}
+
+#[test]
+fn shutdown_removes_the_entry_of_a_waiter_that_is_not_polled() {
+    let world = World::new(3);
+    (0..3).for_each(|node| world.occupy(node, SECOND));
+    let locks = world.client().locks;
+    let waiters = || world.within(MS, locks.look("a")).unwrap().waiters();
+    let mut waiting = Box::pin(locks.lock("a").acquire());
+    world.within(HOUR, select(&mut waiting, world.sim.sleep(MS)));
+    assert_eq!(waiters(), Some(1));
+    world.within(MS, locks.shutdown(SECOND));
+    assert_eq!(waiters(), Some(0));
+}
