@@ -34,6 +34,7 @@ pub(crate) struct Criteria {
     node_timeout: Duration,
     drift: DriftFactor,
     allow_eviction: bool,
+    restart_guard: bool,
 }
 
 impl Criteria {
@@ -44,6 +45,7 @@ impl Criteria {
             ttl,
             node_timeout: settings.node_timeout(ttl),
             allow_eviction: settings.allow_eviction,
+            restart_guard: settings.restart_guard,
             drift,
         }
     }

@@ -17,7 +17,7 @@ use crate::engine::readiness::ObstacleKind;
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::env::{Env, Process, wait_for};
 use crate::id::Ttl;
-use crate::node::{Node, NodeError, NodeErrorKind, RefusalReason, Reply};
+use crate::node::{Node, NodeError, RefusalReason, Reply};
 use crate::protections::Protections;
 use crate::protocol::{DriftFactor, Quorum, Vote};
 use crate::telemetry::Meters;
@@ -164,9 +164,7 @@ impl Driver {
             *answer = Err(why);
         } else if matches!(answer, Ok(Reply::Granted(_))) && self.latecomers.contains(node) {
             self.latecomers.knock();
-            let detail = "it came back after the start, and its vote counts once it has been judged";
-            *answer =
-                Err(NodeError::with_unknown_effect(&self.addresses[node], NodeErrorKind::NotReady, detail));
+            *answer = Err(self.latecomers.error(node, &self.addresses[node]));
         }
         if answer.is_ok() {
             self.outages.end(node);

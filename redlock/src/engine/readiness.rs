@@ -159,6 +159,9 @@ impl Obstacle {
             FindingKind::MemoryNearlyFull { used, maxmemory } if used >= maxmemory => {
                 (NodeErrorKind::ReadOnly, full.to_owned())
             }
+            FindingKind::Slow { median, timeout } if median > timeout => {
+                (NodeErrorKind::Timeout, finding.kind.to_string())
+            }
             FindingKind::Loading => (NodeErrorKind::NotReady, finding.kind.to_string()),
             FindingKind::NotPermitted { .. } => (NodeErrorKind::Denied, finding.kind.to_string()),
             FindingKind::RefusesWrites { reason, .. } => (NodeErrorKind::ReadOnly, reason.clone()),

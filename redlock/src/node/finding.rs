@@ -394,7 +394,7 @@ impl FindingKind {
             }
             Self::MemoryNearlyFull { .. } => "raise maxmemory, or move other data elsewhere",
             Self::ForgetsOnRestart { .. } => {
-                "nothing to do while the restart guard is on (the default); without it, set appendfsync always, \
+                "nothing to do while the restart guard is on; without it, set appendfsync always, \
                  or start the server again only after maxExpiration"
             }
             Self::DiskFails { .. } => "make room on its disk; its log has the reason",

@@ -139,13 +139,17 @@ impl LocksBuilder {
     /// Judges a latecomer alone and together with the nodes in use, as a start does. Admits it if it is fit.
     async fn judge_latecomer(&self, driver: &Driver, node: usize, settings: &Settings) -> Verdict {
         let nodes = driver.nodes();
+        let set_cause = |kind, why: &str| driver.latecomers.set_cause(node, kind, why);
         // The limit matters: a lost answer must not keep the node out for ever.
         let own = match driver.survey(std::iter::once(node), ASK_EVERY).await.pop() {
             Some((_, Ok(identity))) => identity,
-            Some((_, Err(error))) if !error.kind.is_transient() || only_costs_a_vote(&error) => {
-                return Verdict::Unfit(error.detail);
+            Some((_, Err(error))) => {
+                // A grant from this node is newer than the failed probe, so it must not end a wait.
+                set_cause(NodeErrorKind::NotReady, &error.detail);
+                let is_unfit = !error.kind.is_transient() || only_costs_a_vote(&error);
+                return if is_unfit { Verdict::Unfit(error.detail) } else { Verdict::Away };
             }
-            _ => return Verdict::Away,
+            None => return Verdict::Away,
         };
         let _turn = driver.latecomers.turn().await;
         let others = (0..nodes.len()).filter(|&other| !driver.latecomers.contains(other));
@@ -156,6 +160,7 @@ impl LocksBuilder {
             answers[index] = answer;
         }
         if let Err(error) = self.judge(driver.quorum, nodes, &answers) {
+            set_cause(NodeErrorKind::Foreign, &error.to_string());
             return Verdict::Unfit(error.to_string());
         }
         if !self.protections.preflight() {
@@ -167,7 +172,9 @@ impl LocksBuilder {
         let report = report.about(nodes[node].address());
         let findings = report.refused(self.strict);
         if !findings.is_empty() {
-            return Verdict::Unfit(OneLine(&findings).to_string());
+            let why = OneLine(&findings).to_string();
+            set_cause(NodeErrorKind::Unsupported, &why);
+            return Verdict::Unfit(why);
         }
         if report.findings().iter().any(|found| matches!(found.kind, FindingKind::Unreachable { .. })) {
             return Verdict::Away;

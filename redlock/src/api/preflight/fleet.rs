@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Criteria, Finding, FindingKind, NodeAnswer};
+use super::{Criteria, Finding, FindingKind, NodeAnswer, Severity};
 use crate::node::{ClockReading, Examination, Identity, NodeError, NodeErrorKind, is_this_machine};
 
 /// A node is slow if its round trip takes more than one part in this many of the node timeout. It then has
@@ -85,6 +85,17 @@ fn together(looked: &[NodeAnswer], criteria: Criteria) -> impl Iterator<Item = F
     }
     if nodes == 1 && answers().any(|(_, (_, examination))| examination.host.is_some()) {
         kinds.push(FindingKind::SingleNode);
+    }
+    let may_forget = |kind: &FindingKind| {
+        matches!(kind, FindingKind::IndependentMaster | FindingKind::ForgetsOnRestart { .. })
+    };
+    if !criteria.restart_guard && answers().any(|(_, (_, seen))| seen.findings.iter().any(may_forget)) {
+        kinds.push(FindingKind::Other {
+            severity: Severity::Note,
+            what: "the restart guard is off: a node that loses its data can grant a held lock again"
+                .to_owned(),
+            advice: Some("set restartGuard = true if two holders would do harm".to_owned()),
+        });
     }
     if nodes.is_multiple_of(2) {
         kinds.push(FindingKind::EvenNodes { nodes });

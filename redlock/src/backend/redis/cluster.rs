@@ -3,6 +3,7 @@
 //! Every master has a [`RedisNode`] with its own connection, clock and deadlines. This module finds the
 //! master of each slot, and never has two copies of one request in flight.
 
+mod findings;
 mod map;
 mod watch;
 
@@ -314,19 +315,16 @@ impl Node for RedisClusterNode {
                     .to_owned(),
                 advice: Some("use independent masters if two holders would do harm".to_owned()),
             }]);
-            for answer in join_all(answers).await {
+            let mut of_masters = Vec::new();
+            for (master, answer) in map.masters().iter().zip(join_all(answers).await) {
                 let Examination { findings, eviction_policy, clock, round_trips, .. } =
                     answer.map_err(|error| self.failed(error))?;
-                for finding in findings {
-                    let is_known = all.findings.iter().any(|known| known.to_string() == finding.to_string());
-                    if !is_known && !matches!(finding, FindingKind::ClusterMember) {
-                        all.findings.push(finding);
-                    }
-                }
+                of_masters.push((master.address(), findings));
                 all.eviction_policy = all.eviction_policy.or(eviction_policy);
                 all.clock = all.clock.or(clock);
                 all.round_trips.extend(round_trips);
             }
+            all.findings.extend(findings::merge(&of_masters));
             Ok(all)
         })
     }

@@ -132,5 +132,6 @@ impl Driver {
 
 fn may_be_connecting(error: &NodeError) -> bool {
     use NodeErrorKind::{Disconnected, NotReady, Unreachable};
-    matches!(error.kind, Disconnected | NotReady | Unreachable) && !error.is_connection_refused()
+    error.kind == NotReady
+        || (matches!(error.kind, Disconnected | Unreachable) && !error.is_connection_refused())
 }

@@ -1,9 +1,12 @@
 //! Nodes that had not answered when the start went on with a quorum: their votes count once they were judged.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError};
 
 use tokio::sync::{Mutex, MutexGuard, Notify};
 
+use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 
 /// A bit for each node.
@@ -15,6 +18,8 @@ pub(crate) struct Latecomers {
     nodes: AtomicU64,
     /// Those that were found unfit. They are still checked, but nobody waits for them.
     rejected: AtomicU64,
+    /// The reason why each one has failed its latest check.
+    causes: std::sync::Mutex<BTreeMap<usize, (NodeErrorKind, String)>>,
     closed: AtomicBool,
     /// One of them has granted something, or all is over.
     news: Notify,
@@ -36,6 +41,21 @@ impl Latecomers {
     /// It was judged.
     pub(crate) fn let_in(&self, node: usize) {
         self.nodes.fetch_and(!(1 << node), Ordering::SeqCst);
+    }
+
+    pub(crate) fn set_cause(&self, node: usize, kind: NodeErrorKind, why: &str) {
+        self.causes.lock().unwrap_or_else(PoisonError::into_inner).insert(node, (kind, why.to_owned()));
+    }
+
+    /// The error that replaces a grant of this node.
+    pub(super) fn error(&self, node: usize, address: &Arc<str>) -> NodeError {
+        let detail = "its vote counts once it has passed the checks of a start";
+        match self.causes.lock().unwrap_or_else(PoisonError::into_inner).get(&node) {
+            Some((kind, why)) => {
+                NodeError::with_unknown_effect(address, *kind, format!("{detail} (last result: {why})"))
+            }
+            None => NodeError::with_unknown_effect(address, NodeErrorKind::NotReady, detail),
+        }
     }
 
     pub(crate) fn reject(&self, node: usize) {

@@ -80,7 +80,10 @@ impl fmt::Display for Words<'_> {
         let Self(kind, are_many) = *self;
         let (is, s) = if are_many { ("are", "") } else { ("is", "s") };
         match kind {
-            ObstacleKind::Failed(error) if error.detail.ends_with("connection refused") => {
+            // The error of a Cluster names the master that is down.
+            ObstacleKind::Failed(error)
+                if error.detail.ends_with("connection refused") && !error.detail.starts_with("master ") =>
+            {
                 write!(f, " refuse{s} connections")
             }
             // Messages of servers may end with a full stop.

@@ -131,3 +131,16 @@ fn a_minority_of_replicas_or_refused_logins_only_loses_its_votes() {
         assert!(world.sim.block_on(world.builder().build()).is_err(), "{kind:?}");
     }
 }
+
+#[test]
+fn a_needed_latecomer_that_fails_its_checks_ends_the_wait_with_the_reason() {
+    let world = World::new(1);
+    world.links[0].hang();
+    let locks = world.sim.block_on(world.builder().start_without_quorum().build()).unwrap();
+    world.links[0].set_for(Op::Examine, Fault::fail(NodeErrorKind::Unsupported, Effect::None));
+    world.links[0].resume();
+    let error =
+        world.sim.block_on(locks.lock("a").wait_at_most(Duration::from_secs(60)).acquire()).unwrap_err();
+    assert!(error.readiness().unwrap().needs_people(), "{error}");
+    assert!(error.to_string().contains("a fault was asked for"), "{error}");
+}

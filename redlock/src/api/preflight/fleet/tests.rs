@@ -1,4 +1,4 @@
-use super::super::{Report, Severity};
+use super::super::Report;
 use super::*;
 use crate::id::{Instant, Ttl};
 use crate::protocol::{DriftFactor, Quorum};
@@ -7,6 +7,7 @@ use crate::protocol::{DriftFactor, Quorum};
 fn measure(nodes: usize) -> Criteria {
     Criteria {
         allow_eviction: false,
+        restart_guard: true,
         quorum: Quorum::majority(nodes).unwrap(),
         ttl: Ttl::new(Duration::from_secs(10)).unwrap(),
         node_timeout: Duration::from_millis(400),
@@ -163,4 +164,22 @@ fn nothing_that_a_node_says_can_steer_a_terminal() {
     let text = report.to_string();
     assert!(text.chars().all(|c| c == '\n' || !c.is_control()), "{text:?}");
     assert_eq!(text.matches("\\u{1b}").count(), 8, "{text}");
+}
+
+#[test]
+fn a_node_that_is_slower_than_the_timeout_cannot_grant() {
+    for (millis, is_ready) in [(300, true), (401, false)] {
+        let looked = [node(0, |_, seen| seen.round_trips = vec![Duration::from_millis(millis)])];
+        let report = Report::new(measure(1).quorum, &looked, judge(&looked, measure(1)));
+        assert_eq!(report.readiness().is_ready(), is_ready);
+    }
+}
+
+#[test]
+fn a_restart_guard_that_is_off_is_named() {
+    let looked = [node(0, |_, seen| seen.findings.push(FindingKind::IndependentMaster))];
+    for restart_guard in [true, false] {
+        let findings = judge(&looked, Criteria { restart_guard, ..measure(1) });
+        assert_eq!(findings.iter().any(|found| found.to_string().contains("guard is off")), !restart_guard);
+    }
 }
