@@ -85,7 +85,7 @@ fn report_held_locks(lists: Vec<Result<Vec<LockName>, NodeError>>) {
             unknown.join(", ")
         ));
     }
-    let names = held.iter().take(MAX_NAMED).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let names = held.iter().take(MAX_NAMED).map(crate::permits::readable_name).collect::<Vec<_>>().join(", ");
     let found = match held.len() {
         0 => return,
         1 => format!("the lock {names} is held"),

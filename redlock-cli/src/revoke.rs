@@ -64,6 +64,10 @@ impl Args {
         }
         match locks.revoke(&name).await {
             Ok(Some(_)) => output::line("revoked: the lock has ended"),
+            Ok(None) if self.slot.is_some() => output::line(format_args!(
+                "nobody holds the lock {}; `redlock list` shows what is held",
+                permits::readable_name(&name)
+            )),
             Ok(None) => {
                 refuse_semaphore(&locks, &name).await?;
                 output::line("nobody holds the lock");

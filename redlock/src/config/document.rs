@@ -254,8 +254,8 @@ impl<'a> Entry<'a> {
 
 /// Formats a key as in TOML: without quotes if possible.
 pub(super) fn shown_key(key: &str) -> String {
-    // In YAML, `password:secret` without a space is one key.
-    if let Some(separator) = key.find([':', '=']) {
+    // In YAML, `password:secret` without a space is one key, and so is `password secret`.
+    if let Some(separator) = key.find([':', '=']).or(key.find(' ').filter(|_| key.contains("assword"))) {
         return format!("{}...", quoted(&key[..=separator]));
     }
     let bare = (1..=LONGEST).contains(&key.len())

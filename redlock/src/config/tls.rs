@@ -27,6 +27,11 @@ fn lonely(entry: &Entry<'_>, missing: &str) -> ConfigError {
 }
 
 fn readable((entry, name): (Entry<'_>, &str), folder: &Path) -> Result<PathBuf, ConfigError> {
+    if name.contains("-----BEGIN") {
+        return Err(
+            entry.error(ConfigErrorKind::File, "expected the path of a file, found PEM text".to_owned())
+        );
+    }
     let path = folder.join(name);
     check(&path).map_err(|error| {
         let shown = quoted(&path.display().to_string());

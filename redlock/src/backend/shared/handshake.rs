@@ -25,6 +25,7 @@ const MEANINGS: &[(&[&str], &str)] = &[
         &["CaUsedAsEndEntity"],
         "the server shows a self-signed certificate, or that of an authority; add it to caFile, or issue one for the server",
     ),
+    (&["UnsupportedCertVersion"], "a certificate has X.509 version 1; issue it again as version 3"),
     (&["NotValidYet", "not valid yet"], "the server's certificate is not valid yet; compare the clocks"),
     (&["alert: CertificateExpired"], "the certificate of this client has expired (certFile)"),
     (&["Expired", "certificate expired"], "the server's certificate has expired"),

@@ -21,6 +21,8 @@ fn a_password_appears_in_no_error_and_in_no_debug_output() {
     for text in [
         "[lock.redis]\npassword = 'hunter2'",
         "[lock.redis]\npassword = hunter2",
+        "[lock.redis]\n'password hunter2' = 1",
+        "[lock.redis]\ncaFile = '-----BEGIN hunter2'",
         "[lock.redis]\npassword = 'hunter2",
         "[lock.redis]\npassword = 'hunter2' x",
         "[lock.redis]\npassword = ['hunter2']",
