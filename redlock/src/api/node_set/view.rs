@@ -201,7 +201,7 @@ impl<'a> View<'a> {
         // Nodes that do not answer may be settled as well.
         let silent = self.nodes().filter(|&node| self.standings[node] == MemoryStatus::Unknown);
         let may_be = settled + silent.filter(|&node| self.plan.is_old(node)).count();
-        if settled > 0 && may_be >= before.size() {
+        if may_be >= before.size() {
             return Err(self.too_few(before.size(), settled));
         }
         if charters().any(|charter| is_from(&charter) && charter.stage != Stage::Settled) {

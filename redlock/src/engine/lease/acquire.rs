@@ -157,7 +157,8 @@ impl Lease {
         drop(undelivered);
         let votes = replies.votes(driver.nodes().len());
         let cause = classify_failure(&votes.iter().map(ballot).collect::<Vec<_>>(), driver.quorum);
-        let cut_short = deadline < timeout_at;
+        // The deadline may also have ended a raise, which has a timeout of its own.
+        let cut_short = give_up_at.is_some_and(|at| at < timeout_at || at <= driver.env.now());
         RoundOutcome::Failed(RoundError { cause, nodes: driver.report(votes), started, cut_short, lease })
     }
 }

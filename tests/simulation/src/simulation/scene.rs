@@ -315,11 +315,11 @@ impl Scene {
             Event::Released { node, name, was_held: true, .. } | Event::Deleted { node, name } => {
                 self.promises[*node].remove(name);
             }
-            Event::Marked { node, was_admitted, is_admitted, mark } => {
-                // Clients must learn of a final floor too. A repeated `init` must not disturb them.
-                if was_admitted != is_admitted || matches!(mark, Mark::Admit { .. }) {
-                    self.health.set_admitted(*node, *is_admitted, self.now);
-                }
+            // Clients must learn of a final floor too. A repeated `init` must not disturb them.
+            Event::Marked { node, was_admitted, is_admitted, mark }
+                if was_admitted != is_admitted || matches!(mark, Mark::Admit { .. }) =>
+            {
+                self.health.set_admitted(*node, *is_admitted, self.now);
             }
             Event::Marking { process, fleet, .. } => {
                 self.health.has_second_fleet |= self.founds_second_fleet(*process, *fleet);

@@ -53,7 +53,9 @@ impl CheckResult {
                     failure.about("it cannot run the lock's Lua scripts, which need TIME and cmsgpack");
                 Err(Failure::new(NodeErrorKind::Unsupported, failure.detail))
             }
-            _ if is_for(&failure.detail, "CLUSTERDOWN") => Err(failure),
+            _ if is_for(&failure.detail, "CLUSTERDOWN") => {
+                Ok(Self::ScriptReply(Checked { refusal: Some(failure.detail), may: None }))
+            }
             _ => Ok(Self::Unread(super::judge::unread(&failure.detail))),
         }
     }

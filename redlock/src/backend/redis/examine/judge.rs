@@ -110,7 +110,9 @@ impl Judgement<'_> {
 
     /// `refusal`: the error reply to a write.
     fn writes(&mut self, refusal: Option<&str>) {
-        match refusal.filter(|text| server_error(text) == Some(NodeErrorKind::ReadOnly)) {
+        match refusal.filter(|text| {
+            server_error(text) == Some(NodeErrorKind::ReadOnly) || text.starts_with("CLUSTERDOWN")
+        }) {
             Some(text) => {
                 let setting = refusing_setting(text).map(str::to_owned);
                 self.found.push(FindingKind::RefusesWrites { reason: text.to_owned(), setting });

@@ -93,8 +93,8 @@ fn an_error_says_what_each_node_said() {
     }
 }
 
-#[test]
-fn an_acquisition_that_cannot_settle_its_token_names_the_nodes_that_do_not_store_it() {
+/// Three nodes on which an acquire of `a` needs a raise.
+fn with_one_counter_ahead() -> World {
     let world = World::new(3);
     let (name, owner) = (LockName::new("a").unwrap(), OwnerToken::from_bytes([1; OwnerToken::BYTES]));
     // The first node has counted further than the others.
@@ -104,6 +104,22 @@ fn an_acquisition_that_cannot_settle_its_token_names_the_nodes_that_do_not_store
     world.sim.block_on(node().acquire(request)).unwrap();
     world.sim.block_on(node().release(ReleaseRequest::new(name, owner, None))).unwrap();
 
+    world
+}
+
+#[test]
+fn a_wait_limit_that_ends_a_raise_is_no_outage() {
+    let world = with_one_counter_ahead();
+    let client = world.client_with(|builder| builder.node_timeout(50 * MS));
+    client.meets(&Fault::delay(15 * MS, 15 * MS));
+    client.ways[0].set(Fault::none());
+    let error = world.within(SECOND, client.locks.lock("a").wait_at_most(50 * MS).acquire()).unwrap_err();
+    assert!(error.is_busy(), "{error}");
+}
+
+#[test]
+fn an_acquisition_that_cannot_settle_its_token_names_the_nodes_that_do_not_store_it() {
+    let world = with_one_counter_ahead();
     let client = world.client();
     client.meets_for(Op::Raise, &Fault::fail(NodeErrorKind::Denied, Effect::None));
     let error = world.within(SECOND, client.locks.lock("a").retries(0).acquire()).unwrap_err();
