@@ -97,6 +97,6 @@ fn a_marker_says_for_how_long_its_node_grants_nothing() {
         "n is out of quarantine as soon as more nodes answer, or in 25 s"
     );
     assert_eq!(words(MemoryStatus::Unguarded, 0), None);
-    assert!(words(MemoryStatus::Unmarked(Some(charter)), 0).unwrap().contains("lost its memory"));
-    assert!(words(MemoryStatus::Unmarked(None), 0).unwrap().contains("is new or was flushed"));
+    assert!(words(MemoryStatus::Unmarked(Some(charter)), 0).unwrap().contains("was restarted or flushed"));
+    assert!(words(MemoryStatus::Unmarked(None), 0).unwrap().contains("is new or flushed"));
 }

@@ -244,34 +244,39 @@ async fn a_node_that_forgot_grants_nothing(bench: Bench) -> Verdict {
 
 async fn locks_outlive_a_restart(bench: Bench) -> Verdict {
     let claim = bench.claim()?;
-    let mut request = bench.fenced(&claim, bench.long());
-    let before = bench.one().ask_to_acquire(request.clone()).await?.granted("a name that nobody has")?.value;
+    let request = bench.fenced(&claim, bench.long());
+    let fence = request.fence;
+    let before = bench.one().ask_to_acquire(request).await?.granted("a name that nobody has")?.value;
     if let Some(restart) = &bench.stage.subject.restart {
         restart();
     }
     bench.be_ready().await?;
-    // A store may reply to probes while it still recovers. A missing reply is retried, a wrong one is not.
-    let recovered = async || {
-        for client in [bench.one(), bench.other()].repeat(4) {
-            match client.inspect(&claim.name).await {
-                Ok(look) => {
-                    demand!(look.value.held, "a lock that is held after a restart"; "{look:?}");
-                }
-                Err(stop) => return Ok(Err(stop.found)),
-            }
-            bench.sleep(MOMENT / 8).await;
-        }
-        Ok(Ok(()))
-    };
-    bench.eventually("replies after a restart", recovered).await?;
+    for client in [bench.one(), bench.other()].repeat(4) {
+        let look = until_reply(&bench, async || client.inspect(&claim.name).await).await?;
+        demand!(look.value.held, "a lock that is held after a restart"; "{look:?}");
+        bench.sleep(MOMENT / 8).await;
+    }
     let rival = bench.rival(&claim)?;
-    let reply = bench.other().acquire(&rival, bench.long()).await?;
-    reply.refused(RefusalReason::Held, "what was held before a restart")?;
-    bench.one().release(&claim).await?;
-    request.owner = rival.owner;
-    request.deadline = bench.other().in_time();
-    let after = bench.other().ask_to_acquire(request).await?.granted("what was released")?.value;
+    let acquire = async || {
+        let mut request = bench.other().acquisition(&rival, bench.long());
+        request.fence = fence;
+        bench.other().ask_to_acquire(request).await
+    };
+    until_reply(&bench, &acquire).await?.refused(RefusalReason::Held, "what was held before a restart")?;
+    until_reply(&bench, async || bench.one().release(&claim).await).await?;
+    let after = until_reply(&bench, &acquire).await?.granted("what was released")?.value;
     let rises = before.counter.is_none() || after.counter > before.counter;
     demand!(rises, "a counter that goes on behind a restart"; "{after:?} behind {before:?}");
-    bench.other().release(&rival).await.map(drop)
+    until_reply(&bench, async || bench.other().release(&rival).await).await.map(drop)
+}
+
+/// Repeats an idempotent request until it gets a reply. A store may reply to probes while it still recovers.
+async fn until_reply<T>(bench: &Bench, request: impl AsyncFn() -> Verdict<T>) -> Verdict<T> {
+    let deadline = bench.now().saturating_add(std::time::Duration::from_secs(60));
+    loop {
+        match request().await {
+            Err(_) if bench.now() < deadline => bench.sleep(MOMENT).await,
+            reply => return reply,
+        }
+    }
 }

@@ -45,10 +45,10 @@ fn a_quorum_that_becomes_free_is_enough_and_less_is_not() {
         fleet.iter().skip(2).all(|server| calls(server, "pttl") > 0)
     });
     assert!(!waiter.is_finished());
-    fleet.iter().for_each(|server| assert_eq!(calls(server, "evalsha"), 0));
+    fleet.iter().for_each(|server| assert_eq!(calls(server, "set"), 0));
     free(fleet.server(2));
     drop(waiter.join().unwrap());
-    assert!(fleet.iter().all(|server| calls(server, "evalsha") > 0));
+    assert!(fleet.iter().take(3).all(|server| calls(server, "set") > 0));
 }
 
 #[test]

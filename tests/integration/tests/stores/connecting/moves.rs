@@ -76,6 +76,10 @@ fn a_cluster_follows_the_name_of_its_seed() {
 #[test]
 fn memcached_follows_its_name() {
     let [old, new] = [(); 2].map(|()| MemcachedServer::start().unwrap());
+    // A memcached gets its id from the first client that writes.
+    for server in [&old, &new] {
+        block_on(client(&format!("memcached://{}", server.address())).restart_guard(true).init()).unwrap();
+    }
     assert_follows(client("memcached://node.test"), &old.address(), &new.address());
 }
 

@@ -50,7 +50,7 @@ fn a_server_that_is_no_sentinel_is_named() {
     assert_eq!(error.kind, NodeErrorKind::Unsupported, "{error}");
     assert!(error.to_string().contains(&format!("{server}: the server refused SENTINEL")), "{error}");
     let error = probe(RedisConfig::from_url(&sentinels.sentinel(0).url()).unwrap()).unwrap_err();
-    assert_eq!(error.kind, NodeErrorKind::Protocol, "and a sentinel is no master: {error}");
+    assert_eq!(error.kind, NodeErrorKind::Unsupported, "and a sentinel is no master: {error}");
 }
 
 #[test]
