@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Readings, SETTINGS};
-use crate::backend::redis::failure::{NEEDED_REPLICAS, refusing_setting, server_error};
+use crate::backend::redis::failure::{NEEDED_REPLICAS, is_for, refusing_setting, server_error};
 use crate::backend::redis::identity::{field, version};
 use crate::node::{FindingKind, NodeErrorKind, Persistence, Severity, is_this_machine};
 
@@ -110,9 +110,9 @@ impl Judgement<'_> {
 
     /// `refusal`: the error reply to a write.
     fn writes(&mut self, refusal: Option<&str>) {
-        match refusal.filter(|text| {
-            server_error(text) == Some(NodeErrorKind::ReadOnly) || text.starts_with("CLUSTERDOWN")
-        }) {
+        match refusal
+            .filter(|text| server_error(text) == Some(NodeErrorKind::ReadOnly) || is_for(text, "CLUSTERDOWN"))
+        {
             Some(text) => {
                 let setting = refusing_setting(text).map(str::to_owned);
                 self.found.push(FindingKind::RefusesWrites { reason: text.to_owned(), setting });
