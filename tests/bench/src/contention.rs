@@ -44,7 +44,7 @@ pub struct Effort {
     #[arg(long, value_delimiter = ',', default_value = "8,50", value_parser = clap::value_parser!(u16).range(2..))]
     pub always: Vec<u16>,
     /// Processes in the largest queue; the benchmark needs two file descriptors for each
-    #[arg(long, default_value_t = 500)]
+    #[arg(long, default_value_t = 200)]
     pub flood: u16,
 }
 
