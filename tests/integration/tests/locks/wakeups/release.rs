@@ -10,7 +10,7 @@ use redlock::testing::servers::RedisFleet;
 use redlock_testkit::support::{assert_no_key_is_left, connect, eventually, lock_keys};
 
 use crate::wakeups::watched::{
-    KEY, calls, client, eventually_watched, free, info, listeners, occupy, reset_calls, waiter,
+    KEY, calls, client, eventually_watched, free, listeners, occupy, reset_calls, waiter,
 };
 
 #[test]
@@ -38,8 +38,8 @@ fn a_quorum_that_becomes_free_is_enough_and_less_is_not() {
     fleet.iter().for_each(reset_calls);
     fleet.iter().take(2).for_each(free);
     // It is told, and waits for a third; the others it looks at from time to time.
-    eventually("two have told", || {
-        fleet.iter().take(2).all(|server| info(server, "stats", "tracking_total_keys") == 0)
+    eventually("it has read the two free keys", || {
+        fleet.iter().take(2).all(|server| calls(server, "pttl") > 0)
     });
     eventually("it has looked at the others", || {
         fleet.iter().skip(2).all(|server| calls(server, "pttl") > 0)
