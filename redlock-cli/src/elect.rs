@@ -1,4 +1,7 @@
 //! `redlock elect`: runs a command while this process is the leader.
+//!
+//! Without `--restart` it exits with its command, and leaves backoff and restart limits to the service
+//! manager.
 
 mod health;
 

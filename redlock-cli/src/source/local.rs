@@ -3,6 +3,8 @@
 //! `XDG_RUNTIME_DIR` does not qualify: cron jobs do not have it, and it is removed when the user logs out. `HOME` can be set to anything,
 //! and is often on a network. `/run/lock` is meant for locks, and only a boot empties it. `/var/tmp` may lose files that were not used
 //! for a month, but none that a process has open.
+//!
+//! Each user has a separate directory, because any user could fill or block a common one.
 
 use std::fs::{DirBuilder, symlink_metadata};
 use std::io::ErrorKind;

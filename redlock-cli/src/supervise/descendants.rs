@@ -2,6 +2,8 @@
 //!
 //! Orphans among them become our children (see [`super`]), so no process drops out of the tree. It is empty exactly when we have no
 //! child.
+//!
+//! A PID namespace or a cgroup would need privileges that users often lack.
 
 use std::fmt;
 

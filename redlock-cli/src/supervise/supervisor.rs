@@ -1,4 +1,7 @@
 //! Watches a command from its start to its end: signals, job control, loss of the lock, and processes that it leaves running.
+//!
+//! A lost lock is reported even if the command exits with 0. Many commands do so on SIGTERM, and their last
+//! step may have overlapped with the next holder.
 
 use std::io;
 use std::time::Duration;

@@ -4,6 +4,11 @@
 //! still holds. Only a comparison with our own clock and those of the other nodes can reveal it. Every lock
 //! that is held now was granted or extended within the longest TTL. Within that time, the offset
 //! `node time - our time` must not change by more than the drift allowance of a lock.
+//!
+//! Only a certain move counts. If the round trip counted, a slow reply would quarantine a correct node. A
+//! move that cannot be attributed (one node of two) is forgotten after the longest TTL, or those nodes would
+//! never vote again. A client whose own clock seems wrong trusts no clock for that long, because all nodes
+//! may have been set forward instead.
 
 use std::cell::Cell;
 use std::collections::VecDeque;

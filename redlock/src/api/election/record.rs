@@ -1,4 +1,8 @@
 //! The text with which a leader announces itself on the nodes, beside its lock.
+//!
+//! The announcement takes a second round. The nodes' counters cannot serve as the epoch, because a node that
+//! granted late may be behind or ahead. `campaign` waits for that round. `run` starts the work meanwhile,
+//! because safety does not depend on it.
 
 use std::fmt;
 use std::sync::Arc;

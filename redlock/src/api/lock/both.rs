@@ -1,4 +1,6 @@
 //! Locks one name in two groups of nodes while groups change: in both, or in neither.
+//!
+//! Such a lock is never handed over, because its token was raised above its span.
 
 use futures::future::{Either, select};
 

@@ -1,4 +1,7 @@
 //! Finds the folder for locks whose times are of this clock.
+//!
+//! Each boot and time namespace has a folder, because times of different clocks cannot be compared. A process
+//! with another clock is refused while a user of the first one lives.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -4,6 +4,8 @@
 //! page, which no signal interrupts. Nobody blocks on such a lock: a process that does not get it tries again
 //! later. So a process that stands still holds up no thread. A file that has lost its name meanwhile is not a
 //! lock any more.
+//!
+//! No system call waits for the disk while one of these files is locked.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;

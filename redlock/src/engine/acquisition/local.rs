@@ -1,4 +1,7 @@
 //! Waits for the holders and earlier waiters in this process, and takes a lease that they hand over.
+//!
+//! A waiter behind a local holder sends and watches nothing, even with handoff off. It continues when that
+//! holder releases or loses the lock, so a leaked guard blocks it no longer than the lock lasts.
 
 use std::sync::Arc;
 

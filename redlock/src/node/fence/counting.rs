@@ -1,5 +1,7 @@
 //! Computes the next value of a fencing counter, and how long it must be kept. For stores that do not do this
 //! in a script.
+//!
+//! A repeated acquire starts a new counter if the old one was lost under its lock: no token may be 0.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! The release of a session: repeated until every node is certain to hold nothing of its owner.
+//!
+//! Only nodes that may hold the token get a release. A node that refused a fresh token holds nothing.
 
 use super::account::NodeAccount;
 use super::{End, LockSession};

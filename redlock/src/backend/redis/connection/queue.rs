@@ -3,6 +3,10 @@
 //! An operation goes out at once, unless another one is unanswered or several have just come together. Then it is
 //! collected, and all that were collected go out as one call (group commit). The busier the machine is, the more go
 //! together. Order stays: nothing goes out alone while something is collected.
+//!
+//! On a busy connection, the caller's thread sends the batch after its runtime has run its other tasks
+//! (`env/idle.rs`). The I/O thread would come too early and send many small batches. It takes over after 2
+//! ms, so that a blocked caller delays no renewal.
 
 use std::collections::VecDeque;
 use std::time::Duration;
