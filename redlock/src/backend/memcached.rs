@@ -17,6 +17,7 @@ mod operations;
 mod shard;
 mod url;
 mod version;
+mod vote;
 
 use std::fmt;
 use std::sync::Arc;

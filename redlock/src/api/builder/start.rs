@@ -159,7 +159,7 @@ impl LocksBuilder {
         for (index, answer) in known.filter(|(_, answer)| answer.is_ok()) {
             answers[index] = answer;
         }
-        if let Err(error) = self.judge(driver.quorum, nodes, &answers) {
+        if let Err(error) = self.validate_probes(driver.quorum, nodes, &answers) {
             set_cause(NodeErrorKind::Foreign, &error.to_string());
             return Verdict::Unfit(error.to_string());
         }

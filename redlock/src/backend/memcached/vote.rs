@@ -1,0 +1,395 @@
+//! The steps of one request. Each is a pipeline on the same connection, and ends by reading the result (a
+//! [`Look`]).
+//!
+//! A look reads the lock, its fencing counter and the server's marker, *behind* whatever the same pipeline
+//! has stored. A grant is answered only after a look has shown the owner's token and the expected marker. A
+//! server that was restarted or flushed before the lock was stored has no marker, so its grant does not
+//! count.
+//!
+//! A restarted server begins its CAS values anew, so an old value may belong to another owner's item. That is
+//! why every look compares the owner, and why a look and the `cas` or `md` after it use one connection, which
+//! leads to one process.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::clock::{LATEST_END, prolonged};
+use super::codec::{Answer, Item, Pipeline};
+use super::connection::Answered;
+use super::counter::{self, Count, Counter};
+use super::keys;
+use super::link;
+use super::shard::{Marker, Sent, Session, Shard};
+use crate::backend::shared::refused;
+use crate::id::{Instant, LockName, OwnerToken, millis_up};
+use crate::node::{
+    Description, Effect, Grant, NodeError, NodeErrorKind, OwnerId, Refusal, RefusalReason, Reply,
+};
+
+/// How often a change is tried when others change the item in between.
+pub(super) const TRIES: usize = 16;
+
+/// What a look has shown.
+pub(super) struct Look {
+    pub(super) main: Option<Item>,
+    /// `None`: there is none, or it was not asked for.
+    pub(super) counter: Option<Item>,
+    /// Whether the marker is the one that was judged.
+    pub(super) is_marked: bool,
+}
+
+/// A request about a lock while it runs.
+pub(super) struct Vote {
+    pub(super) shard: Arc<Shard>,
+    pub(super) session: Arc<Session>,
+    pub(super) main: Vec<u8>,
+    pub(super) auxiliary: Vec<u8>,
+    pub(super) owner: OwnerToken,
+    pub(super) token: String,
+    pub(super) ttl: Duration,
+    pub(super) deadline: Instant,
+    /// `None`: the counter stays as it is.
+    pub(super) count: Option<Count>,
+    /// The owner's description of itself, kept with the counter. `None`: the stored one stays.
+    pub(super) description: Option<Description>,
+    /// Whether anything was stored that may have taken effect.
+    pub(super) touched: bool,
+}
+
+/// Who has a lock.
+pub(super) enum Holder {
+    /// The owner that the request is for.
+    Owner,
+    Nobody,
+    /// Another owner, and the refusal that follows from it.
+    Other(Reply),
+}
+
+impl Vote {
+    /// A request that only looks. One that stores something also needs a TTL and a deadline.
+    pub(super) fn new(shard: Arc<Shard>, name: &LockName, owner: OwnerToken) -> Result<Self, NodeError> {
+        let (session, main) = (shard.session()?, keys::main(&shard.config.prefix, name));
+        Ok(Self {
+            session,
+            auxiliary: keys::auxiliary(&main),
+            main,
+            owner,
+            token: owner.to_hex(),
+            ttl: Duration::ZERO,
+            deadline: Instant::default(),
+            count: None,
+            description: None,
+            touched: false,
+            shard,
+        })
+    }
+
+    /// The end as it is sent. Without the safeguard it is relative, and counts from when the request runs.
+    pub(super) fn sent_end(&self, end: u64) -> u64 {
+        if self.shard.protections.stale_deadline() { end } else { millis_up(self.ttl).div_ceil(1_000) }
+    }
+
+    pub(super) fn is_late(&self) -> bool {
+        self.shard.protections.stale_deadline() && self.shard.env.now() > self.deadline
+    }
+
+    /// The effect of the request if it fails now.
+    fn effect(&self) -> Effect {
+        if self.touched { Effect::Unknown } else { Effect::None }
+    }
+
+    pub(super) async fn run(&mut self, pipeline: Pipeline) -> Result<Answered, NodeError> {
+        let result = self.shard.run(&self.session, pipeline).await;
+        // An earlier pipeline may have stored something, which stays whatever becomes of this one.
+        result.map_err(|error| match self.touched {
+            true => NodeError { effect: Effect::Unknown, ..error },
+            false => error,
+        })
+    }
+
+    /// Sends a pipeline of at most one request, followed by a look. Returns the answer to that request, and
+    /// what the look has shown.
+    pub(super) async fn look(&mut self, mut pipeline: Pipeline) -> Result<(Option<Answer>, Look), NodeError> {
+        let (has_counter, canary) = (self.count.is_some(), self.session.canary());
+        let is_guarded = self.session.marker.stored().is_some();
+        pipeline = pipeline.get(&self.main);
+        if has_counter {
+            pipeline = pipeline.get(&self.auxiliary);
+        }
+        if is_guarded {
+            pipeline = pipeline.get(keys::MARKER);
+        }
+        if let Some(key) = &canary {
+            pipeline = pipeline.peek(key);
+        }
+        let mut answered = self.run(pipeline).await?;
+        // The answers are taken from the last to the first.
+        let mut item = |is_asked: bool| match is_asked.then(|| answered.answers.pop()) {
+            None => Ok(None),
+            Some(answer) => self.item(&answer.ok_or_else(|| self.unexpected())?),
+        };
+        let is_whole = canary.is_none() || item(true)?.is_some();
+        let (marker, counter, main) = (item(is_guarded)?, item(has_counter)?, item(true)?);
+        let is_marked = match (&self.session.marker, marker) {
+            (Marker::Unguarded, _) => true,
+            (Marker::Marked { stored, .. }, Some(marker)) if is_whole && marker.value == *stored => {
+                // The marker's end is known, so its remaining time shows the server's clock.
+                if let Some(left) = marker.left {
+                    self.shard.note_time(LATEST_END.saturating_sub(left), &answered);
+                }
+                true
+            }
+            _ => !self.shard.protections.marker_check(),
+        };
+        Ok((answered.answers.pop(), Look { main, counter, is_marked }))
+    }
+
+    /// A time that the server's clock has reached. The server is asked only where the answer matters, for a
+    /// request that was sent on an earlier connection.
+    pub(super) async fn shown_time(&mut self, sent: Sent) -> Result<u64, NodeError> {
+        let known = self.shard.clock().least();
+        if sent.is_over(&self.session, known) {
+            return Ok(known);
+        }
+        let answered = self.run(Pipeline::default().stats()).await?;
+        let [Answer::Stats(stats)] = answered.answers.as_slice() else { return Err(self.unexpected()) };
+        let shown = link::number(stats, "time").ok_or_else(|| self.unexpected())?;
+        self.shard.note_time(shown, &answered);
+        Ok(shown)
+    }
+
+    pub(super) fn item(&self, answer: &Answer) -> Result<Option<Item>, NodeError> {
+        match answer {
+            Answer::Item(item) => Ok(Some(item.clone())),
+            Answer::Missing => Ok(None),
+            _ => Err(self.unexpected()),
+        }
+    }
+
+    /// Stores the lock unless somebody has it. Says whether it was stored.
+    pub(super) async fn add(&mut self, end: u64) -> Result<(bool, Look), NodeError> {
+        let pipeline = Pipeline::default().add(&self.main, &self.token, self.sent_end(end));
+        // The request is noted before it is sent, in case this future is dropped on the way.
+        self.shard.asked(&self.owner, &self.session, end);
+        let result = self.look(pipeline).await;
+        if !result.as_ref().is_err_and(|error| error.effect == Effect::Unknown) {
+            self.shard.answered(&self.owner);
+        }
+        let (answer, look) = result?;
+        match answer {
+            Some(Answer::Stored) => {
+                self.touched = true;
+                Ok((true, look))
+            }
+            Some(Answer::Refused(_)) if look.main.is_none() => Err(self.shard.full(Effect::None)),
+            Some(Answer::NotStored | Answer::Refused(_)) => Ok((false, look)),
+            _ => Err(self.unexpected()),
+        }
+    }
+
+    /// Deletes the lock if the owner has it, and says whether it had it.
+    pub(super) async fn free(&mut self) -> Result<bool, NodeError> {
+        for _ in 0..TRIES {
+            let look = self.look(Pipeline::default()).await?.1;
+            let item = match (self.holder(&look), look.main) {
+                (Holder::Owner, Some(item)) => item,
+                (Holder::Other(_), Some(item)) if !self.shard.protections.release_owner_check() => item,
+                _ => return Ok(false),
+            };
+            match self.delete(item.cas).await? {
+                Answer::Deleted => return Ok(true),
+                // Another request of the same owner has changed it, or it is gone.
+                Answer::Changed | Answer::Missing => {}
+                _ => return Err(self.unexpected()),
+            }
+        }
+        Err(self.contended())
+    }
+
+    pub(super) fn holder(&self, look: &Look) -> Holder {
+        match &look.main {
+            None => Holder::Nobody,
+            Some(item) if item.value.as_deref() == Some(self.token.as_bytes()) => Holder::Owner,
+            Some(item) => {
+                let refusal = Refusal::new(RefusalReason::Held, remaining(item));
+                let owner = item.value.as_deref().map(OwnerId::of_stored);
+                Holder::Other(Reply::Refused(Refusal { owner, ..refusal }))
+            }
+        }
+    }
+
+    /// Why the owner does not have the lock. `None`: it has the lock, in the expected memory.
+    pub(super) fn refusal(&self, look: &Look) -> Result<Option<Reply>, NodeError> {
+        if !look.is_marked {
+            return Err(self.shard.unmarked(&self.session, self.effect()));
+        }
+        Ok(match self.holder(look) {
+            Holder::Owner => None,
+            Holder::Nobody => Some(refused(RefusalReason::Missing)),
+            Holder::Other(refusal) => Some(refusal),
+        })
+    }
+
+    /// Makes the lock last at least until `end`. `Err`: the owner does not have it.
+    pub(super) async fn prolong(
+        &mut self,
+        mut look: Look,
+        end: u64,
+    ) -> Result<Result<Look, Reply>, NodeError> {
+        for _ in 0..TRIES {
+            let is_taken_over = !self.shard.protections.extend_owner_check()
+                && matches!(self.holder(&look), Holder::Other(_));
+            match self.refusal(&look)? {
+                Some(refusal) if !is_taken_over => return Ok(Err(refusal)),
+                _ => {}
+            }
+            let Some(item) = &look.main else { return Ok(Err(refused(RefusalReason::Missing))) };
+            let (least, most) = {
+                let clock = self.shard.clock();
+                (clock.least(), clock.most(self.shard.env.now()))
+            };
+            let end = match self.shard.protections.never_shorten() {
+                true => prolonged(item.left, end, least, most),
+                false => Some(end),
+            };
+            let Some(end) = end else { return Ok(Ok(look)) };
+            if self.is_late() {
+                return Ok(Err(refused(RefusalReason::Stale)));
+            }
+            let value = item.value.as_deref().and_then(|value| std::str::from_utf8(value).ok());
+            let (value, end) = (value.unwrap_or_default(), self.sent_end(end));
+            let pipeline = Pipeline::default().swap(&self.main, value, end, item.cas);
+            let (answer, seen) = self.look(pipeline).await?;
+            match answer {
+                Some(Answer::Stored) => {
+                    self.touched = true;
+                    return Ok(match self.refusal(&seen)? {
+                        Some(refusal) if !is_taken_over => Err(refusal),
+                        _ => Ok(seen),
+                    });
+                }
+                Some(Answer::Changed | Answer::Missing) => look = seen,
+                Some(Answer::Refused(_)) => return Err(self.shard.full(Effect::None)),
+                _ => return Err(self.unexpected()),
+            }
+        }
+        Err(self.contended())
+    }
+
+    /// Updates the fencing counter, and grants.
+    ///
+    /// Lock and counter are two items, which no transaction holds together. None is needed, for three
+    /// reasons. The counter only rises, and only by `cas`. It is raised after the lock was stored, while a
+    /// look has just shown that the owner has the lock. The grant is answered only when the new value is
+    /// stored.
+    ///
+    /// So a later owner, whose lock was stored later, reads this value or a greater one. A `cas` that arrives
+    /// after the next owner has counted fails by its CAS value, and is not repeated, since the look then
+    /// shows another owner. A `cas` that arrives between the end of the lock and the next owner's look only
+    /// raises the counter; its own answer comes too late to count.
+    pub(super) async fn finish(&mut self, mut look: Look) -> Result<Reply, NodeError> {
+        let Some(count) = self.count else { return Ok(self.granted(None)) };
+        for _ in 0..TRIES {
+            let counter = Counter::read(look.counter.as_ref()).map_err(|()| self.no_counter())?;
+            let now = self.shard.clock().at(self.shard.env.now());
+            let left = look.counter.as_ref().and_then(remaining).unwrap_or_default();
+            let (floor, protections) = (self.session.floor(), &self.shard.protections);
+            let Some(next) = count.next(&counter, left, &self.token, now, floor, protections) else {
+                return self.give_up_exhausted(look).await;
+            };
+            let known = counter.said_by(self.token.as_bytes());
+            let description = self.description.as_ref().or(known);
+            if next.is_there && description == known {
+                return Ok(self.granted(Some(next.value)));
+            }
+            if self.is_late() {
+                let detail = "the request's deadline passed before its fencing counter was stored";
+                return Err(NodeError::with_unknown_effect(&self.shard.node, NodeErrorKind::Timeout, detail));
+            }
+            counter::note_top(&self.shard, &self.session, next.value).await?;
+            // A counter that is stored only for its description keeps the end that it has.
+            let lasts = count.stored_for(next.value, now).max(left);
+            let end = self.shard.clock().end(self.shard.env.now(), lasts).min(LATEST_END);
+            let text = counter::text(next.value, &self.token, description);
+            let pipeline = Pipeline::default().replace(look.counter.as_ref(), &self.auxiliary, &text, end);
+            let (answer, seen) = self.look(pipeline).await?;
+            match answer {
+                Some(Answer::Stored) => {
+                    return Ok(self.refusal(&seen)?.unwrap_or_else(|| self.granted(Some(next.value))));
+                }
+                Some(Answer::NotStored | Answer::Changed | Answer::Missing) => {
+                    if let Some(refusal) = self.refusal(&seen)? {
+                        return Ok(refusal);
+                    }
+                    look = seen;
+                }
+                Some(Answer::Refused(_)) => return Err(self.shard.full(self.effect())),
+                _ => return Err(self.unexpected()),
+            }
+        }
+        Err(self.contended())
+    }
+
+    fn granted(&self, counter: Option<u64>) -> Reply {
+        let grant = counter.map_or_else(Grant::default, Grant::with_counter);
+        // Several servers have several memories, so no single incarnation stands for them.
+        let memory = self.session.incarnation().filter(|_| !self.shard.config.is_sharded());
+        Reply::Granted(self.session.marker.sign(grant, memory))
+    }
+
+    /// There is no token left. What this request has stored is removed again.
+    async fn give_up_exhausted(&mut self, look: Look) -> Result<Reply, NodeError> {
+        if self.touched
+            && let Some(item) = look.main
+        {
+            self.delete(item.cas).await?;
+        }
+        Ok(refused(RefusalReason::Exhausted))
+    }
+
+    /// The lock was stored in a memory that nobody has judged. It is removed again.
+    pub(super) async fn take_back(&mut self, main: Option<Item>) -> Result<Reply, NodeError> {
+        let ours = main.filter(|item| item.value.as_deref() == Some(self.token.as_bytes()));
+        let effect = match ours {
+            None => Effect::None,
+            Some(item) => match self.delete(item.cas).await? {
+                Answer::Deleted | Answer::Missing => Effect::None,
+                _ => Effect::Unknown,
+            },
+        };
+        Err(self.shard.unmarked(&self.session, effect))
+    }
+
+    async fn delete(&mut self, cas: u64) -> Result<Answer, NodeError> {
+        let pipeline = match self.session.quirks.refuses_to_delete {
+            true => Pipeline::default().expire(&self.main, cas),
+            false => Pipeline::default().delete(&self.main, cas),
+        };
+        self.touched = true;
+        match self.run(pipeline).await?.answers.pop() {
+            Some(Answer::Stored) => Ok(Answer::Deleted),
+            Some(Answer::Refused(_)) => Err(self.shard.full(Effect::Unknown)),
+            answer => answer.ok_or_else(|| self.unexpected()),
+        }
+    }
+
+    pub(super) fn unexpected(&self) -> NodeError {
+        self.shard.unexpected(&self.session)
+    }
+
+    /// Others have changed the item each time.
+    pub(super) fn contended(&self) -> NodeError {
+        let detail = "it was changed by others each time between a look and the change";
+        NodeError::with_unknown_effect(&self.shard.node, NodeErrorKind::NotReady, detail)
+    }
+
+    pub(super) fn no_counter(&self) -> NodeError {
+        let key = String::from_utf8_lossy(&self.auxiliary);
+        let detail = format!("the fencing counter is no whole number below 2^53; delete {key}");
+        NodeError::with_unknown_effect(&self.shard.node, NodeErrorKind::WrongType, detail)
+    }
+}
+
+pub(super) fn remaining(item: &Item) -> Option<Duration> {
+    item.left.map(Duration::from_secs)
+}
