@@ -25,8 +25,7 @@ use attempt::Attempt;
 /// run it at any time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the configuration of the clients: the \
-nodes are judged by its TTL, maxExpiration and node timeout.
+Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the configuration of the clients: the checks use its TTL, maxExpiration and node timeout.
 
 Examples:
   redlock doctor --config etc/etc.toml

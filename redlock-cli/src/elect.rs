@@ -97,8 +97,7 @@ pub(crate) fn run(args: &Args) -> ExitCode {
     match args.election_name() {
         Ok(_) if args.value.as_ref().is_some_and(|value| value.len() > Term::MAX_VALUE_BYTES) => {
             let most = Term::MAX_VALUE_BYTES;
-            CliError::Usage(format!("--value: it has more than {most} bytes, which is all that is kept"))
-                .report()
+            CliError::Usage(format!("--value: the text has more than {most} bytes; shorten it")).report()
         }
         Ok(_) => supervise::front("elect-keeper"),
         Err(error) => error.report(),

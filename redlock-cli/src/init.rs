@@ -14,7 +14,7 @@ use crate::source::Source;
 
 /// Let new nodes grant locks at once: you confirm that nobody holds one
 ///
-/// A node with a new memory may have forgotten locks. So it grants nothing until the longest TTL (maxExpiration) has passed. New servers
+/// A restarted or flushed node may have forgotten locks. So it grants nothing until the longest TTL (maxExpiration) has passed. New servers
 /// wait too, once. This command ends the wait. Use it on new servers, or while all clients are stopped. It is also the way to change
 /// maxExpiration or the list of nodes while all clients are stopped.
 ///

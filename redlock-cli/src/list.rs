@@ -17,7 +17,7 @@ use crate::status::table::{align, readable};
 /// Each line is a lock with its holder, how long it has held the lock, and how long the nodes keep the lock if it is not renewed. Nothing is
 /// changed, and no lock is taken. A lock that is taken or released meanwhile may be missing, or shown.
 ///
-/// On Redis the ACL user needs the right +scan, which nothing else needs. memcached cannot list its locks. With an empty prefix, Redis and etcd
+/// On Redis the ACL user needs the permission +scan, which nothing else needs. memcached cannot list its locks. With an empty prefix, Redis and etcd
 /// list only locks with fencing tokens.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

@@ -33,7 +33,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// A distributed lock over independent Redis servers: run commands under a lock, elect leaders, look after the nodes.
+/// A distributed lock over independent Redis servers: run commands under a lock, elect leaders, manage the nodes.
 #[derive(Debug, Parser)]
 #[command(name = "redlock", version, after_help = exit::HELP)]
 struct Cli {

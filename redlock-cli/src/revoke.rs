@@ -15,11 +15,11 @@ use crate::{output, permits};
 
 /// Tell the holder of a lock to stop, and wait until the lock has ended
 ///
-/// For a holder that hangs, on a machine that nobody can log in to. It loses the lock at its next renewal: `redlock run` then ends its command,
+/// Use it for a holder that hangs, if you cannot log in to its machine. It loses the lock at its next renewal: `redlock run` then ends its command,
 /// and a program that uses the library is told so. Nobody else gets the lock before the time that the holder was promised has passed, so this
 /// takes up to a TTL. If more than a minute and more than three times --ttl is left, the holder is told, but the command does not wait.
 ///
-/// A holder that is dead renews nothing anyway: its lock ends by itself, and no earlier by this. A holder with version 0.1 of redlock cannot
+/// The lock of a dead holder expires by itself, and revoking does not speed that up. A holder with version 0.1 of redlock cannot
 /// renew the lock any more, and stops when it ends.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

@@ -51,7 +51,7 @@ Examples:
 
 Exit codes: that of the command, 128 + N if signal N has ended it, 1 (or -E) the lock is held by somebody else, 64 usage, \
 69 too few nodes can be reached (with -w, at the end of the wait), 75 the lock was lost while the command ran, whatever its own \
-exit code was, 78 the configuration is wrong or missing, or the key is no lock, 126 the command cannot be executed, \
+exit code was, 78 the configuration is wrong or missing, or the key is not a lock, 126 the command cannot be executed, \
 127 the command does not exist")]
 pub(crate) struct Args {
     #[command(flatten)]

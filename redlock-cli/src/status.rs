@@ -67,9 +67,10 @@ impl Args {
             return Err(CliError::Unavailable(format!("the nodes cannot tell whether {name} is held")));
         }
         Err(CliError::Unavailable(format!(
-            "no quorum: {} of {} nodes reached, {} are needed",
+            "no quorum: {} of {} node{} reached, {} needed",
             view.reached(),
             view.quorum.nodes(),
+            if view.quorum.nodes() == 1 { "" } else { "s" },
             view.quorum.size()
         )))
     }

@@ -115,7 +115,7 @@ pub enum InvalidName {
     Empty,
     /// The name is longer than [`LockName::MAX_BYTES`].
     #[error(
-        "the lock's name has {len} bytes; at most {} are allowed (hash it, or name what it stands for)",
+        "the lock's name has {len} bytes; at most {} are allowed (shorten or hash it)",
         LockName::MAX_BYTES
     )]
     TooLong {
@@ -124,7 +124,7 @@ pub enum InvalidName {
     },
     /// The name of a semaphore is longer than [`Semaphore::MAX_NAME_BYTES`](crate::Semaphore::MAX_NAME_BYTES).
     #[error(
-        "the semaphore's name has {len} bytes; at most {} are allowed (hash it, or name what it stands for)",
+        "the semaphore's name has {len} bytes; at most {} are allowed (shorten or hash it)",
         slot::LONGEST
     )]
     LongSemaphore {

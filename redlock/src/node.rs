@@ -168,7 +168,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// watch. What the store remembers of it disappears with the next change of the name, or with the
     /// connection.
     fn watch(self: Arc<Self>, _name: LockName) -> NodeFuture<Watch> {
-        unsupported(self.address(), "this node does not tell when a name becomes free")
+        unsupported(self.address(), "this node sends no release notifications")
     }
 
     /// Whether the node keeps wait queues. Optional. A quorum uses them if all of its nodes do.

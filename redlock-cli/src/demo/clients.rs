@@ -125,7 +125,7 @@ impl Handle {
             .process_group(0)
             .kill_on_drop(true)
             .spawn()?;
-        let lost = || io::Error::other("a worker's pipes are not there");
+        let lost = || io::Error::other("a worker has no pipes");
         let (stdin, stdout) = (child.stdin.take().ok_or_else(lost)?, child.stdout.take().ok_or_else(lost)?);
         let pid = child.id();
         tasks.spawn(async move {

@@ -109,7 +109,7 @@ impl Report {
         screen.line(format_args!("holds    {}, {overlaps} of them overlapping", self.contest.holds.len()));
         let order = match repeats {
             0 => "rising in the order of the holds".to_owned(),
-            repeats => format!("{repeats} of them not above all before"),
+            repeats => format!("{repeats} of them did not rise"),
         };
         screen.line(format_args!("tokens   {order}"));
         screen.line(format_args!("wait     {mean} on average, {longest} at most"));
@@ -119,7 +119,7 @@ impl Report {
         let width = self.addresses.iter().map(String::len).max().unwrap_or_default().max("address".len());
         let heading = format!("node  {:width$}  granted  refused   failed  state", "address");
         screen.line("");
-        let whose = if self.contest.has_all_votes() { "" } else { ", of those who have finished" };
+        let whose = if self.contest.has_all_votes() { "" } else { ", from the clients that finished" };
         screen.line(format_args!("Votes on requests to acquire{whose}; a process hands the lock on to its own contenders without them:"));
         screen.line(screen.paint(Tone::Heading, heading));
         for (index, (address, votes)) in self.addresses.iter().zip(&self.contest.votes).enumerate() {

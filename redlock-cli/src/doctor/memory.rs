@@ -25,7 +25,8 @@ fn was_used(memory: MemoryStatus) -> bool {
 }
 
 fn judge(memory: MemoryStatus, all_are_new: bool) -> Option<(Severity, Option<&'static str>)> {
-    const WAIT: &str = "it grants nothing new until its quarantine is over; keep the other nodes up until then, and find out why";
+    const WAIT: &str = "keep the other nodes up until the quarantine ends, and find out why this one lost \
+         its data";
     Some(match memory {
         MemoryStatus::Marked(marker) if marker.floor.is_some() => (Severity::Good, None),
         MemoryStatus::Unmarked(None) if all_are_new => {

@@ -66,9 +66,9 @@ pub(super) fn summary(
         }
         Severity::Warning => (Tone::Warning, "Locks work; see the warnings.".to_owned()),
         Severity::Unknown => {
-            (Tone::Good, "Nothing wrong was found; not everything could be read.".to_owned())
+            (Tone::Good, "No problem was found, but some settings could not be read.".to_owned())
         }
-        _ => (Tone::Good, "All is as it should be.".to_owned()),
+        _ => (Tone::Good, "All checks passed.".to_owned()),
     };
     colours.paint(tone, wrap(&text, width, ""))
 }

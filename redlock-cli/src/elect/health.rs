@@ -66,7 +66,9 @@ fn check(text: io::Result<String>, now: Instant) -> Result<String, String> {
     let text = text.map_err(|error| error.to_string())?;
     let fields = text.trim_end().split_once(' ');
     let fields = fields.and_then(|(until, state)| Some((Instant::from_nanos(until.parse().ok()?), state)));
-    let Some((until, state)) = fields else { return Err("this is no health file".to_owned()) };
+    let Some((until, state)) = fields else {
+        return Err("this is not a health file; give the path of --health-file".to_owned());
+    };
     if now >= until {
         return Err(format!(
             "the candidate has not written it for {:.0?}",

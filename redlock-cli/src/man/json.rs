@@ -70,7 +70,7 @@ const STATUS: &[(&str, &str)] = &[
     ("locks[].holder.pid", "its process id"),
     ("locks[].holder.since_ms", "when it acquired the lock, in milliseconds since 1970"),
     ("locks[].holder.text", "its description; for redlock run, the name of the program"),
-    ("locks[].held_for_ms", "for how long it has it"),
+    ("locks[].held_for_ms", "how long the holder has held the lock"),
     ("locks[].remaining_ms", "how long a quorum keeps the lock unless it is renewed"),
     ("locks[].token", "the greatest token that a quorum knows; the holder's is this or smaller"),
     ("locks[].votes", "how many nodes have granted the lock to the holder"),
@@ -83,7 +83,7 @@ const STATUS: &[(&str, &str)] = &[
     ("locks[].nodes[].holder.host", "who has it there, as above"),
     ("locks[].nodes[].holder.pid", "its process"),
     ("locks[].nodes[].holder.since_ms", "when it acquired the lock"),
-    ("locks[].nodes[].holder.text", "what it says of itself"),
+    ("locks[].nodes[].holder.text", "its description"),
     ("locks[].nodes[].error", "why the node does not answer"),
 ];
 

@@ -129,9 +129,9 @@ impl Options {
         match progress {
             Progress::NotBegun | Progress::Opening => {
                 output::line(format_args!(
-                    "Node set {number} is to be made from node set {before}. Clients go on meanwhile."
+                    "Node set {number} will replace node set {before}. Clients keep working meanwhile."
                 ));
-                confirm(self.yes, "Open the nodes to clients of it?", "give --yes to begin")?;
+                confirm(self.yes, "Open the nodes to clients of the new set?", "give --yes to begin")?;
                 let takes = change.time_to_open().await?;
                 if !takes.is_zero() {
                     output::line(format_args!(
@@ -160,7 +160,8 @@ impl Options {
                     ));
                 }
                 output::line(format_args!(
-                    "Clients of node set {before} are shut out. Waiting for {} s, until all that they held has ended ...",
+                    "Clients of node set {before} are shut out. Waiting for {} s, until their locks have \
+                     expired ...",
                     whole_seconds(change.wait())
                 ));
                 change.finish().await?;
@@ -173,7 +174,9 @@ impl Options {
                 output::line(format_args!("Node set {number} is in force."));
                 Ok(Achieved::Finished)
             }
-            _ => Err(CliError::Other("the nodes are in a state that this version does not know".to_owned())),
+            _ => Err(CliError::Other(
+                "the nodes are in a state that this version does not know; upgrade redlock".to_owned(),
+            )),
         }
     }
 }

@@ -34,7 +34,9 @@ pub(crate) fn describe(memory: MemoryStatus, clock: Option<ClockReading>) -> Str
             let fleet = describe_fleet(marker.charter);
             let now = clock.map_or(0, |clock| clock.at(Instant::now()));
             match (marker.floor, marker.grants_nothing_for(now)) {
-                (Some(_), _) if marker.provisional => format!("admitted while others were away, in {fleet}"),
+                (Some(_), _) if marker.provisional => {
+                    format!("admitted while others were unreachable, in {fleet}")
+                }
                 (Some(_), _) => format!("admitted in {fleet}"),
                 (None, None) => format!("at the end of its quarantine in {fleet}"),
                 (None, Some(left)) if marker.until > now => {
@@ -42,7 +44,9 @@ pub(crate) fn describe(memory: MemoryStatus, clock: Option<ClockReading>) -> Str
                 }
                 (None, Some(left)) => {
                     let left = whole_seconds(left);
-                    format!("at the end of its quarantine ({left} s more if other nodes are away) in {fleet}")
+                    format!(
+                        "at the end of its quarantine ({left} s more if other nodes are unreachable) in {fleet}"
+                    )
                 }
             }
         }
@@ -86,7 +90,10 @@ mod tests {
             (MemoryStatus::Unguarded, "without a restart guard".to_owned()),
             (MemoryStatus::Unmarked(None), "new".to_owned()),
             (marker(0, Some(1)), format!("admitted in {fleet}")),
-            (marker(0, None), "at the end of its quarantine (29 s more if other nodes are away)".to_owned()),
+            (
+                marker(0, None),
+                "at the end of its quarantine (29 s more if other nodes are unreachable)".to_owned(),
+            ),
             (
                 MemoryStatus::Marked(Marker::new(Incarnation::new(1), charter, 0, None)),
                 "at the end".to_owned(),

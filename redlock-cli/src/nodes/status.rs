@@ -27,7 +27,9 @@ impl Args {
         let charters: Vec<NodeSetConfig> = charters.collect();
         let reached = nodes.iter().filter(|node| node.standing() != MemoryStatus::Unknown).count();
         if reached <= nodes.len() / 2 {
-            let why = format!("the node set in force is unknown: {reached} of {} nodes reached", nodes.len());
+            let s = if nodes.len() == 1 { "" } else { "s" };
+            let why =
+                format!("the node set in force is unknown: {reached} of {} node{s} reached", nodes.len());
             return Err(CliError::Unavailable(why));
         }
         output::line(summary(&charters));
@@ -47,22 +49,23 @@ fn summary(charters: &[NodeSetConfig]) -> String {
             .to_owned();
     };
     let NodeSetConfig { epoch, nodes, quorum, stage, .. } = *latest;
+    let s = if nodes == 1 { "" } else { "s" };
     let alike = charters.iter().filter(|charter| **charter == *latest).count();
     let before = epoch.saturating_sub(1);
     match stage {
         Stage::Open { .. } => format!(
-            "Node set {epoch} ({nodes} nodes) is being made: clients of node sets {before} and {epoch} work. Restart all clients \
+            "Node set {epoch} ({nodes} node{s}) is being made: clients of node sets {before} and {epoch} work. Restart all clients \
              with node set {epoch}; then run the command that began the change again."
         ),
         Stage::Settled if alike < quorum as usize && charters.len() == alike => format!(
-            "Node set {epoch} ({nodes} nodes) is the latest one found, but only {alike} of its nodes can confirm it."
+            "Node set {epoch} ({nodes} node{s}) is the latest one found, but only {alike} of its nodes can confirm it."
         ),
         // Without a quorum the new set is not in force yet.
         _ if alike < quorum as usize || stage == Stage::Closed => format!(
             "Clients of node set {before} are being shut out: run the command that began the change to node set {epoch} \
-             ({nodes} nodes) again, to its end."
+             ({nodes} node{s}) again, to its end."
         ),
-        _ => format!("Node set {epoch} ({nodes} nodes) is in force: clients have nodeSet = {epoch}."),
+        _ => format!("Node set {epoch} ({nodes} node{s}) is in force: clients have nodeSet = {epoch}."),
     }
 }
 

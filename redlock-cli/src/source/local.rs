@@ -47,7 +47,7 @@ fn ensure_private(directory: &PathBuf, user: u32) -> Result<(), String> {
     // Links are not followed, because other users may write to the parent directory.
     let found = symlink_metadata(directory).map_err(|error| error.to_string())?;
     if !found.is_dir() {
-        return Err("it is no directory".to_owned());
+        return Err("it is not a directory".to_owned());
     }
     if found.uid() != user {
         return Err(format!("it belongs to user {}, not to {user}", found.uid()));
@@ -78,7 +78,7 @@ mod tests {
         assert!(ensure_private(&directory, user).unwrap_err().contains("other users"));
         let link = place.path().join("link");
         symlink(&directory, &link).unwrap();
-        assert_eq!(ensure_private(&link, user), Err("it is no directory".to_owned()));
+        assert_eq!(ensure_private(&link, user), Err("it is not a directory".to_owned()));
         assert!(ensure_private(&directory.join("a/b"), user).unwrap_err().contains("cannot be created"));
     }
 }

@@ -117,7 +117,7 @@ fn lock_section(lock: &LockView, all: &[LockView]) -> String {
         match &node.answer {
             Ok(answer) if answer.held => row.extend(held_cells(answer, winner)),
             Ok(answer) => row.extend(["free".to_owned(), String::new(), token(answer)]),
-            Err(_) => row.push("no answer".to_owned()),
+            Err(_) => row.push("no reply".to_owned()),
         }
         rows.push(row);
     }
@@ -132,11 +132,11 @@ fn verdict(lock: &LockView, all: &[LockView]) -> String {
             return format!("{name}: {holding}\n");
         }
         let holder = holding.who();
-        let holder = holder.as_deref().unwrap_or("somebody who does not say who");
+        let holder = holder.as_deref().unwrap_or("an unidentified client");
         let held_for = holding.held_for.map(|held_for| format!("for {}", readable(held_for)));
         let left = holding
             .remaining
-            .map_or_else(|| "without an end".to_owned(), |left| format!("{} left", readable(left)));
+            .map_or_else(|| "without expiry".to_owned(), |left| format!("{} left", readable(left)));
         let nodes = if nodes == 1 {
             "on the only node".to_owned()
         } else {

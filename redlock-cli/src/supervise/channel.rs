@@ -112,7 +112,7 @@ pub(super) fn receive_file(socket: &UnixStream) -> io::Result<OwnedFd> {
             return Ok(file);
         }
     }
-    Err(io::Error::new(ErrorKind::UnexpectedEof, "the process that was called has gone"))
+    Err(io::Error::new(ErrorKind::UnexpectedEof, "the parent redlock process has exited"))
 }
 
 #[cfg(test)]

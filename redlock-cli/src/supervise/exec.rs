@@ -38,7 +38,7 @@ fn prepare(args: &Args) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
     if getppid() != Pid::from_raw(args.keeper) {
-        return Err(io::Error::other("the process that holds the lock has gone"));
+        return Err(io::Error::other("the process that holds the lock has exited"));
     }
     if let Some(front) = Pid::from_raw(args.front_group) {
         foreground::pass_if_stdin_is_terminal(front, getpgrp());

@@ -176,7 +176,7 @@ impl Front {
         // One overdue check proves nothing: a report may be on its way.
         if self.overdue_checks > 1 {
             if !self.is_lost {
-                exit::warn("the process that renews the lock does not run; everything is killed");
+                exit::warn("the process that renews the lock has stalled; killing the command");
             }
             self.is_lost = true;
             descendants::signal_all(Signal::KILL, None);
@@ -197,7 +197,7 @@ impl Front {
         let signal = keeper.terminating_signal().filter(|&number| signals::is_fatal(number));
         match code.or_else(|| signal.map(exit::signal_code)) {
             Some(code) => code.into(),
-            None => exit::failure("the process that was to take the lock was killed"),
+            None => exit::failure("the process that waited for the lock was killed"),
         }
     }
 }

@@ -198,8 +198,8 @@ impl<L: Lease> Supervisor<'_, L> {
                 if !left.is_empty() || !cfg!(target_os = "linux") {
                     let left = if left.is_empty() { "something".to_owned() } else { left.join(", ") };
                     self.keeper.warn(format!(
-                        "the command has ended, and left running: {left}. That is ended now, since it may rely on the lock; \
-                         `redlock run --close` leaves it alone"
+                        "the command has ended, and left running: {left}. Stopping these processes, \
+                         because they may rely on the lock; `redlock run --close` leaves them running"
                     ));
                 }
             }
@@ -226,7 +226,7 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Ends the command while the lock is still valid, because it cannot be renewed.
     fn terminate_command(&mut self) {
         self.terminate_within(EndReason::LockLost(None), self.margins.grace);
-        self.keeper.warn("the lock could not be renewed; the command is ended before it is lost");
+        self.keeper.warn("the lock could not be renewed; stopping the command before the lock expires");
         self.report_renewal_error();
     }
 
@@ -241,7 +241,7 @@ impl<L: Lease> Supervisor<'_, L> {
         let end = self.lease.valid_until().saturating_sub(self.margins.kill);
         let left = end.saturating_since(Instant::now()).min(self.margins.grace);
         self.terminate_within(EndReason::LockLost(Some(LostReason::Revoked)), left);
-        self.keeper.warn("somebody has revoked the lock; the command is ended");
+        self.keeper.warn("the lock was revoked; stopping the command");
     }
 
     fn terminate_within(&mut self, reason: EndReason, grace: Duration) {
@@ -344,8 +344,9 @@ impl<L: Lease> Supervisor<'_, L> {
         }
         if self.is_given_up {
             self.keeper.warn(format!(
-                "it belongs to another user, may not be killed, and runs on without the lock: {}. Let that user take the lock: \
-                 `sudo redlock run NAME COMMAND` instead of `redlock run NAME sudo COMMAND`",
+                "cannot kill a process of another user, which keeps running without the lock: {}. Let that \
+                 user take the lock: `sudo redlock run NAME COMMAND` instead of `redlock run NAME sudo \
+                 COMMAND`",
                 self.unkillable.join(", ")
             ));
         }

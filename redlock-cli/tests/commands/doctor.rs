@@ -55,7 +55,7 @@ fn new_servers_that_are_set_up_well_are_good_and_nothing_is_written_on_them() {
     let fleet = Fleet::new(3);
     let ran = fleet.examine(&[]).exits(0).prints("redlock init");
     assert!(ran.stdout.starts_with("preflight of 3 nodes, 2 must grant: all good\n"), "{ran}");
-    assert!(ran.stdout.ends_with("\nAll is as it should be.\n"), "{ran}");
+    assert!(ran.stdout.ends_with("\nAll checks passed.\n"), "{ran}");
     assert!(fleet.servers.all_keys().unwrap().iter().all(Vec::is_empty));
 }
 
@@ -93,7 +93,7 @@ fn an_error_comes_first_with_its_node_and_advice() {
 fn one_server_that_is_down_is_a_warning_and_a_majority_of_them_is_69() {
     let fleet = Fleet::admitted(3);
     fleet.servers.server(2).kill();
-    let ran = fleet.examine(&[]).exits(1).prints("-> start it, or see why it cannot be reached");
+    let ran = fleet.examine(&[]).exits(1).prints("-> start it, or check its address and the network");
     let ran = ran.prints(&format!("warning  {}", fleet.servers.server(2).address()));
     assert!(ran.stdout.ends_with("Locks work; see the warnings.\n"), "{ran}");
     fleet.examine(&["--fail-on", "error"]).exits(0);
@@ -113,7 +113,7 @@ fn what_may_not_be_read_is_unknown_and_only_a_failure_if_asked_for() {
     fleet.configure(&fleet.servers.urls());
     assert_eq!(fleet.examine(&["--json"]).exits(0).json()["worst"], "unknown");
     let ran = fleet.examine(&["--fail-on", "unknown"]).exits(1);
-    assert!(ran.stdout.ends_with("Nothing wrong was found; not everything could be read.\n"), "{ran}");
+    assert!(ran.stdout.ends_with("No problem was found, but some settings could not be read.\n"), "{ran}");
 }
 
 #[test]

@@ -11,7 +11,7 @@ fn all_locks_that_are_held_are_shown_with_their_holders() {
     let fleet = fleet(3);
     let list = |arguments: &[&str]| finish(on(&fleet, &[&["list"], arguments].concat()));
     // The usual user may not look for keys.
-    list(&[]).exits(78).reports("a list of locks needs the ACL right +scan");
+    list(&[]).exits(78).reports("a list of locks needs the ACL permission +scan");
     for server in &fleet {
         server.command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap();
     }

@@ -131,7 +131,9 @@ fn a_node_that_is_away_must_come_back_or_be_gone_for_good_before_the_old_clients
     add(&[]).exits(75).prints("nodeSet = 1");
     add(&[]).exits(69).reports(&away).reports("--gone");
     run(&fleet, &[0, 1, 2], 0, &["status"]).exits(0).prints("clients of node sets 0 and 1 work");
-    add(&["--gone", "127.0.0.1:1"]).exits(78).reports("is none of the nodes");
+    add(&["--gone", "127.0.0.1:1"])
+        .exits(78)
+        .reports("is not one of the nodes; `redlock nodes status` lists them");
     add(&["--gone", &away]).exits(0).prints("Node set 1 is in force");
 }
 
@@ -145,10 +147,16 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
     for (nodes, number, words, code, message) in [
         (&[0, 1, 2][..], 0, &["remove", &first][..], 64, "--yes"),
         (&[0, 1, 2], 0, &["add", &first, "--yes"], 78, "is one of the nodes already"),
-        (&[0, 1, 2], 0, &["remove", &spare, "--yes"], 78, "is none of the nodes"),
+        (
+            &[0, 1, 2],
+            0,
+            &["remove", &spare, "--yes"],
+            78,
+            "is not one of the nodes; `redlock nodes status` lists them",
+        ),
         (&[0, 1, 2], 3, &["remove", &first, "--yes"], 78, "the nodes have node set 0"),
         (&[3, 4], 0, &["remove", &spare, "--yes"], 78, "no client has used these nodes yet"),
-        (&[0, 1, 2], 0, &["add", &unguarded, "--yes"], 78, "keeps no marker of its memory"),
+        (&[0, 1, 2], 0, &["add", &unguarded, "--yes"], 78, "cannot have a restart guard"),
     ] {
         run(&fleet, nodes, number, words).exits(code).reports(message);
     }
@@ -157,5 +165,5 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
     let in_use = run(&fleet, &[0, 1, 2], 0, &["add", &spare, "--yes"]);
     in_use.exits(78).reports("is in use as a node of another set");
     fleet.iter().skip(1).take(2).for_each(|server| server.kill());
-    run(&fleet, &[0, 1, 2], 0, &["remove", &first, "--yes"]).exits(69).reports("nodes are needed");
+    run(&fleet, &[0, 1, 2], 0, &["remove", &first, "--yes"]).exits(69).reports("too few nodes are ready");
 }

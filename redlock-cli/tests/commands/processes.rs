@@ -45,7 +45,7 @@ impl Running {
     #[track_caller]
     pub(crate) fn number(&mut self) -> i32 {
         let line = self.line();
-        line.parse().unwrap_or_else(|_| panic!("{line:?} is no number"))
+        line.parse().unwrap_or_else(|_| panic!("{line:?} is not a number"))
     }
 
     pub(crate) fn stdin(&mut self) -> &mut ChildStdin {

@@ -22,7 +22,7 @@ fn a_command_on_a_machine_that_nobody_reaches_is_ended_and_the_next_one_runs() {
     assert!(started.elapsed().as_secs() < 30, "it takes a TTL at most");
     finish(on(&fleet, &["run", "-w", "30", "nightly", "true"])).exits(0);
     assert_eq!(stuck.line(), "told");
-    stuck.finish().exits(75).reports("somebody has revoked the lock; the command is ended");
+    stuck.finish().exits(75).reports("the lock was revoked; stopping the command");
     assert!(!is_alive(pid));
     finish(on(&fleet, &["revoke", "nightly"])).exits(0).prints("nobody holds the lock\n");
 }

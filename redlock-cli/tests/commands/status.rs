@@ -36,7 +36,7 @@ fn five_servers_of_which_one_is_killed_show_who_holds_a_lock() {
         .prints("nobody's: free\n");
     let of_dead: Vec<&str> = ran.stdout.lines().filter(|line| line.contains(&dead)).collect();
     assert!(of_dead[0].ends_with("not reached") && of_dead[1].contains("connection refused"), "{of_dead:?}");
-    assert!(of_dead.len() == 4 && of_dead[2..].iter().all(|line| line.ends_with("no answer")), "{of_dead:?}");
+    assert!(of_dead.len() == 4 && of_dead[2..].iter().all(|line| line.ends_with("no reply")), "{of_dead:?}");
     assert_eq!(ran.stdout.matches("  ready  ").count(), 4, "{ran}");
 
     let view = status(&fleet, &["--json", "invoice:42", "nobody's"]).exits(0).json();
@@ -67,7 +67,7 @@ fn a_node_that_hangs_is_shown_as_not_reached() {
 fn without_a_quorum_it_shows_what_is_known_and_ends_with_69() {
     let fleet = fleet(3);
     fleet.iter().take(2).for_each(|server| server.kill());
-    let ran = status(&fleet, &["a"]).exits(69).reports("no quorum: 1 of 3 nodes reached, 2 are needed");
+    let ran = status(&fleet, &["a"]).exits(69).reports("no quorum: 1 of 3 nodes reached, 2 needed");
     ran.prints("a: unknown, somebody may hold it");
     assert_eq!(status(&fleet, &["--json", "a"]).exits(69).json()["locks"][0]["state"], "unknown");
     status(&fleet, &[]).exits(69);
@@ -100,7 +100,7 @@ fn a_foreign_client_and_a_split_name_are_shown_as_they_are() {
     let ran = status(&fleet, &["split", "theirs"])
         .exits(0)
         .prints("split: held by nobody: 2 of 3 nodes have an owner, and no owner has 2\n")
-        .prints("theirs: held by somebody who does not say who\n  ");
+        .prints("theirs: held by an unidentified client\n  ");
     assert!(!ran.stdout.contains('\u{1b}'), "{ran}");
     assert_eq!(status(&fleet, &["--json", "split"]).json()["locks"][0]["state"], "undecided");
 }

@@ -20,11 +20,11 @@ pub(crate) fn object(kind: &str, name: &str) -> YamlOwned {
 }
 
 pub(crate) fn text(node: &YamlOwned) -> &str {
-    node.as_str().unwrap_or_else(|| panic!("{node:?} is no text"))
+    node.as_str().unwrap_or_else(|| panic!("{node:?} is not text"))
 }
 
 fn number(node: &YamlOwned) -> u64 {
-    node.as_integer().unwrap_or_else(|| panic!("{node:?} is no number")).try_into().unwrap()
+    node.as_integer().unwrap_or_else(|| panic!("{node:?} is not a number")).try_into().unwrap()
 }
 
 fn container(object: &YamlOwned) -> &YamlOwned {

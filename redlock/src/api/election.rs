@@ -106,7 +106,7 @@ enum Announcement {
 /// # }
 /// ```
 #[derive(Clone)]
-#[must_use = "an election does nothing until somebody campaigns, or looks"]
+#[must_use = "an election does nothing until you campaign or observe"]
 pub struct Election {
     locks: Locks,
     /// An invalid name is reported when it is needed.

@@ -116,7 +116,8 @@ pub enum AcquireError {
     InvalidTtl(#[from] InvalidTtl),
     /// The TTL is longer than this `Locks` allows.
     #[error(
-        "a TTL of {ttl:?} is above maxExpiration, which is {max:?}; lower it, or raise maxExpiration on every client"
+        "a TTL of {ttl:?} is above maxExpiration, which is {max:?}; lower it, or stop all clients and raise \
+         maxExpiration (`redlock init --max-ttl`)"
     )]
     TtlAboveMax {
         /// What was asked for.
@@ -127,8 +128,8 @@ pub enum AcquireError {
     /// The time of [`Lock::hold_at_least`](crate::Lock::hold_at_least) is longer than this `Locks` allows. A node that
     /// was restarted would let others in after that.
     #[error(
-        "nobody can be kept out for {time:?}: maxExpiration is {max:?}; take less, or raise maxExpiration on every client \
-         and tell the nodes (`redlock init --max-ttl`)"
+        "a minimum hold time of {time:?} (--at-least) exceeds maxExpiration ({max:?}); lower it, or stop \
+         all clients and raise maxExpiration (`redlock init --max-ttl`)"
     )]
     LeastTimeAboveMax {
         /// What was asked for.
@@ -138,7 +139,8 @@ pub enum AcquireError {
     },
     /// A node ends a lock together with its holder, so [`Lock::hold_at_least`](crate::Lock::hold_at_least) has no effect there.
     #[error(
-        "a lock cannot outlast its holder on {node}, so nobody is kept out for a least time; use another kind of store for it"
+        "a lock cannot outlast its holder on {node}, so it cannot have a minimum hold time; use another \
+         kind of store"
     )]
     EndsWithHolder {
         /// The address of the node.
@@ -233,9 +235,7 @@ pub enum AcquireError {
     },
     /// The `Locks` was built before this process was forked. Its threads and connections belong to the
     /// parent.
-    #[error(
-        "these locks were built before this process was forked off its parent: build Locks after the fork"
-    )]
+    #[error("these locks were built in the parent of this forked process: build Locks after the fork")]
     Forked,
 }
 

@@ -33,14 +33,14 @@ impl fmt::Display for Holding {
         match self.who() {
             Some(holder) => write!(f, "held by {holder}")?,
             None if self.is_own => f.write_str("held by this process")?,
-            None => f.write_str("held by somebody who does not say who")?,
+            None => f.write_str("held by an unidentified client")?,
         }
         if let Some(held_for) = self.held_for {
             write!(f, " for {}", Seconds(held_for))?;
         }
         match self.remaining {
             Some(remaining) => write!(f, ", {} left", Seconds(remaining)),
-            None => f.write_str(", without an end"),
+            None => f.write_str(", without expiry"),
         }
     }
 }

@@ -253,7 +253,7 @@ impl FileNode {
     }
 
     fn cannot_tell(&self, error: &dyn std::fmt::Display) -> NodeError {
-        let problem = format!("no notice of changes to files: {error}; waiters ask now and then");
+        let problem = format!("cannot watch files: {error}; waiters poll instead");
         NodeError::without_effect(&self.address, NodeErrorKind::Unsupported, problem)
     }
 

@@ -58,8 +58,8 @@ fn refuse_guard(table: &Table<'_>) -> Result<(), ConfigError> {
     match table.get("restartGuard") {
         Some(entry) if entry.boolean()? => Err(entry.error(
             ConfigErrorKind::InvalidValue,
-            "locks are spread over several addrs, which keep no marker of their memory; expected false, one address, or \
-             independent servers in [lock.redlock]: nodes = [\"memcached://...\", ...]",
+            "locks are spread over several addrs, which cannot have a restart guard; expected false, one \
+             address, or independent servers in [lock.redlock]: nodes = [\"memcached://...\", ...]",
         )),
         _ => Ok(()),
     }

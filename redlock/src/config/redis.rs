@@ -90,8 +90,8 @@ fn refuse_guard(table: &Table<'_>) -> Result<(), ConfigError> {
     match table.get("restartGuard") {
         Some(entry) if entry.boolean()? => Err(entry.error(
             ConfigErrorKind::InvalidValue,
-            "several addrs are a Redis Cluster, which keeps no marker of its memory; expected false, one address, or \
-             independent masters in [lock.redlock]",
+            "several addrs are a Redis Cluster, which cannot have a restart guard; expected false, one \
+             address, or independent masters in [lock.redlock]",
         )),
         _ => Ok(()),
     }
@@ -103,7 +103,7 @@ fn sentinel_login(table: &Table<'_>, has_master: bool, folder: &Path) -> Result<
     let (password_entry, password) = access::text_or_file(table, "sentinelPassword", folder)?.unzip();
     if let Some(entry) = user_entry.or(password_entry).filter(|_| !has_master) {
         let problem =
-            format!("{} is set but masterName is not; without it addrs are no sentinels", entry.key);
+            format!("{} is set but masterName is not; set masterName if addrs are sentinels", entry.key);
         return Err(entry.error(ConfigErrorKind::Incomplete, problem));
     }
     Ok(Login { username: username.map(str::to_owned), password })
@@ -122,7 +122,7 @@ fn addresses(entry: &Entry<'_>, texts: &[(&str, Option<usize>)]) -> Result<Vec<R
         RedisConfig::refuse_foreign_format(text)
             .map_err(|error| refused(&format!("{error} in nodes of [lock.redlock]")))?;
         if text.contains("://") {
-            let problem = "expected host:port; a URL belongs into [lock.redlock]: nodes = [\"redis://...\"]";
+            let problem = "expected host:port; a URL belongs in [lock.redlock]: nodes = [\"redis://...\"]";
             return Err(refused(problem));
         }
         RedisConfig::from_address(text).ok_or_else(|| refused(nodes::ADDRESS_EXPECTED))

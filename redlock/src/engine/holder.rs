@@ -52,7 +52,7 @@ impl fmt::Display for Holder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = Readable(&self.text);
         match (self.host.as_str(), self.pid) {
-            ("", _) if self.text.is_empty() => f.write_str("somebody who does not say who"),
+            ("", _) if self.text.is_empty() => f.write_str("an unidentified client"),
             ("", _) => write!(f, "\"{text}\""),
             (host, pid) => {
                 Readable(host).fmt(f)?;
@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(read("a b c d").text, "a b c d");
         assert_eq!(read("h 1 2 \u{1b}[2Jx\n").to_string(), "h pid 1 (\\u{1b}[2Jx\\n)");
         assert_eq!(read("h\u{7} 1 2").to_string(), "h\\u{7} pid 1");
-        assert_eq!(read(" ").to_string(), "somebody who does not say who");
+        assert_eq!(read(" ").to_string(), "an unidentified client");
     }
 
     proptest! {

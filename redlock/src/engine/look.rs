@@ -267,7 +267,7 @@ fn view(driver: &Driver, name: LockName, mut answers: Vec<Answered<Inspection>>,
             Err(NodeError::without_effect(
                 &address,
                 NodeErrorKind::Timeout,
-                "not waited for: it changes nothing",
+                "not awaited: the other replies decide the result",
             ))
         });
         NodeView { address, standing: node.standing(), answer, forgot: may_have_forgotten(&**node, asked) }

@@ -62,7 +62,7 @@ impl fmt::Display for NodeReport {
             }
             // The error already contains the address of the node.
             NodeVote::Failed(error) => write!(f, "{error}"),
-            NodeVote::Pending => write!(f, "{}: no answer yet", self.node),
+            NodeVote::Pending => write!(f, "{}: no reply yet", self.node),
         }
     }
 }

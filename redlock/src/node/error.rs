@@ -17,6 +17,8 @@ pub struct NodeError {
     pub effect: Effect,
     /// What happened, what was expected and what to do. Never contains a secret.
     pub detail: String,
+    /// Whether only one member of the node has failed, such as a master of a Cluster. `detail` names it.
+    pub(crate) is_of_member: bool,
 }
 
 /// Whether a failed request may have taken effect on the node.
@@ -86,13 +88,17 @@ impl NodeError {
         self.detail.to_ascii_lowercase().contains("connection refused")
     }
 
+    pub(crate) fn new(node: &Arc<str>, kind: NodeErrorKind, effect: Effect, detail: String) -> Self {
+        Self { node: Arc::clone(node), kind, effect, detail, is_of_member: false }
+    }
+
     /// An error of a request that has certainly not taken effect.
     pub fn without_effect(node: &Arc<str>, kind: NodeErrorKind, detail: impl Into<String>) -> Self {
-        Self { node: Arc::clone(node), kind, effect: Effect::None, detail: detail.into() }
+        Self::new(node, kind, Effect::None, detail.into())
     }
 
     /// An error of a request that may have taken effect.
     pub fn with_unknown_effect(node: &Arc<str>, kind: NodeErrorKind, detail: impl Into<String>) -> Self {
-        Self { node: Arc::clone(node), kind, effect: Effect::Unknown, detail: detail.into() }
+        Self::new(node, kind, Effect::Unknown, detail.into())
     }
 }

@@ -367,11 +367,11 @@ impl FindingKind {
             Self::PoliciesDiffer { .. } => "set all of them to noeviction",
             Self::NotExamined => "check by hand that it neither forgets nor evicts locks",
             Self::Unreadable { .. } => "allow this client to read it, or check it by hand",
-            Self::Unreachable { .. } => "start it, or see why it cannot be reached",
+            Self::Unreachable { .. } => "start it, or check its address and the network",
             // The error itself says what was expected.
             Self::Unusable { .. } => return None,
             Self::HasReplicas { .. } => {
-                "take the replicas away, and have nothing promote them: give independent masters"
+                "remove the replicas and any automatic failover: use independent masters"
             }
             Self::ClusterMember => {
                 "give a server with cluster-enabled no, or use the whole Cluster: cluster = true (--cluster)"
@@ -390,7 +390,7 @@ impl FindingKind {
                 ));
             }
             Self::RefusesWrites { setting: None, .. } => {
-                "no lock can be had there until it takes writes again"
+                "make it accept writes; until then it grants no locks"
             }
             Self::MemoryNearlyFull { .. } => "raise maxmemory, or move other data elsewhere",
             Self::ForgetsOnRestart { .. } => {
@@ -399,16 +399,18 @@ impl FindingKind {
             }
             Self::DiskFails { .. } => "make room on its disk; its log has the reason",
             Self::Loading => "wait until it has loaded",
-            Self::ClientsNearlyFull { .. } => "raise maxclients, or see who opens so many connections",
+            Self::ClientsNearlyFull { .. } => {
+                "raise maxclients, or find the clients that open so many connections"
+            }
             Self::NotPermitted { user, missing } => {
                 return Some(format!("ACL SETUSER {} {}", Readable(user), rights(missing)));
             }
             Self::PlainText => "use TLS (rediss://), or a network that nobody else can read",
             Self::NoPassword => "set requirepass or ACL users there, and log in",
             Self::UnusedPassword => "set requirepass there, or leave the password out here",
-            Self::ClockOff { .. } => "have NTP set the clocks of all nodes",
+            Self::ClockOff { .. } => "synchronise the clocks of all nodes with NTP",
             Self::Slow { .. } => "raise the node timeout with the TTL, or use nodes that are nearer",
-            Self::SameServer { .. } => "every node must be a server of its own",
+            Self::SameServer { .. } => "every node must be a separate server",
             Self::NoQuorum { .. } => "no lock can be acquired until more of them answer",
             Self::SingleNode => "give three servers to tolerate one failure, five to tolerate two",
             Self::EvenNodes { .. } => "add one node or leave one out",

@@ -92,10 +92,10 @@ pub enum RefusalReason {
     #[error("the request came after its deadline")]
     Stale,
     /// The fencing counter of the name has reached its maximum, so there is no greater token.
-    #[error("its fencing counter is at its end")]
+    #[error("its fencing counter is exhausted")]
     Exhausted,
     /// The node may have forgotten locks that are still held, so it grants no new ones for now.
-    #[error("in quarantine, since its memory is new")]
+    #[error("in quarantine because it is new, restarted or flushed")]
     Quarantined,
     /// An earlier waiter is in the wait queue. The name may be held or free.
     #[error("an earlier waiter is first in the queue")]

@@ -24,10 +24,10 @@ pub enum LostReason {
     RenewLimit,
     /// Somebody has revoked the lock ([`Locks::revoke`](crate::Locks::revoke)). Others get it only when its
     /// validity would have ended.
-    #[error("somebody has revoked it")]
+    #[error("it was revoked")]
     Revoked,
     /// The lock was acquired before this process was forked, and belongs to the parent.
-    #[error("this process was forked off the one that has acquired it: build Locks after the fork")]
+    #[error("it belongs to the parent of this forked process: build Locks after the fork")]
     Forked,
     /// Nodes have lost their memory, and a client with a smaller `maxExpiration` has begun their quarantine. It
     /// could end before the validity of this lock.

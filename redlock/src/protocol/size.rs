@@ -83,7 +83,7 @@ pub enum InvalidQuorum {
         size: usize,
     },
     /// The quorum is larger than the number of nodes.
-    #[error("a quorum of {size} cannot be reached with {nodes} nodes")]
+    #[error("a quorum of {size} exceeds the number of nodes ({nodes}); lower it, or add nodes")]
     AboveNodes {
         /// How many nodes there are.
         nodes: usize,

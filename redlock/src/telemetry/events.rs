@@ -30,7 +30,7 @@ pub(crate) fn connection_attempt_failed(node: &str, reason: &str) {
 
 #[cfg(feature = "redis")]
 pub(crate) fn wakeups_unavailable(node: &str, reason: &str) {
-    debug!(target: NODE, node, reason, "node does not tell when a lock becomes free");
+    debug!(target: NODE, node, reason, "node sends no release notifications");
 }
 
 #[cfg(feature = "redis")]
@@ -58,7 +58,7 @@ pub(crate) fn preflight_warning(nodes: &str, finding: &str, advice: &str) {
 }
 
 pub(crate) fn node_quarantined(node: &str, lasts: Duration) {
-    warn!(target: NODE, node, ?lasts, "node is in quarantine, since its memory is new");
+    warn!(target: NODE, node, ?lasts, "node is in quarantine because it is new, restarted or flushed");
 }
 
 pub(crate) fn node_admitted(node: &str) {
@@ -79,7 +79,7 @@ pub(crate) fn node_clock_moved(node: &str, by: impl Display) {
 }
 
 pub(crate) fn node_said_nothing(error: &NodeError) {
-    debug!(target: NODE, node = &*error.node, reason = error.detail, "node does not say who it is");
+    debug!(target: NODE, node = &*error.node, reason = error.detail, "node probe failed");
 }
 
 pub(crate) fn marker_not_changed(error: &NodeError) {
@@ -99,7 +99,7 @@ pub(crate) fn shutdown_incomplete(open_guards: usize, unsettled: usize) {
 }
 
 pub(crate) fn timer_failed(reason: &dyn Display) {
-    error!(target: LOCKS, reason = &*reason.to_string(), "timer cannot be set; leases are judged by the clock alone");
+    error!(target: LOCKS, reason = &*reason.to_string(), "timer cannot be set; lost locks may be reported late");
 }
 
 /// `reason` says which nodes are the problem, why, and until when.
@@ -149,7 +149,7 @@ pub(crate) fn leadership_lost(election: &LockName, epoch: FencingToken, reason: 
 }
 
 pub(crate) fn won_too_late(election: &LockName, epoch: FencingToken) {
-    warn!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), "election was won too late; it goes on");
+    warn!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), "election was won too late; campaigning again");
 }
 
 pub(crate) fn work_overruns(election: &LockName, epoch: FencingToken) {

@@ -34,7 +34,7 @@ macro_rules! metrics {
 
 metrics! {
     ACQUIRE = Histogram Seconds "redlock_acquire_seconds"
-        "From the call of an acquisition to its answer, by outcome";
+        "From the call of an acquisition to its return, by outcome";
     ACQUIRE_WAIT = Histogram Seconds "redlock_acquire_wait_seconds"
         "How long an acquisition waited before its last round began";
     ACQUIRE_ROUNDS = Histogram Count "redlock_acquire_rounds"
@@ -54,7 +54,7 @@ metrics! {
     RELEASES = Counter Count "redlock_releases_total"
         "Explicit releases, by outcome";
     UNSETTLED = Gauge Count "redlock_unsettled_releases"
-        "Releases and late answers that are seen to their end in the background now";
+        "Releases and late replies that are pending in the background";
     VOTES = Counter Count "redlock_votes_total"
         "What nodes answered to requests for their vote, by node and vote";
     RAISE_ROUNDS = Counter Count "redlock_raise_rounds_total"
@@ -64,7 +64,7 @@ metrics! {
     CONNECTIONS = Gauge Count "redlock_connections"
         "Connections to a node that are up now, by node: 0 or 1 for each Locks";
     QUARANTINES = Counter Count "redlock_quarantines_total"
-        "Quarantines of a node whose memory is new, by node";
+        "Quarantines of a new, restarted or flushed node, by node";
     ADMISSIONS = Counter Count "redlock_admissions_total"
         "Ends of quarantines, by node";
     CLOCK_JUMPS = Counter Count "redlock_clock_jumps_total"

@@ -127,6 +127,6 @@ fn a_command_that_may_not_be_killed_is_named_as_root() {
     let ran = command.finish();
     assert!(is_alive(pid));
     send(pid, Signal::KILL);
-    let ran = ran.exits(75).reports(&format!("runs on without the lock: sleep (pid {pid})"));
+    let ran = ran.exits(75).reports(&format!("keeps running without the lock: sleep (pid {pid})"));
     assert!(!ran.reports("sudo redlock run").stderr.contains("was killed"));
 }

@@ -55,7 +55,7 @@ fn a_key_that_is_no_lock_ends_every_wait_at_once_with_78() {
         server.command(&["HSET", "redlock:a", "4e3f:1", "1"]).unwrap();
     }
     for options in [&[][..], &["-n"], &["-w", "1000"]] {
-        let ran = run(&fleet, options).exits(78).reports("no lock of ours");
+        let ran = run(&fleet, options).exits(78).reports("a value that is not a lock");
         assert_eq!(ran.stdout, "", "{options:?}");
     }
 }

@@ -94,13 +94,13 @@ pub enum BuildError {
         feature: &'static str,
     },
     /// The same address was given twice. One node must not have two votes.
-    #[error("{address} is given twice; every node must be a server of its own")]
+    #[error("{address} is given twice; every node must be a separate server")]
     DuplicateNode {
         /// The address.
         address: String,
     },
     /// Two addresses lead to the same server. One node must not have two votes.
-    #[error("{first} and {second} are the same server; every node must be a server of its own")]
+    #[error("{first} and {second} are the same server; every node must be a separate server")]
     SameServer {
         /// One address.
         first: String,
@@ -108,7 +108,7 @@ pub enum BuildError {
         second: String,
     },
     /// Somebody must change a setting, here or on these nodes. Waiting does not help.
-    #[error("a node cannot be used: {}", list(nodes))]
+    #[error("{} cannot be used: {}", if nodes.len() == 1 { "a node" } else { "nodes" }, list(nodes))]
     Misconfigured {
         /// What each of them said.
         nodes: Vec<NodeError>,
@@ -122,7 +122,10 @@ pub enum BuildError {
         theirs: u64,
     },
     /// Too few nodes can be reached.
-    #[error("no quorum: {} of {} nodes must answer, and {} did not: {}", quorum.size(), quorum.nodes(), nodes.len(), list(nodes))]
+    #[error(
+        "no quorum: {} of {} node{} must answer, and {} did not: {}",
+        quorum.size(), quorum.nodes(), if quorum.nodes() == 1 { "" } else { "s" }, nodes.len(), list(nodes)
+    )]
     NoQuorum {
         /// How many are needed.
         quorum: Quorum,
@@ -131,7 +134,10 @@ pub enum BuildError {
     },
     /// [`init`](crate::LocksBuilder::init) did not reach every node, or could not change its marker. Repeat
     /// it when all nodes can be reached.
-    #[error("not every node was initialised; repeat it when all of them can be reached: {}", list(nodes))]
+    #[error(
+        "not every node was initialised; run init again when all of them can be reached: {}",
+        list(nodes)
+    )]
     InitIncomplete {
         /// The nodes that were not initialised, each with its reason.
         nodes: Vec<NodeError>,

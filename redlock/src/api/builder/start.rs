@@ -83,7 +83,7 @@ fn only_costs_a_vote(error: &NodeError) -> bool {
 }
 
 fn not_yet(node: &dyn Node) -> NodeError {
-    let detail = "no answer yet";
+    let detail = "no reply yet";
     NodeError::without_effect(&node.address().into(), NodeErrorKind::Timeout, detail)
 }
 

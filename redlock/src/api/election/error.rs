@@ -35,7 +35,7 @@ pub enum CampaignError {
     Acquire(#[from] AcquireError),
     /// Fencing is switched off ([`LocksBuilder::fencing`](crate::LocksBuilder::fencing)), so there would be
     /// no epochs.
-    #[error("an election needs fencing tokens for its epochs, and fencing is switched off")]
+    #[error("an election needs fencing tokens for its epochs, but fencing is off; set fencing = true")]
     NoFencing,
     /// [`Election::retire`](crate::Election::retire) was called.
     #[error("this candidate has retired from the election")]
@@ -108,7 +108,7 @@ fn not_elected(why: &AcquireError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 
 fn not_proclaimed(why: &ExtendError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     f.write_str(match why {
-        ExtendError::Failed { .. } => "the value was not proclaimed yet: too few nodes have taken it in time",
+        ExtendError::Failed { .. } => "the value was not proclaimed yet: too few nodes stored it in time",
         ExtendError::Lost(_) | ExtendError::Released => {
             "the value was not proclaimed: the leadership has ended"
         }

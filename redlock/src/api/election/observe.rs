@@ -57,7 +57,7 @@ impl Observation {
 ///
 /// It contacts the nodes only while it is polled. It holds nothing on them, so dropping it leaves nothing
 /// behind.
-#[must_use = "it looks only when it is polled"]
+#[must_use = "an observer does nothing until it is polled"]
 pub struct Observer(BoxStream<'static, Observation>);
 
 impl Observer {

@@ -38,7 +38,7 @@ impl fmt::Display for Leader {
 
 /// No majority of nodes says who leads, or that nobody does.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error("no majority of nodes says who leads{}", Failures(view))]
+#[error("the leader is unknown: no majority of nodes confirms one{}", Failures(view))]
 #[non_exhaustive]
 pub struct Disconnected {
     /// What each node answered.

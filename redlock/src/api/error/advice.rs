@@ -47,12 +47,12 @@ impl AcquireError {
             Self::DuplicateName { .. } => "the same lock was asked for twice",
             Self::InvalidTtl(_) | Self::TtlAboveMax { .. } => "the lock's TTL cannot be used",
             Self::LeastTimeAboveMax { .. } | Self::EndsWithHolder { .. } => {
-                "others cannot be kept out for so long"
+                "the minimum hold time cannot be used"
             }
             Self::InvalidPermits { .. } => "the number of permits cannot be used",
             Self::NodeSetChanged { .. } => "this program must be restarted before it gets a lock",
-            Self::Forked => "this process must connect anew before it gets a lock",
-            Self::Random(_) => "no lock can be asked for at the moment",
+            Self::Forked => "this process must reconnect before it gets a lock",
+            Self::Random(_) => "no lock can be requested at the moment",
             Self::ShutDown => "this program takes no locks any more",
             Self::NoDefault => "this program is not set up for locks",
         }

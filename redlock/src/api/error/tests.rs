@@ -90,7 +90,7 @@ fn another_try_is_worth_it_when_the_holder_can_have_ended_or_enough_quarantines_
         error.retry_after().map(|after| after.as_secs())
     };
     assert_eq!(after(busy([Some(9); 3], Some(Some(2)))), Some(2), "as the look behind the limit says");
-    assert_eq!(after(busy([Some(9); 3], Some(None))), None, "without an end");
+    assert_eq!(after(busy([Some(9); 3], Some(None))), None, "without expiry");
     assert_eq!(after(busy([Some(9), Some(4), Some(6)], None)), Some(6), "two of three are free then");
     assert_eq!(after(busy([Some(9), None, None], None)), None);
     let quarantined = |left| refused(RefusalReason::Quarantined, Some(left));

@@ -9,7 +9,7 @@ pub enum GroupsError {
     NoGroups,
     /// A group has an empty name.
     #[error(
-        "a group's name is empty; names of groups decide which locks they have, choose one that can stay"
+        "a group's name is empty; choose a permanent name, because it decides which locks the group gets"
     )]
     EmptyName,
     /// Two groups have the same name.
@@ -36,13 +36,14 @@ pub enum GroupsError {
     },
     /// A group uses different [`Locks`](crate::Locks) before and after the change.
     #[error(
-        "the group {name:?} is another `Locks` after the change than before; use clones of one, and give groups of other nodes other names"
+        "the group {name:?} has different `Locks` before and after the change; use clones of one, or a new \
+         name for new nodes"
     )]
     DifferentLocks {
         /// The group.
         name: String,
     },
     /// One of the two sets of groups is itself a transition.
-    #[error("these groups are changing already; a change is between two sets of groups that are not")]
+    #[error("these groups are changing already; finish that change first")]
     AlreadyChanging,
 }

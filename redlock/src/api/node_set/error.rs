@@ -23,22 +23,21 @@ pub enum NodeSetError {
         node: String,
     },
     /// The node to be removed is not in the list, and the list has the number 0.
-    #[error("{node} is none of the nodes")]
+    #[error("{node} is not one of the nodes; `redlock nodes status` lists them")]
     NotIn {
         /// The node.
         node: String,
     },
     /// A node keeps no marker, so it cannot refuse clients of another set.
-    #[error(
-        "{node} keeps no marker of its memory, so that its clients must all be stopped to change the node set"
-    )]
+    #[error("{node} has no restart guard; stop all clients to change the node set")]
     Unguarded {
         /// The node.
         node: String,
     },
     /// The node to be added belongs to another fleet.
     #[error(
-        "{node} is in use as a node of another set (fleet {fleet:016x}); give a server of its own, or empty it first"
+        "{node} is in use as a node of another set (fleet {fleet:016x}); use another server, or flush this \
+         one if that set is retired"
     )]
     InUse {
         /// The node.
@@ -47,7 +46,9 @@ pub enum NodeSetError {
         fleet: u64,
     },
     /// `maxExpiration` differs from the value that the clients use.
-    #[error("the clients use maxExpiration = {theirs:?}, and this configuration has {ours:?}; give theirs")]
+    #[error(
+        "the clients use maxExpiration = {theirs:?}, and this configuration has {ours:?}; use their value"
+    )]
     MaxTtl {
         /// The value that the clients use.
         theirs: std::time::Duration,
@@ -55,9 +56,7 @@ pub enum NodeSetError {
         ours: std::time::Duration,
     },
     /// No node has a marker, so no client has used these nodes yet.
-    #[error(
-        "no client has used these nodes yet; change the list of nodes in the configuration, and that is all"
-    )]
+    #[error("no client has used these nodes yet; just change the list of nodes in the configuration")]
     Unused,
     /// The nodes belong to a node set that is neither the start nor the end of this change.
     #[error(
@@ -85,8 +84,8 @@ pub enum NodeSetError {
     NotOpen,
     /// Unreachable nodes would continue to serve clients of the old set.
     #[error(
-        "clients of node set {number} must be refused by each of its nodes, and {} cannot be reached: start it, and repeat the \
-         call, or say that it is gone for good", nodes.join(", ")
+        "clients of node set {number} must be refused by each of its nodes, and {} cannot be reached: \
+         start each and try again, or declare it gone for good (--gone)", nodes.join(", ")
     )]
     StillServing {
         /// The nodes.
@@ -95,7 +94,7 @@ pub enum NodeSetError {
         number: u64,
     },
     /// Too few nodes can be reached.
-    #[error("{needed} nodes are needed for this step, and {found} are in order: {}", list(nodes))]
+    #[error("too few nodes are ready for this step ({found} ready, {needed} needed): {}", list(nodes))]
     TooFew {
         /// How many are needed.
         needed: usize,
@@ -108,7 +107,7 @@ pub enum NodeSetError {
 
 fn list(nodes: &[NodeError]) -> String {
     match nodes {
-        [] => "the others have forgotten, or are in quarantine until a client of their set admits them"
+        [] => "the others have lost their data, or are in quarantine until a client of their set admits them"
             .to_owned(),
         nodes => nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "),
     }

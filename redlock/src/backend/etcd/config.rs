@@ -141,7 +141,8 @@ pub enum EtcdConfigError {
     Scheme,
     /// The URL has something behind the endpoints.
     #[error(
-        "the URL has a {part}; expected etcd://[user:password@]host[:port],... alone (percent-encode what stands in a password)"
+        "the URL has a {part}; expected etcd://[user:password@]host[:port],... alone (percent-encode \
+         special characters in a password)"
     )]
     Trailing {
         /// What it has.
@@ -161,7 +162,8 @@ pub enum EtcdConfigError {
     NoEndpoints,
     /// One is no address.
     #[error(
-        "endpoint {number} is none; expected host, host:port or [IPv6]:port, several of them separated by commas"
+        "endpoint {number} is invalid; expected host, host:port or [IPv6]:port, several of them separated \
+         by commas"
     )]
     Endpoint {
         /// Which one, from 1.

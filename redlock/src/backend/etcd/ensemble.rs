@@ -273,7 +273,7 @@ struct Unanswered<'a> {
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
         if !self.is_answered {
-            self.ensemble.fails("no answer in time");
+            self.ensemble.fails("no reply in time");
         }
     }
 }

@@ -94,15 +94,15 @@ impl Core {
                 Ok(false) => findings.push(other(
                     Severity::Warning,
                     format!(
-                        "its member {} has no leader: it is cut off, or no majority is there",
+                        "its member {} has no leader: it is cut off, or a majority of the members is down",
                         member.address
                     ),
-                    Some("see why it does not reach the others".to_owned()),
+                    Some("check its connection to the other members".to_owned()),
                 )),
                 Err(failure) => findings.push(other(
                     Severity::Warning,
                     format!("its member {} does not answer: {}", member.address, failure.detail),
-                    Some("start it, or see why it cannot be reached".to_owned()),
+                    Some("start it, or check its address and the network".to_owned()),
                 )),
             }
         }
@@ -120,7 +120,7 @@ impl Core {
             }
         };
         within(&*self.env, share, asked).await.unwrap_or_else(|| {
-            Err(Failure::unreachable(NodeErrorKind::Timeout, format!("no answer within {share:?}")))
+            Err(Failure::unreachable(NodeErrorKind::Timeout, format!("no reply within {share:?}")))
         })
     }
 
@@ -149,7 +149,7 @@ impl Core {
                     return;
                 }
                 Err(failure) => {
-                    findings.push(unreadable("what this user may do", &failure));
+                    findings.push(unreadable("the permissions of this user", &failure));
                     return;
                 }
             }
@@ -204,15 +204,16 @@ fn supported(version: &str) -> Result<String> {
 fn count(members: usize, given: usize) -> FindingKind {
     let tolerates = members.saturating_sub(1) / 2;
     let advice = match (members, given) {
-        (1, _) => Some("locks stand still while it is away; give three members or five"),
+        (1, _) => Some("no lock can be acquired while it is down; run three or five members"),
         _ if members.is_multiple_of(2) => {
             Some("an odd number survives as many failures with one member less")
         }
-        _ if given < members => Some("name all members, so that those that are left are asked"),
+        _ if given < members => Some("name all members, so that clients can fail over"),
         _ => None,
     };
     let severity = if advice.is_some() { Severity::Note } else { Severity::Good };
-    let what = format!("it has {members} members, of which {tolerates} may fail, and {given} are named here");
+    let s = if members == 1 { "" } else { "s" };
+    let what = format!("it has {members} member{s}, of which {tolerates} may fail ({given} configured here)");
     other(severity, what, advice.map(str::to_owned))
 }
 
@@ -223,7 +224,7 @@ fn size(status: &StatusResponse) -> FindingKind {
     let mib = |bytes: u64| bytes >> 20;
     if used > quota / 5 * 4 {
         let whose =
-            if told.is_some() { "its quota" } else { "etcd's default quota; it does not tell its own" };
+            if told.is_some() { "its quota" } else { "etcd's default quota; it does not report its own" };
         return other(
             Severity::Warning,
             format!("its data takes {} MiB of {} MiB ({whose})", mib(used), mib(quota)),

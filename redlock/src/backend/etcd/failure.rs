@@ -47,7 +47,7 @@ impl Failure {
 
     /// An answer that makes no sense.
     pub(super) fn unexpected(what: &str) -> Self {
-        let detail = format!("the answer makes no sense: {what}; is this etcd, 3.4 or later?");
+        let detail = format!("the reply is malformed: {what}; is this etcd, 3.4 or later?");
         Self::new(NodeErrorKind::Protocol, detail).with_unknown_effect()
     }
 
@@ -57,7 +57,7 @@ impl Failure {
     }
 
     pub(super) fn into_error(self, node: &Arc<str>) -> NodeError {
-        NodeError { node: Arc::clone(node), kind: self.kind, effect: self.effect, detail: self.detail }
+        NodeError::new(node, self.kind, self.effect, self.detail)
     }
 
     /// What a member answered, or why it did not answer. `tls`: whether the connection is encrypted.
@@ -126,7 +126,7 @@ fn of_server(said: &str) -> Failure {
         return told(Denied, "grant the user's role readwrite on the prefixes of EtcdNode's documentation");
     }
     if has("user name is empty") || has("user name not found") {
-        return told(Denied, "it wants a user: give user and password");
+        return told(Denied, "it requires a login: give user and password");
     }
     if has("authentication is not enabled") {
         return told(Denied, "a user is configured: run `etcdctl auth enable`, or leave the user out");
@@ -149,7 +149,7 @@ fn of_member(said: &str, told: impl Fn(NodeErrorKind, &str) -> Failure) -> Failu
         return Failure { log_in_again: true, ..told(NotReady, "logging in again").elsewhere() };
     }
     if has("too many requests") {
-        return told(Overloaded, "this member is behind with what the others have agreed on").elsewhere();
+        return told(Overloaded, "this member lags behind the others").elsewhere();
     }
     if has("too many operations") {
         return told(Unsupported, "raise its max-txn-ops to the default, 128").elsewhere();
@@ -193,7 +193,7 @@ fn of_transport(text: &str, causes: &str, tls: bool) -> Failure {
         return speaks_otherwise().with_unknown_effect();
     }
     let hint = if tls { "" } else { "; does the server want TLS?" };
-    let detail = format!("the connection ended before the answer: {text}{hint}");
+    let detail = format!("the connection ended before the reply: {text}{hint}");
     Failure::unreachable(NodeErrorKind::Disconnected, detail).with_unknown_effect()
 }
 

@@ -193,7 +193,7 @@ impl LockRequest {
                     drop(lease);
                     return Ok(self.held(&lock).await);
                 }
-                Created::Taken(_) => return Err(Failure::unexpected("a lock is taken and not there")),
+                Created::Taken(_) => return Err(Failure::unexpected("the key of a held lock is missing")),
             }
         }
         Err(too_often())
@@ -204,7 +204,7 @@ impl LockRequest {
         let core = &self.core;
         if core.env.now() >= made.lease.ends {
             // The lease may have ended by now. What is left of it is revoked.
-            let detail = "the lease may have ended before the answer came";
+            let detail = "the lease may have ended before the reply came";
             return Err(Failure::new(NodeErrorKind::Timeout, detail).with_unknown_effect());
         }
         made.keep = true;

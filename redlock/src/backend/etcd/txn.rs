@@ -262,7 +262,7 @@ pub(super) fn seen(answer: &TxnResponse) -> Result<NameState> {
             let said = lock.as_ref().and_then(|lock| said_on(said, lock.lease));
             Ok(NameState { lock, counter: counter_of(counter)?, said, revision })
         }
-        _ => Err(Failure::unexpected("a look is answered otherwise")),
+        _ => Err(Failure::unexpected("unexpected result of a read")),
     }
 }
 
@@ -284,9 +284,9 @@ pub(super) fn created(answer: &TxnResponse) -> Result<Created> {
             [TxnOpResponse::Get(counter)] => {
                 Ok(Created::TooHigh(counter_of(counter)?.map_or(0, |counter| counter.value)))
             }
-            _ => Err(Failure::unexpected("a grant is answered otherwise")),
+            _ => Err(Failure::unexpected("unexpected result of an acquire")),
         },
-        _ => Err(Failure::unexpected("a grant is answered otherwise")),
+        _ => Err(Failure::unexpected("unexpected result of an acquire")),
     }
 }
 
@@ -296,12 +296,12 @@ pub(super) fn changed(answer: &TxnResponse, least: Option<Least>) -> Result<Chan
     if !answer.succeeded() {
         return match &operations[..] {
             [TxnOpResponse::Get(lock)] => Ok(Changed::Not(lock_of(lock))),
-            _ => Err(Failure::unexpected("a change is answered otherwise")),
+            _ => Err(Failure::unexpected("unexpected result of an update")),
         };
     }
     let Some(least) = least else { return Ok(Changed::Done(None)) };
     let Some(TxnOpResponse::Txn(outer)) = operations.first() else {
-        return Err(Failure::unexpected("a raise is answered otherwise"));
+        return Err(Failure::unexpected("unexpected result of a counter update"));
     };
     match &outer.op_responses()[..] {
         [TxnOpResponse::Txn(_)] if outer.succeeded() => Ok(Changed::Done(Some(Ok(least.to)))),
@@ -309,11 +309,11 @@ pub(super) fn changed(answer: &TxnResponse, least: Option<Least>) -> Result<Chan
         [TxnOpResponse::Txn(inner)] => match &inner.op_responses()[..] {
             [TxnOpResponse::Get(counter)] => match counter_of(counter)? {
                 Some(counter) => Ok(Changed::Done(Some(Err(counter)))),
-                None => Err(Failure::unexpected("a counter is above another one and not there")),
+                None => Err(Failure::unexpected("the key of a compared counter is missing")),
             },
-            _ => Err(Failure::unexpected("a raise is answered otherwise")),
+            _ => Err(Failure::unexpected("unexpected result of a counter update")),
         },
-        _ => Err(Failure::unexpected("a raise is answered otherwise")),
+        _ => Err(Failure::unexpected("unexpected result of a counter update")),
     }
 }
 
@@ -339,8 +339,8 @@ pub(super) fn number(text: &[u8]) -> Result<u64> {
     let is_ours = text.len() == 16 && text.iter().all(u8::is_ascii_digit);
     let number = std::str::from_utf8(text).ok().filter(|_| is_ours).and_then(|text| text.parse().ok());
     number.ok_or_else(|| {
-        let detail = "the key of its fencing counter (#redlock:aux:...) holds what no counter is; delete that key \
-                      while nobody holds the lock";
+        let detail = "the key of its fencing counter (#redlock:aux:...) has an invalid value; delete that \
+             key while nobody holds the lock";
         Failure::new(NodeErrorKind::WrongType, detail)
     })
 }

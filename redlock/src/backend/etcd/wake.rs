@@ -135,7 +135,7 @@ async fn serve_until_failure(
         let next = tokio::select! {
             order = orders.recv() => Next::WatchOrder(order),
             message = next_message(&mut stream) => Next::Message(message),
-            _ = moves.changed() => return ended("another member is asked from now on"),
+            _ = moves.changed() => return ended("switched to another member"),
             () = &mut name_moved => return ended("the member has another address"),
             () = idle => return ended("nobody needed it"),
         };
@@ -237,7 +237,7 @@ async fn open(
     };
     within(&*core.env, OPEN_LIMIT, opening).await.unwrap_or_else(|| {
         core.ensemble.avoid(member);
-        Err(ended("no answer in time"))
+        Err(ended("no reply in time"))
     })
 }
 

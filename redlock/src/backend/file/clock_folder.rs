@@ -63,8 +63,8 @@ fn is_in_use(folder: &Path) -> Result<bool> {
 
 fn foreign(root: &Path, folder: &Path) -> Failure {
     let problem = format!(
-        "{} is in use by processes with another clock ({} is locked): a time namespace, or another machine; a lock is not kept \
-         between them",
+        "{} is in use by processes with another clock ({} is locked): a time namespace, or another \
+         machine; they cannot share locks, so use another directory",
         root.display(),
         folder.join("alive").display()
     );

@@ -26,16 +26,15 @@ pub struct FileConfig {
 pub enum FileConfigError {
     /// The URL cannot be used. It is not repeated, since it may belong to another store and contain a
     /// password.
-    #[error(
-        "this is no URL of a directory: {problem}; expected file:///directory, such as file:///run/lock/orders"
-    )]
+    #[error("invalid directory URL: {problem}; expected file:///directory, such as file:///run/lock/orders")]
     Url {
         /// What is wrong with it.
         problem: &'static str,
     },
     /// The path is empty, or relative in a process whose working directory cannot be found.
     #[error(
-        "{directory:?} is no directory for locks: {problem}; expected an absolute path, such as /run/lock/orders"
+        "{directory:?} cannot be the lock directory: {problem}; expected an absolute path, such as \
+         /run/lock/orders"
     )]
     Directory {
         /// What was given.

@@ -113,7 +113,7 @@ impl OpenDirectory {
         };
         if !root.is_dir() {
             if !may_be_created {
-                let problem = "there is no such directory; whoever takes a lock there first creates it";
+                let problem = "there is no such directory; the first client creates it";
                 return Err(Failure::new(NodeErrorKind::Unreachable, problem));
             }
             let builder = DirBuilder::new().recursive(true).mode(0o700).create(root);
@@ -122,7 +122,7 @@ impl OpenDirectory {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let directory = open(root, flags, Mode::empty()).map_err(cannot("open", root))?;
         let file_system = FileSystem::of(&directory, root)?;
-        let stat = fstat(&directory).map_err(cannot("look at", root))?;
+        let stat = fstat(&directory).map_err(cannot("inspect", root))?;
         // This includes the bit that gives new files the group of the folder.
         let mode = Mode::from_raw_mode(stat.st_mode) & Mode::from_raw_mode(0o2777);
         let instance = format!("{:x}:{:x}", stat.st_dev, stat.st_ino);
@@ -130,7 +130,7 @@ impl OpenDirectory {
         // A failure does not matter: the lock only guards against tidying up.
         let _ = flock(&directory, FlockOperation::NonBlockingLockShared);
 
-        let exists = |path: PathBuf| path.try_exists().map_err(cannot_io("look at", &path));
+        let exists = |path: PathBuf| path.try_exists().map_err(cannot_io("inspect", &path));
         if access == Access::Read && !exists(root.join("lock"))? {
             // A client could not begin to use the directory without this permission.
             rustix::fs::access(root, rustix::fs::Access::WRITE_OK).map_err(cannot("write", root))?;
@@ -313,7 +313,7 @@ fn read_number(path: &Path) -> Result<Option<u64>> {
         Err((_, error)) => return Err(cannot_io("open", path)(error)),
         Ok(file) => file.take(4_096).read_to_end(&mut bytes).map_err(cannot_io("read", path))?,
     };
-    decode_number(&bytes).map(Some).ok_or_else(|| damaged(path, "a number as it was written"))
+    decode_number(&bytes).map(Some).ok_or_else(|| damaged(path, "a valid counter file"))
 }
 
 /// Replaces a file. A kill leaves either the old or the new file. With `sync` this also holds for a power

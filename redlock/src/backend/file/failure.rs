@@ -51,7 +51,7 @@ fn judge(errno: Errno) -> (NodeErrorKind, &'static str) {
         Errno::NOSPC | Errno::DQUOT => (NodeErrorKind::ReadOnly, "; make room there"),
         Errno::ROFS => (NodeErrorKind::ReadOnly, "; it must be writable"),
         Errno::MFILE | Errno::NFILE | Errno::NOMEM => {
-            (NodeErrorKind::Overloaded, "; the process or the machine has too much open (ulimit -n)")
+            (NodeErrorKind::Overloaded, "; the process or the machine has too many open files (ulimit -n)")
         }
         Errno::NOTDIR | Errno::LOOP | Errno::NAMETOOLONG | Errno::ISDIR => {
             (NodeErrorKind::Unsupported, "; expected a directory for locks alone")

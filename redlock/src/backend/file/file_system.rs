@@ -51,7 +51,7 @@ impl FileSystem {
     /// Refused if other machines may share it.
     #[cfg(target_os = "linux")]
     pub(super) fn of(directory: &OwnedFd, root: &Path) -> Result<Self> {
-        let kind = rustix::fs::fstatfs(directory).map_err(cannot("look at", root))?.f_type;
+        let kind = rustix::fs::fstatfs(directory).map_err(cannot("inspect", root))?.f_type;
         // Magic numbers have 32 bits; some machines read them with a sign.
         #[allow(
             clippy::cast_sign_loss,
@@ -63,8 +63,8 @@ impl FileSystem {
             None => Ok(found),
             Some(name) => {
                 let problem = format!(
-                    "{} is on {name}, which other machines may share: their locks and clocks are not ours; choose a directory \
-                     on a disk of this machine, or under /run",
+                    "{} is on {name}, which other machines may share: file locks and clocks are not \
+                     reliable there; choose a directory on a disk of this machine, or under /run",
                     root.display()
                 );
                 Err(Failure::new(NodeErrorKind::Unsupported, problem))
@@ -109,7 +109,7 @@ impl FileSystem {
             ),
             None if self.is_in_memory() => (
                 Severity::Note,
-                "in the memory of this machine: fencing counters begin anew after a boot, by the clock"
+                "in the memory of this machine: after a reboot, fencing counters restart from the clock"
                     .to_owned(),
                 Some("choose a directory on a disk if the clock may be wrong while the machine boots"),
             ),

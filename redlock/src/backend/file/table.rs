@@ -77,8 +77,8 @@ impl OpenDirectory {
             .ok_or_else(|| damaged(&path, "the record of this lock"))?;
         if record.written > now() {
             let problem = format!(
-                "{} was written at a time that is still to come by this process's clock (CLOCK_BOOTTIME): it is not the \
-                 clock of those who hold locks here",
+                "{} has a timestamp in the future (CLOCK_BOOTTIME); run all users of the directory in one \
+                 time namespace",
                 path.display()
             );
             return Err(Failure::new(NodeErrorKind::Clock, problem));
@@ -182,11 +182,11 @@ impl OpenDirectory {
     /// Whether this file has this name now. Having any name is not enough: a maker that was killed may have
     /// left it another one.
     fn is_at(&self, file: &File, name: &str, path: &Path) -> Result<bool> {
-        let ours = fstat(file).map_err(cannot("look at", path))?;
+        let ours = fstat(file).map_err(cannot("inspect", path))?;
         match statat(&self.locks, name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => Ok(false),
             there => {
-                let there = there.map_err(cannot("look at", path))?;
+                let there = there.map_err(cannot("inspect", path))?;
                 Ok((ours.st_dev, ours.st_ino) == (there.st_dev, there.st_ino))
             }
         }

@@ -33,7 +33,7 @@ impl Session {
 /// Whether nothing was flushed since this marker was made. A canary that is missing for another reason is
 /// replaced.
 pub(super) async fn lives(shard: &Shard, connection: &Arc<Connection>, text: &Text) -> Result<bool, Failure> {
-    let unexpected = || protocol_error("its answers do not fit what was asked");
+    let unexpected = || protocol_error("its replies do not match the requests");
     let key = keys::canary(text.marker.incarnation);
     let answered = call(shard, connection, Pipeline::default().peek(&key).stats()).await?;
     let [canary, Answer::Stats(stats)] = answered.answers.as_slice() else { return Err(unexpected()) };

@@ -184,7 +184,7 @@ impl Decoder {
                 }
                 value.extend(self.bytes.drain(..rest));
                 if !value.ends_with(b"\r\n") {
-                    return Err(ProtocolError("a value is longer than it says"));
+                    return Err(ProtocolError("a value exceeds its declared length"));
                 }
                 value.truncate(rest - 2);
             }
@@ -219,16 +219,16 @@ impl Decoder {
         }
         line.pop();
         if line.pop_if(|byte| *byte == b'\r').is_none() {
-            return Err(ProtocolError("a line has no proper end"));
+            return Err(ProtocolError("a line is not terminated"));
         }
-        String::from_utf8(line).map(Some).map_err(|_| ProtocolError("a line is no text"))
+        String::from_utf8(line).map(Some).map_err(|_| ProtocolError("a line is not text"))
     }
 
     /// What a line means; `None`: more belongs to it.
     fn meaning(&mut self, line: &str) -> Result<Option<Answer>, ProtocolError> {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         if word != "STAT" && word != "END" && !self.stats.is_empty() {
-            return Err(ProtocolError("something else comes between its statistics"));
+            return Err(ProtocolError("an unexpected line in its statistics"));
         }
         Ok(Some(match word {
             "STORED" => Answer::Stored,
@@ -238,7 +238,7 @@ impl Decoder {
             "HD" => Answer::Deleted,
             "VA" => {
                 let (item, size) = item(rest).ok_or(ProtocolError("an item without its CAS value or TTL"))?;
-                let rest = size.checked_add(2).ok_or(ProtocolError("a value has no sensible length"))?;
+                let rest = size.checked_add(2).ok_or(ProtocolError("a value has an invalid length"))?;
                 return self.body(item, rest);
             }
             "STAT" => {
@@ -252,7 +252,7 @@ impl Decoder {
             "END" => Answer::Stats(std::mem::take(&mut self.stats)),
             "SERVER_ERROR" => Answer::Refused(rest.to_owned()),
             "ERROR" | "CLIENT_ERROR" => Answer::Unsupported(line.to_owned()),
-            _ => return Err(ProtocolError("a line begins with a word that memcached does not have")),
+            _ => return Err(ProtocolError("a line begins with an unknown keyword")),
         }))
     }
 }

@@ -216,7 +216,8 @@ pub enum MemcachedConfigError {
     },
     /// One of several addresses is none.
     #[error(
-        "address {number} of the memcached servers is not host:port; an IPv6 address is in brackets as in [::1]:11211, and user and password do not belong into it"
+        "address {number} of the memcached servers is not host:port; an IPv6 address is in brackets as in \
+         [::1]:11211, and user and password do not belong in it"
     )]
     Address {
         /// Which one, counted from 1.
@@ -226,7 +227,7 @@ pub enum MemcachedConfigError {
     #[error("there are no addresses of memcached servers; expected at least one host:port")]
     NoAddresses,
     /// One server is given twice.
-    #[error("{address} is twice among the addresses of the memcached servers; name every server once")]
+    #[error("{address} appears twice in the addresses of the memcached servers; name every server once")]
     DuplicateAddress {
         /// The address.
         address: String,
@@ -249,7 +250,9 @@ pub enum MemcachedConfigError {
         part: &'static str,
     },
     /// TLS is asked for and not built in.
-    #[error("TLS is asked for, but this program was built without the cargo feature `tls` of redlock-quorum")]
+    #[error(
+        "TLS is configured, but this program was built without the cargo feature `tls` of redlock-quorum"
+    )]
     TlsNotBuilt,
     /// A TLS file cannot be used.
     #[error("{path}: {reason}; expected {expected} in PEM form", path = .path.display())]

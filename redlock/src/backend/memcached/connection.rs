@@ -144,7 +144,7 @@ impl Inbox {
                     }
                 }
                 done = write(&mut writer, &output[written..]), if !flushed => match done {
-                    Ok(Some(0)) => return failure::closed("it takes nothing more", self.has_answered()),
+                    Ok(Some(0)) => return failure::closed("it accepts no more data", self.has_answered()),
                     Ok(Some(more)) => {
                         written += more;
                         if written == output.len() {
@@ -187,7 +187,7 @@ impl Inbox {
                 return Err(failure::unsupported(text, asked.copied().unwrap_or_default()));
             }
             let Some(expected) = self.expected.front_mut() else {
-                return Err(failure::protocol_error("it says something that it was not asked"));
+                return Err(failure::protocol_error("it sent an unsolicited reply"));
             };
             self.answered.fetch_add(1, Ordering::AcqRel);
             expected.answers.push(answer);

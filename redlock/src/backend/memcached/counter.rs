@@ -141,7 +141,7 @@ pub(super) async fn note_top(shard: &Shard, session: &Session, value: u64) -> Re
             _ => return Err(shard.unexpected(session)),
         }
     }
-    let detail = "the note of the highest counter was changed by others each time";
+    let detail = "gave up after repeated write conflicts on #redlock:top; try again";
     Err(NodeError::with_unknown_effect(&shard.node, NodeErrorKind::NotReady, detail))
 }
 

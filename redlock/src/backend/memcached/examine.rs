@@ -21,7 +21,7 @@ impl Shard {
         }
         let answered = call(self, &session.connection, Pipeline::default().stats().settings()).await?;
         let [Answer::Stats(stats), Answer::Stats(settings)] = answered.answers.as_slice() else {
-            return Err(protocol_error("its answer to stats makes no sense"));
+            return Err(protocol_error("its reply to stats is malformed"));
         };
         let host = &self.server.host;
         let has_tls = self.config.access.tls.is_some();
@@ -73,14 +73,14 @@ fn judge(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &s
     if is("proxy_enabled", "yes") {
         findings.push(other(
             Severity::Warning,
-            "is memcached's built-in proxy, which tells its own time and restarts, and not those of the servers behind it",
+            "is memcached's built-in proxy, which hides the clocks and restarts of the servers behind it",
             "name those servers instead",
         ));
     }
     if let Some(evictions) = number(stats, "evictions").filter(|&evictions| evictions > 0) {
         findings.push(other(
             Severity::Warning,
-            format!("has evicted {evictions} items since it was started"),
+            format!("has evicted data since its start (evictions {evictions})"),
             "give it more memory (-m), and start it with -M",
         ));
     }
@@ -97,7 +97,7 @@ fn judge(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &s
     if is("flush_enabled", "yes") {
         findings.push(other(
             Severity::Note,
-            "takes flush_all, which forgets all locks",
+            "accepts flush_all, which deletes all locks",
             "start it with -F; the restart guard protects locks, but each flush_all stops new ones for maxExpiration",
         ));
     }
@@ -121,7 +121,7 @@ fn judge(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &s
     if is("auth_enabled_ascii", "no") && !is_this_machine(host) {
         findings.push(other(
             Severity::Warning,
-            "whoever reaches it may do everything",
+            "requires no login",
             "start it with -Y and a file of users, and log in",
         ));
     }

@@ -37,15 +37,15 @@ pub(super) fn unsupported(text: &str, command: &str) -> Failure {
     let text: String = text.chars().filter(|c| !c.is_control()).take(120).collect();
     let (kind, detail) = match text.as_str() {
         "CLIENT_ERROR unauthenticated" => {
-            (NodeErrorKind::Denied, "the server wants a user and a password, and none is given".to_owned())
+            (NodeErrorKind::Denied, "the server requires a user and a password, and none is given".to_owned())
         }
         "CLIENT_ERROR authentication failure" => {
             (NodeErrorKind::Denied, "the server refuses the user or the password".to_owned())
         }
         "ERROR" if command == SETTINGS => (
             NodeErrorKind::Unsupported,
-            "the server does not tell its settings (stats settings), as ElastiCache Serverless does not, which is many \
-             servers behind one address; use a memcached of your own, or a node of a node-based cache"
+            "the server does not report its settings (stats settings), and may be a proxy such as \
+             ElastiCache Serverless; use a memcached of your own, or a node of a node-based cache"
                 .to_owned(),
         ),
         "ERROR" => (

@@ -146,7 +146,7 @@ async fn log_in(
     let login =
         call(shard, connection, Pipeline::default().log_in(credentials.user(), &credentials.password));
     if shard.dialer.step("the login; do both sides agree on TLS?", login).await?.answers != [Answer::Stored] {
-        return Err(protocol_error("its answer to a user and a password makes no sense"));
+        return Err(protocol_error("its reply to the login is malformed"));
     }
     Ok(())
 }
@@ -158,13 +158,14 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
     // A server with TLS takes a command for an unfinished handshake, and waits for its end.
     let answered = shard.dialer.step("the first command (stats); do both sides agree on TLS?", stats).await?;
     let [Answer::Stats(stats), Answer::Stats(settings)] = answered.answers.as_slice() else {
-        return Err(protocol_error("its answer to stats makes no sense").into());
+        return Err(protocol_error("its reply to stats is malformed").into());
     };
     let (process, version, quirks, shown) = judge(stats, settings)?;
     let failed = |kind, detail: String| Err(End::Failed(Failure::new(kind, detail)));
     if shard.config.is_guarded() && field(settings, "proxy_enabled") == Some("yes") {
-        let detail = "this is memcached's built-in proxy, which speaks for itself: no restart of the servers behind it is seen; \
-                      name those servers instead, or do without the restart guard where a lost lock does no harm";
+        let detail = "this is memcached's built-in proxy, which hides restarts of the servers behind it; \
+             name those servers instead, or do without the restart guard where a lost lock does no \
+             harm";
         return failed(NodeErrorKind::Unsupported, detail.to_owned());
     }
     if shard.clock().knows(process) {
@@ -176,7 +177,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
         let round_trip = answered.received.saturating_since(answered.sent);
         if round_trip > LONGEST_FIRST {
             let detail =
-                format!("it took {round_trip:.1?} to tell its time, which must be known to half a second");
+                format!("it took {round_trip:.1?} to report its time, which must be known to half a second");
             return failed(NodeErrorKind::Unreachable, detail);
         }
         shard.clock().begin(process, shown, answered.sent, answered.received);
@@ -215,7 +216,8 @@ fn judge(
     };
     if field(settings, "cas_enabled") == Some("no") {
         return unsupported(
-            "the server was started without CAS values (-C), and so cannot compare who has a lock",
+            "the server was started without CAS values (-C), and so cannot check a lock's owner; start it \
+             without -C",
         );
     }
     // memcached would take ends before this time for relative ones.
@@ -245,7 +247,7 @@ async fn read_marker(
     };
     let answered = call(shard, connection, pipeline.get(keys::ID).get(keys::MARKER)).await?;
     let [.., id, marker @ (Answer::Item(_) | Answer::Missing)] = answered.answers.as_slice() else {
-        return Err(protocol_error("its answer to mg makes no sense"));
+        return Err(protocol_error("its reply to mg is malformed"));
     };
     let is_hex = |text: &String| text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let id = id.stored().and_then(|id| String::from_utf8(id).ok()).filter(is_hex);
@@ -300,7 +302,7 @@ async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
             Either::Right((failure, _)) => return failure,
         };
         if request == ControlRequest::Close {
-            let detail = "the connection was closed after an answer that makes no sense";
+            let detail = "the connection was closed after a malformed reply";
             return Failure::new(NodeErrorKind::Protocol, detail);
         }
         let Some(old) = shard.state.now().session().cloned() else {

@@ -141,7 +141,7 @@ impl Shard {
             Outcome::Answered(answered) => Ok(answered),
             Outcome::NotSent(why) => Err(self.not_connected(&why.detail)),
             Outcome::Lost(why) => {
-                let detail = format!("the connection ended before the answer: {}", why.detail);
+                let detail = format!("the connection ended before the reply: {}", why.detail);
                 Err(NodeError::with_unknown_effect(&self.node, NodeErrorKind::Disconnected, detail))
             }
         }
@@ -150,7 +150,7 @@ impl Shard {
     /// An answer that does not fit puts all later ones in doubt, so the connection is closed.
     pub(super) fn unexpected(&self, session: &Session) -> NodeError {
         session.connection.control.ask(ControlRequest::Close);
-        let detail = "the answers do not fit what was asked; is this memcached?";
+        let detail = "the replies do not match the requests; is this memcached?";
         NodeError::with_unknown_effect(&self.node, NodeErrorKind::Protocol, detail)
     }
 
@@ -159,14 +159,14 @@ impl Shard {
         session.connection.control.ask(ControlRequest::SetUp);
         let detail =
             "the server was restarted, flushed or initialised meanwhile; checking it again".to_owned();
-        NodeError { node: Arc::clone(&self.node), kind: NodeErrorKind::NotReady, effect, detail }
+        NodeError::new(&self.node, NodeErrorKind::NotReady, effect, detail)
     }
 
     /// The server's memory is full: it changes nothing.
     pub(super) fn full(&self, effect: Effect) -> NodeError {
         let detail =
             "the server has no memory left for another item, and evicts none; give it more (-m)".to_owned();
-        NodeError { node: Arc::clone(&self.node), kind: NodeErrorKind::ReadOnly, effect, detail }
+        NodeError::new(&self.node, NodeErrorKind::ReadOnly, effect, detail)
     }
 
     /// The end of a lock with this TTL, in the server's seconds.
@@ -180,7 +180,7 @@ impl Shard {
         }
         let end = self.clock().end(self.env.now(), ttl.get());
         if end > LATEST_END {
-            return Err(unsupported("memcached knows no time after January 2038".to_owned()));
+            return Err(unsupported("memcached cannot store an expiry after January 2038".to_owned()));
         }
         Ok(end)
     }

@@ -13,7 +13,7 @@ pub(super) fn parse(text: &str) -> Result<MemcachedConfig, MemcachedConfigError>
     let tls = match url.scheme.as_str() {
         "memcached" => None,
         "memcacheds" => Some(TlsFiles::platform()),
-        _ => return Err(bad("it begins with something else than memcached:// or memcacheds://")),
+        _ => return Err(bad("it does not begin with memcached:// or memcacheds://")),
     };
     let server = Endpoint::parse(url.endpoints, MemcachedConfig::DEFAULT_PORT).map_err(bad)?;
     if !matches!(url.path, "" | "/") || url.trailing.is_some() {

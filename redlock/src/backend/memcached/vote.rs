@@ -379,13 +379,13 @@ impl Vote {
 
     /// Others have changed the item each time.
     pub(super) fn contended(&self) -> NodeError {
-        let detail = "it was changed by others each time between a look and the change";
+        let detail = "gave up after repeated write conflicts on the lock's item; try again";
         NodeError::with_unknown_effect(&self.shard.node, NodeErrorKind::NotReady, detail)
     }
 
     pub(super) fn no_counter(&self) -> NodeError {
         let key = String::from_utf8_lossy(&self.auxiliary);
-        let detail = format!("the fencing counter is no whole number below 2^53; delete {key}");
+        let detail = format!("the fencing counter is not an integer below 2^53; delete {key}");
         NodeError::with_unknown_effect(&self.shard.node, NodeErrorKind::WrongType, detail)
     }
 }

@@ -123,7 +123,7 @@ impl RedisClusterNode {
             View::Starting => Err(NodeError::without_effect(
                 &self.address,
                 NodeErrorKind::Unreachable,
-                "not connected: the first look at the Cluster's slots is under way",
+                "not connected: still reading the Cluster's slots",
             )),
             View::Unknown(failure) => Err(failure.to_error(&self.address)),
         }
@@ -159,7 +159,7 @@ impl RedisClusterNode {
             kind => (kind, &error.detail[..]),
         };
         let detail = format!("master {}: {detail}", error.node);
-        NodeError { node: Arc::clone(&self.address), kind, detail, ..error }
+        NodeError { node: Arc::clone(&self.address), kind, detail, is_of_member: true, ..error }
     }
 
     /// Whether no other master can still run a request with the deadline `unsettled`: the slot may have had

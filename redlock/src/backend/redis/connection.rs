@@ -350,14 +350,14 @@ impl Outcome {
                 Some(text) => Err(refused_command(name, &text)),
             },
             Self::NotSent(failure) => Err(failure),
-            Self::Lost(why) if is_first => Err(closed_early(&format!("no answer to {name}: {why}"))),
+            Self::Lost(why) if is_first => Err(closed_early(&format!("no reply to {name}: {why}"))),
             // The server has answered before, so it is a Redis.
             Self::Lost(why) => {
-                let detail = format!("the connection ended before the answer to {name}: {why}");
+                let detail = format!("the connection ended before the reply to {name}: {why}");
                 Err(Failure::new(NodeErrorKind::Unreachable, detail))
             }
             Self::GivenUp(waited) => {
-                Err(Failure::new(NodeErrorKind::Timeout, format!("no answer to {name} within {waited:.1?}")))
+                Err(Failure::new(NodeErrorKind::Timeout, format!("no reply to {name} within {waited:.1?}")))
             }
         }
     }
@@ -403,7 +403,7 @@ impl Output {
 }
 
 fn too_many() -> Failure {
-    let detail = format!("{MAX_PENDING} requests are waiting for this node's answers already");
+    let detail = format!("{MAX_PENDING} requests are waiting for this node's replies already");
     Failure::new(NodeErrorKind::Overloaded, detail)
 }
 

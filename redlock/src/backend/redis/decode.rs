@@ -18,7 +18,7 @@ pub(super) type Decoded<T> = Result<(T, Option<u64>), NodeError>;
 
 /// This happens to a process that had too little memory from its start.
 const UNKNOWN_SCRIPTS: &str =
-    "the server does not know our scripts, and takes none, so that locks there can only expire";
+    "the server has lost the lock scripts and refuses to load them, so its locks can only expire";
 
 impl RedisNode {
     pub(super) fn decode_reply<T>(
@@ -47,7 +47,7 @@ impl RedisNode {
             Outcome::NotSent(why) => return Err(self.not_connected(&why.detail)),
             Outcome::Lost(why) => return Err(self.disconnected(&why)),
             Outcome::GivenUp(waited) => {
-                let detail = format!("no answer within {waited:.1?}");
+                let detail = format!("no reply within {waited:.1?}");
                 return Err(NodeError::with_unknown_effect(&self.address, NodeErrorKind::Timeout, detail));
             }
         };
@@ -65,14 +65,17 @@ impl RedisNode {
     }
 
     pub(super) fn disconnected(&self, why: &str) -> NodeError {
-        let detail = format!("the connection ended before the answer: {why}");
+        let detail = format!("the connection ended before the reply: {why}");
         NodeError::with_unknown_effect(&self.address, NodeErrorKind::Disconnected, detail)
     }
 
     /// The request has done nothing, since the server's memory is not the expected one.
     pub(super) fn unmarked(&self) -> NodeError {
         if let Some(error) = &*lock(&self.unwritten) {
-            let detail = format!("its memory is new, and its marker cannot be written: {}", error.detail);
+            let detail = format!(
+                "it is new, restarted or flushed, and its marker cannot be written: {}",
+                error.detail
+            );
             return NodeError::without_effect(&self.address, error.kind, detail);
         }
         let detail = "the server was restarted, flushed or initialised meanwhile; checking it again";
@@ -83,7 +86,7 @@ impl RedisNode {
     fn protocol_error(&self, session: &Session, script: Script, why: &ProtocolError) -> NodeError {
         session.connection.control.ask(ControlRequest::Close);
         let detail =
-            format!("the answer to {} makes no sense: {}; is this Redis or Valkey?", script.name(), why.0);
+            format!("the reply to {} is malformed: {}; is this Redis or Valkey?", script.name(), why.0);
         NodeError::with_unknown_effect(&self.address, NodeErrorKind::Protocol, detail)
     }
 }

@@ -85,7 +85,7 @@ async fn time(shared: &Shared, connection: &Arc<Connection>) -> Result<Time, Fai
     let sent = shared.env.now();
     let frame = connection.command("TIME", vec![]).await?;
     let received = shared.env.now();
-    let micros = reply::time(&frame).ok_or_else(|| not_redis("its answer to TIME makes no sense"))?;
+    let micros = reply::time(&frame).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
     shared.sample(micros, sent);
     Ok(Time { micros, sent, received })
 }
@@ -102,7 +102,7 @@ async fn read(shared: &Shared, session: &Session) -> Result<Readings, Failure> {
     let checked = check::check(session, rights::main_key(&shared.config), commands.collect());
     let (info, checked) = join(connection.command("INFO", vec![]), checked).await;
     let info = info?;
-    let info = reply::text(&info).ok_or_else(|| not_redis("its answer to INFO is no text"))?.to_owned();
+    let info = reply::text(&info).ok_or_else(|| not_redis("its reply to INFO is not text"))?.to_owned();
     // It may have become a replica since it was last judged.
     Server::judge(&info, &info)?;
     let checked = checked?;
@@ -130,7 +130,7 @@ async fn read(shared: &Shared, session: &Session) -> Result<Readings, Failure> {
     {
         fsync.push_str(", no-appendfsync-on-rewrite yes");
     }
-    let settings = settings.try_into().map_err(|_| not_redis("it has lost an answer"))?;
+    let settings = settings.try_into().map_err(|_| not_redis("a reply is missing"))?;
     let missing = rights::missing(&needed, &checked);
     let refusal = match checked {
         CheckResult::ScriptReply(checked) => checked.refusal,
@@ -156,7 +156,7 @@ async fn default_user_is_open(connection: &Arc<Connection>, may: Result<(), Unre
     let Resp3Frame::Array { data, .. } = &frame else { return Err(Unread::new("no list of flags")) };
     let flags = data.iter().position(|item| reply::text(item) == Some("flags"));
     let flags = flags.and_then(|at| reply::texts(data.get(at + 1)?));
-    let flags = flags.ok_or_else(|| Unread::new("its answer to ACL GETUSER has no flags"))?;
+    let flags = flags.ok_or_else(|| Unread::new("its reply to ACL GETUSER has no flags"))?;
     Ok(flags.contains(&"nopass") && flags.contains(&"on"))
 }
 

@@ -15,9 +15,9 @@ pub(super) fn of_attempt(error: &Error, tls: bool) -> Failure {
     match error.kind() {
         ErrorKind::Auth => Failure::new(NodeErrorKind::Denied, text),
         ErrorKind::Protocol | ErrorKind::Parse | ErrorKind::InvalidArgument | ErrorKind::NotFound => {
-            not_redis(&format!("its answer makes no sense: {text}"))
+            not_redis(&format!("its reply is malformed: {text}"))
         }
-        ErrorKind::Timeout => Failure::new(NodeErrorKind::Unreachable, "no answer in time"),
+        ErrorKind::Timeout => Failure::new(NodeErrorKind::Unreachable, "no reply in time"),
         ErrorKind::IO => of_io(&restore_io_error(text), tls),
         #[cfg(feature = "_tls")]
         ErrorKind::Tls => Failure::new(NodeErrorKind::Tls, text),
@@ -182,7 +182,7 @@ fn remedy(text: &str) -> &'static str {
         Some(("OOM", _)) => "; its memory is full: raise maxmemory, or move other data elsewhere",
         Some(("MISCONF", _)) => "; it cannot write to its disk: make room there, its log has the reason",
         Some(("NOREPLICAS", _)) => {
-            "; min-replicas-to-write asks for replicas that are not there: set it to 0, a lock node needs none"
+            "; min-replicas-to-write requires more replicas than it has: set it to 0, a lock node needs none"
         }
         Some((_, NodeErrorKind::ReadOnly)) => "; the node takes no writes now",
         Some(("CROSSSLOT", _)) => {
@@ -211,7 +211,7 @@ pub(super) fn refused_by_server(
     let kind = server_error(text);
     let hint = match kind {
         Some(NodeErrorKind::WrongType) => {
-            "; the key holds something that is no lock of ours, choose another prefix or name".to_owned()
+            "; the key holds a value that is not a lock, choose another prefix or name".to_owned()
         }
         Some(NodeErrorKind::Denied) => format!("; the ACL user needs {}", rights()),
         _ => remedy(text).to_owned(),
@@ -348,7 +348,7 @@ mod tests {
     fn names_of_keys_and_users_are_not_taken_for_a_reason() {
         for (text, kind) in [
             (
-                "WRONGTYPE the fencing counter is no number; delete redlock:READONLY: OOM",
+                "WRONGTYPE the fencing counter is not a number; delete redlock:READONLY: OOM",
                 NodeErrorKind::WrongType,
             ),
             ("ERR ACL failure in script: User OOM has no permissions to run", NodeErrorKind::Denied),

@@ -203,7 +203,7 @@ async fn set_up(
     let sent = shared.env.now();
     let time = async {
         let frame = connection.command("TIME", vec![]).await?;
-        let micros = reply::time(&frame).ok_or_else(|| not_redis("its answer to TIME makes no sense"))?;
+        let micros = reply::time(&frame).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
         shared.sample(micros, sent);
         Ok::<_, Failure>(())
     };
@@ -262,7 +262,7 @@ pub(super) async fn load(connection: &Arc<Connection>, text: String) -> Result<S
     }
     let frame = answer?;
     let hash = reply::text(&frame).filter(|hash| hash.len() == 40);
-    hash.map(Str::from).ok_or_else(|| not_redis("its answer to SCRIPT LOAD is no hash"))
+    hash.map(Str::from).ok_or_else(|| not_redis("its reply to SCRIPT LOAD is not a hash"))
 }
 
 /// Reads the server's clock, however many requests wait. A failure shows with the next request.
@@ -294,7 +294,7 @@ async fn read_marker(
     })?;
     let stored = match &frame {
         fred::interfaces::Resp3Frame::Null => "",
-        frame => reply::text(frame).ok_or_else(|| not_redis("its answer to GET is no text"))?,
+        frame => reply::text(frame).ok_or_else(|| not_redis("its reply to GET is not text"))?,
     };
     let stored = stored.to_owned();
     if marker_text::is_of_a_later_version(&stored) {
@@ -328,7 +328,7 @@ pub(super) async fn judge(connection: &Arc<Connection>) -> Result<Server, Failur
     )
     .await;
     let (server, replication) = (server?, replication?);
-    let text = |frame| reply::text(frame).ok_or_else(|| not_redis("its answer to INFO is no text"));
+    let text = |frame| reply::text(frame).ok_or_else(|| not_redis("its reply to INFO is not text"));
     Server::judge(text(&server)?, text(&replication)?)
 }
 
@@ -359,7 +359,7 @@ async fn watch_over(
     loop {
         match select(std::pin::pin!(connection.control.next()), &mut reason).await {
             Either::Left((ControlRequest::Close, _)) => {
-                let detail = "the connection was closed after an answer that makes no sense";
+                let detail = "the connection was closed after a malformed reply";
                 return Failure::new(NodeErrorKind::Protocol, detail);
             }
             Either::Left((ControlRequest::SetUp, _)) => match set_up(shared, config, connection).await {

@@ -61,7 +61,7 @@ async fn scan(
         "string".into(),
     ];
     let answer = connection.command("SCAN", arguments).await.map_err(with_right)?;
-    let (next, keys) = step(&answer).ok_or_else(|| not_redis("its answer to SCAN makes no sense"))?;
+    let (next, keys) = step(&answer).ok_or_else(|| not_redis("its reply to SCAN is malformed"))?;
     Ok((keys.filter_map(name_of).collect(), (next != b"0").then(|| Value::from(next))))
 }
 
@@ -82,7 +82,7 @@ fn step(answer: &Resp3Frame) -> Option<(&[u8], impl Iterator<Item = &[u8]>)> {
 /// Nothing else needs this right, so it is not in the usual rule.
 fn with_right(failure: Failure) -> Failure {
     match failure.kind {
-        NodeErrorKind::Denied => failure.about("a list of locks needs the ACL right +scan"),
+        NodeErrorKind::Denied => failure.about("a list of locks needs the ACL permission +scan"),
         _ => failure,
     }
 }

@@ -112,7 +112,7 @@ impl Answer {
     pub(super) fn read(frame: &Resp3Frame) -> Result<Self, ProtocolError> {
         match frame {
             // Other commands have small numbers for answers. None of them must ever be taken for a grant.
-            Resp3Frame::Number { data: 0..LEAST, .. } => Err(ProtocolError("a number that is no clock")),
+            Resp3Frame::Number { data: 0..LEAST, .. } => Err(ProtocolError("an invalid timestamp")),
             Resp3Frame::Number { data, .. } => {
                 Ok(Self { code: code::DONE, clock: clock(*data)?, ..Self::default() })
             }
@@ -237,8 +237,8 @@ fn token(counter: i64) -> Result<FencingToken, ProtocolError> {
     token.ok_or(ProtocolError("a fencing counter out of range"))
 }
 
-const WRONG_LENGTH: ProtocolError = ProtocolError("an array of a length that no answer has");
-const UNEXPECTED: ProtocolError = ProtocolError("a code that this script does not give");
+const WRONG_LENGTH: ProtocolError = ProtocolError("an array of unexpected length");
+const UNEXPECTED: ProtocolError = ProtocolError("an unknown result code");
 
 /// The command TIME: seconds and microseconds. Redis sends strings, Dragonfly integers.
 pub(super) fn time(frame: &Resp3Frame) -> Option<u64> {

@@ -44,7 +44,9 @@ impl RedisNode {
         Box::pin(async move {
             // In a forked child the connection is the parent's. The library itself sends nothing there.
             if self.process.was_left() {
-                return Err(self.not_connected("it has stayed with the parent process"));
+                return Err(self.not_connected(
+                    "the connection belongs to the parent process; build Locks after the fork",
+                ));
             }
             let (tx, rx) = oneshot::channel();
             send(&self, Box::new(|reply| drop(tx.send(reply))));

@@ -94,7 +94,7 @@ impl Script {
             Self::Release | Self::Settle => "release",
             Self::Inspect => "inspect",
             Self::Leave => "leave",
-            Self::Look => "a look",
+            Self::Look => "a read of the marker",
             Self::Mark => "a change of the marker",
             Self::Batch => "a batch",
             Self::Revoke => "a revocation",

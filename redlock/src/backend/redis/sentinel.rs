@@ -105,7 +105,7 @@ async fn ask_one(
 }
 
 fn read(frame: &Resp3Frame) -> Result<Option<Endpoint>, Failure> {
-    let malformed = || not_redis("its answer about the master is no host and port; is it a sentinel?");
+    let malformed = || not_redis("its reply about the master is not a host and port; is it a sentinel?");
     let data = match frame {
         Resp3Frame::Null => return Ok(None),
         Resp3Frame::Array { data, .. } => data.as_slice(),

@@ -279,7 +279,7 @@ impl WakeupConnection {
                         invalidation.keys.iter().for_each(|key| self.watchers.tell(key.as_bytes(), ()));
                     }
                     Err(RecvError::Lagged(_)) => self.watchers.tell_all(()),
-                    Err(RecvError::Closed) => return Some(closed_early("fred has gone")),
+                    Err(RecvError::Closed) => return Some(closed_early("the notification client has stopped")),
                 },
                 _ = &mut *task => {
                     let why = "the server closed the connection";

@@ -87,7 +87,7 @@ impl Dialer {
             work.await.unwrap_or_else(|| {
                 self.timeouts.fetch_add(1, Ordering::Relaxed);
                 let times = if factor == 1 { String::new() } else { format!("{factor} x ") };
-                let detail = format!("no answer within {timeout:?} ({times}connectTimeout) during {name}");
+                let detail = format!("no reply within {timeout:?} ({times}connectTimeout) during {name}");
                 Err(Failure::new(NodeErrorKind::Unreachable, detail).into())
             })
         }

@@ -73,7 +73,7 @@ impl Dispatch {
                 let _ = answer.send(until(&*env, deadline, in_turn).await);
             }));
             answered.await.ok().flatten().unwrap_or_else(|| {
-                let detail = "no answer in time";
+                let detail = "no reply in time";
                 Err(NodeError::with_unknown_effect(&dispatch.node, NodeErrorKind::Timeout, detail))
             })
         })
@@ -83,7 +83,7 @@ impl Dispatch {
     fn enter(self: &Arc<Self>, name: LockName) -> Result<Turn, NodeError> {
         let mut queues = lock(&self.queues);
         if queues.waiting >= MOST_WAITING {
-            let detail = format!("{MOST_WAITING} requests are waiting for this node's answers already");
+            let detail = format!("{MOST_WAITING} requests are waiting for this node's replies already");
             return Err(NodeError::without_effect(&self.node, NodeErrorKind::Overloaded, detail));
         }
         queues.waiting += 1;

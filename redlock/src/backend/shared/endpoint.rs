@@ -44,7 +44,7 @@ impl Endpoint {
                     return Err(MISSING_HOST);
                 }
                 if !is_host(host) {
-                    return Err("the host has a character that no host name has");
+                    return Err("the host has an invalid character");
                 }
                 (host.to_ascii_lowercase(), port)
             }
@@ -54,7 +54,7 @@ impl Endpoint {
             Some(digits) if digits.bytes().all(|byte| byte.is_ascii_digit()) => {
                 digits.parse().ok().filter(|&port| port != 0).ok_or("the port is out of range")?
             }
-            Some(_) => return Err("the port is no number"),
+            Some(_) => return Err("the port is not a number"),
         };
         Ok(Self { host, port })
     }

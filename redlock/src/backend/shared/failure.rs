@@ -40,7 +40,7 @@ impl Failure {
 
     pub(crate) fn to_error(&self, node: &Arc<str>) -> NodeError {
         let Self { kind, effect, detail } = self.clone();
-        NodeError { node: Arc::clone(node), kind, effect, detail }
+        NodeError::new(node, kind, effect, detail)
     }
 }
 

@@ -31,7 +31,7 @@ const MEANINGS: &[(&[&str], &str)] = &[
     (&["Expired", "certificate expired"], "the server's certificate has expired"),
     (
         &["CertificateRequired", "BadCertificate", "UnknownCa", "UnknownCA", "alert: DecryptError"],
-        "the server wants a certificate of this client that it trusts (certFile, keyFile)",
+        "the server requires a trusted client certificate (certFile, keyFile)",
     ),
     (&["InvalidContentType", "corrupt message"], "the server does not speak TLS on this port"),
 ];

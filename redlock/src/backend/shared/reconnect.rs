@@ -200,7 +200,7 @@ pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
                     seen = now;
                     if silent >= SILENT_CHECKS {
                         let detail =
-                            format!("no answer to any request within {:?}", CHECK_EVERY * SILENT_CHECKS);
+                            format!("no reply to any request within {:?}", CHECK_EVERY * SILENT_CHECKS);
                         return Failure::new(NodeErrorKind::Unreachable, detail);
                     }
                 }

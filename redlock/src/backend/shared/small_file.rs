@@ -16,7 +16,7 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     if u64::try_from(read).is_ok_and(|read| read <= LONGEST) {
         return Ok(bytes);
     }
-    let problem = format!("it has more than {} MiB, which no such file has", LONGEST >> 20);
+    let problem = format!("it has more than {} MiB; check the path", LONGEST >> 20);
     Err(io::Error::new(io::ErrorKind::FileTooLarge, problem))
 }
 
@@ -45,7 +45,9 @@ fn text(bytes: &[u8]) -> Result<String, String> {
     match bytes {
         [0xFF, 0xFE, rest @ ..] => return wide(rest, u16::from_le_bytes),
         [0xFE, 0xFF, rest @ ..] => return wide(rest, u16::from_be_bytes),
-        [0, _, ..] | [_, 0, ..] => return Err("it is UTF-16 without a mark; save it as UTF-8".to_owned()),
+        [0, _, ..] | [_, 0, ..] => {
+            return Err("it is UTF-16 without a byte order mark; save it as UTF-8".to_owned());
+        }
         _ => {}
     }
     let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
@@ -78,7 +80,7 @@ mod tests {
         assert!(
             text(b"a = 1\nb = 'Z\xFCrich'\n").unwrap_err().contains("line 2 is not valid UTF-8 (byte 0xFC)")
         );
-        assert!(text(&wide(&[], u16::to_le_bytes)).unwrap_err().contains("UTF-16 without a mark"));
+        assert!(text(&wide(&[], u16::to_le_bytes)).unwrap_err().contains("UTF-16 without a byte order mark"));
         assert!(text(b"\xFF\xFEa").is_err());
     }
 

@@ -90,7 +90,7 @@ impl LockRequest {
                 return Ok(reply);
             }
         }
-        let detail = format!("others have changed the name {TRIES} times in a row");
+        let detail = format!("gave up after {TRIES} write conflicts on the lock's znode; try again");
         Err(shared.error(NodeErrorKind::NotReady, detail))
     }
 
@@ -186,7 +186,7 @@ impl Attempt<'_> {
         let end = now.saturating_add(ttl);
         shared.leases.set(name, *owner, known.map_or(end, |known| known.max(end)));
         if lives_until < end {
-            let detail = "the answer came so late that the session may end before the TTL";
+            let detail = "the reply came so late that the session may end before the TTL";
             return Err(NodeError::with_unknown_effect(&shared.address, NodeErrorKind::NotReady, detail));
         }
         Ok(Some(Reply::Granted(grant)))

@@ -103,7 +103,7 @@ pub enum ZooKeeperConfigError {
         reason: String,
     },
     /// This build has no TLS.
-    #[error("TLS is asked for, but this program was built without the cargo feature `tls`")]
+    #[error("TLS is configured, but this program was built without the cargo feature `tls`")]
     NoTls,
 }
 

@@ -73,10 +73,10 @@ fn targets(shared: &Shared, addresses: &Addresses) -> Vec<String> {
 /// Finds out why no member could be reached, since the client library does not report it.
 async fn diagnose(shared: &Shared, error: Error) -> Failure {
     let no_session = match shared.config.access.tls {
-        Some(_) => "TLS works, but no session was granted; has the ensemble a leader?",
+        Some(_) => "TLS works, but no session was granted; does the ensemble have a leader?",
         None => {
-            "it takes connections but grants no session; has the ensemble a leader, and is it ZooKeeper \
-             without TLS?"
+            "it accepts connections but grants no session; does the ensemble have a leader, and is it \
+             ZooKeeper without TLS?"
         }
     };
     let attempts = shared.config.members.iter().map(|member| async move {

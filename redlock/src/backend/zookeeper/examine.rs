@@ -52,7 +52,7 @@ fn sessions(shared: &Shared, session: &Session) -> Option<FindingKind> {
     let carries = granted.saturating_sub(shared.config.overhead());
     (carries < shared.config.longest_ttl).then(|| FindingKind::Other {
         severity: if carries < Duration::from_secs(1) { Severity::Error } else { Severity::Warning },
-        what: format!("sessions last {granted:?} there, which carries locks of at most {carries:?}"),
+        what: format!("sessions last {granted:?} there, which allows a TTL of at most {carries:?}"),
         advice: Some("raise maxSessionTimeout on the servers, or lower maxExpiration".into()),
     })
 }

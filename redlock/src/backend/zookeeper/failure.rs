@@ -30,21 +30,21 @@ impl From<Error> for Failure {
                 (Kind::ReadOnly, "the server is cut off from its leader and only reads", true)
             }
             Error::QuotaExceeded => (Kind::ReadOnly, "the quota of the path is used up; raise it", true),
-            Error::Throttled => (Kind::Overloaded, "the server has too much to do", true),
+            Error::Throttled => (Kind::Overloaded, "the server is overloaded", true),
             Error::Unimplemented | Error::MarshallingError => {
                 let detail = format!("the server does not know a request ({error}); 3.5 or later is needed");
                 return Self::new(Kind::Unsupported, detail);
             }
             Error::NoHosts => (Kind::Unreachable, "no member of the ensemble can be reached", true),
-            Error::Timeout => (Kind::Timeout, "no answer in time", false),
+            Error::Timeout => (Kind::Timeout, "no reply in time", false),
             Error::SessionMoved => (Kind::Disconnected, "the session has moved to another member", true),
             Error::SessionExpired => (Kind::Disconnected, "the session has ended", false),
             Error::ClientClosed => (Kind::Disconnected, "the session was closed", false),
             Error::ConnectionLoss | Error::Custom(_) => {
-                (Kind::Disconnected, "the connection broke while the answer was awaited", false)
+                (Kind::Disconnected, "the connection broke while the reply was awaited", false)
             }
             error => {
-                let detail = format!("unexpected answer: {error}");
+                let detail = format!("unexpected reply: {error}");
                 return Self::new(Kind::Protocol, detail).with_effect(Effect::Unknown);
             }
         };

@@ -22,7 +22,7 @@ pub(super) async fn version(shared: &Shared) -> Result<String, String> {
                 .await
             {
                 Some(answer) => answer.map_err(|error| error.to_string()),
-                None => Err("no answer in time".to_owned()),
+                None => Err("no reply in time".to_owned()),
             };
         match answer.and_then(|text| parse(&text)) {
             Ok(version) => return Ok(version),

@@ -67,7 +67,7 @@ impl Shared {
                 Err(error) => return Err(Failure::from(error).to_error(&self.address)),
             }
         }
-        let detail = format!("others have changed the name {TRIES} times in a row");
+        let detail = format!("gave up after {TRIES} write conflicts on the lock's znode; try again");
         Err(self.error(NodeErrorKind::NotReady, detail))
     }
 

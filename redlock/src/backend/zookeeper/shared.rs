@@ -104,7 +104,7 @@ impl Shared {
             return Ok(());
         }
         let advice = if session.timeout < self.config.requested() {
-            "the servers grant no longer one: raise maxSessionTimeout there, or lower the TTL and maxExpiration"
+            "the servers limit the session: raise maxSessionTimeout there, or lower the TTL and maxExpiration"
         } else {
             "raise sessionTimeout, or lower the TTL"
         };

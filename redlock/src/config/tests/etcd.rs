@@ -39,7 +39,7 @@ fn each_mistake_is_named_with_its_key_and_line_and_without_the_password() {
             "etc.toml:2: [lock.etcd] addrs: there is no endpoint; expected at least one host[:port]",
         ),
         ("addrs = ['a',\n'A:2379']", "etc.toml:3: [lock.etcd] addrs: endpoint 2 was given before"),
-        ("addrs = ['http://a']", "etc.toml:2: [lock.etcd] addrs: endpoint 1 is none"),
+        ("addrs = ['http://a']", "etc.toml:2: [lock.etcd] addrs: endpoint 1 is invalid"),
         ("username = 'u'", "etc.toml:2: [lock.etcd] username: username is set but password is not"),
         ("password = 'hunter2'", "etc.toml:2: [lock.etcd] password: password is set but username is not"),
         ("certFile = 'c'", "etc.toml:2: [lock.etcd] certFile: certFile is set but keyFile is not"),

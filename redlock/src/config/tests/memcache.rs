@@ -76,7 +76,7 @@ fn mistakes_are_refused_with_line_and_key_and_without_a_password() {
         (
             "addrs = ['a', 'A:11211']",
             ConfigErrorKind::InvalidValue,
-            "etc.toml:2: [lock.memcache] addrs: a:11211 is twice among the addresses",
+            "etc.toml:2: [lock.memcache] addrs: a:11211 appears twice in the addresses",
         ),
         (
             "addrs = ['a', 'b']\nrestartGuard = true",

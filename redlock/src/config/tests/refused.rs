@@ -207,7 +207,7 @@ fn the_keys_of_sentinels_need_each_other() {
         "[lock.redis]\nsentinelPassword = 'hunter2'",
         Incomplete,
         "etc.toml:2: [lock.redis] sentinelPassword: sentinelPassword is set but masterName is not; \
-         without it addrs are no sentinels",
+         set masterName if addrs are sentinels",
     );
     check(
         "[lock.redis]\nmasterName = 'm'",
@@ -230,8 +230,8 @@ fn a_cluster_is_not_guarded_in_name_alone() {
     check(
         &format!("{text} true"),
         ConfigErrorKind::InvalidValue,
-        "etc.toml:3: [lock.redis] restartGuard: several addrs are a Redis Cluster, which keeps no marker of its \
-         memory; expected false, one address, or independent masters in [lock.redlock]",
+        "etc.toml:3: [lock.redis] restartGuard: several addrs are a Redis Cluster, which cannot have a \
+         restart guard; expected false, one address, or independent masters in [lock.redlock]",
     );
     assert!(load(&format!("{text} false")).is_ok());
     assert!(load(&format!("{text} true\nmasterName = 'm'")).is_ok());
@@ -242,7 +242,7 @@ fn a_member_of_a_cluster_or_a_sentinel_is_named_once() {
     for (master, of) in [("", "Cluster members"), ("masterName = 'm'\n", "sentinels")] {
         let (kind, message) = refused(&format!("[lock.redis]\n{master}addrs = ['a:1', 'b:1', 'A:1']"));
         assert_eq!(kind, ConfigErrorKind::InvalidValue);
-        assert!(message.contains(&format!("a:1 is twice among the addresses of the {of}")), "{message}");
+        assert!(message.contains(&format!("a:1 appears twice in the addresses of the {of}")), "{message}");
     }
 }
 
@@ -261,10 +261,7 @@ fn an_address_that_does_not_parse_is_refused() {
         ("['a:1/2']", ADDRESS),
         ("['a:1?x']", ADDRESS),
         ("['user:pw@a:1']", ADDRESS),
-        (
-            "['redis://a:1']",
-            "expected host:port; a URL belongs into [lock.redlock]: nodes = [\"redis://...\"]",
-        ),
+        ("['redis://a:1']", "expected host:port; a URL belongs in [lock.redlock]: nodes = [\"redis://...\"]"),
     ] {
         let shown = format!("etc.toml:2: [lock.redis] addrs: {problem}");
         check(&format!("[lock.redis]\naddrs = {addrs}"), ConfigErrorKind::InvalidValue, &shown);

@@ -57,8 +57,8 @@ fn files_are_looked_for_from_the_folder_of_the_configuration() {
 fn each_mistake_names_its_key_and_line_and_no_password() {
     check(
         "addrs = [\n'zk1',\n'u:hunter2@zk2',\n]",
-        "4: [lock.zookeeper] addrs: member 2: the port is no number; expected host[:port], such as 10.0.0.1:2181 or \
-         [::1]:2181",
+        "4: [lock.zookeeper] addrs: member 2: the port is not a number; expected host[:port], such as \
+         10.0.0.1:2181 or [::1]:2181",
     );
     check(
         "addrs = []",

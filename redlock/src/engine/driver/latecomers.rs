@@ -49,7 +49,7 @@ impl Latecomers {
 
     /// The error that replaces a grant of this node.
     pub(super) fn error(&self, node: usize, address: &Arc<str>) -> NodeError {
-        let detail = "its vote counts once it has passed the checks of a start";
+        let detail = "its vote counts once it has passed the preflight checks";
         match self.causes.lock().unwrap_or_else(PoisonError::into_inner).get(&node) {
             Some((kind, why)) => {
                 NodeError::with_unknown_effect(address, *kind, format!("{detail} (last result: {why})"))

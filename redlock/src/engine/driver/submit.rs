@@ -47,7 +47,7 @@ impl Driver {
             tell(match select(reply, time_is_up).await {
                 Either::Left((reply, _)) => reply,
                 Either::Right(_) => {
-                    let detail = format!("no answer within {:.1?}", give_up_at.saturating_since(sent_at));
+                    let detail = format!("no reply within {:.1?}", give_up_at.saturating_since(sent_at));
                     Err(NodeError::with_unknown_effect(&address, NodeErrorKind::Timeout, detail))
                 }
             });

@@ -84,7 +84,8 @@ impl Driver {
 
     /// Why a forked child cannot ask this node.
     pub(crate) fn left_with_parent(&self, node: usize) -> NodeError {
-        let detail = "its connection has stayed with the process that this one was forked off: build Locks after the fork";
+        let detail =
+            "its connection belongs to the parent of this forked process: build Locks after the fork";
         NodeError::without_effect(&self.addresses[node], NodeErrorKind::Unreachable, detail)
     }
 
@@ -145,6 +146,6 @@ pub(crate) async fn reply_within<T>(
             break;
         }
     }
-    let detail = format!("no answer within {timeout:.1?}");
+    let detail = format!("no reply within {timeout:.1?}");
     Err(NodeError::with_unknown_effect(address, NodeErrorKind::Timeout, detail))
 }

@@ -37,7 +37,7 @@ fn it_says_how_many_nodes_are_needed_and_which_stand_in_the_way() {
     assert_eq!(
         shown(of(3, [quarantined(2, 12), refuses(3)])),
         "2 of 3 nodes are needed, 1 can grant: 10.0.0.2 is in quarantine for another 12 s; 10.0.0.3 refuses \
-         connections; locks can be had again in 42 s"
+         connections; locks can be acquired again in 42 s"
     );
     assert_eq!(shown(of(3, [refuses(3)])), "2 of 3 nodes can grant, and 2 are needed");
 }

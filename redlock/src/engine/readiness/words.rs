@@ -50,7 +50,7 @@ impl fmt::Display for Readiness {
         match self.ready_in() {
             // With a single group, a quarantine has already said how long it takes.
             Some(left) if groups.len() > 1 => {
-                write!(f, "; locks can be had again in {}", WholeSeconds(left))?
+                write!(f, "; locks can be acquired again in {}", WholeSeconds(left))?
             }
             _ => {}
         }
@@ -80,9 +80,8 @@ impl fmt::Display for Words<'_> {
         let Self(kind, are_many) = *self;
         let (is, s) = if are_many { ("are", "") } else { ("is", "s") };
         match kind {
-            // The error of a Cluster names the master that is down.
             ObstacleKind::Failed(error)
-                if error.detail.ends_with("connection refused") && !error.detail.starts_with("master ") =>
+                if error.detail.ends_with("connection refused") && !error.is_of_member =>
             {
                 write!(f, " refuse{s} connections")
             }

@@ -24,10 +24,10 @@ impl fmt::Display for FindingKind {
             Self::ClosesIdle { after } => {
                 write!(f, "closes idle connections after {after:?} (timeout); they are opened again")
             }
-            Self::SameHostLocal { nodes } => write!(f, "{} run on this very machine", list(nodes)),
+            Self::SameHostLocal { nodes } => write!(f, "{} run on this machine", list(nodes)),
             Self::VersionsDiffer { versions } => write!(f, "versions differ: {}", pairs(versions)),
             Self::PoliciesDiffer { policies } => write!(f, "maxmemory-policy differs: {}", pairs(policies)),
-            Self::NotExamined => f.write_str("does not say how it is set up"),
+            Self::NotExamined => f.write_str("does not report its configuration"),
             Self::Unreadable { what, reason } => {
                 write!(f, "{} could not be read: {}", what.join(", "), Readable(reason))
             }
@@ -82,7 +82,7 @@ impl fmt::Display for FindingKind {
             Self::MemoryNearlyFull { used, maxmemory } => {
                 write!(
                     f,
-                    "uses {} of {} (maxmemory); full, it takes no locks or evicts some",
+                    "uses {} of {} (maxmemory); when full, it refuses or evicts locks",
                     Bytes(*used),
                     Bytes(*maxmemory)
                 )
@@ -95,7 +95,11 @@ impl fmt::Display for FindingKind {
             }
             Self::Loading => f.write_str("is still loading its data"),
             Self::ClientsNearlyFull { connected, limit } => {
-                write!(f, "has {connected} of {limit} connections (maxclients); full, it turns clients away")
+                write!(
+                    f,
+                    "has {connected} of {limit} connections (maxclients); at the limit, it refuses \
+                     new clients"
+                )
             }
             Self::NotPermitted { user, missing } => {
                 write!(f, "does not allow user {}: {}", Readable(user), missing.join(", "))
@@ -103,9 +107,9 @@ impl fmt::Display for FindingKind {
             Self::PlainText => {
                 f.write_str("is reached in plain text: passwords and tokens can be read on the way")
             }
-            Self::NoPassword => f.write_str("lets everybody in (its default user has no password)"),
+            Self::NoPassword => f.write_str("requires no login (its default user has no password)"),
             Self::UnusedPassword => {
-                f.write_str("has no password, and takes any: the one that is given to it protects nothing")
+                f.write_str("has no password and accepts any, so the configured one protects nothing")
             }
             Self::ClockOff { off, ahead, allowance } => {
                 let side = if *ahead { "ahead of" } else { "behind" };
@@ -115,13 +119,13 @@ impl fmt::Display for FindingKind {
                 )
             }
             Self::Slow { median, timeout } => {
-                write!(f, "takes {median:.1?} for a round trip, of {timeout:?} that a node has to answer")
+                write!(f, "takes {median:.1?} for a round trip, and nodeTimeout is {timeout:?}")
             }
             Self::SameServer { first, second } => write!(f, "{first} and {second} are the same server"),
             Self::NoQuorum { usable, needed } => {
-                write!(f, "no quorum: {needed} nodes must grant, and {usable} can be used")
+                write!(f, "no quorum: {needed} of the nodes must grant, and {usable} can be used")
             }
-            Self::SingleNode => f.write_str("there is one server: when it fails, no lock can be had"),
+            Self::SingleNode => f.write_str("there is one server: when it fails, no lock can be acquired"),
             Self::EvenNodes { nodes } => {
                 write!(f, "{nodes} nodes tolerate no more failures than {}", nodes.saturating_sub(1))
             }
@@ -137,7 +141,7 @@ impl fmt::Display for Persistence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Nothing => f.write_str("it keeps nothing on disk"),
-            Self::Snapshots => f.write_str("it keeps snapshots alone (save), which are minutes old"),
+            Self::Snapshots => f.write_str("it keeps only snapshots (save), which can be minutes old"),
             Self::NoAppendOnlyFile => f.write_str("it has no append only file (appendonly no)"),
             Self::AppendOnly { fsync } => {
                 write!(f, "it answers before a write is on disk (appendfsync {})", Readable(fsync))

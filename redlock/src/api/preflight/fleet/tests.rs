@@ -80,7 +80,7 @@ fn round_trips_are_slow_beyond_a_quarter_of_the_node_timeout_by_their_median() {
     };
     assert_eq!(with([100, 900, 1]), [""; 0]);
     let [slow] = with([101, 900, 1]).try_into().unwrap();
-    assert!(slow.starts_with("n0: takes 101.0ms for a round trip, of 400ms"), "{slow}");
+    assert!(slow.starts_with("n0: takes 101.0ms for a round trip, and nodeTimeout is 400ms"), "{slow}");
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn two_nodes_with_one_instance_are_one_server() {
     let with =
         |number, instance: &str| node(number, |identity, _| identity.instance = Some(instance.to_owned()));
     let errors = found(&[with(0, "a"), with(1, "b"), with(2, "a")], Severity::Error);
-    assert_eq!(errors, ["n0 and n2 are the same server -> every node must be a server of its own"]);
+    assert_eq!(errors, ["n0 and n2 are the same server -> every node must be a separate server"]);
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn nodes_on_hosts_of_their_own_are_not_mentioned() {
 fn of_a_node_that_does_not_say_how_it_is_set_up_nothing_is_known() {
     let silent = node(0, |_, examination| examination.findings.clear());
     let [unknown] = found(&[silent], Severity::Unknown).try_into().unwrap();
-    assert!(unknown.starts_with("n0: does not say how it is set up"), "{unknown}");
+    assert!(unknown.starts_with("n0: does not report its configuration"), "{unknown}");
 }
 
 #[test]

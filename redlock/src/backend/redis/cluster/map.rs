@@ -82,7 +82,7 @@ pub(super) fn read(frame: &Resp3Frame, asked: &Endpoint) -> Result<Vec<Range<End
     let mut ranges: Vec<_> = data.iter().map(|entry| range(entry, asked)).collect::<Result<_, _>>()?;
     ranges.sort_unstable_by_key(|range| range.first);
     if ranges.is_empty() {
-        let detail = "it knows no slots: it has not joined a Cluster yet, or nobody has given out the slots";
+        let detail = "it knows no slots: it has not joined a Cluster yet, or no slots are assigned";
         return Err(Failure::new(NodeErrorKind::NotReady, detail));
     }
     if ranges.windows(2).any(|pair| pair[0].last >= pair[1].first) {
@@ -168,7 +168,7 @@ fn slot(frame: &Resp3Frame) -> Result<u16, Failure> {
 }
 
 fn malformed() -> Failure {
-    not_redis("its answer to CLUSTER SLOTS makes no sense")
+    not_redis("its reply to CLUSTER SLOTS is malformed")
 }
 
 #[cfg(test)]

@@ -195,7 +195,7 @@ fn no_map(failed: &[(Endpoint, Failure)]) -> Failure {
     if let Some((member, _)) = alone {
         let detail = format!(
             "{member} is not a member of a Redis Cluster (cluster_enabled:0), which cluster = true or \
-             several addrs ask for; independent masters belong into [lock.redlock]: nodes = [...], or \
+             several addrs ask for; independent masters belong in [lock.redlock]: nodes = [...], or \
              LocksBuilder::nodes"
         );
         return Failure::new(NodeErrorKind::Unsupported, detail);
@@ -203,7 +203,7 @@ fn no_map(failed: &[(Endpoint, Failure)]) -> Failure {
     let kind = failed.iter().map(|(_, failure)| failure.kind).find(|kind| !kind.is_transient());
     let details: Vec<_> =
         failed.iter().map(|(member, failure)| format!("{member}: {}", failure.detail)).collect();
-    let detail = format!("no member of the Cluster says who keeps which slots: {}", details.join("; "));
+    let detail = format!("no member of the Cluster reports the slot map: {}", details.join("; "));
     Failure::new(kind.unwrap_or(NodeErrorKind::Unreachable), detail)
 }
 
@@ -245,9 +245,6 @@ mod tests {
         assert_eq!(no_map(&[unreachable.clone(), denied]).kind, NodeErrorKind::Denied);
         let failure = no_map(&[unreachable]);
         assert_eq!(failure.kind, NodeErrorKind::Unreachable);
-        assert_eq!(
-            failure.detail,
-            "no member of the Cluster says who keeps which slots: h:1: connection refused"
-        );
+        assert_eq!(failure.detail, "no member of the Cluster reports the slot map: h:1: connection refused");
     }
 }

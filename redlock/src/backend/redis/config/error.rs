@@ -57,7 +57,8 @@ pub enum RedisConfigError {
     },
     /// A Cluster member or a sentinel is given by something that is no address.
     #[error(
-        "address {number} of the {of} is not host:port; an IPv6 address is in brackets as in [::1]:6379, and user and password do not belong into it"
+        "address {number} of the {of} is not host:port; an IPv6 address is in brackets as in [::1]:6379, \
+         and user and password do not belong in it"
     )]
     Address {
         /// Which one, counted from 1.
@@ -72,7 +73,7 @@ pub enum RedisConfigError {
         of: &'static str,
     },
     /// A Cluster member or a sentinel is given twice.
-    #[error("{address} is twice among the addresses of the {of}; name every server once")]
+    #[error("{address} appears twice in the addresses of the {of}; name every server once")]
     DuplicateAddress {
         /// The address.
         address: String,
@@ -88,14 +89,15 @@ pub enum RedisConfigError {
     #[error("a user or password for sentinels is given, but no sentinels; see RedisConfig::sentinel")]
     NoSentinels,
     /// A Cluster has no databases.
-    #[error("database {db} is asked for, but a Redis Cluster has database 0 alone")]
+    #[error("database {db} is configured, but a Redis Cluster has only database 0")]
     ClusterDatabase {
         /// The database.
         db: u32,
     },
     /// A Cluster keeps no marker of its memory, since every master would need one.
     #[error(
-        "the restart guard is asked for, but a Redis Cluster keeps no marker of its memory; use independent masters, or a master behind Sentinel"
+        "the restart guard is configured, but a Redis Cluster does not support it; use independent \
+         masters, or a master behind Sentinel"
     )]
     ClusterGuard,
     /// A Cluster is given where one master is wanted, or the other way round.
@@ -114,7 +116,9 @@ pub enum RedisConfigError {
     #[error("the connect timeout is zero; no connection could ever be made (2 s is the default)")]
     ZeroConnectTimeout,
     /// TLS is asked for and not built in.
-    #[error("TLS is asked for, but this program was built without the cargo feature `tls` of redlock-quorum")]
+    #[error(
+        "TLS is configured, but this program was built without the cargo feature `tls` of redlock-quorum"
+    )]
     TlsNotBuilt,
     /// A TLS file cannot be used.
     #[error("{path}: {reason}; expected {expected} in PEM form", path = .path.display())]

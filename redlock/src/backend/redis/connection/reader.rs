@@ -63,7 +63,7 @@ impl Reader {
         };
         connection.close(match end {
             End::Nonsense(why) => not_redis(why),
-            End::Closed if connection.answered() == 0 => closed_early("no answer to anything"),
+            End::Closed if connection.answered() == 0 => closed_early("no reply to any request"),
             End::Closed => Failure::new(NodeErrorKind::Unreachable, "the server closed the connection"),
             End::Broken(error) => of_io(&error, self.has_tls),
             End::LoginExpired => {
@@ -87,7 +87,7 @@ impl Reader {
                     return Err(End::LoginExpired);
                 }
                 let sent = self.connection.take_answered();
-                let sent = sent.ok_or(End::Nonsense("it sent a reply to no command"))?;
+                let sent = sent.ok_or(End::Nonsense("it sent an unsolicited reply"))?;
                 self.connection.dispatch(sent, frame, &on_clock);
             }
             input.drain(..read);

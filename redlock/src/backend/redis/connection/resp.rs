@@ -77,7 +77,7 @@ pub(super) fn decode(input: &[u8]) -> Result<Option<(Resp3Frame, usize)>, &'stat
     match reader.frame(DEEPEST) {
         Ok(frame) => Ok(Some((frame, reader.at))),
         Err(Stop::Incomplete) if input.len() < LARGEST => Ok(None),
-        Err(Stop::Incomplete) => Err("its answer is longer than any that was asked for"),
+        Err(Stop::Incomplete) => Err("its reply exceeds the size limit"),
         Err(Stop::Invalid(why)) => Err(why),
     }
 }
@@ -106,13 +106,13 @@ impl<'a> Reader<'a> {
                     let data = self.take(length)?.to_vec().into();
                     match self.take(2)? {
                         b"\r\n" => Ok(Resp3Frame::BlobString { data, attributes: None }),
-                        _ => Err(Stop::Invalid("a text of another length than it says")),
+                        _ => Err(Stop::Invalid("a string that differs from its declared length")),
                     }
                 }
             },
             b'*' => match length(line)? {
                 None => Ok(Resp3Frame::Null),
-                Some(_) if depth == 0 => Err(Stop::Invalid("an answer that is nested too deeply")),
+                Some(_) if depth == 0 => Err(Stop::Invalid("a reply that is nested too deeply")),
                 Some(length) => {
                     // Nothing is allocated for what has not come.
                     let mut data = Vec::with_capacity(length.min((self.input.len() - self.at) / 3));
@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
                     Ok(Resp3Frame::Array { data, attributes: None })
                 }
             },
-            _ => Err(Stop::Invalid("a line that is no reply")),
+            _ => Err(Stop::Invalid("an unknown reply type")),
         }
     }
 
@@ -136,7 +136,7 @@ impl<'a> Reader<'a> {
                 self.at += end + 2;
                 Ok(&rest[..end])
             }
-            Some(_) => Err(Stop::Invalid("a line without an end")),
+            Some(_) => Err(Stop::Invalid("an unterminated line")),
         }
     }
 
@@ -149,7 +149,7 @@ impl<'a> Reader<'a> {
 
 fn number(digits: &[u8]) -> Result<i64, Stop> {
     let number = std::str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
-    number.ok_or(Stop::Invalid("a number that is none"))
+    number.ok_or(Stop::Invalid("an invalid number"))
 }
 
 /// `None`: there is nothing.

@@ -99,7 +99,7 @@ pub(super) async fn check(
     };
     match reply {
         Ok(frame) => Ok(read(&frame).map_or_else(
-            || CheckResult::Unread(Unread::new("its answer to a script makes no sense")),
+            || CheckResult::Unread(Unread::new("its reply to a script is malformed")),
             CheckResult::ScriptReply,
         )),
         Err(failure) => match connection.refuses_scripts() {

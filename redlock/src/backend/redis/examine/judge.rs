@@ -50,7 +50,7 @@ pub(super) fn asks_for_default_user(host: &str, username: Option<&str>, has_pass
 pub(super) fn setting(answer: Option<&[&str]>, name: &str) -> Result<String, Unread> {
     match answer {
         Some([found, value]) if *found == name => Ok((*value).to_owned()),
-        _ => Err(Unread::new("the server does not tell it")),
+        _ => Err(Unread::new("the server does not report it")),
     }
 }
 
@@ -195,7 +195,7 @@ impl Judgement<'_> {
             Ok(Ok(seconds)) => {
                 self.found.push(FindingKind::ClosesIdle { after: Duration::from_secs(seconds) });
             }
-            Ok(Err(_)) => self.unread.push(("timeout".to_owned(), Unread::new("it is no number"))),
+            Ok(Err(_)) => self.unread.push(("timeout".to_owned(), Unread::new("it is not a number"))),
             Err(why) => self.unread.push(("timeout".to_owned(), why.clone())),
         }
         // INFO has it in newer versions only.
@@ -219,7 +219,7 @@ impl Judgement<'_> {
                 self.found.push(FindingKind::NotPermitted { user, missing });
             }
             Err(why) => {
-                let what = format!("what user {} may do", client.user);
+                let what = format!("the permissions of user {}", client.user);
                 self.unread.push((what, why.clone()));
             }
         }

@@ -91,7 +91,7 @@ pub(super) fn may_ask(
         Some(May::Yes | May::NoSuchCommand) => Ok(()),
         Some(May::No) => {
             let user = config.access.login.username.as_deref().unwrap_or("default");
-            Err(Unread::new(format!("user {user} has no right to ({right})")))
+            Err(Unread::new(format!("user {user} lacks the permission ({right})")))
         }
         None if acl::is_expected(right, config) => Ok(()),
         None => Err(cannot_tell()),
@@ -99,7 +99,7 @@ pub(super) fn may_ask(
 }
 
 fn cannot_tell() -> Unread {
-    Unread::new("Redis 6.2 does not tell what a user may do, and would note a refusal in its ACL LOG")
+    Unread::new("Redis 6.2 cannot test permissions, and would record a refusal in its ACL LOG")
 }
 
 #[cfg(test)]

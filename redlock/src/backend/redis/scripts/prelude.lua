@@ -67,7 +67,7 @@ end
 
 -- Builds the reply for a counter that this library did not write.
 local function invalid_counter(counter_key)
-    local message = 'WRONGTYPE the fencing counter is no whole number below 2^53; delete '
+    local message = 'WRONGTYPE the fencing counter is not an integer below 2^53; delete '
     return redis.error_reply(message .. counter_key)
 end
 

@@ -113,7 +113,7 @@ impl Look {
             return Err(refused_by_server(&self.node, "watch", &text, rights));
         }
         KeyState::read(&frame).ok_or_else(|| {
-            let why = Failure::new(NodeErrorKind::Protocol, "its answer to PTTL is no number");
+            let why = Failure::new(NodeErrorKind::Protocol, "its reply to PTTL is not a number");
             cannot_tell(&self.node, &why)
         })
     }
@@ -138,7 +138,7 @@ impl Look {
 }
 
 fn not_in_time(patience: Duration) -> Failure {
-    Failure::new(NodeErrorKind::Timeout, format!("no answer within {patience:?}"))
+    Failure::new(NodeErrorKind::Timeout, format!("no reply within {patience:?}"))
 }
 
 #[cfg(test)]

@@ -16,9 +16,9 @@ pub(crate) fn elements(page: &str) -> Vec<String> {
     let markup = markup(page);
     let (mut open, mut all): (Vec<String>, Vec<String>) = (Vec::new(), Vec::new());
     for part in markup.split('<').skip(1) {
-        let (tag, _) = part.split_once('>').unwrap_or_else(|| panic!("a tag without an end: {part}"));
+        let (tag, _) = part.split_once('>').unwrap_or_else(|| panic!("a tag without expiry: {part}"));
         let even = tag.matches('"').count().is_multiple_of(2);
-        assert!(even, "an attribute without an end: {tag}");
+        assert!(even, "an attribute without expiry: {tag}");
         let name = tag.split_ascii_whitespace().next().unwrap_or_default().to_lowercase();
         if let Some(name) = name.strip_prefix('/') {
             assert_eq!(open.pop().as_deref(), Some(name), "closed, but not opened last");

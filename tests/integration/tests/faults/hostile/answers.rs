@@ -137,7 +137,7 @@ fn a_connection_that_ends_at_any_byte_of_an_answer_fails_the_request() {
                 assert!(count >= 16, "{what} took {count} bytes for an answer");
                 break;
             }
-            assert!(count < 100, "no answer is that long");
+            assert!(count < 100, "no reply is that long");
         }
     }
     assert_no_panic();

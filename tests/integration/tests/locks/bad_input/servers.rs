@@ -31,7 +31,7 @@ fn nodes_none_of_which_can_be_reached_are_named_each_with_its_reason() {
         assert!(text.contains(&node.to_string()), "{text}");
     }
     assert!(nodes[0].detail.contains("refused"), "{}", nodes[0]);
-    assert!(nodes[2].detail.contains("no answer"), "{}", nodes[2]);
+    assert!(nodes[2].detail.contains("no reply"), "{}", nodes[2]);
 }
 
 #[test]

@@ -168,7 +168,7 @@ fn a_fleet_whose_counters_are_at_their_end_says_so_and_holds_nothing() {
     let locks = connect(&fleet);
     let error = block_on(locks.lock("a").retries(1).acquire()).unwrap_err();
     assert!(matches!(error, AcquireError::Busy { .. }), "{error}");
-    assert!(error.to_string().contains("its fencing counter is at its end"), "{error}");
+    assert!(error.to_string().contains("its fencing counter is exhausted"), "{error}");
     eventually("no lock is left", || servers_with(&fleet, LOCK) == 0);
     assert!(block_on(locks.lock("b").try_acquire()).unwrap().is_some(), "another name is as good as ever");
 }

@@ -38,7 +38,7 @@ fn a_key_that_is_no_string_keeps_us_out() {
     let locks = connect(&fleet);
     let error = block_on(locks.lock("a").try_acquire()).unwrap_err();
     assert!(matches!(error, AcquireError::Unavailable { .. }), "{error}");
-    assert!(error.to_string().contains("no lock of ours"), "{error}");
+    assert!(error.to_string().contains("a value that is not a lock"), "{error}");
     for server in &fleet {
         assert_eq!(server.command(&["TYPE", "redlock:a"]).unwrap().text(), Some("hash"));
     }

@@ -145,7 +145,7 @@ fn machine_and_process_can_be_kept_back() {
     let guard = block_on(locks.lock("a").acquire()).unwrap();
     let holding = block_on(locks.look("a")).unwrap().holder().unwrap();
     assert!(holding.holder.is_none() && holding.held_for.is_none());
-    assert!(holding.to_string().starts_with("held by somebody who does not say who, "), "{holding}");
+    assert!(holding.to_string().starts_with("held by an unidentified client, "), "{holding}");
     block_on(guard.describe("5 apples for Ann")).unwrap();
     let holder = holder_of(&locks, "a").unwrap();
     assert_eq!((holder.host.as_str(), holder.pid, holder.text.as_str()), ("", None, "5 apples for Ann"));

@@ -150,7 +150,7 @@ fn an_election_is_won_too_late(stage: &Stage) {
     let name = stage.name("late");
     eventually("it was won too late", || {
         assert!(block_on(election.try_campaign()).is_ok_and(|won| won.is_none()));
-        stage.said("election was won too late; it goes on", "election", &name) > 0
+        stage.said("election was won too late; campaigning again", "election", &name) > 0
     });
     let labels = [("election", name.as_str()), ("reason", "late")];
     assert!(stage.recorder.value("redlock_election_failures_total", &labels) >= 1.0);
@@ -357,7 +357,8 @@ fn a_new_fleet(stage: &Stage) {
     for server in &fleet {
         let node = server.address();
         eventually("it is admitted", || stage.said("node is out of quarantine", "node", &node) > 0);
-        let quarantined = stage.only("node is in quarantine, since its memory is new", "node", &node);
+        let quarantined =
+            stage.only("node is in quarantine because it is new, restarted or flushed", "node", &node);
         assert!(quarantined.field("lasts").contains("ms"), "{quarantined:?}");
         stage.only("node is out of quarantine", "node", &node);
         for metric in ["redlock_quarantines_total", "redlock_admissions_total"] {
@@ -375,7 +376,7 @@ fn a_node_forgets(stage: &Stage) {
     let _guard = block_on(locks.lock(stage.name("restored")).acquire()).unwrap();
     let node = fleet.server(0).address();
     fleet.server(0).kill();
-    eventually("it was asked who it is", || stage.said("node does not say who it is", "node", &node) > 0);
+    eventually("it was asked who it is", || stage.said("node probe failed", "node", &node) > 0);
     fleet.server(0).restart().unwrap();
     eventually("it has the lock again", || {
         stage.recorder.value("redlock_restores_total", &[("node", &node)]) > 0.0
@@ -537,7 +538,7 @@ fn a_node_does_not_tell(stage: &Stage) {
     let _held = block_on(holder.lock(&name).acquire()).unwrap();
     let waiting = locks.lock(&name).wait_at_most(Duration::from_secs(1));
     assert!(block_on(waiting.acquire()).is_err());
-    let said = || stage.said("node does not tell when a lock becomes free", "node", &server.address());
+    let said = || stage.said("node sends no release notifications", "node", &server.address());
     eventually("it is said", || said() > 0);
 }
 

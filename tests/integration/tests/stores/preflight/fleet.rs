@@ -90,7 +90,7 @@ fn a_node_that_is_down_or_hangs_is_a_warning_with_its_reason_and_one_too_many_is
     let finding = only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::Unreachable { .. }));
     assert_eq!(finding.node.as_deref(), Some(&*fleet.server(1).address()));
     // It has answered before: nobody need be asked whether it is a Redis.
-    assert!(finding.to_string().contains("no answer") && !finding.to_string().contains("TLS"), "{finding}");
+    assert!(finding.to_string().contains("no reply") && !finding.to_string().contains("TLS"), "{finding}");
     none(&report, |kind| matches!(kind, FindingKind::NoQuorum { .. }));
 
     fleet.server(2).kill();
@@ -128,7 +128,7 @@ fn a_node_that_fails_when_it_is_looked_at_is_a_warning_with_its_reason() {
     let finding = only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::Unreachable { .. }));
     assert_eq!(
         finding.to_string(),
-        "memory: a fault was asked for -> start it, or see why it cannot be reached"
+        "memory: a fault was asked for -> start it, or check its address and the network"
     );
 }
 
@@ -142,6 +142,6 @@ fn a_node_that_never_says_how_it_is_set_up_holds_nobody_up_for_long() {
     let locks = sim.block_on(builder.build()).unwrap();
     let report = sim.block_on(locks.preflight());
     let finding = only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::Unreachable { .. }));
-    assert!(finding.to_string().contains("no answer within 3.0s"), "{finding}");
+    assert!(finding.to_string().contains("no reply within 3.0s"), "{finding}");
     assert_eq!(sim.now().saturating_since(started).as_secs(), 6, "3 s each");
 }

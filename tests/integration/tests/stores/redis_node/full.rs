@@ -81,7 +81,10 @@ fn a_server_that_does_not_know_our_scripts_and_takes_none_says_so(redis: RedisKi
     let node = connected(RedisConfig::from_url(&way.url()).unwrap());
     let error = release(&node, "a", 1).unwrap_err();
     assert_eq!((error.kind, error.effect), (NodeErrorKind::ReadOnly, Effect::None), "{error}");
-    assert!(error.to_string().contains("takes none") && error.to_string().contains("maxmemory"), "{error}");
+    assert!(
+        error.to_string().contains("refuses to load them") && error.to_string().contains("maxmemory"),
+        "{error}"
+    );
     let found = block_on(Arc::clone(&node).examine()).unwrap().findings;
     assert!(found.iter().any(|kind| matches!(kind, FindingKind::RefusesWrites { .. })), "{found:?}");
     // As soon as there is room.

@@ -87,7 +87,7 @@ fn a_server_that_is_not_redis_is_told_for_what_it_does() {
         (listen(|stream| repeat(stream, "+PONG\r\n")), ""),
         (listen(|stream| repeat(stream, ":7\r\n")), ""),
         (listen(|stream| repeat(stream, "-ERR no\r\n")), ""),
-        (silent.connect_timeout(millis(100)), "no answer within 100ms"),
+        (silent.connect_timeout(millis(100)), "no reply within 100ms"),
     ] {
         let error = probe(config).unwrap_err();
         assert_eq!(error.effect, Effect::None);

@@ -21,7 +21,7 @@ fn a_server_that_answers_nothing_costs_an_attempt_and_a_node_that_is_dropped_mea
         let address = listener.local_addr().unwrap().to_string();
         let error = probe(config(&address)).unwrap_err();
         assert_eq!(error.kind, NodeErrorKind::Unreachable, "{error}");
-        assert!(error.to_string().contains(&format!("{address}: no answer within 3s")), "{error}");
+        assert!(error.to_string().contains(&format!("{address}: no reply within 3s")), "{error}");
 
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let node = start(config(&listener.local_addr().unwrap().to_string()));

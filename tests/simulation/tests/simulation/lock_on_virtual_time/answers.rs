@@ -85,7 +85,7 @@ fn an_error_says_what_each_node_said() {
     for part in [
         "node-0: held by another owner for another 29.",
         "node-1: connection refused",
-        "node-2: no answer within 50.0ms",
+        "node-2: no reply within 50.0ms",
         "node-3: granted",
         "node-4: granted",
     ] {
