@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::clock::LATEST_END;
-use super::codec::{Answer, Item, Pipeline};
+use super::codec::{Answer, Pipeline};
 use super::counter::{Count, Counter};
 use super::keys;
 use super::shard::{Marker, Session, Shard};
