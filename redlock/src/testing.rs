@@ -8,9 +8,11 @@ pub mod pure;
 mod real_env;
 pub mod servers;
 pub mod session;
+mod tokio_env;
 pub mod virtual_env;
 
 pub use real_env::real_env;
+pub use tokio_env::tokio_env;
 
 /// The owner token that the nodes store for this lock. If a lock is handed over within a process, the next
 /// holder has the same token.
