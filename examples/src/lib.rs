@@ -12,6 +12,7 @@
 
 pub mod due;
 pub mod fencing;
+pub mod own_store;
 
 use std::env;
 

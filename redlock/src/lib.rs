@@ -25,11 +25,8 @@
 //! # }
 //! ```
 //!
-//! * [`Lock::run`] takes the work as a closure, and cancels it when the lock is lost.
-//! * [`Lock::try_acquire`] does not wait.
-//! * [`Locks::semaphore`] lets a few clients in at the same time.
-//! * [`Locks::election`] elects a leader.
-//! * [`blocking`] has the same API for code without an async runtime.
+//! This page is the reference. `docs/guide.md` in the package has recipes by task: handling a lost lock, web
+//! services, elections, tests and more.
 //!
 //! **A new Redis grants no locks for 30 s,** because it may have forgotten one. For tests and development, call
 //! [`.init()`](LocksBuilder::init) instead of `.build()`: it states that nobody holds a lock, so the nodes
@@ -55,126 +52,12 @@
 //!   is still held. Clocks may run at different rates, up to [`LocksBuilder::drift_factor`].
 //! * **All clients need the same nodes and the same prefix.** Clients of other libraries can share locks, but
 //!   lack these safeguards.
-//! * **Waiting is not fair between processes.** Waiters of one [`Locks`] are served in order.
+//! * **Only Redis serves waiting processes in order** ([`LocksBuilder::wait_queue`]). Waiters of one [`Locks`]
+//!   are served in order on every store.
 //! * **A dead holder blocks others until its TTL has passed.** While a majority of the nodes is unreachable,
 //!   nobody gets a lock.
 //!
 //! `docs/guarantees.md` in the package has all promises and their conditions.
-//!
-//! # Tests without a server
-//! With feature `memory`, code that takes `&Locks` can be tested without a server:
-//!
-//! ```
-//! # #[cfg(feature = "memory")]
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use redlock::Locks;
-//!
-//! let locks = Locks::builder().memory().build().await?;
-//! let sum = locks.lock("report").run(|held| async move { 1 + held.name().as_bytes().len() }).await?;
-//! assert_eq!(sum, 7);
-//! # Ok(())
-//! # }
-//! # #[cfg(not(feature = "memory"))]
-//! # fn main() {}
-//! ```
-//!
-//! **Busy**: somebody else has the lock.
-//!
-//! ```
-//! # #[cfg(feature = "memory")]
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use std::time::Duration;
-//! use redlock::{AcquireError, Locks};
-//!
-//! let locks = Locks::builder().memory().build().await?;
-//! let _somebody = locks.lock("report").acquire().await?;
-//!
-//! assert!(locks.lock("report").try_acquire().await?.is_none());
-//! let waited = locks.lock("report").wait_at_most(Duration::from_millis(10)).acquire().await;
-//! assert!(matches!(waited, Err(AcquireError::Busy { .. })));
-//! # Ok(())
-//! # }
-//! # #[cfg(not(feature = "memory"))]
-//! # fn main() {}
-//! ```
-//!
-//! **Two instances** of a service: two [`Locks`] on one node. This and the following examples need feature
-//! `testing`.
-//!
-//! ```
-//! # #[cfg(feature = "testing")]
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use redlock::{Locks, backend::memory::MemoryNode, testing::real_env};
-//!
-//! let node = MemoryNode::new("memory", real_env()?);
-//! let first = Locks::builder().node(node.clone()).build().await?;
-//! let second = Locks::builder().node(node).build().await?;
-//!
-//! let guard = first.lock("report").acquire().await?;
-//! assert!(second.lock("report").try_acquire().await?.is_none());
-//! drop(guard);
-//! second.lock("report").acquire().await?; // waits until the first has released it
-//! # Ok(())
-//! # }
-//! # #[cfg(not(feature = "testing"))]
-//! # fn main() {}
-//! ```
-//!
-//! **Lost**: the node forgets the lock, and the next renewal notices. A lock is renewed about three times
-//! within its TTL.
-//!
-//! ```
-//! # #[cfg(feature = "testing")]
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use std::{future::pending, time::Duration};
-//! use redlock::{Locks, LostReason, RunError, backend::memory::MemoryNode, testing::real_env};
-//!
-//! let node = MemoryNode::new("memory", real_env()?);
-//! let locks = Locks::builder().node(node.clone()).ttl(Duration::from_secs(1)).build().await?;
-//!
-//! let work = |held: redlock::Held| {
-//!     node.evict(held.name());
-//!     pending::<()>() // work that would go on for ever
-//! };
-//! let ended = locks.lock("report").run(work).await;
-//! assert!(matches!(ended, Err(RunError::Lost(LostReason::Missing))));
-//! # Ok(())
-//! # }
-//! # #[cfg(not(feature = "testing"))]
-//! # fn main() {}
-//! ```
-//!
-//! **Down**: no node can be reached. For a node that accepts requests and never answers, use `Fault::hang()`.
-//!
-//! ```
-//! # #[cfg(feature = "testing")]
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use redlock::testing::{faulty::{Fault, FaultyNode}, real_env};
-//! use redlock::{AcquireError, Locks, backend::memory::MemoryNode};
-//!
-//! let env = real_env()?;
-//! let node = FaultyNode::new(MemoryNode::new("memory", env.clone()), env);
-//! let locks = Locks::builder().node(node.clone()).build().await?;
-//!
-//! node.set(Fault::refuse());
-//! let refused = locks.lock("report").try_acquire().await;
-//! assert!(matches!(refused, Err(AcquireError::Unavailable { .. })));
-//!
-//! node.set(Fault::none());
-//! assert!(locks.lock("report").try_acquire().await?.is_some());
-//! # Ok(())
-//! # }
-//! # #[cfg(not(feature = "testing"))]
-//! # fn main() {}
-//! ```
-//!
-//! `testing::virtual_env` has a virtual clock that jumps to the next event, so that hours of waiting pass at
-//! once. The tested code must not have timers of its own.
 //!
 //! # Main types
 //! | type | what it is |
@@ -186,7 +69,7 @@
 //! | [`LockGuard`] | A lock that is held. It renews itself; dropping it releases the lock. |
 //! | [`Held`] | A view of a held lock that can be cloned and shared: how long it is valid, and when it is lost. |
 //! | [`Election`] | A candidate for leadership under a name: [`run`](Election::run), [`campaign`](Election::campaign), [`observe`](Election::observe). |
-//! | [`LockView`] | Who holds a lock according to the nodes, from [`Locks::look`]. [`Holder`] is what the holder says about itself. |
+//! | [`LockView`] | Who holds a lock according to the nodes, from [`Locks::look`]. [`Holder`] has its host, pid and description. |
 //! | [`preflight`] | Checks of the nodes before locks rely on them: once when `Locks` is built, and by [`Locks::preflight`]. |
 //! | [`lock`], [`set_default`] | One `Locks` for the whole process, for code that is not passed one. |
 //! | [`blocking`] | The same API for code without an async runtime. |
@@ -240,15 +123,7 @@
 //! `anyhow` does, or use `{error:#}`. [`LostReason`] says why a lock was lost.
 //!
 //! To tell a busy lock from an outage, [`AcquireError`], [`RunError`] and [`CampaignError`] have `is_busy()`,
-//! `is_unavailable()` and `retry_after()`. Their `public_text()` contains no addresses and names, so it can
-//! be shown to strangers:
-//!
-//! ```
-//! fn answer(error: &redlock::RunError) -> (u16, Option<u64>, &'static str) {
-//!     let status = if error.is_busy() { 409 } else if error.is_unavailable() { 503 } else { 500 };
-//!     (status, error.retry_after().map(|after| after.as_secs() + 1), error.public_text())
-//! }
-//! ```
+//! `is_unavailable()` and `retry_after()`. Their `public_text()` contains no addresses and names.
 //!
 //! # Features
 //! Each store is a feature: `redis` (the default), `memcached`, `etcd`, `zookeeper`, `file` and `memory`. `config`

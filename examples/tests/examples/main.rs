@@ -3,5 +3,6 @@
 #![allow(clippy::unwrap_used, clippy::panic)] // Clippy's allowance for tests does not reach their helpers.
 
 mod fencing;
+mod guide;
 mod run_all;
 mod service;

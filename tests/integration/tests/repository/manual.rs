@@ -125,12 +125,15 @@ const TABLES: [&str; 7] = [
 #[test]
 fn every_key_is_described() {
     let page = configuration();
+    let (_, settings) = page.split_once("\n## All settings\n").unwrap();
+    let (overview, details) = settings.split_once("\n## ").unwrap();
     for table in TABLES {
         // The error lists the keys that there are.
         let error = load(&format!("{table}no_such_key_at_all = 1\n")).unwrap_err().to_string();
         let (_, keys) = error.split_once("expected one of ").unwrap_or_else(|| panic!("{error}"));
         for key in keys.split(", ") {
-            assert!(code(&page).any(|code| code == key), "{table}{key}");
+            assert!(code(overview).any(|code| code == key), "not in the overview: {table}{key}");
+            assert!(code(details).any(|code| code == key), "not described: {table}{key}");
         }
     }
 }

@@ -1,0 +1,178 @@
+//! A minimal [`Node`], as a template for a store of your own.
+//!
+//! The store is a table in this process. In a real store, each `transaction` is one atomic script
+//! or transaction that reads the store's own clock. This table never deletes a row; a real store may do so
+//! after [`Fence::retention`].
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::UNIX_EPOCH;
+
+use redlock::node::{
+    Abilities, AcquireRequest, ClockReading, Durability, ExtendRequest, Fence, Grant, Identity, Inspection,
+    Node, NodeFuture, Raise, RaiseRequest, Refusal, RefusalReason, ReleaseRequest, Released, Reply,
+};
+use redlock::{FencingToken, Instant, LockName, OwnerToken, Ttl};
+
+/// The store. Clones share its rows.
+#[derive(Debug, Clone, Default)]
+pub struct Table(Arc<Mutex<HashMap<(String, LockName), Row>>>);
+
+impl Table {
+    /// Returns a client for the locks under `prefix`.
+    pub fn client(&self, prefix: &str) -> Arc<dyn Node> {
+        Arc::new(TableNode { table: self.clone(), prefix: prefix.to_owned() })
+    }
+}
+
+/// A client of a [`Table`].
+#[derive(Debug)]
+struct TableNode {
+    table: Table,
+    prefix: String,
+}
+
+impl TableNode {
+    /// Runs `step` atomically on the row of `name`, when the future is first polled.
+    fn transaction<T>(
+        self: Arc<Self>,
+        name: LockName,
+        step: impl FnOnce(&mut Row, Instant) -> T + Send + 'static,
+    ) -> NodeFuture<T> {
+        Box::pin(async move {
+            let mut rows = self.table.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let row = rows.entry((self.prefix.clone(), name)).or_default();
+            let now = Instant::now();
+            row.lease.take_if(|lease| lease.expires <= now);
+            Ok(step(row, now))
+        })
+    }
+
+    /// As `transaction`, but refuses a late request, and one for another owner's lock.
+    fn vote(
+        self: Arc<Self>,
+        name: LockName,
+        owner: OwnerToken,
+        deadline: Instant,
+        step: impl FnOnce(&mut Row, Instant) -> Result<Grant, RefusalReason> + Send + 'static,
+    ) -> NodeFuture<Reply> {
+        self.transaction(name, move |row, now| {
+            let refuse = |reason, remaining| Reply::Refused(Refusal::new(reason, remaining));
+            match row.lease {
+                _ if now > deadline => refuse(RefusalReason::Stale, None),
+                Some(lease) if lease.owner != owner => {
+                    refuse(RefusalReason::Held, Some(lease.expires.saturating_since(now)))
+                }
+                _ => step(row, now).map_or_else(|reason| refuse(reason, None), Reply::Granted),
+            }
+        })
+    }
+}
+
+impl Node for TableNode {
+    fn address(&self) -> &str {
+        "table"
+    }
+
+    fn abilities(&self) -> Abilities {
+        let mut abilities = Abilities::default();
+        abilities.durability = Durability::None;
+        abilities.settable_clock = false;
+        abilities
+    }
+
+    fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
+        Box::pin(async { Ok(Identity::default()) })
+    }
+
+    fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
+        let AcquireRequest { name, owner, ttl, deadline, fence, .. } = request;
+        self.vote(name, owner, deadline, move |row, now| {
+            // A repeated request finds its own lease, and keeps its token.
+            if let Some(fence) = fence.filter(|_| row.lease.is_none() || row.counter == 0) {
+                row.counter = next_counter(row.counter, fence).ok_or(RefusalReason::Exhausted)?;
+            }
+            row.hold(owner, now, ttl);
+            Ok(fence.map(|_| Grant::with_counter(row.counter)).unwrap_or_default())
+        })
+    }
+
+    fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
+        let ExtendRequest { name, owner, ttl, deadline, fence, restore, .. } = request;
+        self.vote(name, owner, deadline, move |row, now| {
+            if row.lease.is_none() && !restore {
+                return Err(RefusalReason::Missing);
+            }
+            row.hold(owner, now, ttl);
+            Ok(fence.map(|fence| row.raise(fence)).unwrap_or_default())
+        })
+    }
+
+    fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
+        let RaiseRequest { name, owner, deadline, fence, .. } = request;
+        self.vote(name, owner, deadline, move |row, _| {
+            row.lease.ok_or(RefusalReason::Missing)?;
+            Ok(row.raise(fence))
+        })
+    }
+
+    fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
+        let ReleaseRequest { name, owner, unsettled, .. } = request;
+        self.transaction(name, move |row, now| {
+            let was_held = row.lease.take_if(|lease| lease.owner == owner).is_some();
+            // An unanswered acquire may still arrive until its deadline.
+            Released::new(was_held, unsettled.is_none_or(|deadline| now > deadline))
+        })
+    }
+
+    fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
+        self.transaction(name, |row, now| {
+            let remaining = row.lease.map(|lease| lease.expires.saturating_since(now));
+            Inspection::new(remaining.is_some(), remaining)
+                .with_counter((row.counter > 0).then_some(row.counter))
+        })
+    }
+
+    fn clock(&self) -> Option<ClockReading> {
+        let before = Instant::now();
+        Some(ClockReading::new(wall_micros(), before, Instant::now()))
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Lease {
+    owner: OwnerToken,
+    expires: Instant,
+}
+
+#[derive(Debug, Default)]
+struct Row {
+    lease: Option<Lease>,
+    /// The last fencing token, or 0.
+    counter: u64,
+}
+
+impl Row {
+    /// Grants or extends the lease, and never shortens it.
+    fn hold(&mut self, owner: OwnerToken, now: Instant, ttl: Ttl) {
+        let lease = self.lease.get_or_insert(Lease { owner, expires: now });
+        lease.expires = lease.expires.max(now.saturating_add(ttl.get()));
+    }
+
+    fn raise(&mut self, fence: Raise) -> Grant {
+        self.counter = self.counter.max(fence.to);
+        Grant::with_counter(self.counter)
+    }
+}
+
+/// Reserves `span` tokens and returns the last. Follows the client's hint up to a second from the store's time.
+fn next_counter(counter: u64, fence: Fence) -> Option<u64> {
+    const SECOND: u64 = 1_000_000;
+    let now = wall_micros();
+    let first = fence.hint.clamp(now.saturating_sub(SECOND), now + SECOND).max(counter.checked_add(1)?);
+    FencingToken::new(first.checked_add(fence.span.saturating_sub(1))?).map(FencingToken::get)
+}
+
+fn wall_micros() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_micros().try_into().unwrap_or_default()
+}

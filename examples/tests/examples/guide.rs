@@ -1,0 +1,25 @@
+//! Runs every Rust block of `docs/guide.md` and `README.md`.
+
+mod on_redis;
+mod without_server;
+
+const SOURCES: &str = concat!(
+    include_str!("guide/on_redis.rs"),
+    include_str!("guide/paused_time.rs"),
+    include_str!("guide/without_server.rs"),
+    include_str!("../../src/bin/quick_start.rs"),
+);
+
+#[test]
+fn every_rust_block_is_code_under_test() {
+    let unindented = |code: &str| code.lines().map(str::trim).collect::<Vec<_>>().join("\n");
+    let sources = unindented(SOURCES);
+    for page in [include_str!("../../../docs/guide.md"), include_str!("../../../README.md")] {
+        let blocks: Vec<&str> = page.split("```").filter(|block| block.starts_with("rust")).collect();
+        assert!(!blocks.is_empty());
+        for block in blocks {
+            let (_language, code) = block.split_once('\n').unwrap();
+            assert!(sources.contains(&unindented(code)), "no test has this code:\n{code}");
+        }
+    }
+}

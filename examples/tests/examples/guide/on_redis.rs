@@ -1,0 +1,222 @@
+//! The recipes of the guide, on real servers.
+
+use std::cell::Cell;
+use std::future::pending;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use redlock::testing::servers::{PostgresServer, RedisFleet, RedisServer};
+use redlock::{AcquireError, FencingToken, Lock, LockGroups, Locks, RunError};
+use redlock_examples::fencing::{connect_postgres, postgres_row};
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+async fn fresh_redis() -> Result<(RedisFleet, Locks)> {
+    let servers = redlock::testing::servers::RedisFleet::start(3)?; // Stopped on drop.
+    let locks = Locks::builder().nodes(servers.urls()).init().await?;
+    Ok((servers, locks))
+}
+
+async fn is_held(locks: &Locks, name: &str) -> Result<bool> {
+    Ok(locks.lock(name).try_acquire().await?.is_none())
+}
+
+#[tokio::test]
+async fn a_second_client_shares_the_locks() -> Result<()> {
+    let (servers, first) = fresh_redis().await?;
+    let urls = servers.urls().join(",");
+    // For example, "redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3".
+    let locks = Locks::builder().nodes(urls.split(',')).build().await?;
+    let _guard = first.lock("report").acquire().await?;
+    assert!(is_held(&locks, "report").await?);
+    Ok(())
+}
+
+#[tokio::test]
+async fn run_holds_the_lock_during_the_work() -> Result<()> {
+    let (_servers, locks) = fresh_redis().await?;
+    let build_report = || is_held(&locks, "report");
+    let lock = locks.lock("report").wait_at_most(Duration::from_secs(5));
+    let report = lock.run(|_held| build_report()).await??; // First the lock's error, then the work's.
+    assert!(report);
+    lock.acquire().await?.finish().await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_guard_holds_the_lock_until_it_is_finished() -> Result<()> {
+    let (_servers, locks) = fresh_redis().await?;
+    let was_held = Cell::new(false);
+    let build_report = async || is_held(&locks, "report").await.map(|held| was_held.set(held));
+    let guard = locks.lock("report").wait_at_most(Duration::from_secs(5)).acquire().await?;
+    build_report().await?;
+    guard.finish().await; // Waits for the release. A dropped guard releases in the background.
+    assert!(was_held.get());
+    locks.lock("report").acquire().await?.finish().await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn work_stops_when_renewals_fail() -> Result<()> {
+    let (servers, locks) = fresh_redis().await?;
+    let guard = locks.lock("import").ttl(Duration::from_secs(4)).acquire().await?;
+    let is_saved = Cell::new(false);
+    let import_rows = pending::<Result<()>>;
+    let save_checkpoint = async || anyhow::Ok(is_saved.replace(true)).map(drop);
+    servers.iter().for_each(RedisServer::kill);
+    tokio::select! {
+        result = import_rows() => result?,
+        () = guard.at_risk(Duration::from_secs(2)) => {
+            ensure!(guard.is_valid(), "the lock is lost");
+            save_checkpoint().await?;
+        }
+    }
+    assert!(is_saved.get());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_stale_token_changes_nothing() -> Result<()> {
+    let (_servers, locks) = fresh_redis().await?;
+    let postgres = PostgresServer::start()?;
+    let db = connect_postgres(&postgres.connection_string()).await?;
+    db.batch_execute(postgres_row::SCHEMA).await?;
+    db.batch_execute("INSERT INTO account (id, balance) VALUES (7, 100)").await?;
+    let deposit = async |guard: &redlock::Held| {
+        let token = i64::from(guard.fencing_token().context("fencing is off")?);
+        let read = "UPDATE account SET token = $1 WHERE id = 7 AND token <= $1 RETURNING balance";
+        let balance: i64 = db.query_opt(read, &[&token]).await?.context("stale token, or no account")?.get(0);
+        let write = "UPDATE account SET token = $1, balance = $2 WHERE id = 7 AND token <= $1";
+        ensure!(db.execute(write, &[&token, &(balance + 10)]).await? == 1, "stale token");
+        Ok(())
+    };
+    let former = locks.lock("account:7").acquire().await?.held();
+    let current = locks.lock("account:7").acquire().await?;
+    deposit(&current).await?;
+    assert!(deposit(&former).await.unwrap_err().to_string().contains("stale token"));
+    assert_eq!(db.query_one("SELECT balance FROM account", &[]).await?.get::<_, i64>(0), 110);
+    Ok(())
+}
+
+/// Returns the status, the seconds for `Retry-After`, and the body.
+fn http_error(error: &RunError) -> (u16, Option<u64>, &'static str) {
+    let status = match error {
+        _ if error.is_busy() => 409,
+        _ if error.is_unavailable() => 503,
+        _ => 500, // The request is invalid, or the lock was lost and the work may be half done.
+    };
+    (status, error.retry_after().map(|wait| wait.as_secs() + 1), error.public_text())
+}
+
+#[tokio::test]
+async fn busy_is_409_and_an_outage_is_503() -> Result<()> {
+    let (servers, locks) = fresh_redis().await?;
+    let request = async |name: &str| {
+        let lock = locks.lock(name).wait_at_most(Duration::from_secs(1));
+        http_error(&lock.run(|_held| async {}).await.unwrap_err())
+    };
+    let _guard = locks.lock("held").acquire().await?;
+    assert!(matches!(request("held").await, (409, Some(1..=11), "the lock is busy")));
+    assert_eq!(request("").await.0, 500);
+    servers.iter().for_each(RedisServer::kill);
+    assert_eq!(request("free").await.0, 503);
+    Ok(())
+}
+
+#[tokio::test]
+async fn several_locks_come_in_the_order_of_the_arguments() -> Result<()> {
+    let (_servers, locks) = fresh_redis().await?;
+    let [from, to] = Lock::acquire_each([locks.lock("account:9"), locks.lock("account:7")]).await?;
+    assert_eq!([from.name().as_bytes(), to.name().as_bytes()], [b"account:9", b"account:7"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_permit_has_a_slot() -> Result<()> {
+    let (_servers, locks) = fresh_redis().await?;
+    let permit = locks.semaphore("import", 3).acquire().await?;
+    let shard = permit.slot(); // 0, 1 or 2. No other holder has the same slot.
+    assert!(shard < 3);
+    assert_ne!(locks.semaphore("import", 3).acquire().await?.slot(), shard);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_leader_works_until_the_shutdown() -> Result<()> {
+    let (_servers, locks) = fresh_redis().await?;
+    let started = &Notify::new();
+    let schedule_jobs = |_: FencingToken| async move {
+        started.notify_one();
+        pending::<Result<()>>().await
+    };
+    let lead = async {
+        let leading = locks.election("scheduler").run(|term| async move {
+            tokio::select! {
+                _ = term.stop_requested() => ControlFlow::Continue(()), // Resign and campaign again.
+                result = schedule_jobs(term.epoch()) => ControlFlow::Break(result),
+            }
+        });
+        let result = leading.await?; // `None` after a shutdown.
+        anyhow::Ok(result)
+    };
+    let stop = async {
+        started.notified().await;
+        let report = locks.shutdown(Duration::from_secs(5)).await;
+        ensure!(report.open_guards == 0, "some work still holds a lock");
+        Ok(())
+    };
+    assert!(tokio::try_join!(lead, stop)?.0.is_none());
+    assert!(matches!(locks.lock("report").acquire().await, Err(AcquireError::ShutDown)));
+    Ok(())
+}
+
+#[test]
+fn blocking_code_needs_no_runtime() -> Result<()> {
+    let server = RedisServer::start()?;
+    let urls = server.url();
+    let other = Locks::builder().nodes([&urls]).init_blocking()?;
+    let files = ["a", "b"];
+    let copy = |file| {
+        ensure!(other.lock("backup").try_acquire()?.is_none(), "{file} is copied without the lock");
+        Ok(())
+    };
+    let locks = Locks::builder().nodes(urls.split(',')).build_blocking()?;
+    let guard = locks.lock("backup").acquire()?;
+    for file in files {
+        ensure!(guard.is_valid(), "the lock is lost");
+        copy(file)?;
+    }
+    guard.finish();
+    other.lock("backup").acquire()?.finish();
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_service_starts_during_an_outage() -> Result<()> {
+    let (servers, _) = fresh_redis().await?;
+    let urls = servers.urls().join(",");
+    servers.iter().try_for_each(RedisServer::pause)?;
+    let locks = Locks::builder().nodes(urls.split(',')).start_without_quorum().build().await?;
+    let can_lock = locks.readiness().await.is_ready(); // For a health page.
+    assert!(!can_lock);
+    servers.iter().try_for_each(RedisServer::resume)?;
+    locks.lock("report").acquire().await?.finish().await;
+    while !locks.readiness().await.is_ready() {
+        sleep(Duration::from_millis(20)).await;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_name_is_locked_in_one_group() -> Result<()> {
+    let (_servers_a, locks_a) = fresh_redis().await?;
+    let (_servers_b, locks_b) = fresh_redis().await?;
+    let groups = LockGroups::new([("a", locks_a), ("b", locks_b)])?;
+    let guard = groups.lock("order:42").acquire().await?;
+    for (group, locks) in groups.groups() {
+        assert_eq!(is_held(locks, "order:42").await?, group == groups.group_of("order:42"));
+    }
+    guard.finish().await;
+    Ok(())
+}

@@ -1,0 +1,45 @@
+//! The recipes of the guide that need no server.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use redlock::{Locks, LostReason};
+use redlock_examples::own_store::Table;
+
+#[tokio::test]
+async fn a_memory_lock_can_be_busy() -> Result<()> {
+    let locks = Locks::builder().memory().build().await?;
+    let _other = locks.lock("report").acquire().await?;
+    assert!(locks.lock("report").try_acquire().await?.is_none());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_test_can_cause_a_loss_and_an_outage() -> Result<()> {
+    use redlock::testing::faulty::{Fault, FaultyNode};
+
+    let env = redlock::testing::real_env()?;
+    let store = redlock::backend::memory::MemoryNode::new("memory", env.clone());
+    let node = FaultyNode::new(store.clone(), env.clone());
+    let locks = Locks::builder().node(node.clone()).env(env).build().await?;
+
+    let guard = locks.lock("report").ttl(Duration::from_secs(3)).acquire().await?;
+    store.evict(guard.name()); // The next renewal notices.
+    assert_eq!(guard.lost().await, Some(LostReason::Missing));
+
+    node.set(Fault::refuse()); // Or `Fault::hang()`. `Fault::none()` ends the outage.
+    assert!(locks.lock("import").try_acquire().await.is_err_and(|error| error.is_unavailable()));
+    Ok(())
+}
+
+#[test]
+fn an_own_store_conforms() -> Result<()> {
+    let table = Table::default();
+    use redlock::testing::{conformance, real_env};
+
+    let locks = Locks::builder().node(table.client("orders")).build_blocking()?;
+    conformance::assert_conforms(&conformance::Subject::new(real_env()?, move |prefix| table.client(prefix)));
+    let first = locks.lock("report").acquire()?.fencing_token().unwrap();
+    assert!(locks.lock("report").acquire()?.fencing_token().unwrap() > first);
+    Ok(())
+}
