@@ -109,7 +109,7 @@ impl From<AcquireError> for CliError {
                 Self::Misconfigured(message)
             }
             AcquireError::Unavailable { .. } => Self::Unavailable(message),
-            AcquireError::InvalidName(_) => Self::Usage(message),
+            AcquireError::InvalidName(_) | AcquireError::SharingUnsupported { .. } => Self::Usage(message),
             AcquireError::InvalidTtl(_)
             | AcquireError::TtlAboveMax { .. }
             | AcquireError::LeastTimeAboveMax { .. }

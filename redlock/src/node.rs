@@ -20,6 +20,7 @@ mod page;
 mod queue;
 mod reply;
 mod request;
+mod sharing;
 
 use std::fmt;
 use std::future::Future;
@@ -46,6 +47,7 @@ pub use page::NamePage;
 pub use queue::{Blocker, QueuePlace, Ticket};
 pub use reply::{Grant, Identity, Inspection, Refusal, RefusalReason, Released, Reply};
 pub use request::{AcquireRequest, ExtendRequest, NodeRequest, RaiseRequest, ReleaseRequest, RevokeRequest};
+pub use sharing::{LockMode, ReaderEntry};
 
 /// Takes the answer to a request: see [`Node::submit`].
 pub type ReplyTo<T> = Box<dyn FnOnce(Result<T, NodeError>) + Send + 'static>;
@@ -176,7 +178,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// Such a node implements [`leave_queue`](Node::leave_queue) and [`watch_blocker`](Node::watch_blocker). It
     /// refuses an acquire with a [`place`](AcquireRequest::place) while an earlier ticket has a live entry, and names
     /// the nearest one ([`Refusal::behind`]). That refusal, and one for a holder, stores an entry for
-    /// [`QueuePlace::lifetime`]. Requests without a place ignore the queue.
+    /// [`QueuePlace::lifetime`]. Writers without a place ignore the queue.
     fn has_queue(&self) -> bool {
         false
     }
@@ -192,6 +194,19 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// within the last [`QueuePlace::MAX_LIFETIME`].
     fn watch_blocker(self: Arc<Self>, _blocker: Blocker) -> NodeFuture<Watch> {
         unsupported(self.address(), "this kind of node has no wait queue")
+    }
+
+    /// Whether the node accepts requests with [`LockMode::Shared`]. Optional. Other nodes never get one.
+    ///
+    /// Such a node also [has a queue](Node::has_queue). It keeps one entry for each reader, with its own expiry.
+    /// The operations treat that entry as they treat the name for a writer, and use the name's fencing counter.
+    ///
+    /// * While an entry lasts, writers find the name held by [`OwnerId::SHARED`].
+    /// * No request adds an entry while a writer has the name, or beside the reader's own tombstone.
+    /// * An acquire is refused behind the ticket of an earlier writer; without a place, of any writer. It is
+    ///   also refused at [`ReaderEntry::MAX_PER_NAME`] entries. Neither applies to a restore.
+    fn can_share(&self) -> bool {
+        false
     }
 
     /// Reads the configuration of the store for [`preflight`](crate::preflight), and changes nothing. A

@@ -106,6 +106,10 @@ impl Node for CountedNode {
         self.inner().watch(name)
     }
 
+    fn can_share(&self) -> bool {
+        self.node.can_share()
+    }
+
     fn has_queue(&self) -> bool {
         self.node.has_queue()
     }

@@ -143,6 +143,11 @@ pub struct Lock {
 }
 
 impl Lock {
+    /// As [`Lock::shared`](crate::Lock::shared).
+    pub fn shared(self) -> Self {
+        Self { inner: self.inner.shared() }
+    }
+
     /// As [`Lock::ttl`](crate::Lock::ttl).
     pub fn ttl(self, ttl: Duration) -> Self {
         Self { inner: self.inner.ttl(ttl) }

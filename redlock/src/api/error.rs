@@ -15,6 +15,7 @@ use crate::engine::readiness::Readiness;
 use crate::engine::report::{NodeReport, NodeVote, Nodes, readiness_of};
 use crate::env::RandomError;
 use crate::id::{InvalidName, InvalidTtl, LockName, slot};
+use crate::node::RefusalReason;
 use crate::protocol::LostReason;
 
 /// Says that a client has the list of nodes from before a change, and what to do about it.
@@ -59,10 +60,12 @@ struct By<'a>(Option<&'a Holding>, &'a [NodeReport]);
 
 impl fmt::Display for By<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_queued =
-            |node: &NodeReport| matches!(&node.vote, NodeVote::Refused(refusal) if refusal.ahead.is_some());
+        let is_queued = |node: &NodeReport| matches!(&node.vote, NodeVote::Refused(refusal) if refusal.reason == RefusalReason::Queued);
         let has_refused = |node: &NodeReport| matches!(node.vote, NodeVote::Refused(_)) && !node.is_silent();
         match self {
+            Self(Some(holding), nodes) if holding.readers > 0 && nodes.iter().any(is_queued) => {
+                write!(f, "{holding}, and an earlier waiter is first in the queue")
+            }
             Self(Some(holding), _) => holding.fmt(f),
             Self(None, nodes) if nodes.iter().any(is_queued) => {
                 f.write_str("earlier waiters were first in the queue")
@@ -143,6 +146,14 @@ pub enum AcquireError {
          kind of store"
     )]
     EndsWithHolder {
+        /// The address of the node.
+        node: Arc<str>,
+    },
+    /// A node cannot keep [shared](crate::Lock::shared) locks.
+    #[error(
+        "{node} cannot keep shared locks; use only Redis, Valkey or memory nodes, or take the lock exclusively"
+    )]
+    SharingUnsupported {
         /// The address of the node.
         node: Arc<str>,
     },

@@ -14,6 +14,7 @@ use crate::engine::error::{ExtendError, ReleaseError};
 use crate::engine::lease::{Hold, LockState};
 use crate::engine::lease_guard::LeaseGuard;
 use crate::id::{FencingToken, Instant, LockName, Ttl};
+use crate::node::LockMode;
 use crate::protocol::LostReason;
 use crate::telemetry::events;
 
@@ -42,6 +43,11 @@ impl Held {
         &self.hold.lease().name
     }
 
+    /// Whether the lock is held as a [reader](crate::Lock::shared).
+    pub fn is_shared(&self) -> bool {
+        self.hold.lease().mode == LockMode::Shared
+    }
+
     /// How long the nodes keep the lock without renewal.
     pub fn ttl(&self) -> Ttl {
         self.min_of(Hold::ttl)
@@ -49,6 +55,7 @@ impl Held {
 
     /// A number that is strictly greater for every later holder of this name. Send it with every read and
     /// write of the protected resource, as [`FencingToken`] explains. `None` if fencing is switched off.
+    /// The tokens of [readers](crate::Lock::shared) are ordered only against those of writers.
     pub fn fencing_token(&self) -> Option<FencingToken> {
         self.hold.token()
     }

@@ -30,10 +30,14 @@ impl fmt::Display for Holding {
             }
             return write!(f, ", free in {}", Seconds(self.remaining.unwrap_or_default()));
         }
-        match self.who() {
-            Some(holder) => write!(f, "held by {holder}")?,
-            None if self.is_own => f.write_str("held by this process")?,
-            None => f.write_str("held by an unidentified client")?,
+        match (self.readers, self.who()) {
+            (1, Some(reader)) => write!(f, "shared by {reader}")?,
+            (1, None) => f.write_str("shared by 1 reader")?,
+            (count @ 2.., Some(first)) => write!(f, "shared by {count} readers, the oldest {first}")?,
+            (count @ 2.., None) => write!(f, "shared by {count} readers")?,
+            (0, Some(holder)) => write!(f, "held by {holder}")?,
+            (0, None) if self.is_own => f.write_str("held by this process")?,
+            (0, None) => f.write_str("held by an unidentified client")?,
         }
         if let Some(held_for) = self.held_for {
             write!(f, " for {}", Seconds(held_for))?;

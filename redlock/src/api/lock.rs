@@ -4,6 +4,7 @@ mod both;
 mod failure;
 mod request;
 mod several;
+mod shared;
 #[cfg(test)]
 mod tests;
 

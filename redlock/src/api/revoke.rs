@@ -2,17 +2,20 @@
 //!
 //! The owner token on the nodes is replaced by its tombstone. The holder finds the tombstone with its next renewal, and
 //! others find a lock that is taken until the holder's validity has ended (docs/protocol.md, "Revoking").
+//! Each reader of a shared lock is revoked in this way.
 
 mod error;
 
 use std::time::Duration;
+
+use futures::future::join_all;
 
 use crate::engine::core::Core;
 use crate::engine::holder::HolderInfo;
 use crate::engine::look::{Holding, LockView, NodeView, look_at_all, look_with_retries};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Incarnation, Instant, LockName, OwnerToken, Ttl};
-use crate::node::{Description, Effect, MemoryStatus, NodeError, OwnerId, Reply, RevokeRequest};
+use crate::node::{Description, Effect, LockMode, MemoryStatus, NodeError, OwnerId, Reply, RevokeRequest};
 
 pub use error::RevokeError;
 
@@ -37,35 +40,79 @@ pub(crate) async fn revoke(core: &Core, name: LockName) -> Result<Option<Holding
     if view.is_held_by_nobody() {
         return Ok(None);
     }
-    // Write only if the nodes that have replied can stop this owner, and confirm its end.
+    let holder = view.holder();
+    let readers: Vec<OwnerId> = view.possible_readers().collect();
+    let (mode, owners) = if readers.is_empty() || holder.as_ref().is_some_and(|holder| holder.readers == 0) {
+        (LockMode::Exclusive, view.likely_owner().into_iter().collect())
+    } else {
+        (LockMode::Shared, readers)
+    };
+    // Write only if the nodes that have replied can stop each owner, and confirm its end.
     let can_be_stopped = |&owner: &OwnerId| {
         let takes_part = |node: &&NodeView| {
             node.has_lease_of(owner)
                 || (!node.forgot && node.answer.as_ref().is_ok_and(|answer| !answer.held))
         };
-        view.nodes.iter().filter(takes_part).count() >= needed
+        view_of(&view, owner, mode).nodes.iter().filter(takes_part).count() >= needed
     };
-    let Some(owner) = view.likely_owner().filter(can_be_stopped) else {
+    let may_miss_reader = mode == LockMode::Shared && view.could_hold(None);
+    let Some(&first) = owners.first().filter(|_| !may_miss_reader && owners.iter().all(can_be_stopped))
+    else {
         return Err(RevokeError::TooFewNodes { name, reached: 0, needed, nodes: view.doubts() });
     };
-    let Some(token) = owner.token() else { return Err(RevokeError::Foreign { name }) };
-    let holding = view.holder().unwrap_or_else(|| Holding::of(&view, owner));
-    let revocation = Revocation {
-        core,
-        token,
-        timeout,
-        description: HolderInfo::new(core.by.clone(), None).now(&*driver.env).description(),
-        expires: driver.env.now(),
-        had_key: vec![None; view.nodes.len()],
-        effect: Effect::None,
+    let revocations = owners.iter().map(|owner| Some(Revocation::new(core, owner.token()?, mode, timeout)));
+    let Some(revocations) = revocations.collect() else { return Err(RevokeError::Foreign { name }) };
+    let holding = match mode {
+        LockMode::Exclusive => holder.unwrap_or_else(|| Holding::of(&view, first)),
+        LockMode::Shared => {
+            Holding { readers: owners.len(), ..holder.unwrap_or_else(|| view.describe_reader(first)) }
+        }
     };
-    revocation.run(view).await.map(|()| Some(holding))
+    run(core, revocations, view, timeout).await.map(|()| Some(holding))
+}
+
+/// The part of a view that concerns one owner.
+fn view_of(view: &LockView, owner: OwnerId, mode: LockMode) -> LockView {
+    match mode {
+        LockMode::Exclusive => view.clone(),
+        LockMode::Shared => view.of_reader(owner),
+    }
+}
+
+/// Writes tombstones and looks at the nodes in turn, until their replies show the end. Time alone never does.
+async fn run(
+    core: &Core,
+    mut open: Vec<Revocation<'_>>,
+    mut view: LockView,
+    timeout: Duration,
+) -> Result<(), RevokeError> {
+    let env = &core.driver.env;
+    let mut has_written = false;
+    loop {
+        let steps = join_all(open.iter_mut().map(|revocation| revocation.step(&view))).await;
+        has_written |= open.iter().any(|revocation| revocation.effect == Effect::Unknown);
+        let pauses = steps.into_iter().collect::<Result<Vec<_>, _>>().map_err(|error| match error {
+            RevokeError::Unconfirmed { name, nodes } if !has_written => {
+                RevokeError::TooFewNodes { name, reached: 0, needed: view.quorum.blocking(), nodes }
+            }
+            error => error,
+        })?;
+        open.retain(|revocation| revocation.confirmations < CONFIRMATIONS);
+        if open.is_empty() {
+            return Ok(());
+        }
+        if let Some(pause) = pauses.into_iter().flatten().min() {
+            env.sleep_until(env.now().saturating_add(pause)).await;
+        }
+        view = look_at_all(&core.driver, view.name, timeout).await;
+    }
 }
 
 /// The revocation of one owner.
 struct Revocation<'a> {
     core: &'a Core,
     token: OwnerToken,
+    mode: LockMode,
     timeout: Duration,
     description: Option<Description>,
     /// The latest expiry of the owner's key that was seen. Tombstones last until then.
@@ -74,41 +121,55 @@ struct Revocation<'a> {
     had_key: Vec<Option<Incarnation>>,
     /// Whether a tombstone may have been written.
     effect: Effect,
+    started: Instant,
+    stalls: usize,
+    confirmations: usize,
 }
 
-impl Revocation<'_> {
-    /// Writes tombstones and looks at the nodes in turn, until their replies show the end. Time alone never does.
-    async fn run(mut self, mut view: LockView) -> Result<(), RevokeError> {
-        let driver = &self.core.driver;
-        let max_wait = LONG_WAIT.max(self.core.settings.ttl.get().saturating_mul(3));
-        let deadline = driver.env.now().saturating_add(max_wait.saturating_mul(2));
-        let (mut stalls, mut confirmations) = (0, 0);
-        loop {
-            self.note_keys(&view);
-            if self.has_ended(&view) {
-                confirmations += 1;
-                if confirmations == CONFIRMATIONS {
-                    return Ok(());
-                }
-            } else if let Some(remaining) = self.blocked_for(&view).filter(|left| *left > max_wait) {
-                return Err(RevokeError::TooLong { name: view.name, remaining });
-            } else {
-                if view.nodes.iter().any(|node| self.has_key(node)) {
-                    confirmations = 0;
-                }
-                let is_waiting = self.is_waiting(&view) && driver.env.now() < deadline;
-                let failures = self.write_tombstones(&view).await;
-                stalls += usize::from(!is_waiting);
-                if stalls == MAX_STALLS {
-                    return Err(self.failure(view, failures));
-                }
-                let now = driver.env.now();
-                let left = self.blocked_for(&view).unwrap_or(self.expires.saturating_since(now));
-                let pause = if is_waiting { (left / 3).clamp(MIN_PAUSE, MAX_PAUSE) } else { MIN_PAUSE };
-                driver.env.sleep_until(now.saturating_add(pause)).await;
-            }
-            view = look_at_all(driver, view.name, self.timeout).await;
+impl<'a> Revocation<'a> {
+    fn new(core: &'a Core, token: OwnerToken, mode: LockMode, timeout: Duration) -> Self {
+        let env = &*core.driver.env;
+        Self {
+            core,
+            token,
+            mode,
+            timeout,
+            description: HolderInfo::new(core.by.clone(), None).now(env).description(),
+            expires: env.now(),
+            had_key: vec![None; core.driver.nodes().len()],
+            effect: Effect::None,
+            started: env.now(),
+            stalls: 0,
+            confirmations: 0,
         }
+    }
+
+    /// Acts on one look. Returns the pause before the next one, or `None` if this one shows the end.
+    async fn step(&mut self, view: &LockView) -> Result<Option<Duration>, RevokeError> {
+        let env = &self.core.driver.env;
+        let view = view_of(view, (&self.token).into(), self.mode);
+        self.note_keys(&view);
+        if self.has_ended(&view) {
+            self.confirmations += 1;
+            return Ok(None);
+        }
+        let max_wait = LONG_WAIT.max(self.core.settings.ttl.get().saturating_mul(3));
+        if let Some(remaining) = self.blocked_for(&view).filter(|left| *left > max_wait) {
+            return Err(RevokeError::TooLong { name: view.name, remaining });
+        }
+        if view.nodes.iter().any(|node| self.has_key(node)) {
+            self.confirmations = 0;
+        }
+        let deadline = self.started.saturating_add(max_wait.saturating_mul(2));
+        let is_waiting = self.is_waiting(&view) && env.now() < deadline;
+        let failures = self.write_tombstones(&view).await;
+        self.stalls += usize::from(!is_waiting);
+        if self.stalls == MAX_STALLS {
+            let nodes = if failures.is_empty() { view.doubts() } else { failures };
+            return Err(RevokeError::Unconfirmed { name: view.name, nodes });
+        }
+        let left = self.blocked_for(&view).unwrap_or(self.expires.saturating_since(env.now()));
+        Ok(Some(if is_waiting { (left / 3).clamp(MIN_PAUSE, MAX_PAUSE) } else { MIN_PAUSE }))
     }
 
     fn has_key(&self, node: &NodeView) -> bool {
@@ -175,6 +236,7 @@ impl Revocation<'_> {
         let ttl = Ttl::new(left.max(Ttl::MIN)).unwrap_or(settings.max_ttl);
         let mut request =
             RevokeRequest::new(view.name.clone(), self.token, ttl, now.saturating_add(self.timeout));
+        request.mode = self.mode;
         request.retention = settings.fencing.unwrap_or(DEFAULT_FENCING_RETENTION);
         request.description.clone_from(&self.description);
         let mut failures = Vec::new();
@@ -185,15 +247,6 @@ impl Revocation<'_> {
             failures.extend(reply.err());
         }
         failures
-    }
-
-    fn failure(&self, view: LockView, failures: Vec<NodeError>) -> RevokeError {
-        let nodes = if failures.is_empty() { view.doubts() } else { failures };
-        let (name, needed) = (view.name, view.quorum.blocking());
-        match self.effect {
-            Effect::None => RevokeError::TooFewNodes { name, reached: 0, needed, nodes },
-            Effect::Unknown => RevokeError::Unconfirmed { name, nodes },
-        }
     }
 }
 

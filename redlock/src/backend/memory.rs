@@ -2,6 +2,7 @@
 
 mod guard;
 mod queue;
+mod readers;
 #[cfg(test)]
 mod tests;
 
@@ -18,8 +19,9 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Durability, Examination, ExtendRequest, FindingKind,
-    Identity, Incarnation, Inspection, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
-    QueuePlace, RaiseRequest, Refusal, RefusalReason, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    Identity, Incarnation, Inspection, LockMode, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind,
+    NodeFuture, QueuePlace, RaiseRequest, Refusal, RefusalReason, ReleaseRequest, Released, Reply,
+    RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 
@@ -49,6 +51,7 @@ struct Table {
     /// At this number of records, those that are not needed any more are removed.
     sweep_at: usize,
     queues: queue::Queues,
+    readers: HashMap<LockName, Vec<readers::Reader>>,
 }
 
 /// Below this number of records nothing is swept.
@@ -174,13 +177,16 @@ impl MemoryNode {
     }
 
     fn acquire_now(&self, request: &AcquireRequest) -> Reply {
-        self.change(&request.name, |table, rules, record| {
+        self.change_for(&request.name, request.owner, request.mode, |table, rules, record| {
             match self.quarantine(table, rules.now).filter(|_| !rules.is_stale(request.deadline)) {
                 Some(left) => (Reply::Refused(Refusal::new(RefusalReason::Quarantined, left)), None),
                 None => {
                     let rules = Rules { floor: table.memory.floor(), ..*rules };
-                    let decision =
-                        table.queues.apply(request, record, rules.acquire(record, request), rules.now);
+                    let decision = match table.refusal_if_full(request, rules.now) {
+                        Some(full) if !rules.is_stale(request.deadline) => (Reply::Refused(full), None),
+                        _ => rules.acquire(record, request),
+                    };
+                    let decision = table.queues.apply(request, record, decision, rules.now);
                     table.memory.sign(decision)
                 }
             }
@@ -188,7 +194,7 @@ impl MemoryNode {
     }
 
     fn extend_now(&self, request: &ExtendRequest) -> Reply {
-        self.change(&request.name, |table, rules, record| {
+        self.change_for(&request.name, request.owner, request.mode, |table, rules, record| {
             if self.is_unmarked(table) && !rules.is_stale(request.deadline) {
                 return (refused(RefusalReason::Quarantined), None);
             }
@@ -197,7 +203,7 @@ impl MemoryNode {
     }
 
     fn revoke_now(&self, request: &RevokeRequest) -> Reply {
-        self.change(&request.name, |table, rules, record| {
+        self.change_for(&request.name, request.owner, request.mode, |table, rules, record| {
             if self.is_unmarked(table) && !rules.is_stale(request.deadline) {
                 return (refused(RefusalReason::Quarantined), None);
             }
@@ -206,10 +212,11 @@ impl MemoryNode {
     }
 
     fn release_now(&self, request: &ReleaseRequest) -> Released {
-        let (was_held, now) = self.change(&request.name, |_, rules, record| {
-            let (was_held, new) = rules.release(record, request);
-            ((was_held, rules.now), new)
-        });
+        let (was_held, now) =
+            self.change_for(&request.name, request.owner, request.mode, |_, rules, record| {
+                let (was_held, new) = rules.release(record, request);
+                ((was_held, rules.now), new)
+            });
         if was_held {
             self.watchers.tell(&request.name, ());
         }
@@ -218,10 +225,39 @@ impl MemoryNode {
         Released::new(was_held, settled)
     }
 
+    /// Watches a name until it may be granted in this mode.
+    fn watch_for(self: Arc<Self>, name: LockName, mode: LockMode) -> NodeFuture<Watch> {
+        Box::pin(async move {
+            let mut watcher = self.watchers.watch(name.clone());
+            let watch: Watch = Box::pin(async move {
+                loop {
+                    watcher.skip_earlier();
+                    let Inspection { held: true, remaining: Some(left), readers, .. } =
+                        self.inspect_now(&name)
+                    else {
+                        return Ok(());
+                    };
+                    if mode == LockMode::Shared && !readers.is_empty() {
+                        return Ok(());
+                    }
+                    let expires = self.env.sleep_until(self.env.now().saturating_add(left));
+                    let told = std::pin::pin!(watcher.changed());
+                    // It may have been extended, or taken again: it is looked at once more.
+                    drop(select(told, expires).await);
+                }
+            });
+            Ok(watch)
+        })
+    }
+
     fn inspect_now(&self, name: &LockName) -> Inspection {
         let table = lock(&self.table);
         let now = self.node_time(&table);
-        Inspection { waiters: table.queues.waiters(name, now), ..table.record(name, now).inspection(now) }
+        Inspection {
+            waiters: table.queues.waiters(name, now),
+            readers: table.reader_entries(name, now),
+            ..table.record(name, now).inspection(now)
+        }
     }
 }
 
@@ -232,7 +268,13 @@ fn micros(now: Instant) -> u64 {
 
 impl Table {
     fn new(memory: guard::Memory) -> Self {
-        Self { memory, records: HashMap::new(), sweep_at: SMALLEST_SWEEP, queues: queue::Queues::default() }
+        Self {
+            memory,
+            records: HashMap::new(),
+            sweep_at: SMALLEST_SWEEP,
+            queues: queue::Queues::default(),
+            readers: HashMap::new(),
+        }
     }
 
     /// The record of a lock. A counter that need not be kept any more is forgotten.
@@ -249,6 +291,7 @@ impl Table {
             return;
         }
         self.records.retain(|_, record| record.holder(now).is_some() || now < record.kept);
+        self.readers.retain(|_, readers| readers.iter().any(|reader| now < reader.ends));
         self.sweep_at = self.records.len().saturating_mul(2).max(SMALLEST_SWEEP);
         self.records.shrink_to(self.sweep_at);
     }
@@ -281,9 +324,11 @@ impl Node for MemoryNode {
     }
 
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
-        Box::pin(
-            async move { Ok(self.change(&request.name, |_, rules, record| rules.raise(record, &request))) },
-        )
+        Box::pin(async move {
+            Ok(self.change_for(&request.name, request.owner, request.mode, |_, rules, record| {
+                rules.raise(record, &request)
+            }))
+        })
     }
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
@@ -312,22 +357,11 @@ impl Node for MemoryNode {
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
-        Box::pin(async move {
-            let mut watcher = self.watchers.watch(name.clone());
-            let watch: Watch = Box::pin(async move {
-                loop {
-                    watcher.skip_earlier();
-                    let Inspection { held: true, remaining: Some(left), .. } = self.inspect_now(&name) else {
-                        return Ok(());
-                    };
-                    let expires = self.env.sleep_until(self.env.now().saturating_add(left));
-                    let told = std::pin::pin!(watcher.changed());
-                    // It may have been extended, or taken again: it is looked at once more.
-                    drop(select(told, expires).await);
-                }
-            });
-            Ok(watch)
-        })
+        self.watch_for(name, LockMode::Exclusive)
+    }
+
+    fn can_share(&self) -> bool {
+        true
     }
 
     fn has_queue(&self) -> bool {
@@ -345,6 +379,7 @@ impl Node for MemoryNode {
     fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
         let place = match blocker {
             Blocker::Holder(name) => return self.watch(name),
+            Blocker::Writer(name) => return self.watch_for(name, LockMode::Shared),
             Blocker::Waiter(place) => place,
         };
         Box::pin(async move {

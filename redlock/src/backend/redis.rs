@@ -25,6 +25,7 @@ mod log;
 mod login;
 mod marking;
 mod operation;
+mod readers;
 mod reply;
 mod request;
 mod scripts;
@@ -239,6 +240,10 @@ impl Node for RedisNode {
         self.wakeups.watch(&self.address, self.key(&name), Until::Gone)
     }
 
+    fn can_share(&self) -> bool {
+        true
+    }
+
     fn has_queue(&self) -> bool {
         true
     }
@@ -251,6 +256,7 @@ impl Node for RedisNode {
         let key = self.key(blocker.name());
         match blocker {
             Blocker::Holder(_) => self.wakeups.watch(&self.address, key, Until::GoneOrChanged),
+            Blocker::Writer(name) => Box::pin(self.watch_writer(name)),
             Blocker::Waiter(place) => {
                 self.wakeups.watch(&self.address, keys::Siblings::of(&key).left(&place.ticket), Until::Set)
             }

@@ -209,13 +209,13 @@ impl Node for ZooKeeperNode {
     }
 
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
-        let ExtendRequest { name, owner, ttl, deadline, fence, restore, description } = request;
+        let ExtendRequest { name, owner, ttl, deadline, fence, restore, description, .. } = request;
         let kind = RequestKind::Extend { fence, restore };
         self.vote(LockRequest { name, owner, ttl, deadline, description, kind })
     }
 
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
-        let RaiseRequest { name, owner, ttl, deadline, fence } = request;
+        let RaiseRequest { name, owner, ttl, deadline, fence, .. } = request;
         let (description, kind) = (None, RequestKind::Raise(fence));
         self.vote(LockRequest { name, owner, ttl, deadline, description, kind })
     }

@@ -66,7 +66,7 @@ pub(crate) struct Acquisition<'a> {
     /// The owner token of the latest round.
     pub(crate) last_owner: Option<OwnerToken>,
     waiter: Waiter<OwnerId>,
-    /// The head of the local queue. An acquisition with a limit of retries has none.
+    /// The head of the local queue. Readers, and acquisitions with a limit of retries, have none.
     head: Option<QueueTicket<'a>>,
     /// The place in the wait queue of the nodes, from the first round on.
     enqueued: Option<Enqueued>,
@@ -143,7 +143,7 @@ impl<'a> Acquisition<'a> {
     async fn begin_attempt(&mut self) -> Result<Progress, NotAcquired> {
         let core = self.core;
         // In the queue, a caller with a limit of retries could wait for ever behind callers without one.
-        if self.request.max_retries.is_none() {
+        if self.request.max_retries.is_none() && self.request.key.kind != LockKind::Shared {
             let handed_over = interruptible(core, self.request.deadline, self.wait_for_turn());
             if let Some(acquired) = handed_over.await? {
                 return Ok(Progress::Done(acquired));
@@ -171,7 +171,7 @@ impl<'a> Acquisition<'a> {
         match Lease::acquire(core, Claim { name, owner, hint, queue, give_up_at: *deadline }, options).await {
             RoundOutcome::Granted(lease) => {
                 // A holder keeps its place, so that the next waiter is woken once, by the release. Behind a permit, the
-                // next waiter may get another slot.
+                // next waiter may get another slot. Nobody waits for one particular reader.
                 let enqueued = self.enqueued.take().filter(|_| key.kind == LockKind::Exclusive);
                 let guard = Box::new(LeaseGuard::new(Arc::clone(core), lease, key, enqueued));
                 if let Some(hold) = guard.lease().first_hold() {

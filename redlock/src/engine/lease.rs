@@ -23,6 +23,7 @@ use crate::engine::driver::Driver;
 use crate::engine::report::NodeReport;
 use crate::engine::wait_queue::QueueEntries;
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
+use crate::node::LockMode;
 use crate::protocol::session::{End, RoundId};
 use crate::protocol::{LockSession, LostReason};
 use crate::telemetry::events;
@@ -44,6 +45,7 @@ pub(crate) struct Lease {
     driver: Arc<Driver>,
     pub(crate) name: LockName,
     pub(crate) owner: OwnerToken,
+    pub(crate) mode: LockMode,
     /// How long a node may take to answer.
     node_timeout: Duration,
     /// How much longer than its validity nodes keep it where it is not released.
@@ -87,6 +89,7 @@ impl Lease {
             name,
             queue,
             owner,
+            mode: options.mode,
             node_timeout: options.node_timeout,
             takeover_delay: options.takeover_delay,
             keep_until: options.at_least.map(|least| started.saturating_add(least)),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::engine::core::Core;
 use crate::engine::error::{ReleaseError, release_end};
 use crate::engine::lease::{HandoverResult, Hold, Lease, ReleaseResult};
-use crate::engine::queue::QueueKey;
+use crate::engine::queue::{LockKind, QueueKey};
 use crate::engine::renewal::RenewalTicket;
 use crate::engine::report::Nodes;
 use crate::engine::undelivered::UndeliveredLease;
@@ -51,7 +51,10 @@ impl LeaseGuard {
         // Check after adding it to the schedule. If the clock is found wrong later, `lose_all` finds the
         // lease there.
         lease.lose_if_clock_moved();
-        core.queue.held(&lease);
+        // A writer must wait for readers on the nodes, where its ticket holds back new ones.
+        if key.kind != LockKind::Shared {
+            core.queue.held(&lease);
+        }
         Self {
             core,
             lease,

@@ -3,6 +3,7 @@
 mod fleet;
 mod holding;
 mod list;
+mod readers;
 #[cfg(test)]
 mod tests;
 
@@ -63,7 +64,7 @@ pub struct NodeView {
 /// Whether somebody holds a lock: yes, no or unknown. From [`LockView::occupancy`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Occupancy {
-    /// One owner has the lock on a quorum of nodes.
+    /// A writer, or at least one reader, has the lock on a quorum of nodes.
     Held(Holding),
     /// Nobody holds the lock. [`LockView::is_free`] says whether it can be acquired.
     Vacant,
@@ -97,8 +98,12 @@ impl LockView {
 
     /// The holder: one owner on a quorum of nodes. `None` if nobody holds the lock, or if that is unknown:
     /// [`occupancy`](LockView::occupancy) tells these apart.
+    ///
+    /// For a shared lock it is the first of the [readers](LockView::readers), with their number and their latest
+    /// expiry.
     pub fn holder(&self) -> Option<Holding> {
-        self.owners().find(|&owner| self.is_held_by(owner)).map(|owner| Holding::of(self, owner))
+        let writer = self.owners().find(|&owner| self.is_held_by(owner));
+        writer.map(|owner| Holding::of(self, owner)).or_else(|| Holding::of_readers(&self.readers()))
     }
 
     /// The owner that most nodes name. A tombstone counts for its owner, and is returned only if no node names that.
@@ -109,7 +114,8 @@ impl LockView {
 
     /// Whether this owner has the lock on a quorum of nodes.
     pub(crate) fn is_held_by(&self, owner: OwnerId) -> bool {
-        self.answers().filter(|answer| answer.owner == Some(owner)).count() >= self.quorum.size()
+        let as_writer = self.answers().filter(|answer| answer.owner == Some(owner)).count();
+        as_writer + self.votes_of_reader(owner) >= self.quorum.size()
     }
 
     /// How many clients are in the [wait queue](crate::LocksBuilder::wait_queue): the median of the nodes that
@@ -132,14 +138,15 @@ impl LockView {
     /// without an answer have stored. A node that has lost its data counts as one without an answer, because
     /// the holder may restore the lock there.
     pub fn is_held_by_nobody(&self) -> bool {
-        let could_hold = |owner: Option<OwnerId>| {
-            let could_vote = |node: &&NodeView| {
-                node.is_inconclusive() || owner.is_some_and(|owner| node.has_lease_of(owner))
-            };
-            self.nodes.iter().filter(could_vote).count() >= self.quorum.size()
-        };
-        // `None` stands for an owner that no reply names.
-        !self.owners().map(Some).chain([None]).any(could_hold)
+        !self.owners().map(Some).chain([None]).any(|owner| self.could_hold(owner))
+            && self.possible_readers().next().is_none()
+    }
+
+    /// Whether this owner may have a quorum. `None` stands for an owner that no reply names.
+    pub(crate) fn could_hold(&self, owner: Option<OwnerId>) -> bool {
+        let could_vote =
+            |node: &&NodeView| node.is_inconclusive() || owner.is_some_and(|owner| node.has_lease_of(owner));
+        self.nodes.iter().filter(could_vote).count() >= self.quorum.size()
     }
 
     /// Whether a quorum of nodes has answered. The [holder](LockView::occupancy) can be unknown all the same.
@@ -149,6 +156,9 @@ impl LockView {
 
     /// Whether `more` further answers could change neither the holder nor whether the lock is free.
     fn is_settled(&self, more: usize) -> bool {
+        if self.has_undecided_reader(more) {
+            return false;
+        }
         let could_be_free =
             || self.nodes.iter().filter(|node| node.is_free()).count() + more >= self.quorum.size();
         self.holder().is_some() || self.is_free() || (self.is_held_by_nobody() && !could_be_free())
@@ -164,9 +174,9 @@ impl LockView {
 }
 
 impl NodeView {
-    /// The owner that the node names.
+    /// The exclusive owner that the node names.
     pub(crate) fn owner(&self) -> Option<OwnerId> {
-        self.answer.as_ref().ok().filter(|answer| answer.held)?.owner
+        self.answer.as_ref().ok().filter(|answer| answer.held && answer.readers.is_empty())?.owner
     }
 
     /// Whether the node has the key of this owner, or its tombstone.
@@ -207,7 +217,9 @@ impl NodeView {
 /// Whether both are the same owner, before or after a revocation.
 fn is_same_lease(one: OwnerId, other: OwnerId) -> bool {
     one == other
-        || one.token().zip(other.token()).is_some_and(|(one, other)| one.tombstone() == other.tombstone())
+        || one.token().zip(other.token()).is_some_and(|(one, other)| {
+            one.is_tombstone() != other.is_tombstone() && one.tombstone() == other.tombstone()
+        })
 }
 
 /// Whether the node may have lost locks that are still valid. Those have all expired when its quarantine is over,

@@ -30,7 +30,11 @@ pub(crate) struct QueueKey {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LockKind {
     Exclusive,
-    Semaphore { permits: u32 },
+    /// Readers never enter the local queue: a writer must not be handed a shared lease.
+    Shared,
+    Semaphore {
+        permits: u32,
+    },
 }
 
 impl QueueKey {
@@ -38,7 +42,7 @@ impl QueueKey {
     fn competitors(&self) -> RangeInclusive<Self> {
         let semaphore = |permits| Self { name: self.name.clone(), kind: LockKind::Semaphore { permits } };
         match self.kind {
-            LockKind::Exclusive => self.clone()..=self.clone(),
+            LockKind::Exclusive | LockKind::Shared => self.clone()..=self.clone(),
             LockKind::Semaphore { .. } => semaphore(0)..=semaphore(u32::MAX),
         }
     }

@@ -55,7 +55,7 @@ impl fmt::Display for NodeReport {
                 }
                 write!(f, "{}: {}", self.node, refusal.reason)?;
                 // The entry of a waiter is refreshed, so its end says nothing.
-                match refusal.remaining.filter(|_| refusal.ahead.is_none()) {
+                match refusal.remaining.filter(|_| refusal.reason != RefusalReason::Queued) {
                     Some(left) => write!(f, " for another {left:.1?}"),
                     None => Ok(()),
                 }

@@ -64,7 +64,13 @@ enum Id {
     Foreign(u64),
 }
 
+/// Stands for all readers of a name. No client draws this token.
+pub(crate) const SHARED_OWNER: OwnerToken = OwnerToken::from_bytes(*b"#redlock:all-readers");
+
 impl OwnerId {
+    /// The owner of a name that readers share.
+    pub const SHARED: Self = Self(Id::Token(SHARED_OWNER));
+
     /// The id of the owner that a node has stored. For clients of this library that is the text of
     /// [`OwnerToken::to_hex`]; other clients may store anything.
     pub fn of_stored(owner: &[u8]) -> Self {
@@ -78,11 +84,11 @@ impl OwnerId {
         self.token().is_some_and(|token| token.is_tombstone())
     }
 
-    /// The owner's token; `None` for a client of another library.
+    /// The owner's token; `None` for a client of another library, and for [`OwnerId::SHARED`].
     pub(crate) fn token(&self) -> Option<OwnerToken> {
         match self.0 {
+            Id::Token(SHARED_OWNER) | Id::Foreign(_) => None,
             Id::Token(token) => Some(token),
-            Id::Foreign(_) => None,
         }
     }
 }

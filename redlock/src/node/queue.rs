@@ -5,6 +5,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use super::LockMode;
 use crate::id::{LockName, Ttl};
 
 /// A waiter's rank in a wait queue. Smaller tickets go first.
@@ -14,10 +15,10 @@ use crate::id::{LockName, Ttl};
 pub struct Ticket([u8; Self::BYTES]);
 
 impl Ticket {
-    /// The length of its text: 16 digits of time, 7 random digits, and `w`.
+    /// The length of its text: 16 digits of time, 7 random digits, and `w` (writer) or `r` (reader).
     pub const BYTES: usize = 24;
 
-    /// The ticket of a waiter that arrives at `micros` on the nodes' clocks. `random` breaks ties.
+    /// The ticket of a writer that arrives at `micros` on the nodes' clocks. `random` breaks ties.
     pub fn new(micros: u64, random: u64) -> Self {
         let mut text = [b'w'; Self::BYTES];
         for (range, mut number) in [(0..16, micros), (16..23, random)] {
@@ -27,6 +28,18 @@ impl Ticket {
             }
         }
         Self(text)
+    }
+
+    /// The same rank for a waiter in this mode.
+    #[must_use]
+    pub fn with_mode(mut self, mode: LockMode) -> Self {
+        self.0[Self::BYTES - 1] = if mode == LockMode::Shared { b'r' } else { b'w' };
+        self
+    }
+
+    /// Whether the waiter is a writer or a reader.
+    pub fn mode(&self) -> LockMode {
+        if self.0.ends_with(b"r") { LockMode::Shared } else { LockMode::Exclusive }
     }
 
     /// Reads a stored ticket. `None` if it has another length.
@@ -79,6 +92,8 @@ impl QueuePlace {
 pub enum Blocker {
     /// The holder of this name. Only the first waiter watches it, so a node may notify it of any change.
     Holder(LockName),
+    /// The exclusive holder of this name, for a reader. The watch also completes if the name is shared.
+    Writer(LockName),
     /// An earlier waiter, until it leaves the queue. The caller handles the expiry of its entry.
     Waiter(QueuePlace),
 }
@@ -87,7 +102,7 @@ impl Blocker {
     /// The name of the lock or of the queue.
     pub fn name(&self) -> &LockName {
         match self {
-            Self::Holder(name) => name,
+            Self::Holder(name) | Self::Writer(name) => name,
             Self::Waiter(place) => &place.queue,
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Description, Incarnation, NodeSetConfig, OwnerId, Ticket};
+use super::{Description, Incarnation, NodeSetConfig, OwnerId, ReaderEntry, Ticket};
 
 /// The answer of a node to a request for its vote.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +57,7 @@ pub struct Refusal {
     /// have split the votes.
     pub owner: Option<OwnerId>,
     /// For [`RefusalReason::Queued`]: the nearest earlier ticket. `remaining` is the time that its entry has left.
+    /// `None` if earlier entries fill the queue, so that the waiter has got none.
     pub ahead: Option<Ticket>,
 }
 
@@ -137,12 +138,22 @@ pub struct Inspection {
     pub description: Option<Description>,
     /// The number of waiters in the wait queue of this name; 0 on a node without one.
     pub waiters: usize,
+    /// The live entries of a shared name, whose `owner` is [`OwnerId::SHARED`].
+    pub readers: Vec<ReaderEntry>,
 }
 
 impl Inspection {
     /// An inspection with these results.
     pub fn new(held: bool, remaining: Option<Duration>) -> Self {
-        Self { held, remaining, counter: None, owner: None, description: None, waiters: 0 }
+        Self {
+            held,
+            remaining,
+            counter: None,
+            owner: None,
+            description: None,
+            waiters: 0,
+            readers: Vec::new(),
+        }
     }
 
     /// Adds the fencing counter.

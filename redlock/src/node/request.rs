@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Description, Fence, QueuePlace, Raise, Released, Reply, ReplyTo};
+use super::{Description, Fence, LockMode, QueuePlace, Raise, Released, Reply, ReplyTo};
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
 
 /// Asks a node to grant a name.
@@ -13,6 +13,8 @@ pub struct AcquireRequest {
     pub name: LockName,
     /// The owner, with a new token for every round.
     pub owner: OwnerToken,
+    /// Whether the owner is a writer or a [reader](super::Node::can_share).
+    pub mode: LockMode,
     /// How long the owner must have the name at least.
     pub ttl: Ttl,
     /// The node must not run the request after this time.
@@ -34,6 +36,8 @@ pub struct ExtendRequest {
     pub name: LockName,
     /// The owner that has it.
     pub owner: OwnerToken,
+    /// Whether the owner is a writer or a [reader](super::Node::can_share).
+    pub mode: LockMode,
     /// How long the owner must have the name at least, from now on.
     pub ttl: Ttl,
     /// The node must not run the request after this time, which is the end of the owner's current validity.
@@ -56,6 +60,8 @@ pub struct RaiseRequest {
     pub name: LockName,
     /// The owner that has it.
     pub owner: OwnerToken,
+    /// Whether the owner is a writer or a [reader](super::Node::can_share).
+    pub mode: LockMode,
     /// How long the owner may still have the name. The counter is kept for longer than that.
     pub ttl: Ttl,
     /// The node must not run the request after this time.
@@ -72,6 +78,8 @@ pub struct ReleaseRequest {
     pub name: LockName,
     /// The owner that has it.
     pub owner: OwnerToken,
+    /// Whether the owner is a writer or a [reader](super::Node::can_share).
+    pub mode: LockMode,
     /// The latest deadline of this owner's requests to this node that were never answered. `None` if there
     /// are none.
     pub unsettled: Option<Instant>,
@@ -85,6 +93,8 @@ pub struct RevokeRequest {
     pub name: LockName,
     /// The owner that was seen to have it.
     pub owner: OwnerToken,
+    /// Whether the owner is a writer or a [reader](super::Node::can_share).
+    pub mode: LockMode,
     /// How long the tombstone must stay at least.
     pub ttl: Ttl,
     /// The node must not run the request after this time.
@@ -111,34 +121,60 @@ pub enum NodeRequest {
 impl RevokeRequest {
     /// A request with these fields.
     pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Self {
-        Self { name, owner, ttl, deadline, retention: Duration::ZERO, description: None }
+        Self {
+            name,
+            owner,
+            mode: LockMode::Exclusive,
+            ttl,
+            deadline,
+            retention: Duration::ZERO,
+            description: None,
+        }
     }
 }
 
 impl AcquireRequest {
     /// A request with these fields.
     pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Self {
-        Self { name, owner, ttl, deadline, fence: None, description: None, place: None }
+        Self {
+            name,
+            owner,
+            mode: LockMode::Exclusive,
+            ttl,
+            deadline,
+            fence: None,
+            description: None,
+            place: None,
+        }
     }
 }
 
 impl ExtendRequest {
     /// A request with these fields.
     pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Self {
-        Self { name, owner, ttl, deadline, fence: None, restore: false, description: None }
+        Self {
+            name,
+            owner,
+            mode: LockMode::Exclusive,
+            ttl,
+            deadline,
+            fence: None,
+            restore: false,
+            description: None,
+        }
     }
 }
 
 impl RaiseRequest {
     /// A request with these fields.
     pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant, fence: Raise) -> Self {
-        Self { name, owner, ttl, deadline, fence }
+        Self { name, owner, mode: LockMode::Exclusive, ttl, deadline, fence }
     }
 }
 
 impl ReleaseRequest {
     /// A request with these fields.
     pub fn new(name: LockName, owner: OwnerToken, unsettled: Option<Instant>) -> Self {
-        Self { name, owner, unsettled }
+        Self { name, owner, mode: LockMode::Exclusive, unsettled }
     }
 }

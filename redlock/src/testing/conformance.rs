@@ -61,6 +61,7 @@ mod releasing;
 mod report;
 mod revoking;
 mod sending;
+mod sharing;
 mod silence;
 mod stage;
 mod subject;
@@ -78,6 +79,7 @@ pub fn suite() -> Vec<Check> {
         releasing::checks(),
         revoking::checks(),
         queueing::checks(),
+        sharing::checks(),
         deadlines::checks(),
         sending::checks(),
         fencing::checks(),

@@ -436,6 +436,10 @@ impl Node for FaultyNode {
         self.send_watch(name.clone(), move |node| node.watch(name.clone()))
     }
 
+    fn can_share(&self) -> bool {
+        self.node.can_share()
+    }
+
     fn has_queue(&self) -> bool {
         self.node.has_queue()
     }

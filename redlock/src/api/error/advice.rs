@@ -49,6 +49,7 @@ impl AcquireError {
             Self::LeastTimeAboveMax { .. } | Self::EndsWithHolder { .. } => {
                 "the minimum hold time cannot be used"
             }
+            Self::SharingUnsupported { .. } => "the lock cannot be shared",
             Self::InvalidPermits { .. } => "the number of permits cannot be used",
             Self::NodeSetChanged { .. } => "this program must be restarted before it gets a lock",
             Self::Forked => "this process must reconnect before it gets a lock",

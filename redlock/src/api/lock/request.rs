@@ -13,6 +13,7 @@ use crate::engine::holder::HolderInfo;
 use crate::engine::lease::HoldOptions;
 use crate::engine::queue::{LockKind, QueueKey};
 use crate::id::{Instant, LockName, Ttl, slot};
+use crate::node::LockMode;
 use crate::telemetry::Outcome;
 
 impl Lock {
@@ -62,7 +63,7 @@ impl Lock {
     ) -> Result<Acquisition<'_>, AcquireError> {
         let (core, name, ttl) = self.checked()?;
         let permits = match self.kind {
-            LockKind::Exclusive => Vec::new(),
+            LockKind::Exclusive | LockKind::Shared => Vec::new(),
             LockKind::Semaphore { permits } => {
                 (0..permits).map(|slot| slot::name(&name, slot)).collect::<Result<_, _>>()?
             }
@@ -77,7 +78,9 @@ impl Lock {
         let takeover_delay =
             if core.driver.protections.takeover_delay() { self.takeover_delay } else { Duration::ZERO };
         let (ttl, surplus) = settings.split_ttl(ttl);
+        let mode = if self.kind == LockKind::Shared { LockMode::Shared } else { LockMode::Exclusive };
         HoldOptions {
+            mode,
             ttl,
             node_timeout: settings.node_timeout(ttl),
             takeover_delay: takeover_delay.saturating_add(surplus),
@@ -85,7 +88,9 @@ impl Lock {
             renew_limit: self.renew_limit,
             fencing: settings.fencing,
             // A hand-over would let the next holder in before the minimum hold time has passed.
-            handoff: core.handoff(self.handoff).filter(|_| self.at_least.is_none()),
+            handoff: core
+                .handoff(self.handoff)
+                .filter(|_| self.at_least.is_none() && mode == LockMode::Exclusive),
             info: HolderInfo::new(core.by.clone(), self.description.clone()),
         }
     }
@@ -113,6 +118,11 @@ impl Lock {
             if let Some(node) = core.driver.nodes().iter().find(|node| !node.abilities().outlives_holder) {
                 return Err(AcquireError::EndsWithHolder { node: node.address().into() });
             }
+        }
+        if self.kind == LockKind::Shared
+            && let Some(node) = core.driver.nodes().iter().find(|node| !node.can_share())
+        {
+            return Err(AcquireError::SharingUnsupported { node: node.address().into() });
         }
         if let LockKind::Semaphore { permits } = self.kind
             && !(1..=slot::MOST).contains(&permits)

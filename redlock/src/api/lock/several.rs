@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
+use crate::engine::queue::LockKind;
 use crate::id::Instant;
 
 mod sealed {
@@ -30,7 +31,7 @@ impl<L> Several for Vec<L> {
 
 impl Lock {
     /// Acquires several locks of one [`Locks`](crate::Locks) or one [`LockGroups`](crate::LockGroups), all or
-    /// nothing. A name that is given twice is acquired once.
+    /// nothing. A name that is given twice is acquired once: exclusively, unless both are [shared](Lock::shared).
     ///
     /// The locks are acquired in the order of their names, whatever order they are given in, so two callers
     /// cannot deadlock. Locks that are held already are renewed while the next one is waited for. Limits
@@ -48,7 +49,7 @@ impl Lock {
         for lock in locks {
             named.push((lock.checked()?.1, lock));
         }
-        named.sort_by(|(one, _), (other, _)| one.cmp(other));
+        named.sort_by_key(|(name, lock)| (name.clone(), lock.kind == LockKind::Shared));
         named.dedup_by(|(later, _), (first, _)| later == first);
         let ordered: Vec<&Self> = named.iter().map(|(_, lock)| lock).collect();
         acquire_in_order(&ordered, |lock, now| (now, lock.wait_limit.map(|limit| now.saturating_add(limit))))

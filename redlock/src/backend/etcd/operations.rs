@@ -49,13 +49,13 @@ impl Core {
     }
 
     pub(super) async fn extend(self: Arc<Self>, request: ExtendRequest, until: Instant) -> Result<Reply> {
-        let ExtendRequest { name, owner, ttl, deadline, fence, restore, description } = request;
+        let ExtendRequest { name, owner, ttl, deadline, fence, restore, description, .. } = request;
         let request = LockRequest::new(self, name, owner, until);
         LockRequest { ttl: ttl.get(), deadline, ..request }.prolong(fence, restore, description).await
     }
 
     pub(super) async fn raise(self: Arc<Self>, request: RaiseRequest, until: Instant) -> Result<Reply> {
-        let RaiseRequest { name, owner, ttl, deadline, fence } = request;
+        let RaiseRequest { name, owner, ttl, deadline, fence, .. } = request;
         let request = LockRequest::new(self, name, owner, until);
         let request = LockRequest { ttl: ttl.get(), deadline, ..request };
         if request.is_late() {
@@ -75,7 +75,7 @@ impl Core {
         request: ReleaseRequest,
         until: Instant,
     ) -> Result<Released> {
-        let ReleaseRequest { name, owner, unsettled } = request;
+        let ReleaseRequest { name, owner, unsettled, .. } = request;
         let LockRequest { holder, keys, .. } = LockRequest::new(Arc::clone(&self), name, owner, until);
         let check_owner = self.protections.release_owner_check();
         let held_until = self.leases.current(&holder).map(|lease| lease.ends);

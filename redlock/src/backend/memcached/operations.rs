@@ -51,7 +51,7 @@ impl Shard {
     }
 
     pub(super) async fn extend(self: Arc<Self>, request: ExtendRequest) -> Result<Reply, NodeError> {
-        let ExtendRequest { name, owner, ttl, deadline, fence, restore, description } = request;
+        let ExtendRequest { name, owner, ttl, deadline, fence, restore, description, .. } = request;
         let count = fence.map(|raise| Count::To(raise, ttl.get()));
         let vote = Vote::new(self, &name, owner)?;
         let mut vote = Vote { ttl: ttl.get(), deadline, count, description, ..vote };
@@ -79,7 +79,7 @@ impl Shard {
     }
 
     pub(super) async fn raise(self: Arc<Self>, request: RaiseRequest) -> Result<Reply, NodeError> {
-        let RaiseRequest { name, owner, ttl, deadline, fence } = request;
+        let RaiseRequest { name, owner, ttl, deadline, fence, .. } = request;
         let count = Some(Count::To(fence, ttl.get()));
         let mut vote = Vote { ttl: ttl.get(), deadline, count, ..Vote::new(self, &name, owner)? };
         vote.shard.may_not_prolong(&vote.session)?;
@@ -94,7 +94,7 @@ impl Shard {
     }
 
     pub(super) async fn release(self: Arc<Self>, request: ReleaseRequest) -> Result<Released, NodeError> {
-        let ReleaseRequest { name, owner, unsettled } = request;
+        let ReleaseRequest { name, owner, unsettled, .. } = request;
         let sent = unsettled.and_then(|_| self.never_answered(&owner));
         let mut vote = Vote::new(self, &name, owner)?;
         let was_held = vote.free().await?;
@@ -113,7 +113,7 @@ impl Shard {
 
     /// Puts the owner's tombstone in its place, or where nobody has the lock.
     pub(super) async fn revoke(self: Arc<Self>, request: RevokeRequest) -> Result<Reply, NodeError> {
-        let RevokeRequest { name, owner, ttl, deadline, retention, description } = request;
+        let RevokeRequest { name, owner, ttl, deadline, retention, description, .. } = request;
         let count = Some(Count::To(Raise::new(0, retention), ttl.get()));
         let vote = Vote::new(self, &name, owner.tombstone())?;
         let mut vote = Vote { ttl: ttl.get(), deadline, count, description, ..vote };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::backend::shared::rules::{Decision, Record};
 use crate::id::{Instant, LockName, Ttl};
-use crate::node::{AcquireRequest, QueuePlace, Refusal, RefusalReason, Reply, Ticket};
+use crate::node::{AcquireRequest, LockMode, QueuePlace, Refusal, RefusalReason, Reply, Ticket};
 
 #[derive(Debug, Default)]
 pub(super) struct Queues {
@@ -36,11 +36,14 @@ impl Queues {
         now: Instant,
     ) -> Decision<Reply> {
         let is_repeated = record.holder(now).is_some_and(|(owner, _)| owner == request.owner);
-        let Some(place) = request.place.as_ref().filter(|_| !is_repeated) else { return decision };
+        if is_repeated {
+            return decision;
+        }
         if matches!(&decision.0, Reply::Refused(refusal) if refusal.reason != RefusalReason::Held) {
             return decision;
         }
-        let decision = self.refusal(place, now).map_or(decision, |refusal| (Reply::Refused(refusal), None));
+        let decision = self.refusal(request, now).map_or(decision, |refusal| (Reply::Refused(refusal), None));
+        let Some(place) = &request.place else { return decision };
         match decision.0 {
             Reply::Granted(_) => self.mark_granted(place),
             Reply::Refused(_) => self.enter(place, request.ttl, now),
@@ -48,11 +51,21 @@ impl Queues {
         decision
     }
 
-    /// The refusal for a place that has an earlier live entry.
-    fn refusal(&self, place: &QueuePlace, now: Instant) -> Option<Refusal> {
-        let mut earlier = self.queues.get(&place.queue)?.range(..place.ticket);
-        let (&ahead, entry) = earlier.rfind(|(_, entry)| is_live(entry.ends, now))?;
-        Some(Refusal::behind(ahead, entry.ends.saturating_since(now)))
+    /// The refusal behind an earlier live entry. A reader waits only for writers; without a place, for all of them.
+    fn refusal(&self, request: &AcquireRequest, now: Instant) -> Option<Refusal> {
+        let earlier = match (&request.place, request.mode) {
+            (Some(place), _) => self.queues.get(&place.queue)?.range(..place.ticket),
+            (None, LockMode::Shared) => self.queues.get(&request.name)?.range(..),
+            (None, LockMode::Exclusive) => return None,
+        };
+        let mut earlier = earlier.filter(|(_, entry)| is_live(entry.ends, now));
+        let has_room = earlier.clone().count() < QueuePlace::MAX_ENTRIES;
+        let conflicts = |ticket: &Ticket| [request.mode, ticket.mode()].contains(&LockMode::Exclusive);
+        let (&ahead, entry) = earlier.rfind(|(ticket, _)| conflicts(ticket))?;
+        Some(Refusal {
+            ahead: has_room.then_some(ahead),
+            ..Refusal::behind(ahead, entry.ends.saturating_since(now))
+        })
     }
 
     /// Writes or refreshes the entry of a waiter that was refused.

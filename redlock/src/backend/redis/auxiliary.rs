@@ -5,6 +5,7 @@
 //! foreign one, or one without fencing tokens. It reveals 32 of the token's 160 random bits, and only to
 //! users who may read the whole token in the main key.
 
+use super::readers;
 use crate::id::OwnerToken;
 use crate::node::{Description, OwnerId};
 
@@ -80,6 +81,9 @@ pub(super) struct StoredHolder {
 
 impl StoredHolder {
     pub(super) fn of(main: &[u8], behind_counter: &[u8]) -> Self {
+        if main.starts_with(readers::HEADER) {
+            return Self { owner: OwnerId::SHARED, description: None };
+        }
         let said = behind_counter.split_at_checked(MARK).filter(|(mark, _)| main.starts_with(mark));
         let text = said.and_then(|(_, text)| text.strip_prefix(b" "));
         Self { owner: OwnerId::of_stored(main), description: text.and_then(Description::from_stored) }

@@ -287,6 +287,10 @@ impl Node for RedisClusterNode {
         Box::pin(async move { Ok(self.route(&name, |master| master.watch(name.clone())).await?.0) })
     }
 
+    fn can_share(&self) -> bool {
+        true
+    }
+
     fn has_queue(&self) -> bool {
         true
     }

@@ -5,6 +5,7 @@ use fred::types::Value;
 
 use super::auxiliary::{Described, Digits};
 use super::keys::Siblings;
+use super::readers::{Action, stored_description};
 use super::scripts::Script;
 use crate::id::OwnerToken;
 use crate::node::{Description, Ticket};
@@ -28,6 +29,18 @@ pub(super) enum Operation {
     },
     /// `tells_time`: the answer must say what the server's clock says.
     Release {
+        owner: OwnerToken,
+        tells_time: bool,
+    },
+    /// A request of a reader. The description goes into its entry, not beside the counter.
+    Shared {
+        action: Action,
+        terms: Terms,
+        fence: Option<Least>,
+        description: Option<Description>,
+        ticket: Option<Ticket>,
+    },
+    ReleaseShared {
         owner: OwnerToken,
         tells_time: bool,
     },
@@ -85,6 +98,8 @@ impl Operation {
             Self::Release { tells_time: true, .. } => Script::Settle,
             Self::Inspect => Script::Inspect,
             Self::Leave { .. } => Script::Leave,
+            Self::Shared { .. } => Script::Shared,
+            Self::ReleaseShared { .. } => Script::ReleaseShared,
         }
     }
 
@@ -97,6 +112,8 @@ impl Operation {
             Self::Release { .. } => 0,
             Self::Inspect => 4,
             Self::Leave { .. } => 5,
+            Self::Shared { .. } => 6,
+            Self::ReleaseShared { .. } => 7,
         }
     }
 
@@ -104,15 +121,17 @@ impl Operation {
     pub(super) fn counter(&self) -> Option<u64> {
         match self {
             Self::Acquire { fence, .. } => fence.as_ref().map(|count| count.last),
-            Self::Extend { fence, .. } => fence.as_ref().map(|least| least.to),
+            Self::Extend { fence, .. } | Self::Shared { fence, .. } => fence.as_ref().map(|least| least.to),
             Self::Raise { fence, .. } => Some(fence.to),
-            Self::Release { .. } | Self::Inspect | Self::Leave { .. } => None,
+            Self::Release { .. } | Self::ReleaseShared { .. } | Self::Inspect | Self::Leave { .. } => None,
         }
     }
 
     /// Passes each key of the operation on the name with this main key to `push`, in parts. Returns their number.
     pub(super) fn keys(&self, main: &[u8], mut push: impl FnMut(&[&[u8]])) -> usize {
         if let Self::Release { .. }
+        | Self::ReleaseShared { .. }
+        | Self::Shared { action: Action::Extend | Action::Restore, fence: None, .. }
         | Self::Extend { fence: None, .. }
         | Self::Acquire { fence: None, queue: None, .. } = self
         {
@@ -126,7 +145,9 @@ impl Operation {
                 other = Siblings::of(key);
                 &[&[main], &own.counter(), &other.queue()]
             }
-            Self::Acquire { queue: Some(_), .. } | Self::Inspect => &[&[main], &own.counter(), &own.queue()],
+            Self::Acquire { queue: Some(_), .. }
+            | Self::Inspect
+            | Self::Shared { action: Action::Acquire, .. } => &[&[main], &own.counter(), &own.queue()],
             Self::Leave { ticket } => &[&own.queue(), &[&own.left(ticket)]],
             _ => &[&[main], &own.counter()],
         };
@@ -192,6 +213,28 @@ impl Operation {
             Self::Raise { terms, fence } => {
                 packed.terms(terms);
                 packed.counter(fence.keep, fence.to, terms, fence.description.as_ref());
+            }
+            Self::Shared { action, terms, fence, description, ticket } => {
+                packed.number(*action as u64);
+                packed.terms(terms);
+                match fence {
+                    Some(least) => packed.counter(least.keep, least.to, terms, None),
+                    None => packed.nothing(3),
+                }
+                match description.as_ref().map(stored_description) {
+                    Some(text) => {
+                        packed.0.extend_from_slice(&[TEXT, text.len() as u8]);
+                        packed.0.extend(text);
+                    }
+                    None => packed.nothing(1),
+                }
+                if let Some(ticket) = ticket {
+                    packed.short_text(ticket.as_bytes());
+                }
+            }
+            Self::ReleaseShared { owner, tells_time } => {
+                packed.owner(owner);
+                packed.boolean(*tells_time);
             }
             Self::Leave { ticket } => packed.short_text(ticket.as_bytes()),
             Self::Release { owner, .. } => packed.0.extend_from_slice(&owner.hex()),

@@ -7,9 +7,10 @@ use std::time::Duration;
 use fred::interfaces::Resp3Frame;
 
 use super::auxiliary::StoredHolder;
+use super::readers;
 use super::scripts::code;
 use crate::id::FencingToken;
-use crate::node::{Grant, Inspection, Refusal, RefusalReason, Reply, Ticket};
+use crate::node::{Grant, Inspection, ReaderEntry, Refusal, RefusalReason, Reply, Ticket};
 
 /// Lua counts exactly up to here; no clock is beyond (year 2255).
 const LARGEST: u64 = 1 << 53;
@@ -32,6 +33,8 @@ pub(super) struct Answer {
     ahead: Option<Ticket>,
     /// Of an inspection: the length of the wait queue.
     waiters: u8,
+    /// Of an inspection: the entries of a shared key.
+    readers: Option<Box<[ReaderEntry]>>,
 }
 
 /// An answer that no script of ours gives.
@@ -147,8 +150,20 @@ impl Answer {
             [_, _, main, auxiliary] => (rest, Some(StoredHolder::of(bytes(main)?, bytes(auxiliary)?))),
             _ => return Err(WRONG_LENGTH),
         };
+        let readers = match (rest, clock) {
+            ([_, _, main, _], Some(clock)) => Some(readers::parse(bytes(main)?, clock).into()),
+            _ => None,
+        };
         let optional = |index: usize| numbers.get(index).map(number).transpose();
-        Ok(Self { code, clock, number: optional(0)?, counter: optional(1)?, holder, ..Self::default() })
+        Ok(Self {
+            code,
+            clock,
+            number: optional(0)?,
+            counter: optional(1)?,
+            holder,
+            readers,
+            ..Self::default()
+        })
     }
 
     /// Whether the server's marker is not the one that the script was made for.
@@ -193,9 +208,7 @@ impl Answer {
                 return Ok(Reply::Granted(Grant::with_counter(token(counter)?.get())));
             }
             (code::HELD, Some(pttl), None) => (RefusalReason::Held, remaining(pttl)?),
-            (code::QUEUED, Some(left), None) if self.ahead.is_some() => {
-                (RefusalReason::Queued, remaining(left)?)
-            }
+            (code::QUEUED, Some(left), None) => (RefusalReason::Queued, remaining(left)?),
             (code::MISSING, None, None) => (RefusalReason::Missing, None),
             (code::STALE, None, None) => (RefusalReason::Stale, None),
             (code::EXHAUSTED, None, None) => (RefusalReason::Exhausted, None),
@@ -228,7 +241,8 @@ impl Answer {
             (code::MISSING, Some(_), None) => Inspection::new(false, None),
             _ => return Err(UNEXPECTED),
         };
-        Ok(Inspection { counter, waiters: self.waiters.into(), ..inspection })
+        let readers = self.readers.unwrap_or_default().into();
+        Ok(Inspection { counter, waiters: self.waiters.into(), readers, ..inspection })
     }
 }
 

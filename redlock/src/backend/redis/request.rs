@@ -10,13 +10,14 @@ use super::connection::Waiting;
 use super::decode::{Decoded, Decoder};
 use super::link::{self, Session};
 use super::operation::{Count, Least, Operation, Queued, Terms};
+use super::readers::Action;
 use super::reply::Answer;
 use super::scripts::{Guard, Script};
 use super::{RedisNode, keys};
 use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl, millis_up};
 use crate::node::{
-    AcquireRequest, ExtendRequest, Grant, Inspection, NodeError, NodeFuture, NodeRequest, QueuePlace, Raise,
-    RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo, RevokeRequest,
+    AcquireRequest, ExtendRequest, Grant, Inspection, LockMode, NodeError, NodeFuture, NodeRequest,
+    QueuePlace, Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo, RevokeRequest,
 };
 
 impl RedisNode {
@@ -89,7 +90,11 @@ impl RedisNode {
             Err(error) => return callback(Err(error)),
         };
         let &ReleaseRequest { ref name, owner, unsettled, .. } = request;
-        let operation = Operation::Release { owner, tells_time: unsettled.is_some() };
+        let tells_time = unsettled.is_some();
+        let operation = match request.mode {
+            LockMode::Exclusive => Operation::Release { owner, tells_time },
+            LockMode::Shared => Operation::ReleaseShared { owner, tells_time },
+        };
         self.send_script(
             &session,
             name,
@@ -172,6 +177,15 @@ impl RedisNode {
         let &AcquireRequest { owner, ttl, deadline, fence, .. } = request;
         let description = request.description.clone();
         let session = self.session()?;
+        let terms = self.terms(owner, ttl, deadline)?;
+        if request.mode == LockMode::Shared {
+            let fence = fence.map(|fence| least(ttl, &Raise::new(fence.hint, fence.retention)));
+            let ticket = request.place.as_ref().map(|place| place.ticket);
+            return Ok((
+                session,
+                Operation::Shared { action: Action::Acquire, terms, fence, description, ticket },
+            ));
+        }
         let fence = fence.map(|fence| {
             let last = fence.hint.min(FencingToken::MAX).saturating_add(fence.span.max(1) - 1);
             Count { keep: keep(ttl, fence.retention), last, span: fence.span.max(1), description }
@@ -180,28 +194,49 @@ impl RedisNode {
             other_key: (place.queue != request.name).then(|| self.key(&place.queue)),
             ticket: place.ticket,
         });
-        Ok((session, Operation::Acquire { terms: self.terms(owner, ttl, deadline)?, fence, queue }))
+        Ok((session, Operation::Acquire { terms, fence, queue }))
     }
 
     fn encode_extend(&self, request: &ExtendRequest) -> Result<(Arc<Session>, Operation), NodeError> {
         let &ExtendRequest { owner, ttl, deadline, fence, restore, .. } = request;
         let description = request.description.clone();
         let session = self.session()?;
+        let terms = self.terms(owner, ttl, deadline)?;
+        if request.mode == LockMode::Shared {
+            let action = if restore { Action::Restore } else { Action::Extend };
+            let fence = fence.map(|fence| least(ttl, &fence));
+            return Ok((session, Operation::Shared { action, terms, fence, description, ticket: None }));
+        }
         let fence = fence.map(|fence| Least { description, ..least(ttl, &fence) });
-        Ok((session, Operation::Extend { terms: self.terms(owner, ttl, deadline)?, fence, restore }))
+        Ok((session, Operation::Extend { terms, fence, restore }))
     }
 
     fn encode_raise(&self, request: &RaiseRequest) -> Result<(Arc<Session>, Operation), NodeError> {
         let session = self.session()?;
         let terms = self.terms(request.owner, request.ttl, request.deadline)?;
-        Ok((session, Operation::Raise { terms, fence: least(request.ttl, &request.fence) }))
+        let fence = least(request.ttl, &request.fence);
+        if request.mode == LockMode::Shared {
+            let (action, fence) = (Action::Raise, Some(fence));
+            return Ok((
+                session,
+                Operation::Shared { action, terms, fence, description: None, ticket: None },
+            ));
+        }
+        Ok((session, Operation::Raise { terms, fence }))
     }
 
     /// Few clients ever revoke, so its script is loaded only now.
     pub(super) async fn revoke_owner(&self, request: RevokeRequest) -> Result<Reply, NodeError> {
-        let RevokeRequest { name, owner, ttl, deadline, retention, description } = request;
+        let RevokeRequest { name, owner, mode, ttl, deadline, retention, description } = request;
         let session = self.session()?;
         let terms = self.terms(owner.tombstone(), ttl, deadline)?;
+        if mode == LockMode::Shared {
+            let revoke =
+                Operation::Shared { action: Action::Revoke, terms, fence: None, description, ticket: None };
+            let (script, hashes) = (revoke.script(), &session.hashes);
+            let all = revoke.alone(hashes.of(script), &self.key(&name), hashes.guard_keys(script));
+            return Ok(self.call_script(&session, script, all, Answer::vote).await?.0);
+        }
         let fence = Least { description, ..least(ttl, &Raise::new(0, retention)) };
         let text = Script::Revoke.render(
             &session.server.run_id,

@@ -21,9 +21,10 @@ mod assemble;
 
 use fred::bytes_utils::Str;
 
-use super::keys;
+use super::readers::Action;
+use super::{keys, readers};
 use crate::backend::shared::marker_text::{self, MarkerState};
-use crate::node::{Marker, QueuePlace, Ticket};
+use crate::node::{Marker, QueuePlace, ReaderEntry, Ticket};
 use crate::protections::Protections;
 use assemble::Assembler;
 
@@ -54,6 +55,9 @@ pub(super) enum Script {
     Settle,
     /// Removes a ticket from a wait queue.
     Leave,
+    /// Any request of a reader but its release.
+    Shared,
+    ReleaseShared,
     /// Loaded when somebody revokes, and not before.
     Revoke,
 }
@@ -72,7 +76,7 @@ pub(super) mod code {
 
 impl Script {
     /// Those that every connection loads.
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 12] = [
         Self::Acquire,
         Self::Extend,
         Self::Raise,
@@ -83,6 +87,8 @@ impl Script {
         Self::Batch,
         Self::Settle,
         Self::Leave,
+        Self::Shared,
+        Self::ReleaseShared,
     ];
 
     /// The name in errors, and of the function in a batch.
@@ -94,6 +100,8 @@ impl Script {
             Self::Release | Self::Settle => "release",
             Self::Inspect => "inspect",
             Self::Leave => "leave",
+            Self::Shared => "shared",
+            Self::ReleaseShared => "release_shared",
             Self::Look => "a read of the marker",
             Self::Mark => "a change of the marker",
             Self::Batch => "a batch",
@@ -109,6 +117,8 @@ impl Script {
             Self::Release | Self::Settle => include_str!("scripts/release.lua"),
             Self::Inspect => include_str!("scripts/inspect.lua"),
             Self::Leave => include_str!("scripts/leave.lua"),
+            Self::Shared => include_str!("scripts/shared.lua"),
+            Self::ReleaseShared => include_str!("scripts/release_shared.lua"),
             Self::Look => include_str!("scripts/look.lua"),
             Self::Mark => include_str!("scripts/mark.lua"),
             Self::Batch => include_str!("scripts/batch.lua"),
@@ -120,8 +130,8 @@ impl Script {
     /// operation has a counter, and `KEYS[3]` the queue's only if it has a ticket.
     fn arguments(self) -> &'static str {
         match self {
-            Self::Acquire => "KEYS[1], KEYS[2], KEYS[3], cmsgpack.unpack(ARGV[1])",
-            Self::Extend | Self::Raise | Self::Revoke | Self::Leave => {
+            Self::Acquire | Self::Shared => "KEYS[1], KEYS[2], KEYS[3], cmsgpack.unpack(ARGV[1])",
+            Self::Extend | Self::Raise | Self::Revoke | Self::Leave | Self::ReleaseShared => {
                 "KEYS[1], KEYS[2], cmsgpack.unpack(ARGV[1])"
             }
             Self::Release | Self::Settle => "KEYS[1], ARGV[1]",
@@ -139,14 +149,22 @@ impl Script {
             // Reading the clock would cost as much as the rest of a release.
             constants.push(("now", "-1".to_owned()));
         }
+        constants.push(("CLOCK_IF_READ", if self == Self::Batch { "now" } else { "-1" }.to_owned()));
         let mut script = Assembler::new(&constants, protections);
         if self == Self::Batch {
             // Clock and marker are read once for all operations.
             script.define("now");
             script.define("marker_error");
-            for operation in
-                [Self::Acquire, Self::Extend, Self::Raise, Self::Release, Self::Inspect, Self::Leave]
-            {
+            for operation in [
+                Self::Acquire,
+                Self::Extend,
+                Self::Raise,
+                Self::Release,
+                Self::Inspect,
+                Self::Leave,
+                Self::Shared,
+                Self::ReleaseShared,
+            ] {
                 script.add_function(operation.name(), operation.file());
             }
         }
@@ -201,6 +219,14 @@ impl<'a> Guard<'a> {
             ("MAX_ENTRIES", QueuePlace::MAX_ENTRIES.to_string()),
             ("MAX_ENTRY_MILLIS", QueuePlace::MAX_LIFETIME.as_millis().to_string()),
             ("UNMARKED", code::UNMARKED.to_string()),
+            ("SHARED_HEADER", quoted(&readers::HEADER.escape_ascii().to_string())),
+            ("SHARED_HEADER_LENGTH", readers::HEADER.len().to_string()),
+            ("MAX_READERS", ReaderEntry::MAX_PER_NAME.to_string()),
+            ("ACQUIRE", (Action::Acquire as u8).to_string()),
+            ("EXTEND", (Action::Extend as u8).to_string()),
+            ("RESTORE", (Action::Restore as u8).to_string()),
+            ("RAISE", (Action::Raise as u8).to_string()),
+            ("REVOKE", (Action::Revoke as u8).to_string()),
         ]
     }
 }
@@ -224,7 +250,7 @@ impl Hashes {
     /// The keys of the restart guard that a call of `script` declares, after the keys of its names.
     pub(super) fn guard_keys(&self, script: Script) -> &'static [&'static str] {
         match script {
-            Script::Release | Script::Settle | Script::Leave => &[],
+            Script::Release | Script::Settle | Script::Leave | Script::ReleaseShared => &[],
             _ if self.is_guarded => &[keys::MARKER, keys::TOP],
             _ => &[],
         }

@@ -30,8 +30,13 @@ impl Acquisition<'_> {
 
     pub(super) async fn watch(&mut self, poll_at: Instant) -> Step {
         if self.watching.is_empty() {
-            self.watching =
-                self.request.names().iter().map(|name| Watching::new(&self.core.driver, name)).collect();
+            let mode = self.request.options.mode;
+            self.watching = self
+                .request
+                .names()
+                .iter()
+                .map(|name| Watching::new(&self.core.driver, name, mode))
+                .collect();
         }
         let random = self.random();
         let free_slot = tokio::select! {

@@ -25,7 +25,7 @@ impl Request {
     /// The name of each slot on the nodes. A plain lock has one slot.
     pub(super) fn names(&self) -> &[LockName] {
         match self.key.kind {
-            LockKind::Exclusive => std::slice::from_ref(&self.key.name),
+            LockKind::Exclusive | LockKind::Shared => std::slice::from_ref(&self.key.name),
             LockKind::Semaphore { .. } => &self.permits,
         }
     }

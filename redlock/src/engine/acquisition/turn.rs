@@ -11,11 +11,11 @@ use super::{Acquisition, Request};
 use crate::engine::deadline::before;
 use crate::engine::driver::Driver;
 use crate::engine::lease::RoundError;
-use crate::engine::queue::LockKind;
+use crate::engine::queue::{LockKind, QueueTicket};
 use crate::engine::report::NodeVote;
 use crate::engine::wait_queue::{Enqueued, QueueEntries};
 use crate::id::Instant;
-use crate::node::{Blocker, QueuePlace, Refusal, RefusalReason, Ticket};
+use crate::node::{Blocker, OwnerId, QueuePlace, Refusal, RefusalReason, Ticket};
 use crate::protocol::{RoundFailure, Step};
 
 impl Acquisition<'_> {
@@ -25,15 +25,18 @@ impl Acquisition<'_> {
             return None;
         }
         // Without the nodes' time, a ticket would rank before all others.
-        if let Some(head) = self.head.as_ref().filter(|_| self.enqueued.is_none() && hint > 0) {
+        if self.enqueued.is_none() && hint > 0 {
             // The time behind local tasks that gave up counts, or a process with wait limits would starve. After
             // its turn, a process goes to the end.
-            let waited = self.env().now().saturating_since(self.request.started.max(head.released_at()));
+            let released_at = self.head.as_ref().map(QueueTicket::released_at).unwrap_or_default();
+            let waited = self.env().now().saturating_since(self.request.started.max(released_at));
             let arrival = hint.saturating_sub(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX));
-            let place =
-                QueuePlace::new(self.request.queue_name().clone(), Ticket::new(arrival, self.random()));
+            let ticket = Ticket::new(arrival, self.random()).with_mode(self.request.options.mode);
+            let place = QueuePlace::new(self.request.queue_name().clone(), ticket);
             let enqueued = Enqueued::new(&self.core.driver, place, self.request.options.node_timeout);
-            head.set_entries(enqueued.entries());
+            if let Some(head) = &self.head {
+                head.set_entries(enqueued.entries());
+            }
             self.enqueued = Some(enqueued);
         }
         self.enqueued.as_ref().map(|enqueued| Arc::clone(enqueued.entries()))
@@ -105,9 +108,16 @@ impl Blockers<'_> {
                 let ahead = QueuePlace::new(self.request.queue_name().clone(), ticket);
                 (node.watch_blocker(Blocker::Waiter(ahead)), remaining)
             }
+            // The renewals of many readers would each cost a writer a round.
+            NodeVote::Refused(Refusal { owner: Some(OwnerId::SHARED), .. })
+                if self.request.key.kind == LockKind::Exclusive =>
+            {
+                (node.watch(name), None)
+            }
             NodeVote::Granted | NodeVote::Refused(Refusal { reason: RefusalReason::Held, .. }) => {
                 match self.request.key.kind {
                     LockKind::Exclusive => (node.watch_blocker(Blocker::Holder(name)), None),
+                    LockKind::Shared => (node.watch_blocker(Blocker::Writer(name)), None),
                     // The renewals of many permits would each cost a round.
                     LockKind::Semaphore { .. } => (node.watch(name), None),
                 }

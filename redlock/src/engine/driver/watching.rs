@@ -9,7 +9,7 @@ use futures::FutureExt;
 use super::Driver;
 use crate::env::jitter;
 use crate::id::{Instant, LockName};
-use crate::node::{NodeError, NodeFuture, Watch};
+use crate::node::{Blocker, LockMode, NodeError, NodeFuture, Watch};
 
 /// Who is told by enough nodes asks all the same after a time drawn from this one to twice as much: what no node tells
 /// does not stay unknown for ever.
@@ -22,6 +22,7 @@ const STILL_FREE: Duration = Duration::from_millis(20);
 pub(crate) struct Watching {
     driver: Arc<Driver>,
     name: LockName,
+    mode: LockMode,
     /// Empty until something is watched.
     nodes: Vec<Node>,
 }
@@ -39,8 +40,8 @@ enum Node {
 
 impl Watching {
     /// Watches nothing yet.
-    pub(crate) fn new(driver: &Arc<Driver>, name: &LockName) -> Self {
-        Self { driver: Arc::clone(driver), name: name.clone(), nodes: Vec::new() }
+    pub(crate) fn new(driver: &Arc<Driver>, name: &LockName, mode: LockMode) -> Self {
+        Self { driver: Arc::clone(driver), name: name.clone(), mode, nodes: Vec::new() }
     }
 
     /// Waits until so many nodes have told that the name may be free there that a quorum may be had: `true`. `false`: at
@@ -93,7 +94,11 @@ impl Watching {
         self.nodes.resize_with(self.driver.nodes.len(), || Node::Silent);
         for (state, node) in self.nodes.iter_mut().zip(&self.driver.nodes) {
             if matches!(state, Node::Silent | Node::Free) {
-                *state = Node::Arming(Arc::clone(node).watch(self.name.clone()));
+                let (node, name) = (Arc::clone(node), self.name.clone());
+                *state = Node::Arming(match self.mode {
+                    LockMode::Exclusive => node.watch(name),
+                    LockMode::Shared => node.watch_blocker(Blocker::Writer(name)),
+                });
             }
         }
     }

@@ -12,13 +12,14 @@ use crate::engine::report::{NodeReport, NodeVote, readiness_of};
 use crate::engine::undelivered::UndeliveredLease;
 use crate::engine::wait_queue::QueueEntries;
 use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl};
-use crate::node::{AcquireRequest, Fence, NodeRequest, OwnerId, RefusalReason};
+use crate::node::{AcquireRequest, Fence, LockMode, NodeRequest, OwnerId, RefusalReason};
 use crate::protocol::session::{Conclusion, RoundRequest};
 use crate::protocol::{Ballot, RoundFailure, classify_failure};
 
 /// The terms on which a lock is held.
 #[derive(Debug, Clone)]
 pub(crate) struct HoldOptions {
+    pub(crate) mode: LockMode,
     pub(crate) ttl: Ttl,
     pub(crate) node_timeout: Duration,
     /// The time that nodes keep the key beyond the TTL.
@@ -124,6 +125,7 @@ impl Lease {
             valid_until: driver.drift.valid_until(started, options.ttl, driver.protections.drift_allowance()),
         };
         let mut request = AcquireRequest::new(lease.name.clone(), owner, ttl, deadline);
+        request.mode = options.mode;
         request.place = lease.queue.as_ref().map(|entries| entries.place.clone());
         let span = u64::from(options.handoff.unwrap_or(0)) + 1;
         request.fence = options.fencing.map(|retention| Fence::new(hint, span, retention));

@@ -75,6 +75,7 @@ impl Lease {
             };
             let (round, restored) = inner.session.extend(&times, &memories);
             let mut request = ExtendRequest::new(self.name.clone(), self.owner, on_nodes, deadline);
+            request.mode = self.mode;
             // The tokens of the span belong to this lease up to the last, whoever has it.
             let token = if protections.fence_top() { inner.holder.top } else { inner.holder.token };
             // From now on, the counter is kept for as long as ever.

@@ -111,13 +111,15 @@ impl Lease {
             NextRequest::Raise { node, round, to, deadline } => {
                 let raise = Raise::new(to, self.fencing.unwrap_or_default());
                 let ttl = self.on_nodes(self.ttl());
-                let request = RaiseRequest::new(self.name.clone(), self.owner, ttl, deadline, raise);
+                let mut request = RaiseRequest::new(self.name.clone(), self.owner, ttl, deadline, raise);
+                request.mode = self.mode;
                 let callback = Box::new(move |reply| lease.on_raise(node, round, reply));
                 let give_up_at = timeout_at.min(deadline).min(self.give_up_at.unwrap_or(timeout_at));
                 self.driver.submit(node, NodeRequest::Raise(request, callback), give_up_at);
             }
             NextRequest::Release { node, unknown_until } => {
-                let request = ReleaseRequest::new(self.name.clone(), self.owner, unknown_until);
+                let mut request = ReleaseRequest::new(self.name.clone(), self.owner, unknown_until);
+                request.mode = self.mode;
                 let callback = Box::new(move |reply| lease.on_release(node, reply));
                 self.driver.submit(node, NodeRequest::Release(request, callback), timeout_at);
             }

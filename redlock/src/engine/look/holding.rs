@@ -22,7 +22,7 @@ pub struct Holding {
     pub remaining: Option<Duration>,
     /// The highest fencing counter that a quorum of the holder's nodes has reached. The holder's token is
     /// this number, or a smaller one if the holder may hand the lock over within its process. The next
-    /// holder's token is greater.
+    /// holder's token is greater. `None` for readers.
     pub token: Option<FencingToken>,
     /// How many of the nodes that answered have granted the lock to this holder.
     pub votes: usize,
@@ -30,6 +30,8 @@ pub struct Holding {
     /// validity would have ended. [`Holding::holder`] and [`Holding::held_for`] tell who has revoked it, and how long
     /// ago.
     pub is_revoked: bool,
+    /// The number of [readers](LockView::readers) that this value stands for; 0 for an exclusive holder.
+    pub readers: usize,
     /// Whether a single hold of this process has kept the acquisition waiting all the time.
     pub(crate) is_own: bool,
 }
@@ -58,6 +60,7 @@ impl Holding {
             token: counter.and_then(FencingToken::new),
             votes,
             is_revoked: owner.is_tombstone(),
+            readers: 0,
             is_own: false,
         }
     }
@@ -72,6 +75,7 @@ impl Holding {
             token: hold.token(),
             votes: 0,
             is_revoked: false,
+            readers: 0,
             is_own: true,
         };
         Self { is_own: true, ..shown.unwrap_or_else(unseen) }

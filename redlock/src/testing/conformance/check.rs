@@ -128,6 +128,8 @@ pub enum Need {
     Revocation,
     /// [`Node::has_queue`].
     WaitQueue,
+    /// [`Node::can_share`].
+    Sharing,
 }
 
 impl Need {
@@ -146,6 +148,7 @@ impl Need {
             Self::NoNotification => !abilities.notification,
             Self::Revocation => node.can_revoke(),
             Self::WaitQueue => node.has_queue(),
+            Self::Sharing => node.can_share(),
             Self::LateRefused => abilities.late_requests == LateRequests::Refused,
             Self::LateEndsInTime => abilities.late_requests == LateRequests::EndsInTime,
             Self::Durable => abilities.durability == Durability::Durable,
@@ -169,6 +172,7 @@ impl fmt::Display for Need {
             Self::NoNotification => "for nodes that do not notify (`Abilities::notification`)",
             Self::Revocation => "for nodes that can revoke (`Node::can_revoke`)",
             Self::WaitQueue => "for nodes with a wait queue (`Node::has_queue`)",
+            Self::Sharing => "for nodes with shared locks (`Node::can_share`)",
             Self::LateRefused => "for nodes that refuse late requests (`Abilities::late_requests`)",
             Self::LateEndsInTime => "for nodes whose late grants end in time (`Abilities::late_requests`)",
             Self::Durable => "for durable nodes (`Abilities::durability`)",

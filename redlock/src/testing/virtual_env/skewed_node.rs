@@ -138,6 +138,10 @@ impl Node for SkewedNode {
         Arc::clone(&self.node).watch(name)
     }
 
+    fn can_share(&self) -> bool {
+        self.node.can_share()
+    }
+
     fn has_queue(&self) -> bool {
         self.node.has_queue()
     }

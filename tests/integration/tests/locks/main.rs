@@ -7,4 +7,5 @@ mod fencing;
 mod groups;
 mod interop;
 mod lock_api;
+mod shared;
 mod wakeups;

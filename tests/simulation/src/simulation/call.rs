@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use redlock::node::OwnerId;
+use redlock::node::{LockMode, OwnerId};
 use redlock::{Candidate, FencingToken, Instant, LockName, ShutdownReport};
 
 /// One call. Calls are numbered in the order in which they began.
@@ -33,6 +33,12 @@ impl Call {
     /// Whether the call was in progress at `time` or later.
     pub(crate) fn lasted_until(&self, time: Instant) -> bool {
         self.ended.is_none_or(|ended| ended >= time)
+    }
+
+    /// Whether the call may take this key exclusively.
+    pub(crate) fn writes(&self, key: &LockName) -> bool {
+        let writes = |target: &Target| !target.is_shared() && target.keys.contains(key);
+        self.request().is_some_and(|request| request.targets.iter().any(writes))
     }
 
     /// Whether the call may take this key.
@@ -115,6 +121,7 @@ pub(crate) enum Method {
 pub(crate) struct Target {
     pub(crate) name: LockName,
     pub(crate) kind: Kind,
+    pub(crate) mode: LockMode,
     /// The keys on the nodes, by slot. Any one of them satisfies the request.
     pub(crate) keys: Vec<LockName>,
 }
@@ -136,7 +143,11 @@ impl Target {
             }
             Kind::Lock | Kind::Election | Kind::Grouped => vec![name.clone()],
         };
-        Self { name: name.clone(), kind, keys }
+        Self { name: name.clone(), kind, mode: LockMode::Exclusive, keys }
+    }
+
+    pub(crate) fn is_shared(&self) -> bool {
+        self.mode == LockMode::Shared
     }
 }
 
@@ -174,7 +185,8 @@ impl fmt::Display for Action {
         let Self::Acquire(request) = self else { return write!(f, "{self:?}") };
         write!(f, "{:?}", request.method)?;
         for target in &request.targets {
-            write!(f, " {:?} {:?},", target.kind, target.name)?;
+            let shared = if target.is_shared() { " shared" } else { "" };
+            write!(f, "{shared} {:?} {:?},", target.kind, target.name)?;
         }
         write!(f, " ttl {:?}", request.ttl)?;
         let times = [

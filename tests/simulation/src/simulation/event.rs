@@ -4,7 +4,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use redlock::node::{Inspection, Mark, NodeError, Reply};
+use redlock::node::{Inspection, LockMode, Mark, NodeError, Reply};
 use redlock::testing::faulty::Op;
 use redlock::{Instant, LockName, LostReason, OwnerToken, Ttl};
 
@@ -108,6 +108,7 @@ pub(crate) struct Ran {
     pub(crate) op: Op,
     pub(crate) name: LockName,
     pub(crate) owner: OwnerToken,
+    pub(crate) mode: LockMode,
     pub(crate) ttl: Ttl,
     /// In the node's time.
     pub(crate) deadline: Instant,

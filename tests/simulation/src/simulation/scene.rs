@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use redlock::backend::memory::MemoryNode;
 use redlock::env::Env;
-use redlock::node::{Mark, MemoryStatus, Node};
+use redlock::node::{LockMode, Mark, MemoryStatus, Node};
 use redlock::testing::faulty::Op;
 use redlock::testing::virtual_env::{ClientEnv, VirtualEnv};
 use redlock::{Held, Instant, LockName, OwnerToken, Term};
@@ -35,7 +35,7 @@ pub(crate) struct Scene {
 
     // By node.
     nodes: Vec<Arc<MemoryNode>>,
-    pub(crate) promises: Vec<BTreeMap<LockName, Promise>>,
+    pub(crate) promises: Vec<BTreeMap<LockName, Vec<Promise>>>,
     pub(crate) counters: Vec<BTreeMap<LockName, u64>>,
     /// The latest loss of memory.
     pub(crate) forgot: Vec<Option<Instant>>,
@@ -103,6 +103,8 @@ pub(crate) struct Lease {
 pub(crate) struct Hold {
     /// The key that follows from the request.
     pub(crate) name: LockName,
+    /// Whether the caller asked for a shared lock.
+    pub(crate) is_shared: bool,
     pub(crate) call: usize,
     pub(crate) process: usize,
     pub(crate) client: usize,
@@ -124,6 +126,11 @@ pub(crate) struct Hold {
 }
 
 impl Hold {
+    /// Whether the two must not overlap.
+    pub(crate) fn conflicts_with(&self, other: &Self) -> bool {
+        self.name == other.name && !(self.is_shared && other.is_shared)
+    }
+
     /// Whether its validity has ended by its own clock.
     pub(crate) fn is_past(&self) -> bool {
         self.env.now() >= self.held.valid_until()
@@ -134,6 +141,7 @@ impl Hold {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Promise {
     pub(crate) owner: OwnerToken,
+    pub(crate) mode: LockMode,
     pub(crate) until: Instant,
 }
 
@@ -175,16 +183,23 @@ impl Scene {
         }
     }
 
-    /// The promise for a name that binds a node now.
-    pub(crate) fn promised(&self, node: usize, name: &LockName) -> Option<Promise> {
-        self.promises[node].get(name).filter(|promise| time_of(&self.nodes[node]) < promise.until).copied()
+    /// The promises for a name that bind a node now: to one writer, or to readers.
+    pub(crate) fn promised(&self, node: usize, name: &LockName) -> impl Iterator<Item = Promise> {
+        self.promises[node]
+            .get(name)
+            .into_iter()
+            .flatten()
+            .filter(move |promise| time_of(&self.nodes[node]) < promise.until)
+            .copied()
     }
 
     /// All keys on all nodes: node, name and owner.
     pub(crate) fn stored(&self) -> impl Iterator<Item = (usize, &LockName, OwnerToken)> {
         self.nodes().filter(|&node| !self.promises[node].is_empty()).flat_map(move |node| {
             let now = time_of(&self.nodes[node]);
-            let live = self.promises[node].iter().filter(move |(_, promise)| now < promise.until);
+            let all =
+                self.promises[node].iter().flat_map(|(name, all)| all.iter().map(move |one| (name, one)));
+            let live = all.filter(move |(_, promise)| now < promise.until);
             live.map(move |(name, promise)| (node, name, promise.owner))
         })
     }
@@ -197,12 +212,19 @@ impl Scene {
     /// The number of nodes that keep others out for this owner, also by its tombstone.
     pub(crate) fn nodes_of(&self, name: &LockName, owner: OwnerToken) -> usize {
         let is_own = |promise: Promise| promise.owner == owner || promise.owner == owner.tombstone();
-        self.nodes().filter(|&node| self.promised(node, name).is_some_and(is_own)).count()
+        self.nodes().filter(|&node| self.promised(node, name).any(is_own)).count()
     }
 
     /// Whether no node has the key.
     pub(crate) fn is_free(&self, name: &LockName) -> bool {
-        self.nodes().all(|node| self.promised(node, name).is_none())
+        self.nodes().all(|node| self.promised(node, name).next().is_none())
+    }
+
+    /// Whether no node has the key for a writer.
+    pub(crate) fn is_readable(&self, name: &LockName) -> bool {
+        self.nodes()
+            .flat_map(|node| self.promised(node, name))
+            .all(|promise| promise.mode == LockMode::Shared)
     }
 
     pub(crate) fn open_holds(&self) -> impl Iterator<Item = (usize, &Hold)> {
@@ -291,6 +313,7 @@ impl Scene {
         let Call { process, client, .. } = self.calls[call];
         self.open.push(number);
         self.holds.push(Hold {
+            is_shared: !self.calls[call].writes(&name),
             name,
             call,
             process,
@@ -312,7 +335,12 @@ impl Scene {
         match event {
             Event::Asked(asked) => self.on_request(asked),
             Event::Ran(ran) if ran.granted() => self.on_grant(ran),
-            Event::Released { node, name, was_held: true, .. } | Event::Deleted { node, name } => {
+            Event::Released { node, name, owner, was_held: true } => {
+                if let Some(promises) = self.promises[*node].get_mut(name) {
+                    promises.retain(|promise| promise.owner != *owner);
+                }
+            }
+            Event::Deleted { node, name } => {
                 self.promises[*node].remove(name);
             }
             // Clients must learn of a final floor too. A repeated `init` must not disturb them.
@@ -402,13 +430,14 @@ impl Scene {
         }
         // A node reports its time in microseconds.
         let until = Instant::from_nanos((ran.node_time + ran.ttl.get()).as_nanos() / 1_000 * 1_000);
-        let earlier = self.promises[ran.node].get(&ran.name).copied();
+        let promises = self.promises[ran.node].entry(ran.name.clone()).or_default();
+        promises.retain(|earlier| ran.node_time < earlier.until);
         let is_own = |earlier: &Promise| {
             earlier.owner == ran.owner || (ran.op == Op::Mark && earlier.owner.tombstone() == ran.owner)
         };
-        let own = earlier.filter(|earlier| is_own(earlier) && ran.node_time < earlier.until);
+        let own = promises.iter().position(is_own).map(|at| promises.remove(at));
         let until = own.map_or(until, |own| own.until.max(until));
-        self.promises[ran.node].insert(ran.name.clone(), Promise { owner: ran.owner, until });
+        promises.push(Promise { owner: ran.owner, mode: ran.mode, until });
     }
 }
 

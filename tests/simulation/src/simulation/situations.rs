@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use redlock::node::{Mark, RefusalReason, Reply};
+use redlock::node::{LockMode, Mark, RefusalReason, Reply};
 use redlock::testing::faulty::Op;
 use redlock::{LockState, LostReason};
 
@@ -25,6 +25,10 @@ const ALL: &[&str] = &[
     "lost by expiry",
     "an extension fails",
     "handed over",
+    "readers side by side",
+    "a reader yields to a writer",
+    "a reader restored beside others",
+    "a reader revoked",
     "span used up",
     "elected",
     "a leader seen",
@@ -85,6 +89,15 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
                 "span used up"
             }
             new if new.handed > 0 => "handed over",
+            new if new.is_shared
+                && scene
+                    .open_holds()
+                    .filter(|(_, hold)| hold.name == new.name && hold.held.is_valid())
+                    .count()
+                    > 1 =>
+            {
+                "readers side by side"
+            }
             new if new.term.is_some() => "elected",
             new if new.owners.len() > 1 => "held in two groups",
             new if scene.calls[new.call].holds > 1 => "several locks held",
@@ -95,6 +108,7 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
         Event::LetGo { hold } => match scene.holds[*hold].held.state() {
             LockState::Lost(LostReason::ClockMoved) => "lost by its own clock",
             LockState::Lost(LostReason::Expired) => "lost by expiry",
+            LockState::Lost(LostReason::Revoked) if scene.holds[*hold].is_shared => "a reader revoked",
             LockState::Lost(LostReason::Revoked) => "lost since it was revoked",
             _ => return None,
         },
@@ -132,12 +146,16 @@ fn of_request(scene: &Scene, ran: &Ran) -> Option<&'static str> {
     match (&ran.reply, ran.op) {
         (Reply::Refused(refusal), _) => match refusal.reason {
             RefusalReason::Quarantined => Some("quarantine"),
+            RefusalReason::Queued if ran.mode == LockMode::Shared => Some("a reader yields to a writer"),
             RefusalReason::Queued => Some("refused behind an earlier waiter"),
             RefusalReason::Stale => Some("stale refusal"),
             _ => None,
         },
         (_, Op::Raise) => Some("raise round"),
         (_, Op::Extend) if !ran.before.held => Some("restore"),
+        (_, Op::Extend) if ran.after.readers.len() > ran.before.readers.len() => {
+            Some("a reader restored beside others")
+        }
         (_, Op::Acquire) => is_split(scene, ran).then_some("split vote"),
         _ => None,
     }
@@ -146,7 +164,7 @@ fn of_request(scene: &Scene, ran: &Ran) -> Option<&'static str> {
 /// Whether a quorum of nodes has the name for somebody, and nobody has a quorum.
 fn is_split(scene: &Scene, ran: &Ran) -> bool {
     let others = (0..scene.promises.len()).filter(|&node| node != ran.node);
-    let others = others.filter_map(|node| Some(scene.promised(node, &ran.name)?.owner));
+    let others = others.filter_map(|node| Some(scene.promised(node, &ran.name).next()?.owner));
     let owners: Vec<_> = others.chain([ran.owner]).collect();
     let of = |one| owners.iter().filter(|other| *other == one).count();
     owners.len() >= scene.quorum && owners.iter().all(|one| of(one) < scene.quorum)

@@ -153,6 +153,10 @@ impl Node for Spy {
         self.inner().watch(self.key(&name))
     }
 
+    fn can_share(&self) -> bool {
+        self.inner.can_share()
+    }
+
     fn has_queue(&self) -> bool {
         self.inner.has_queue()
     }
@@ -164,6 +168,7 @@ impl Node for Spy {
     fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
         self.inner().watch_blocker(match blocker {
             Blocker::Holder(name) => Blocker::Holder(self.key(&name)),
+            Blocker::Writer(name) => Blocker::Writer(self.key(&name)),
             Blocker::Waiter(place) => Blocker::Waiter(self.place(&place)),
             other => panic!("no key is defined for {other:?}"),
         })

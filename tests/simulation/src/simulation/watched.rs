@@ -5,8 +5,8 @@ use std::sync::Arc;
 use redlock::backend::memory::MemoryNode;
 use redlock::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, ExtendRequest, Identity, Incarnation, Inspection,
-    MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, QueuePlace, RaiseRequest,
-    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    LockMode, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, QueuePlace,
+    RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use redlock::testing::faulty::Op;
 use redlock::{Instant, LockName, OwnerToken, Ttl};
@@ -29,6 +29,7 @@ struct About {
     op: Op,
     name: LockName,
     owner: OwnerToken,
+    mode: LockMode,
     ttl: Ttl,
     deadline: Instant,
     span: u64,
@@ -57,10 +58,23 @@ impl Watched {
             let before = self.look(&about.name).await?;
             let reply = call.await?;
             let after = self.look(&about.name).await?;
-            let About { op, name, owner, ttl, deadline, span } = about;
+            let About { op, name, owner, mode, ttl, deadline, span } = about;
             let node = self.index;
-            let ran =
-                Ran { node, op, name, owner, ttl, deadline, node_time, floor, span, before, after, reply };
+            let ran = Ran {
+                node,
+                op,
+                name,
+                owner,
+                mode,
+                ttl,
+                deadline,
+                node_time,
+                floor,
+                span,
+                before,
+                after,
+                reply,
+            };
             self.ledger.tell(&Event::Ran(&ran));
             Ok(ran.reply)
         })
@@ -101,23 +115,23 @@ impl Node for Watched {
     }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
-        let AcquireRequest { owner, ttl, deadline, .. } = request;
+        let AcquireRequest { owner, mode, ttl, deadline, .. } = request;
         let span = request.fence.as_ref().map_or(0, |fence| fence.span);
-        let about = About { op: Op::Acquire, name: request.name.clone(), owner, ttl, deadline, span };
+        let about = About { op: Op::Acquire, name: request.name.clone(), owner, mode, ttl, deadline, span };
         let call = Arc::clone(&self.node).acquire(request);
         self.run(about, call)
     }
 
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
-        let ExtendRequest { owner, ttl, deadline, .. } = request;
-        let about = About { op: Op::Extend, name: request.name.clone(), owner, ttl, deadline, span: 0 };
+        let ExtendRequest { owner, mode, ttl, deadline, .. } = request;
+        let about = About { op: Op::Extend, name: request.name.clone(), owner, mode, ttl, deadline, span: 0 };
         let call = Arc::clone(&self.node).extend(request);
         self.run(about, call)
     }
 
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
-        let RaiseRequest { owner, ttl, deadline, .. } = request;
-        let about = About { op: Op::Raise, name: request.name.clone(), owner, ttl, deadline, span: 0 };
+        let RaiseRequest { owner, mode, ttl, deadline, .. } = request;
+        let about = About { op: Op::Raise, name: request.name.clone(), owner, mode, ttl, deadline, span: 0 };
         let call = Arc::clone(&self.node).raise(request);
         self.run(about, call)
     }
@@ -127,9 +141,9 @@ impl Node for Watched {
     }
 
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
-        let RevokeRequest { ttl, deadline, .. } = request;
+        let RevokeRequest { mode, ttl, deadline, .. } = request;
         let (owner, name) = (request.owner.tombstone(), request.name.clone());
-        let about = About { op: Op::Mark, name, owner, ttl, deadline, span: 0 };
+        let about = About { op: Op::Mark, name, owner, mode, ttl, deadline, span: 0 };
         let call = Arc::clone(&self.node).revoke(request);
         self.run(about, call)
     }
@@ -151,6 +165,10 @@ impl Node for Watched {
         let detail = "this node does not tell";
         let error = NodeError::without_effect(&self.address().into(), NodeErrorKind::Unsupported, detail);
         Box::pin(std::future::ready(Err(error)))
+    }
+
+    fn can_share(&self) -> bool {
+        self.node.can_share()
     }
 
     fn has_queue(&self) -> bool {

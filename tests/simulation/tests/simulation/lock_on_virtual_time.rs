@@ -11,6 +11,7 @@ mod races;
 mod revoking;
 mod semaphore;
 mod several;
+mod shared;
 mod wait_queue;
 mod waiting;
 mod world;

@@ -16,4 +16,6 @@ if not holder then
     return {MISSING, now, NO_EXPIRY, counter, waiters}
 end
 local description = string.sub(string.match(text, ' (.*)') or '', 1, MAX_DESCRIPTION_LENGTH)
-return {HELD, now, call('PTTL', key), counter, string.sub(holder, 1, MAX_HOLDER_LENGTH), description, waiters}
+local length = string.sub(holder, 1, SHARED_HEADER_LENGTH) == SHARED_HEADER and MAX_SHARED_LENGTH
+holder = string.sub(holder, 1, length or MAX_HOLDER_LENGTH)
+return {HELD, now, call('PTTL', key), counter, holder, description, waiters}

@@ -12,6 +12,7 @@ local NO_EXPIRY = -1
 -- The length of an owner token.
 local OWNER_LENGTH = 40
 -- A tombstone is a fixed prefix, followed by the start of the revoked owner's token.
+local TOMBSTONE_PREFIX = '7265766f6b65'
 local TOMBSTONE_PREFIX_LENGTH = 12
 -- Replies truncate stored values, because other clients may have written long ones.
 local MAX_HOLDER_LENGTH = 64
@@ -24,6 +25,9 @@ local ENTRY_LENGTH = 38
 local ENTRY_FORMAT = '%s%013.0f%s'
 local ENTRY_WAITING = '?'
 local ENTRY_GRANTED = '!'
+-- A shared key has a header line, and a line for each reader: owner, end in milliseconds, description.
+local READER_LINE = '\n((%x+) (%d+) ([^\n]*))'
+local MAX_SHARED_LENGTH = 131072
 
 local call = redis.call
 
@@ -126,10 +130,54 @@ local function last_live_entry(queue)
     return ''
 end
 
+-- Builds the reply for a waiter behind the ticket `ahead`. It names none if the `earlier` entries fill the queue.
+local function queued(earlier, ahead, millis)
+    return {QUEUED, now, millis, #earlier < MAX_ENTRIES * ENTRY_LENGTH and ahead or nil}
+end
+
 -- Stores the entry of `ticket` between `earlier` and `later`. A server that is full still sends its refusal.
 local function write_entry(queue_key, earlier, ticket, later, ttl, state)
     if #earlier >= MAX_ENTRIES * ENTRY_LENGTH then return end
     local ends = math.floor(now / MICROS_PER_MILLI) + math.min(MAX_ENTRY_MILLIS, ttl)
     local queue = earlier .. string.format(ENTRY_FORMAT, ticket, ends, state) .. later
     redis.pcall('SET', queue_key, string.sub(queue, 1, MAX_ENTRIES * ENTRY_LENGTH), 'PX', MAX_ENTRY_MILLIS)
+end
+
+-- Finds the last live entry of a writer. Returns its ticket and its remaining milliseconds.
+local function last_live_writer(queue)
+    for at = #queue - ENTRY_LENGTH + 1, 1, -ENTRY_LENGTH do
+        local ticket = string.sub(queue, at, at + TICKET_LENGTH - 1)
+        local millis = string.sub(ticket, -1) ~= 'r' and entry_millis(queue, at)
+        if millis then return ticket, millis end
+    end
+end
+
+-- Splits the live entries of a shared key. The own one is `tombstone`, or has an owner that begins with `start`.
+-- Returns the lines of the others, their latest end, and owner, end and description of the own one.
+local function split_readers(value, start, tombstone)
+    local others, latest, millis = {}, 0, math.floor(now / MICROS_PER_MILLI)
+    local own, own_ends, own_about
+    local at = string.find(value, '\n' .. start, 1, true)
+    local wanted = at and string.sub(value, at + 1, at + OWNER_LENGTH)
+    for line, owner, ends_text, about in string.gmatch(value, READER_LINE) do
+        local ends = ends_text + 0
+        if ends >= millis and (owner == wanted or owner == tombstone) then
+            own, own_ends, own_about = owner, ends, about
+        elseif ends >= millis then
+            others[#others + 1] = line
+            if ends > latest then latest = ends end
+        end
+    end
+    return others, latest, own, own_ends, own_about
+end
+
+-- Stores the lines of a shared key, which expires with its `latest` entry.
+local function write_readers(key, lines, latest, had_entry)
+    local value, ends = SHARED_HEADER .. table.concat(lines, '\n') .. '\n', string.format('%.0f', latest)
+    if had_entry then
+        if not redis.pcall('SET', key, value, 'PXAT', ends).err then return end
+        -- A full server accepts this write, and then lets the script go on. So readers can renew and release.
+        call('PEXPIRE', key, math.max(call('PTTL', key), latest - math.floor(now / MICROS_PER_MILLI)) + 1)
+    end
+    call('SET', key, value, 'PXAT', ends)
 end

@@ -10,9 +10,9 @@ use futures::FutureExt;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
 use redlock::node::{
-    AcquireRequest, Description, Durability, Effect, ExtendRequest, Fence, Grant, LateRequests, Mark,
-    MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, QueuePlace, RaiseRequest, Refusal,
-    ReleaseRequest, Reply, RevokeRequest, Ticket, Watch,
+    AcquireRequest, Blocker, Description, Durability, Effect, ExtendRequest, Fence, Grant, LateRequests,
+    LockMode, Mark, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, QueuePlace,
+    RaiseRequest, Refusal, ReleaseRequest, Reply, RevokeRequest, Ticket, Watch,
 };
 use redlock::testing::conformance::{self, Outcome, Subject};
 use redlock::testing::virtual_env::VirtualEnv;
@@ -273,6 +273,25 @@ fn queueing() -> Vec<Defect> {
     }
 }
 
+fn sharing() -> Vec<Defect> {
+    let wrong = Wrong::default;
+    defects! {
+        store "treats readers as writers" finds [readers_exclude_only_writers]
+            wrong().asks::<AcquireRequest>(|it| it.mode = LockMode::Exclusive);
+        store "shortens an entry" finds [each_reader_has_its_own_expiry] wrong().lacking("never_shorten");
+        store "restores any reader" finds [a_reader_is_restored_only_beside_readers]
+            wrong().asks::<ExtendRequest>(|it| it.restore = true);
+        store "lets readers pass" finds [a_reader_yields_to_earlier_writers]
+            wrong().asks::<AcquireRequest>(|it| it.place = None);
+        store "counts a reader twice" finds [readers_and_writers_use_one_counter]
+            wrong().lacking("fence_once");
+        store "revokes only writers" finds [a_reader_is_revoked_alone]
+            wrong().asks::<RevokeRequest>(|it| it.mode = LockMode::Exclusive);
+        store "lets a reader wait for a free name" finds [a_shared_name_does_not_block_a_reader]
+            wrong().asks::<Blocker>(|it| *it = Blocker::Holder(it.name().clone()));
+    }
+}
+
 fn telling() -> Vec<Defect> {
     let (wrong, [looks, probes]) = (Wrong::default, [(); 2].map(|()| AtomicU64::new(0)));
     defects! {
@@ -435,7 +454,7 @@ fn every_check_finds_the_defect_that_it_is_for() {
     };
     // The report's tests have a store with one namespace.
     let mut found = BTreeSet::from(["namespaces_are_separate"]);
-    let all = [holding(), counting(), revoking(), queueing(), telling(), sending(), remembering()];
+    let all = [holding(), counting(), revoking(), queueing(), sharing(), telling(), sending(), remembering()];
     for defect in all.into_iter().flatten() {
         // A store that cannot be opened would fail every check.
         let others = ["a_probe_says_the_same_again", "abilities_stay_the_same"];

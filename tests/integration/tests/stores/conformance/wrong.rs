@@ -92,6 +92,10 @@ macro_rules! requests {
                 self.place.node.can_revoke()
             }
 
+            fn can_share(&self) -> bool {
+                self.place.node.can_share()
+            }
+
             fn has_queue(&self) -> bool {
                 self.place.node.has_queue()
             }

@@ -18,6 +18,14 @@ fn nodes_of_a_quorum_may_be_a_cluster_and_a_master_that_sentinels_name() {
         });
         block_on(guard.extend()).unwrap();
         block_on(guard.release()).unwrap();
+        let read = || block_on(locks.lock(lock).shared().acquire()).unwrap();
+        let readers = [read(), read()];
+        eventually("all have both readers", || {
+            let has_both = |node| look(node, lock).readers.len() == 2;
+            readers.iter().all(|reader| block_on(reader.extend()).is_ok())
+                && locks.nodes().iter().all(has_both)
+        });
+        drop(readers);
         eventually("no key is left", || keepers.iter().all(|server| server.lock_keys().unwrap().is_empty()));
     }
 }

@@ -20,13 +20,13 @@ pub(super) fn begun<'a>(scene: &'a Scene, event: &Event<'_>) -> Option<(usize, &
     }
 }
 
-/// Nobody holds what somebody else holds. An overlap begins when the second one acquires; each holder is asked by its own clock
+/// Only readers hold a name together. An overlap begins when the second one acquires; each holder is asked by its own clock
 /// whether it may act.
 pub(super) fn exclusion(scene: &Scene, event: &Event<'_>) -> Verdict {
     let holds = |hold: &Hold| hold.held.is_valid() && !scene.is_excused(hold);
     let Some((number, new)) = begun(scene, event).filter(|(_, new)| holds(new)) else { return Ok(()) };
     let mut others = scene.open_holds().filter(|(other, _)| *other != number).map(|(_, other)| other);
-    match others.find(|other| other.name == new.name && holds(other)) {
+    match others.find(|other| other.conflicts_with(new) && holds(other)) {
         None => Ok(()),
         Some(other) => Err(format!(
             "client {} acquired {:?}, which client {} holds for another {:?}",
@@ -43,14 +43,21 @@ pub(super) fn exclusion(scene: &Scene, event: &Event<'_>) -> Verdict {
 pub(super) fn as_requested(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
     let (call, lease) = (&scene.calls[hold.call], &scene.leases[&hold.owner]);
-    forbid(lease.name != hold.name || *hold.held.name() != hold.name, || {
-        format!("call {} ({}) got {:?}", hold.call, call.action, lease.name)
-    })
+    forbid(
+        lease.name != hold.name || *hold.held.name() != hold.name || hold.held.is_shared() != hold.is_shared,
+        || format!("call {} ({}) got {:?}", hold.call, call.action, lease.name),
+    )
 }
 
-/// Fencing tokens rise in the order of holding.
+#[derive(Default)]
+struct LargestTokens {
+    of_writers: Option<FencingToken>,
+    of_all: Option<FencingToken>,
+}
+
+/// Fencing tokens rise in the order of holding. Those of readers have no order among themselves.
 pub(super) fn tokens() -> Rule {
-    let mut largest = BTreeMap::<LockName, FencingToken>::new();
+    let mut largest = BTreeMap::<LockName, LargestTokens>::new();
     Box::new(move |scene, event| {
         // Whoever was held up until its validity had ended is not a holder any more.
         let holds = |hold: &Hold| hold.held.is_valid() && !scene.is_excused(hold);
@@ -61,8 +68,12 @@ pub(super) fn tokens() -> Rule {
         }
         let token = hold.held.fencing_token();
         let token = token.ok_or_else(|| format!("client {client} holds {name:?} without a fencing token"))?;
-        let earlier = largest.get(name).copied();
-        largest.insert(name.clone(), earlier.map_or(token, |earlier| earlier.max(token)));
+        let largest = largest.entry(name.clone()).or_default();
+        let earlier = if hold.is_shared { largest.of_writers } else { largest.of_all };
+        largest.of_all = largest.of_all.max(Some(token));
+        if !hold.is_shared {
+            largest.of_writers = largest.of_writers.max(Some(token));
+        }
         forbid(earlier >= Some(token), || {
             format!("client {client} acquired {name:?} with token {token}, after {earlier:?}")
         })
@@ -187,7 +198,7 @@ pub(super) fn revoked(scene: &Scene, event: &Event<'_>) -> Verdict {
         let is_revoked = old.held.state() == LockState::Lost(LostReason::Revoked);
         is_revoked && old.let_go.is_none() && !old.is_past() && !scene.is_excused(old)
     };
-    let mut others = scene.open_holds().map(|(_, old)| old).filter(|old| old.name == new.name);
+    let mut others = scene.open_holds().map(|(_, old)| old).filter(|old| old.conflicts_with(new));
     match others.find(|old| is_stopping(old)) {
         None => Ok(()),
         Some(old) => Err(format!(
@@ -199,34 +210,43 @@ pub(super) fn revoked(scene: &Scene, event: &Event<'_>) -> Verdict {
 
 /// Nobody gets a lock before the least time of its holder before has passed, however early that one has let go.
 pub(super) fn least_time(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let Some((old, new)) = succession(scene, event) else { return Ok(()) };
-    let (least, apart) =
-        (scene.request_of(old).at_least, scene.now.saturating_since(scene.leases[&old.owner].sent));
-    // Clocks may run at other rates.
-    forbid(apart < least - least / 50, || {
-        format!("call {} acquired {:?} only {apart:?} after call {}", new.call, new.name, old.call)
+    successions(scene, event).try_for_each(|(old, new)| {
+        let (least, apart) =
+            (scene.request_of(old).at_least, scene.now.saturating_since(scene.leases[&old.owner].sent));
+        // Clocks may run at other rates.
+        forbid(apart < least - least / 50, || {
+            format!("call {} acquired {:?} only {apart:?} after call {}", new.call, new.name, old.call)
+        })
     })
 }
 
 /// Others are kept out for the takeover delay of a holder that has not let go.
 pub(super) fn takeover(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let Some((old, new)) = succession(scene, event) else { return Ok(()) };
-    let has_expired =
-        matches!(old.held.state(), LockState::Lost(LostReason::Expired | LostReason::RenewLimit));
-    let has_kept = old.let_go.is_none() && (scene.crashed[old.client] || has_expired);
-    // By the holder's clock. Those of the nodes may be faster, by less than the allowance for drift.
-    let waited = old.env.now().saturating_since(old.held.valid_until());
-    let delay = scene.request_of(old).takeover_delay;
-    forbid(has_kept && waited + Duration::from_millis(2) < delay * 99 / 100, || {
-        format!("call {} took over {waited:?} after call {}, which asked for {delay:?}", new.call, old.call)
+    successions(scene, event).try_for_each(|(old, new)| {
+        let has_expired =
+            matches!(old.held.state(), LockState::Lost(LostReason::Expired | LostReason::RenewLimit));
+        let has_kept = old.let_go.is_none() && (scene.crashed[old.client] || has_expired);
+        // By the holder's clock. Those of the nodes may be faster, by less than the allowance for drift.
+        let waited = old.env.now().saturating_since(old.held.valid_until());
+        let delay = scene.request_of(old).takeover_delay;
+        forbid(has_kept && waited + Duration::from_millis(2) < delay * 99 / 100, || {
+            format!(
+                "call {} took over {waited:?} after call {}, which asked for {delay:?}",
+                new.call, old.call
+            )
+        })
     })
 }
 
-/// The previous hold of a name, and the one that begins with this event.
-fn succession<'a>(scene: &'a Scene, event: &Event<'_>) -> Option<(&'a Hold, &'a Hold)> {
-    let (number, new) = begun(scene, event)?;
-    let old = scene.holds[..number].iter().rev().find(|old| old.name == new.name)?;
-    (!scene.is_excused(old)).then_some((old, new))
+/// Pairs the hold that begins with this event with the previous writer and, for a writer, with the readers since.
+fn successions<'a>(scene: &'a Scene, event: &Event<'_>) -> impl Iterator<Item = (&'a Hold, &'a Hold)> {
+    begun(scene, event).into_iter().flat_map(move |(number, new)| {
+        let writer = scene.holds[..number].iter().rposition(|old| old.name == new.name && !old.is_shared);
+        let earlier = scene.holds[writer.unwrap_or(0)..number].iter();
+        earlier
+            .filter(move |old| old.conflicts_with(new) && !scene.is_excused(old))
+            .map(move |old| (old, new))
+    })
 }
 
 /// A holder that has let go does not hold, whoever has the lease now.

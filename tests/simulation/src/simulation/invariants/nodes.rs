@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use redlock::node::LockMode;
 use redlock::testing::faulty::Op;
 
 use super::{Verdict, forbid};
@@ -21,28 +22,32 @@ pub(super) fn quarantine(scene: &Scene, event: &Event<'_>) -> Verdict {
 /// What a node promises to clients, request by request.
 pub(super) fn promises(scene: &Scene, event: &Event<'_>) -> Verdict {
     match event {
-        Event::Ran(ran) if ran.granted() => {
-            let promise = scene.promises[ran.node].get(&ran.name);
-            granted(ran, promise.filter(|promise| ran.node_time < promise.until).copied(), scene)
-        }
+        Event::Ran(ran) if ran.granted() => granted(ran, scene),
         Event::Released { node, name, owner, was_held: true } => {
-            let is_others = scene.promised(*node, name).is_some_and(|promise| promise.owner != *owner);
+            let is_others = scene
+                .promised(*node, name)
+                .any(|promise| promise.mode == LockMode::Exclusive && promise.owner != *owner);
             forbid(is_others, || format!("node {node} released {name:?} for one who does not have it"))
         }
         _ => Ok(()),
     }
 }
 
-fn granted(ran: &Ran, promise: Option<Promise>, scene: &Scene) -> Verdict {
+fn granted(ran: &Ran, scene: &Scene) -> Verdict {
     let wrong = |is_wrong, what: &str| {
         forbid(is_wrong, || format!("node {} ran {:?} of {:?} {what}", ran.node, ran.op, ran.name))
     };
-    let is_others = |promise: Promise| match ran.op {
+    let is_others = |promise: &Promise| match ran.op {
         // A tombstone takes the place of the owner that it names.
         Op::Mark => promise.owner.tombstone() != ran.owner,
         _ => promise.owner != ran.owner,
     };
-    wrong(promise.is_some_and(is_others), "for one while another has it")?;
+    let promises = || scene.promised(ran.node, &ran.name);
+    let conflicts = |other: Promise| {
+        [other.mode, ran.mode].contains(&LockMode::Exclusive) || other.owner == ran.owner.tombstone()
+    };
+    wrong(promises().filter(is_others).any(conflicts), "for one while another has it")?;
+    let promise = promises().find(|promise| !is_others(promise));
     wrong(ran.node_time > ran.deadline, "after its deadline")?;
     let (before, after) = (ran.before.counter.unwrap_or(0), ran.after.counter.unwrap_or(0));
     match ran.op {

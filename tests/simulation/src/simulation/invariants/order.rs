@@ -9,10 +9,10 @@ use crate::simulation::event::Event;
 use crate::simulation::health::MAX_ROUND_TRIP;
 use crate::simulation::scene::{Hold, Phase, Scene};
 
-/// Waiters of one process are served in the order of their calls, unless their time is up.
+/// Writers of one process are served in the order of their calls, unless their time is up.
 pub(super) fn local_order(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
-    let Some(target) = scene.request_of(hold).queue() else { return Ok(()) };
+    let Some(target) = scene.request_of(hold).queue().filter(|_| !hold.is_shared) else { return Ok(()) };
     match scene
         .waiters(hold.process, target)
         .find(|(number, call)| *number < hold.call && has_time(scene, call))
@@ -23,7 +23,7 @@ pub(super) fn local_order(scene: &Scene, event: &Event<'_>) -> Verdict {
 }
 
 /// Processes in the wait queue of the nodes are served in the order of their calls. Calls within a few round
-/// trips count as simultaneous.
+/// trips count as simultaneous. Only readers may pass each other.
 pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
     let winner = &scene.calls[hold.call];
@@ -31,9 +31,11 @@ pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some(target) = queued_for(scene, winner).filter(|_| !is_handed_over) else { return Ok(()) };
     let was_passed = |(number, call): &(usize, &Call)| {
         call.began + 3 * MAX_ROUND_TRIP < winner.began
-            && queued_for(scene, call).is_some_and(|other| other.keys == target.keys)
+            && queued_for(scene, call)
+                .is_some_and(|other| other.keys == target.keys && !(other.is_shared() && target.is_shared()))
             && has_time(scene, call)
-            && is_first_of_its_process(scene, *number, target)
+            && queued_for(scene, call)
+                .is_some_and(|own| own.is_shared() || is_first_of_its_process(scene, *number, own))
     };
     match scene.open_calls().find(was_passed) {
         Some((earlier, _)) => Err(format!("call {} got {:?} before call {earlier}", hold.call, hold.name)),
@@ -62,10 +64,11 @@ fn is_first_of_its_process(scene: &Scene, number: usize, target: &Target) -> boo
             && !is_behind
             && rival.process == call.process
             && rival.lasted_until(since)
-            && rival.wants(&target.keys[0])
+            && rival.writes(&target.keys[0])
     };
     let held = |hold: &Hold| {
         hold.process == call.process
+            && !hold.is_shared
             && target.keys.contains(&hold.name)
             && hold.let_go.is_none_or(|at| at >= since)
     };

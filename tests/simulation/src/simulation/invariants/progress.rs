@@ -75,7 +75,11 @@ fn may_waste_a_win(scene: &Scene, call: usize, result: &CallResult) -> bool {
     let is_hasty = request.method != Method::Try
         && call.holds == 0
         && request.wait < MAX_IDLE + queue_delay(scene, &request.targets[0].keys[0], call.began);
+    // Even a reader that only tries yields to the entry of a dead writer.
+    let target = &request.targets[0];
+    let may_yield = target.is_shared() && !queue_delay(scene, &target.keys[0], call.began).is_zero();
     request.single().is_none()
+        || may_yield
         || call.stalled_until.is_some()
         || matches!(result, CallResult::Cancelled | CallResult::Closed)
         || is_hasty
@@ -108,6 +112,7 @@ impl Race {
 /// A waiter does not sleep while its lock is free.
 pub(super) fn no_idle_waiter() -> Rule {
     let mut last_taken = BTreeMap::<LockName, Instant>::new();
+    let mut last_blocked = BTreeMap::<(usize, LockName), Instant>::new();
     Box::new(move |scene, event| {
         if let Event::Acquired { hold } = event {
             last_taken.insert(scene.holds[*hold].name.clone(), scene.now);
@@ -117,15 +122,19 @@ pub(super) fn no_idle_waiter() -> Rule {
         for (number, call) in scene.open_calls() {
             let Some(target) = call.request().and_then(|request| request.queue()) else { continue };
             for key in &target.keys {
-                if !scene.is_free(key) {
-                    last_taken.insert(key.clone(), scene.now);
+                // A reader does not wait for other readers, unless a writer is waiting too.
+                let has_writer =
+                    || !scene.is_readable(key) || scene.open_calls().any(|(_, call)| call.writes(key));
+                if !scene.is_free(key) && (!target.is_shared() || has_writer()) {
+                    last_blocked.insert((number, key.clone()), scene.now);
                 }
-                let since = last_taken.get(key).map_or(call.began, |&taken| taken.max(call.began));
+                let blocked = last_taken.get(key).max(last_blocked.get(&(number, key.clone())));
+                let since = blocked.map_or(call.began, |&taken| taken.max(call.began));
                 let idle = scene.now.saturating_since(since);
                 let is_queued = scene.setting.tells && scene.setting.clients[call.client].wait_queue;
                 let limit = if is_queued { MAX_IDLE_IN_QUEUE } else { MAX_IDLE };
                 let is_idle = idle > limit
-                    && (!scene.setting.clients[call.client].wait_queue
+                    && (!(scene.setting.clients[call.client].wait_queue || target.is_shared())
                         || idle > limit + queue_delay(scene, key, since));
                 // A caller that is not polled holds up the queue behind it.
                 let mut queue =

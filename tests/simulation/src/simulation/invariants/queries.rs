@@ -22,7 +22,10 @@ pub(super) fn true_results() -> Rule {
                 let stored = scene.stored().map(|(node, name, owner)| (node, name.clone(), owner));
                 queries.insert(*call, stored.collect());
             }
-            Event::Ran(ran) if ran.granted() && ran.before.owner != ran.after.owner => {
+            Event::Ran(ran)
+                if ran.granted()
+                    && (ran.before.owner != ran.after.owner || !ran.after.readers.is_empty()) =>
+            {
                 queries.values_mut().for_each(|stored| stored.push((ran.node, ran.name.clone(), ran.owner)));
             }
             Event::Ended { call: number, result } => {

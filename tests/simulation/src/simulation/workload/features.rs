@@ -58,6 +58,8 @@ pub(crate) enum Feature {
     Groups,
     /// Waiters use the wait queue of the nodes. With `OtherSettings`, some clients do not.
     WaitQueue,
+    /// Readers on the names of the locks.
+    Shared,
     HoldAtLeast,
     TakeoverDelay,
     /// Callers drop their futures.
@@ -78,9 +80,10 @@ pub(crate) enum Feature {
 
 impl Feature {
     /// All features, with the percentage of seeds that have them.
-    pub(crate) const ALL: [(u64, Self); 12] = [
+    pub(crate) const ALL: [(u64, Self); 13] = [
         (70, Self::WaitQueue),
         (50, Self::Semaphores),
+        (50, Self::Shared),
         (20, Self::Groups),
         (35, Self::HoldAtLeast),
         (35, Self::TakeoverDelay),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::{join_all, select_all};
-use redlock::node::NodeErrorKind;
+use redlock::node::{LockMode, NodeErrorKind};
 use redlock::{AcquireError, Lock, LockGuard, LockName, NodeReport, NodeVote, Permit, RunError, Semaphore};
 
 use super::caller::{Caller, Holder};
@@ -38,6 +38,13 @@ impl Process {
         if self.world.sometimes(Feature::Groups, 2) { Kind::Grouped } else { Kind::Lock }
     }
 
+    fn draw_target(&self, name: &LockName, kind: Kind) -> Target {
+        let is_shared =
+            matches!(kind, Kind::Lock | Kind::Grouped) && self.world.sometimes(Feature::Shared, 2);
+        let mode = if is_shared { LockMode::Shared } else { LockMode::Exclusive };
+        Target { mode, ..Target::new(name, kind) }
+    }
+
     pub(super) fn draw_request(&self, method: Method) -> Request {
         let (world, profile, dice) = (&self.world, self.profile(), self.world.dice());
         let kind = match world.sometimes(Feature::Semaphores, 2) {
@@ -55,14 +62,14 @@ impl Process {
             renew_limit: profile.renew_limit,
             at_least: up_to(Feature::HoldAtLeast, max_ttl),
             takeover_delay: up_to(Feature::TakeoverDelay, max_ttl.saturating_sub(ttl)),
-            ..Request::new(Target::new(self.draw_name(), kind), ttl, dice.millis_in(&profile.wait))
+            ..Request::new(self.draw_target(self.draw_name(), kind), ttl, dice.millis_in(&profile.wait))
         }
     }
 
     /// A request for two or more names, in any order.
     pub(super) fn draw_several(&self) -> Request {
         let (dice, kind) = (self.world.dice(), self.draw_exclusive());
-        let mut targets: Vec<_> = self.world.names.iter().map(|name| Target::new(name, kind)).collect();
+        let mut targets: Vec<_> = self.world.names.iter().map(|name| self.draw_target(name, kind)).collect();
         targets.rotate_left(dice.below(self.world.names.len() as u64) as usize);
         targets.truncate(dice.one_of(&[2, 3]));
         Request { targets, ..self.draw_request(dice.one_of(&[Method::AcquireAll, Method::AcquireEach])) }
@@ -79,7 +86,7 @@ impl Process {
             2 if world.setting.has(Feature::Semaphores) => Kind::Semaphore(MAX_PERMITS),
             _ => Kind::Lock,
         };
-        let targets = vec![Target::new(&world.names[world.names.len() - 1], kind)];
+        let targets = vec![self.draw_target(&world.names[world.names.len() - 1], kind)];
         self.lock(Request { targets, ..self.draw_request(Method::Try) }).await;
     }
 
@@ -155,6 +162,7 @@ impl Process {
             Kind::Grouped => self.groups.lock(&target.name),
             _ => self.locks.lock(&target.name),
         };
+        let lock = if target.is_shared() { lock.shared() } else { lock };
         with_options!(Lock, lock, request)
     }
 

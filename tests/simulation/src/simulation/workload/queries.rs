@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use redlock::node::Inspection;
 use redlock::{
     BuildError, Disconnected, Leader, LeaderError, ListError, LockName, LockView, Observation, Readiness,
 };
@@ -157,11 +158,18 @@ fn unknown_leader(why: &Disconnected) -> CallResult {
 }
 
 fn claims_of(view: &LockView) -> Vec<Claim> {
-    let owners = || view.nodes.iter().filter_map(|node| node.answer.as_ref().ok()?.owner);
-    let held = view.holder().map(|_| {
-        let owner = owners().max_by_key(|owner| owners().filter(|other| other == owner).count());
-        Claim::Held(view.name.clone(), owner.expect("a holder is named by a node"))
+    let named = |reply: &Inspection| match &reply.readers[..] {
+        [] => Vec::from_iter(reply.owner),
+        readers => readers.iter().map(|reader| reader.owner).collect(),
+    };
+    let mut owners: Vec<_> = view.nodes.iter().flat_map(|node| &node.answer).flat_map(named).collect();
+    // A view does not show the ids of its holders. They must be those that most nodes name.
+    let held = (0..view.readers().len().max(view.holder().iter().len())).map(|_| {
+        let owner = owners.iter().max_by_key(|owner| owners.iter().filter(|other| other == owner).count());
+        let owner = *owner.expect("a holder is named by a node");
+        owners.retain(|other| *other != owner);
+        Claim::Held(view.name.clone(), owner)
     });
     let not_held = (view.is_free() || view.is_held_by_nobody()).then(|| Claim::NotHeld(view.name.clone()));
-    held.into_iter().chain(not_held).collect()
+    held.chain(not_held).collect()
 }

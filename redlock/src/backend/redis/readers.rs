@@ -1,0 +1,52 @@
+//! Shared locks. The main key has a header, and a line `owner end description` for each reader.
+//!
+//! The key stays a string that expires with its last reader, so the `SET NX` of any writer fails.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::RedisNode;
+use crate::id::{LockName, shortened};
+use crate::node::{Blocker, Description, Node, NodeError, OwnerId, ReaderEntry, Watch};
+
+/// Clients without shared locks compare 64 bytes of a value, so they see one holder on all nodes.
+pub(super) const HEADER: &[u8; 64] = b"#redlock:shared:1                                              \n";
+/// Every write copies all entries, so their descriptions are shorter than that of a writer.
+const MAX_DESCRIPTION_BYTES: usize = 200;
+
+/// The actions of `scripts/shared.lua`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    Acquire,
+    Extend,
+    Restore,
+    Raise,
+    Revoke,
+}
+
+/// The bytes of a description in an entry. A line break would begin another entry.
+pub(super) fn stored_description(description: &Description) -> impl ExactSizeIterator<Item = u8> {
+    let text = shortened(description.as_str(), MAX_DESCRIPTION_BYTES);
+    text.bytes().map(|byte| if byte == b'\n' { b' ' } else { byte })
+}
+
+/// The entries of a main key that are live at `clock`, in the server's microseconds. Skips malformed lines.
+pub(super) fn parse(main: &[u8], clock: u64) -> Vec<ReaderEntry> {
+    let entry = |line: &[u8]| {
+        let mut fields = line.splitn(3, |&byte| byte == b' ');
+        let (owner, ends, description) = (fields.next()?, fields.next()?, fields.next()?);
+        let millis = str::from_utf8(ends).ok()?.parse::<u64>().ok()?.checked_sub(clock / 1_000)?;
+        let description = Description::from_stored(description);
+        Some(ReaderEntry::new(OwnerId::of_stored(owner), Duration::from_millis(millis), description))
+    };
+    main.strip_prefix(HEADER).unwrap_or_default().split(|&byte| byte == b'\n').filter_map(entry).collect()
+}
+
+impl RedisNode {
+    /// Watches for [`Blocker::Writer`]. Readers may have followed the writer before the watch was active.
+    pub(super) async fn watch_writer(self: Arc<Self>, name: LockName) -> Result<Watch, NodeError> {
+        let changed = Arc::clone(&self).watch_blocker(Blocker::Holder(name.clone())).await?;
+        let is_shared = self.inspect(name).await?.owner == Some(OwnerId::SHARED);
+        Ok(if is_shared { Box::pin(std::future::ready(Ok(()))) } else { changed })
+    }
+}

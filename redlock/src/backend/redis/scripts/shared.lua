@@ -1,0 +1,81 @@
+-- Writes the entry of one reader into the key of a name. `action` is one of these:
+--   ACQUIRE  adds it, unless a writer is ahead of `ticket` in the wait queue. With `keep`, it takes one token.
+--   EXTEND   gives it more time. RESTORE also adds a missing one.
+--   RAISE    only requires it.
+--   REVOKE   replaces it with the tombstone `owner`, or adds that.
+-- With `keep`, the fencing counter is at least `token` afterwards, or near it for ACQUIRE.
+local key, counter_key, queue_key, action, owner, ttl, deadline, keep, token_text, token, about, ticket = ...
+
+if now > deadline then return {STALE, now} end -- safeguard: stale_deadline
+if marker ~= MARKER then return marker_error or {UNMARKED, now} end -- safeguard: marker_check
+if action == ACQUIRE and not FLOOR then
+    -- Other readers prove nothing: they may have been restored after the server forgot a writer.
+    local left = QUARANTINE_END - now
+    if left <= 0 then left = LATEST_ADMISSION - now end
+    return {QUARANTINED, now, left > 0 and math.ceil(left / MICROS_PER_MILLI) or NO_EXPIRY}
+end
+
+local ends = (now - now % MICROS_PER_MILLI) / MICROS_PER_MILLI + ttl
+local queue = action == ACQUIRE and redis.pcall('GET', queue_key)
+local counter = token
+if action == ACQUIRE and keep then
+    local min, max = now - MAX_HINT_SKEW, now + MAX_HINT_SKEW
+    if counter < min then counter = min elseif counter > max then counter = max end
+    if counter <= FLOOR then counter = FLOOR + 1 end
+end
+
+-- Fast path for the first reader, as in acquire.lua.
+if action == ACQUIRE and not queue and (not keep or (counter == token and token <= now + MAX_HINT_SKEW)) then
+    local ends_text = string.format('%.0f', ends)
+    local value = SHARED_HEADER .. owner .. ' ' .. ends_text .. ' ' .. (about or '') .. '\n'
+    if call('SET', key, value, 'NX', 'PXAT', ends_text) then
+        local replaced = keep and redis.pcall('SET', counter_key, token_text, 'PX', keep, 'GET')
+        if not replaced then return now end
+        if not replaced.err then
+            local digits = string.match(replaced, BARE_COUNTER) or string.match(replaced, DESCRIBED_COUNTER)
+            if digits and digits + 0 < token then return now end
+            call('SET', counter_key, replaced)
+        end
+        call('DEL', key)
+    end
+end
+
+local value = call('GET', key) or SHARED_HEADER
+local has_writer = string.sub(value, 1, SHARED_HEADER_LENGTH) ~= SHARED_HEADER
+local start = action == REVOKE and string.sub(owner, TOMBSTONE_PREFIX_LENGTH + 1) or owner
+local tombstone = string.sub(TOMBSTONE_PREFIX .. start, 1, OWNER_LENGTH)
+local others, latest, own, own_ends, own_about = split_readers(has_writer and '' or value, start, tombstone)
+local is_new = action == ACQUIRE and not own
+local is_refused = has_writer or (is_new and #others >= MAX_READERS)
+
+if is_new then
+    local before, later, has_entry = valid_queue(queue)
+    if ticket then before, later, has_entry = split_queue(before, ticket) end
+    local earlier = last_live_entry(before)
+    local ahead, millis = last_live_writer(earlier)
+    local state = (ahead or is_refused) and ENTRY_WAITING or has_entry and ENTRY_GRANTED
+    if ticket and state then write_entry(queue_key, earlier, ticket, later, ttl, state) end
+    if ahead then return queued(earlier, ahead, millis) end
+end
+if is_refused then return held(key, value) end
+if own == tombstone and action ~= REVOKE then return held(key, tombstone) end
+if not own and (action == EXTEND or action == RAISE) then return {MISSING, now} end
+
+if keep then
+    local old = read_counter(counter_key)
+    if not old then return invalid_counter(counter_key) end
+    counter = math.max(counter, is_new and old + 1 or old)
+    if action == ACQUIRE and own and old > 0 then counter = old end
+    if counter > MAX_COUNTER then return {EXHAUSTED, now} end
+end
+if action ~= RAISE then
+    ends = math.max(ends, own_ends or 0)
+    about = about or action ~= REVOKE and own_about or ''
+    others[#others + 1] = owner .. string.format(' %.0f ', ends) .. about
+    latest = math.max(latest, ends)
+    write_readers(key, others, latest, own)
+end
+if not keep then return now end
+-- The counter must outlast every reader, not only this one.
+write_counter(counter_key, counter, math.max(keep, call('PTTL', counter_key)), token, token_text, '')
+return granted(counter, token)

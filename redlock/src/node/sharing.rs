@@ -1,0 +1,37 @@
+//! Shared locks on a node: the mode of a request, and the entries of readers.
+
+use std::time::Duration;
+
+use super::{Description, OwnerId};
+
+/// How an owner has a name: see [`Node::can_share`](super::Node::can_share).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub enum LockMode {
+    /// A writer has the name alone.
+    #[default]
+    Exclusive,
+    /// A reader has the name together with other readers.
+    Shared,
+}
+
+/// One reader of a shared name, or its tombstone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReaderEntry {
+    /// The reader, for comparison only.
+    pub owner: OwnerId,
+    /// The time until the entry expires.
+    pub remaining: Duration,
+    /// The reader's description of itself.
+    pub description: Option<Description>,
+}
+
+impl ReaderEntry {
+    /// A node refuses a new reader while a name has this many entries.
+    pub const MAX_PER_NAME: usize = 128;
+
+    /// An entry with these fields.
+    pub fn new(owner: OwnerId, remaining: Duration, description: Option<Description>) -> Self {
+        Self { owner, remaining, description }
+    }
+}

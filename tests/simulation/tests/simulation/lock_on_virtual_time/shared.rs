@@ -1,0 +1,106 @@
+//! Shared locks: fairness, limits and queries. The mixed workload checks exclusion and tokens.
+
+use std::time::Duration;
+
+use futures::future::{Either, join, join_all, select};
+use redlock::node::ReaderEntry;
+use redlock::testing::faulty::Fault;
+use redlock::{Lock, LockGuard, LockState, LostReason};
+
+use super::world::{Client, HOUR, MS, SECOND, World};
+
+fn reader(client: &Client) -> Lock {
+    client.locks.lock("a").shared()
+}
+
+fn read(world: &World, client: &Client, ttl: Duration) -> LockGuard {
+    world.within(MS, reader(client).ttl(ttl).acquire()).unwrap()
+}
+
+/// The time that `lock` waits while three tasks take `rival` again and again, 30 ms each.
+fn wait_against(world: &World, rival: &Lock, lock: &Lock) -> Duration {
+    let rivals = join_all((0..3).map(async |index| {
+        world.sim.sleep(index * 10 * MS).await;
+        loop {
+            rival.run(|_| world.sim.sleep(30 * MS)).await.unwrap();
+        }
+    }));
+    let waiter = Box::pin(async {
+        world.sim.sleep(205 * MS).await;
+        let began = world.sim.now();
+        let _guard = lock.acquire().await.unwrap();
+        world.since(began)
+    });
+    let Either::Left((waited, _)) = world.within(5 * SECOND, select(waiter, rivals)) else {
+        unreachable!("rivals never end")
+    };
+    waited
+}
+
+#[test]
+fn overlapping_readers_do_not_starve_a_writer() {
+    let world = World::new(3);
+    let (one, other) = (world.client(), world.client());
+    for rival in [reader(&one), reader(&other), reader(&other).retries(1_000)] {
+        let waited = wait_against(&world, &rival, &one.locks.lock("a"));
+        assert!((20 * MS..=30 * MS).contains(&waited), "{waited:?}");
+    }
+}
+
+#[test]
+fn writers_with_hand_overs_do_not_starve_a_reader_of_their_process() {
+    let world = World::new(3);
+    let client = world.client();
+    let waited = wait_against(&world, &client.locks.lock("a").handoff(256), &reader(&client));
+    assert!((MS..=130 * MS).contains(&waited), "{waited:?}");
+}
+
+#[test]
+fn a_dead_reader_expires_alone() {
+    let world = World::new(3);
+    let (dead, alive) = (world.client(), world.client());
+    let guards = [read(&world, &dead, SECOND), read(&world, &alive, 3 * SECOND)];
+    dead.meets(&Fault::delay(HOUR..2 * HOUR, HOUR..2 * HOUR));
+    world.sim.block_on(world.sim.sleep(2 * SECOND));
+    assert_eq!(guards.each_ref().map(|guard| guard.is_valid()), [false, true]);
+    drop(guards);
+    drop(world.within(MS, alive.locks.lock("a").acquire()).unwrap());
+}
+
+#[test]
+fn a_reader_beyond_the_limit_waits_for_room() {
+    let world = World::new(1);
+    let client = world.client();
+    let mut guards: Vec<_> =
+        (0..ReaderEntry::MAX_PER_NAME).map(|_| read(&world, &client, 20 * SECOND)).collect();
+    let error = world.within(SECOND, reader(&client).wait_at_most(100 * MS).acquire()).unwrap_err();
+    assert!(error.to_string().contains("shared by 128 readers"), "{error}");
+    let before = client.requests();
+    let make_room = async {
+        world.sim.sleep(SECOND).await;
+        drop(guards.pop());
+    };
+    assert!(world.within(2 * SECOND, join(reader(&client).acquire(), make_room)).0.is_ok());
+    assert!(client.requests() - before < 600, "it polls, and does not spin");
+}
+
+#[test]
+fn acquire_all_takes_a_name_exclusively_if_it_is_given_in_both_modes() {
+    let world = World::new(3);
+    let client = world.client();
+    let guards = world.within(MS, Lock::acquire_all([reader(&client), client.locks.lock("a")])).unwrap();
+    assert!(matches!(&guards[..], [guard] if !guard.is_shared()));
+}
+
+#[test]
+fn revoke_ends_every_reader_and_waits_for_the_longest() {
+    let world = World::new(3);
+    let client = world.client();
+    let guards = [SECOND, 5 * SECOND].map(|ttl| read(&world, &client, ttl));
+    let revoked = world.within(6 * SECOND, world.client().locks.revoke("a")).unwrap().unwrap();
+    assert_eq!((revoked.readers, world.holders("a")), (2, 0));
+    for guard in guards {
+        assert_eq!(guard.state(), LockState::Lost(LostReason::Revoked));
+        assert!(guard.valid_until() <= world.sim.now());
+    }
+}
