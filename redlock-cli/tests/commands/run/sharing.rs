@@ -38,7 +38,7 @@ fn a_job_that_three_hosts_start_within_some_seconds_runs_once() {
     assert_eq!(ends.iter().filter(|end| end.stdout.is_empty() && end.code == Some(1)).count(), 2, "{ends:?}");
     finish(on(&fleet, &["run", "--at-least", "31", "a", "true"]))
         .exits(78)
-        .reports("maxExpiration is 30s")
+        .reports("exceeds maxExpiration (30s)")
         .reports("redlock init --max-ttl");
 }
 

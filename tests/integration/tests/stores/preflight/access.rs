@@ -43,7 +43,7 @@ fn what_the_documented_rights_do_not_let_us_read_is_unknown_and_never_good(redis
         let text: String = of_node.map(ToString::to_string).collect();
         assert!(text.contains("appendfsync, timeout"), "{report}");
         let cannot_tell = redis == RedisKind::Redis6_2;
-        assert_eq!(text.contains("what user locker may do"), cannot_tell, "{report}");
+        assert_eq!(text.contains("the permissions of user locker"), cannot_tell, "{report}");
         assert_eq!(text.contains("+config|get"), !cannot_tell, "{report}");
     }
     // What INFO says is known all the same.

@@ -80,7 +80,7 @@ fn an_empty_info_is_unknown_and_nothing_else_is_made_of_it() {
         "aof_enabled",
         "maxclients",
         "timeout",
-        "what user default may do",
+        "the permissions of user default",
     ] {
         assert!(texts.contains(name), "{name} in {texts}");
     }
