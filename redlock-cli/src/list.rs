@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use redlock::LockView;
+use redlock::{Holding, LockView};
 use serde_json::json;
 
 use crate::exit::{self, CliError};
@@ -16,6 +16,7 @@ use crate::status::table::{align, readable};
 ///
 /// Each line is a lock with its holder, how long it has held the lock, and how long the nodes keep the lock if it is not renewed. Nothing is
 /// changed, and no lock is taken. A lock that is taken or released meanwhile may be missing, or shown.
+/// A shared lock has one line for each reader.
 ///
 /// On Redis the ACL user needs the permission +scan, which nothing else needs. memcached cannot list its locks. With an empty prefix, Redis and etcd
 /// list only locks with fencing tokens.
@@ -64,12 +65,22 @@ impl Args {
 
 fn table(locks: &[LockView]) -> String {
     let heading = ["LOCK", "FOR", "LEFT", "HOLDER"].map(str::to_owned).to_vec();
-    align(&std::iter::once(heading).chain(locks.iter().map(row)).collect::<Vec<_>>())
+    align(&std::iter::once(heading).chain(locks.iter().flat_map(rows)).collect::<Vec<_>>())
 }
 
-fn row(lock: &LockView) -> Vec<String> {
+/// One row for the holder, or one for each reader.
+fn rows(lock: &LockView) -> Vec<Vec<String>> {
+    match lock.holder() {
+        Some(holding) if holding.readers > 0 => {
+            lock.readers().into_iter().map(|reader| row(lock, Some(reader))).collect()
+        }
+        holding => vec![row(lock, holding)],
+    }
+}
+
+fn row(lock: &LockView, holding: Option<Holding>) -> Vec<String> {
     let name = readable_name(&lock.name);
-    let Some(holding) = lock.holder() else {
+    let Some(holding) = holding else {
         return [&name, "-", "-", "unknown, somebody may hold it"].map(str::to_owned).to_vec();
     };
     let holder = holding.who().unwrap_or_else(|| "-".to_owned());
@@ -77,6 +88,12 @@ fn row(lock: &LockView) -> Vec<String> {
         name,
         holding.held_for.map(readable).unwrap_or_default(),
         holding.remaining.map_or_else(|| "no end".to_owned(), readable),
-        if holding.is_revoked { format!("revoked by {holder}") } else { holder },
+        if holding.is_revoked {
+            format!("revoked by {holder}")
+        } else if holding.readers > 0 {
+            format!("reader {holder}")
+        } else {
+            holder
+        },
     ]
 }

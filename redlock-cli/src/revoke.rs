@@ -19,6 +19,8 @@ use crate::{output, permits};
 /// and a program that uses the library is told so. Nobody else gets the lock before the time that the holder was promised has passed, so this
 /// takes up to a TTL. If more than a minute and more than three times --ttl is left, the holder is told, but the command does not wait.
 ///
+/// On a shared lock, all current readers are revoked. New readers can still join.
+///
 /// The lock of a dead holder expires by itself, and revoking does not speed that up. A holder with version 0.1 of redlock cannot
 /// renew the lock any more, and stops when it ends.
 #[derive(Debug, clap::Args)]
@@ -60,7 +62,8 @@ impl Args {
             built => built?,
         };
         if let Some(holding) = locks.look(&name).await.ok().and_then(|view| view.holder()) {
-            exit::say(format_args!("{} is {holding}; telling it to stop", permits::readable_name(&name)));
+            let whom = if holding.readers > 1 { "them" } else { "it" };
+            exit::say(format_args!("{} is {holding}; telling {whom} to stop", permits::readable_name(&name)));
         }
         match locks.revoke(&name).await {
             Ok(Some(_)) => output::line("revoked: the lock has ended"),

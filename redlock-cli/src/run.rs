@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use redlock::node::MemoryStatus;
+use redlock::node::{MemoryStatus, ReaderEntry};
 use redlock::{AcquireError, Instant, Lock, LockGuard, LockName, Locks, Permit, ReleaseError, Semaphore};
 use tokio::time::sleep;
 
@@ -37,7 +37,7 @@ use crate::telemetry::TelemetryArgs;
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Other users of this machine \
 can read the command line, so give passwords in a file or in the environment.
 
-The options of flock(1) have the same meaning here. There are no shared locks.
+The options of flock(1) have the same meaning here.
 
 --local locks between the processes of one user. It stores its locks in /run/lock/redlock-UID, or in /var/tmp/redlock-UID if only \
 root may write to /run/lock. For several users, give --nodes file:///DIRECTORY with a directory that all of them may use.
@@ -47,6 +47,7 @@ Examples:
   redlock run -n --local cleanup -- find /tmp/scratch -delete
   redlock run -w 30 -E 0 report -c 'make report > report.txt'
   redlock run --at-least 30s nightly -- /usr/local/bin/send-report
+  redlock run -s catalog -- ./export-catalog
   redlock run --slots 3 import -c './import --shard $REDLOCK_SLOT'
 
 Exit codes: that of the command, 128 + N if signal N has ended it, 1 (or -E) the lock is held by somebody else, 64 usage, \
@@ -85,14 +86,18 @@ pub(crate) struct Args {
     /// Release the lock as soon as the command has ended, and let the processes that it has started go on
     #[arg(short = 'o', long)]
     close: bool,
-    /// No effect, since every lock is exclusive: for command lines written for flock
+    /// Take a shared (read) lock: run beside other commands with -s, but never beside one without it
+    ///
+    /// A new reader lets a waiting writer go first. Up to 128 readers run at a time. All nodes must be Redis or
+    /// Valkey, so --local cannot do this.
+    #[arg(short = 's', long, overrides_with = "exclusive", conflicts_with = "slots")]
+    shared: bool,
+    /// Take an exclusive (write) lock, which is the default
     #[arg(short = 'x', visible_short_alias = 'e', long)]
     exclusive: bool,
     /// No effect, since signals and the exit code are always passed on: for command lines written for flock
     #[arg(short = 'F', long, conflicts_with = "close")]
     no_fork: bool,
-    #[arg(short = 's', long, hide = true)]
-    shared: bool,
     #[command(flatten)]
     telemetry: TelemetryArgs,
     /// Say what happens, and what the command waits for
@@ -113,9 +118,6 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> ExitCode {
     args.telemetry.start_log(args.verbose);
     match args.lock_name() {
-        Ok(_) if args.shared => {
-            CliError::Usage("--shared: every lock is exclusive; leave the option out".to_owned()).report()
-        }
         Ok(_) => supervise::front("run-keeper"),
         Err(error) => error.report(),
     }
@@ -201,6 +203,7 @@ impl Args {
             return Ok(permit?.map(Permit::into_guard));
         }
         let lock = locks.lock(name.as_bytes()).description(program).hold_at_least(least);
+        let lock = if self.shared { lock.shared() } else { lock };
         let lock = limit.into_iter().fold(lock, Lock::wait_at_most);
         if waits { lock.acquire().await.map(Some) } else { lock.try_acquire().await }
     }
@@ -214,7 +217,7 @@ impl Args {
         limit: Option<Duration>,
     ) -> Result<Option<LockGuard>, AcquireError> {
         if (limit.is_some() || self.waits_forever()) && self.slots.is_none() {
-            warn_of_self_deadlock(locks, name).await;
+            warn_of_self_deadlock(locks, name, self.shared).await;
         }
         let mut acquired = Box::pin(self.acquire(locks, name, limit));
         let mut pause = Duration::from_secs(if self.verbose { 1 } else { 3 });
@@ -267,6 +270,9 @@ impl Args {
         // The nodes are asked only if somebody reads the answer.
         let view = if self.explains() { locks.look(name.as_bytes()).await.ok() } else { None };
         match view.and_then(|view| view.holder()) {
+            Some(holding) if self.shared && (1..ReaderEntry::MAX_PER_NAME).contains(&holding.readers) => {
+                format!("{name} is {holding}, and a writer is waiting")
+            }
             Some(holding) => format!("{name} is {holding}"),
             None => format!("{name} is held by somebody else"),
         }
@@ -294,7 +300,8 @@ impl Args {
             let token =
                 guard.fencing_token().map(|token| format!(", fencing token {token}")).unwrap_or_default();
             let slot = guard.name().permit().map(|(_, slot)| format!(", slot {slot}")).unwrap_or_default();
-            keeper.say(format!("{} is held{slot}{token}", self.name.to_string_lossy()));
+            let mode = if self.shared { " as a reader" } else { "" };
+            keeper.say(format!("{} is held{mode}{slot}{token}", self.name.to_string_lossy()));
         }
         let job = Job::new(guard.name(), self.command_line()).leaving_services(self.close);
         let outcome = job.run(&guard.held(), margins, keeper).await?;
@@ -331,13 +338,16 @@ fn is_quarantined(locks: &Locks) -> bool {
 }
 
 /// Says so if this process runs under the very lock that it waits for: the wait would never end.
-async fn warn_of_self_deadlock(locks: &Locks, name: &LockName) {
+async fn warn_of_self_deadlock(locks: &Locks, name: &LockName, is_reader: bool) {
     if env::var_os(supervise::LOCK_NAME).is_none_or(|outer| outer.as_bytes() != name.as_bytes()) {
         return;
     }
-    let holder =
-        locks.look(name).await.ok().and_then(|view| view.holder()).and_then(|holding| holding.holder);
-    if let Some(pid) = holder.and_then(|holder| holder.pid).filter(|&pid| supervise::is_ancestor(pid)) {
+    let Ok(view) = locks.look(name).await else { return };
+    let blockers =
+        view.holder().into_iter().chain(view.readers()).filter(|holding| !is_reader || holding.readers == 0);
+    if let Some(pid) =
+        blockers.filter_map(|holding| holding.holder?.pid).find(|&pid| supervise::is_ancestor(pid))
+    {
         exit::say(format_args!(
             "waits for itself: it runs under {name} already, which `redlock run` (pid {pid}) holds until this ends; \
              give one of the two another name"

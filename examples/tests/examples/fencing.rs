@@ -7,7 +7,7 @@ use std::time::Duration;
 use redlock::testing::servers::{PostgresServer, RedisServer};
 use redlock::{FencingToken, Locks};
 use redlock_examples::fencing::redis::Accounts;
-use redlock_examples::fencing::{self, StoreError, postgres_leader, postgres_row};
+use redlock_examples::fencing::{self, StoreError, postgres_leader, postgres_readers, postgres_row};
 use tokio::time::{sleep, timeout};
 use tokio_postgres::Client;
 
@@ -30,7 +30,7 @@ async fn postgres<const N: usize>() -> (PostgresServer, [Client; N]) {
         clients.push(fencing::connect_postgres(&server.connection_string()).await.unwrap());
     }
     let data = "INSERT INTO account (id, balance) VALUES (7, 100); CREATE TABLE job (number integer)";
-    for sql in [postgres_row::SCHEMA, postgres_leader::SCHEMA, data] {
+    for sql in [postgres_row::SCHEMA, postgres_leader::SCHEMA, postgres_readers::SCHEMA, data] {
         clients[0].batch_execute(sql).await.unwrap();
     }
     (server, clients.try_into().unwrap())
@@ -104,6 +104,36 @@ async fn postgres_row_read_waits_for_a_write_in_progress() {
     };
     let (balance, ()) = tokio::join!(postgres_row::read(&new_db, 7, new), commit);
     assert_eq!(balance.unwrap(), 110);
+}
+
+/// The tokens of a writer, of two readers that overlap, and of the next writer.
+async fn tokens_with_readers() -> [FencingToken; 4] {
+    let server = RedisServer::start().unwrap();
+    let lock = Locks::builder().nodes([server.url()]).init().await.unwrap().lock("catalog");
+    let shared = lock.clone().shared();
+    let old = fencing::token(&lock.acquire().await.unwrap()).unwrap();
+    let readers = [shared.acquire().await.unwrap(), shared.acquire().await.unwrap()];
+    let [first, second] = readers.map(|guard| fencing::token(&guard).unwrap());
+    [old, first, second, fencing::token(&lock.acquire().await.unwrap()).unwrap()]
+}
+
+#[tokio::test]
+async fn postgres_readers_never_see_a_price_change() {
+    let (_server, [db]) = postgres().await;
+    let [old, first, second, new] = tokens_with_readers().await;
+    let read = async |token| postgres_readers::read(&db, 7, token).await;
+    let write = async |token, price| postgres_readers::write(&db, 7, token, price).await;
+    write(old, read(old).await.unwrap() + 100).await.unwrap();
+    for token in [second, first, old] {
+        assert_eq!(read(token).await.unwrap(), 100);
+        assert!(!is_accepted(write(old, 1).await), "a late write");
+    }
+    write(new, 110).await.unwrap();
+    assert!(!is_accepted(read(second).await), "a late read");
+
+    // With one stored token, readers refuse each other.
+    postgres_row::read(&db, 7, second).await.unwrap();
+    assert!(!is_accepted(postgres_row::read(&db, 7, first).await));
 }
 
 const COUNT_JOBS: &str = "SELECT count(*) FROM job";
@@ -195,6 +225,7 @@ fn the_manual_shows_the_code_under_test() {
     let sources = unindented(concat!(
         include_str!("../../src/bin/fenced_postgres.rs"),
         include_str!("../../src/fencing/postgres_leader.rs"),
+        include_str!("../../src/fencing/postgres_readers.rs"),
         include_str!("../../src/fencing/postgres_row.rs"),
         include_str!("../../src/fencing/read.lua"),
         include_str!("../../src/fencing/write.lua"),

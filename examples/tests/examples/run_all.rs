@@ -115,6 +115,15 @@ fn try_lock_lets_the_loser_give_up() {
 }
 
 #[test]
+fn shared_lock_lets_the_writer_in_after_three_readers() {
+    run(env!("CARGO_BIN_EXE_shared_lock")).prints(&[
+        "shared by 3 readers",
+        "reader 3 is done",
+        "the writer is alone",
+    ]);
+}
+
+#[test]
 fn semaphore_lets_three_workers_in_at_a_time() {
     let ran = run(env!("CARGO_BIN_EXE_semaphore"));
     assert_eq!(ran.stdout.matches(" imports shard ").count(), 10, "{}", ran.stdout);

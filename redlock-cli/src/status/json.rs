@@ -1,7 +1,7 @@
 //! The output of `--json`. Keys are never renamed or removed, but new ones may be added.
 
 use redlock::node::{MemoryStatus, NodeError};
-use redlock::{FencingToken, FleetView, Holder, LockView, NodeState};
+use redlock::{FencingToken, FleetView, Holder, Holding, LockView, NodeState};
 use serde_json::{Value, json};
 
 use super::table::winner;
@@ -60,6 +60,7 @@ fn nodes(lock: &LockView) -> Value {
         json!({
             "address": &*node.address,
             "vote": vote,
+            "readers": answer.map(|answer| answer.readers.len()),
             "is_holders": answer.is_some_and(|answer| winner.is_some() && answer.owner == winner),
             "remaining_ms": answer.and_then(|answer| answer.remaining).map(millis),
             "token": answer.and_then(|answer| answer.counter),
@@ -98,7 +99,19 @@ pub(crate) fn summary(lock: &LockView) -> Value {
         "remaining_ms": holding.as_ref().and_then(|holding| holding.remaining).map(millis),
         "token": holding.as_ref().and_then(|holding| holding.token).map(FencingToken::get),
         "votes": holding.as_ref().map_or(0, |holding| holding.votes),
+        "shared": holding.as_ref().is_some_and(|holding| holding.readers > 0),
+        "readers": lock.readers().iter().map(reader).collect::<Vec<_>>(),
         "waiters": lock.waiters(),
+    })
+}
+
+fn reader(reader: &Holding) -> Value {
+    json!({
+        "state": if reader.is_revoked { "revoked" } else { "held" },
+        "holder": reader.holder.as_ref().map(holder),
+        "held_for_ms": reader.held_for.map(millis),
+        "remaining_ms": reader.remaining.map(millis),
+        "votes": reader.votes,
     })
 }
 

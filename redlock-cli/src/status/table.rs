@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use redlock::node::{Inspection, MemoryStatus, OwnerId, QueuePlace};
-use redlock::{FleetView, Holder, LockView, NodeState, Readable};
+use redlock::{FleetView, Holder, Holding, LockView, NodeState, Readable};
 
 use crate::duration::whole_seconds;
 use crate::permits::readable_name;
@@ -131,6 +131,10 @@ fn verdict(lock: &LockView, all: &[LockView]) -> String {
         if holding.is_revoked {
             return format!("{name}: {holding}\n");
         }
+        if holding.readers > 0 {
+            let lines: String = lock.readers().iter().map(|reader| reader_line(reader, nodes)).collect();
+            return format!("{name}: shared by {}\n{lines}", count_readers(holding.readers));
+        }
         let holder = holding.who();
         let holder = holder.as_deref().unwrap_or("an unidentified client");
         let held_for = holding.held_for.map(|held_for| format!("for {}", readable(held_for)));
@@ -170,6 +174,20 @@ fn verdict(lock: &LockView, all: &[LockView]) -> String {
     }
 }
 
+fn count_readers(count: usize) -> String {
+    format!("{count} reader{}", if count == 1 { "" } else { "s" })
+}
+
+fn reader_line(reader: &Holding, nodes: usize) -> String {
+    let who = reader.who().unwrap_or_else(|| "an unidentified client".to_owned());
+    let left = readable(reader.remaining.unwrap_or_default());
+    if reader.is_revoked {
+        return format!("  a reader revoked by {who}: {left} left\n");
+    }
+    let held_for = reader.held_for.map(|time| format!("for {}, ", readable(time))).unwrap_or_default();
+    format!("  {who}: {held_for}{left} left, on {} of {nodes} nodes\n", reader.votes)
+}
+
 /// The owner that has a quorum.
 pub(super) fn winner(lock: &LockView) -> Option<OwnerId> {
     lock.holder()?;
@@ -181,7 +199,10 @@ fn held_cells(answer: &Inspection, winner: Option<OwnerId>) -> [String; 4] {
     let is_others = winner.is_some() && answer.owner != winner;
     let vote = if is_others { "another" } else { "held" };
     let left = answer.remaining.map_or_else(|| "no end".to_owned(), readable);
-    let holder = answer.description.as_ref().map(|text| short_holder(&text.into()));
+    let holder = match answer.readers.len() {
+        0 => answer.description.as_ref().map(|text| short_holder(&text.into())),
+        count => Some(count_readers(count)),
+    };
     [vote.to_owned(), left, token(answer), holder.unwrap_or_else(|| "-".to_owned())]
 }
 

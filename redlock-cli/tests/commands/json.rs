@@ -31,8 +31,10 @@ fn collect(value: &Value, path: &str, keys: &mut BTreeSet<String>) {
 fn printed(ran: &Finished) -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
     collect(&ran.json(), "", &mut keys);
-    // A key may be null in one object and have keys of its own in another.
-    let has_more = |key: &String| keys.iter().any(|other| other.starts_with(&format!("{key}.")));
+    // A key may be null or empty in one object and have keys of its own in another.
+    let has_more = |key: &String| {
+        keys.iter().any(|other| other.strip_prefix(key).is_some_and(|rest| rest.starts_with(['.', '['])))
+    };
     keys.iter().filter(|key| !has_more(key)).cloned().collect()
 }
 
@@ -44,8 +46,9 @@ fn every_key_is_in_the_manual() {
     }
     let locks = Locks::builder().nodes(fleet.urls()).build_blocking().unwrap();
     let _guard = locks.election("a").campaign().unwrap();
+    let _reader = locks.lock("c").shared().acquire().unwrap();
     for command in [
-        &["status", "--json", "a", "b"][..],
+        &["status", "--json", "a", "b", "c"][..],
         &["list", "--json"],
         &["doctor", "--json", "--try"],
         &["demo", "--json", "--in-process", "--contenders", "4"],

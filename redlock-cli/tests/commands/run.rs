@@ -5,6 +5,7 @@ mod elect;
 mod leftovers;
 mod loss;
 mod outages;
+mod readers;
 mod sharing;
 mod signals;
 mod telemetry;

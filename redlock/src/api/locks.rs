@@ -187,6 +187,8 @@ impl Locks {
     /// third of its TTL later. Nobody else gets the lock before the holder's validity would have ended, so this takes up
     /// to a TTL. A holder that runs version 0.1.0 of this library is told only that it cannot renew the lock.
     ///
+    /// On a [shared](Lock::shared) lock it revokes all current readers. New readers can still join.
+    ///
     /// The lock of a holder that is dead ends no earlier by this. Not possible on ZooKeeper.
     ///
     /// Cancel safe: after a dropped future the holder may or may not lose the lock.

@@ -32,6 +32,8 @@ pub const OURS: &str = "redlock, current-thread";
 /// The same from a runtime with two threads.
 pub const OURS_MULTI: &str = "redlock, multi-thread";
 pub const UNFENCED: &str = "redlock unfenced, current-thread";
+/// The library as the only reader of a shared lock.
+pub const SHARED: &str = "redlock shared, current-thread";
 /// The bare client: SET NX PX, compare and delete.
 pub const FRED: &str = "fred, current-thread";
 /// The same on a runtime with two threads.
@@ -58,6 +60,7 @@ fn start(name: &'static str) -> Entry {
     match name {
         OURS_MULTI => here(Caller::MultiThread, ours),
         UNFENCED => here(Caller::CurrentThread, unfenced),
+        SHARED => here(Caller::CurrentThread, shared),
         FRED => here(Caller::CurrentThread, bare_fred::plain),
         FRED_MULTI => here(Caller::MultiThread, bare_fred::plain),
         FRED_OWN => Entry::here(name, Caller::CurrentThread, Io::OwnThread, bare_fred::plain),
@@ -79,6 +82,14 @@ fn unfenced(urls: Vec<String>) -> Connecting {
     connect_ours(urls, false)
 }
 
+fn shared(urls: Vec<String>) -> Connecting {
+    async move {
+        let locks = Locks::builder().nodes(urls).ttl(TTL).init().await?;
+        Ok(Arc::new(Reader(locks)) as Arc<dyn Contender>)
+    }
+    .boxed()
+}
+
 fn connect_ours(urls: Vec<String>, fencing: bool) -> Connecting {
     async move {
         let builder = Locks::builder().nodes(urls).ttl(TTL).fencing(fencing);
@@ -96,6 +107,21 @@ impl Contender for Locks {
     fn cycle<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Instant>> {
         async move {
             let guard = self.lock(name).acquire().await?;
+            let held = Instant::now();
+            guard.release().await?;
+            Ok(held)
+        }
+        .boxed()
+    }
+}
+
+/// Takes shared locks.
+pub struct Reader(pub Locks);
+
+impl Contender for Reader {
+    fn cycle<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Instant>> {
+        async move {
+            let guard = self.0.lock(name).shared().acquire().await?;
             let held = Instant::now();
             guard.release().await?;
             Ok(held)

@@ -5,7 +5,7 @@ use redlock::testing::servers::RedisFleet;
 use super::Result;
 use super::contender::{
     FRED, FRED_FENCED, FRED_MULTI, FRED_OWN, FRED_OWN_FENCED, FRED_SCRIPTS, OURS, OURS_MULTI, RSLOCK,
-    RSLOCK_MULTI, UNFENCED, entry,
+    RSLOCK_MULTI, SHARED, UNFENCED, entry,
 };
 use super::figures::extent;
 use super::peers::{Library, Peers};
@@ -39,6 +39,7 @@ fn entries(peers: &Peers) -> Vec<Entry> {
         entry(OURS),
         entry(OURS_MULTI),
         entry(UNFENCED),
+        entry(SHARED),
         entry(FRED),
         entry(FRED_MULTI),
         entry(FRED_OWN),

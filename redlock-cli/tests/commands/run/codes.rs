@@ -94,13 +94,20 @@ fn stdin_output_and_arguments_are_the_command_s() {
 #[test]
 fn command_lines_that_were_written_for_flock_work() {
     let sandbox = Sandbox::new();
-    for options in
-        [&["-x"][..], &["-e"], &["--exclusive"], &["-F"], &["--no-fork"], &["--close"], &["-xnE", "3"]]
-    {
+    for options in [
+        &["-x"][..],
+        &["-e"],
+        &["-sx"],
+        &["--exclusive"],
+        &["-F"],
+        &["--no-fork"],
+        &["--close"],
+        &["-xnE", "3"],
+    ] {
         let ran = finish(sandbox.run(&[options, &["a", "echo", "ran"]].concat())).exits(0);
         assert_eq!((&*ran.stdout, &*ran.stderr), ("ran\n", ""), "{options:?}");
     }
-    finish(sandbox.run(&["--shared", "a", "true"])).exits(64).reports("every lock is exclusive");
+    finish(sandbox.run(&["--shared", "a", "true"])).exits(64).reports("use only Redis");
 }
 
 #[test]

@@ -1,0 +1,67 @@
+//! `redlock run --shared`, and the other subcommands on its lock.
+
+use std::process::Stdio;
+
+use redlock::testing::servers::RedisFleet;
+
+use crate::processes::{Running, start};
+use crate::support::{finish, fleet, on, until};
+
+/// Two readers of `catalog`, which run until their input is closed.
+fn readers(fleet: &RedisFleet, ttl: &str) -> [Running; 2] {
+    let command = ["run", "-s", "--ttl", ttl, "catalog", "sh", "-c", "echo reading; cat"];
+    [(); 2].map(|()| {
+        let mut reader = start(on(fleet, &command).stdin(Stdio::piped()));
+        assert_eq!(reader.line(), "reading");
+        reader
+    })
+}
+
+#[test]
+fn a_writer_waits_for_readers_and_holds_back_new_ones() {
+    let fleet = fleet(1);
+    let readers = readers(&fleet, "30");
+    finish(on(&fleet, &["run", "-nv", "catalog", "true"])).exits(1).reports("is shared by 2 readers");
+    let writer = start(on(&fleet, &["run", "catalog", "echo", "written"]));
+    until("a new reader yields", || {
+        let late = finish(on(&fleet, &["run", "-snv", "catalog", "true"]));
+        late.code == Some(1) && late.stderr.contains("a writer is waiting")
+    });
+    for mut reader in readers {
+        reader.close_stdin();
+        reader.finish().exits(0);
+    }
+    writer.finish().exits(0).prints("written");
+    finish(on(&fleet, &["run", "-s", "--slots", "2", "catalog", "true"])).exits(64);
+}
+
+#[test]
+fn status_and_list_show_each_reader() {
+    let fleet = fleet(1);
+    fleet.server(0).command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap();
+    let _readers = readers(&fleet, "30");
+    for (command, each) in [(&["status", "catalog"][..], " (sh): for "), (&["list"], " reader ")] {
+        let text = finish(on(&fleet, command)).exits(0);
+        assert_eq!(text.stdout.matches(each).count(), 2, "{text}");
+        let lock = &finish(on(&fleet, command).arg("--json")).json()["locks"][0];
+        assert!(lock["state"] == "held" && lock["shared"] == true, "{lock}");
+        assert_eq!(lock["holder"], lock["readers"][0]["holder"]);
+        assert_eq!(lock["readers"][1]["holder"]["text"], "sh");
+    }
+}
+
+#[test]
+fn revoke_ends_all_readers() {
+    let fleet = fleet(3);
+    let readers = readers(&fleet, "6");
+    finish(on(&fleet, &["revoke", "catalog"])).exits(0).reports("shared by 2 readers");
+    for reader in readers {
+        reader.finish().exits(75).reports("revoked");
+    }
+}
+
+#[test]
+fn an_upgrade_is_reported_as_a_wait_for_itself() {
+    let nested = ["run", "-s", "a", env!("CARGO_BIN_EXE_redlock"), "run", "-w", "2", "a", "true"];
+    finish(on(&fleet(1), &nested)).exits(1).reports("for itself");
+}
