@@ -1,53 +1,67 @@
-//! A run of the chaos command: a fleet, clients in processes of their own, faults, and the oracle over all that was written
-//! down.
+//! One run: starts nodes and clients, injects faults, checks the history, and writes the results.
 
-mod course;
+mod built_in;
+mod external;
+mod json;
 mod options;
 mod progress;
+mod session;
 mod stop;
 mod summary;
 
-pub use options::{Faults, Options};
-pub use progress::Progress;
-pub use summary::Summary;
+pub use options::Options;
 
 use std::error::Error;
 use std::fs::File;
-use std::io::{BufWriter, Write as _};
-use std::path::{Path, PathBuf};
+use std::io::{self, BufWriter, Write as _};
+use std::path::Path;
 
 use crate::history::History;
-use crate::oracle::Verdict;
+use crate::oracle::{self, Outcome};
 use crate::report;
+use session::Session;
+use summary::Summary;
 
-/// Has it all go wrong, writes the report, and says what it came to. `program` is the chaos command itself, which is started
-/// as the clients.
-pub fn run(options: &Options, program: &Path) -> Result<Verdict, Box<dyn Error>> {
-    let stop = stop::on_signals()?;
-    let progress = Progress::start();
-    let result = course::run(options, program, &progress, &stop);
-    progress.end();
-    let (history, verdict) = result?;
-    print!("{}", Summary { run: &history.run, verdict: &verdict });
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+/// Performs a run, and prints its result. `tool` is the path of this command, which starts copies of itself.
+pub fn run(options: &Options, tool: &Path) -> Result<Outcome> {
+    let result = record(options, tool).and_then(|history| conclude(options, &history));
+    if let (Err(error), true) = (&result, options.json) {
+        print(&format!("{}\n", json::error(&error.to_string())))?;
+    }
+    result
+}
+
+fn record(options: &Options, tool: &Path) -> Result<History> {
+    options.validate()?;
+    let session = Session::start(options, tool)?;
+    if options.has_program() { external::run(&session) } else { built_in::run(&session) }
+}
+
+fn conclude(options: &Options, history: &History) -> Result<Outcome> {
+    let verdict = oracle::judge(history);
+    let report = options.report.clone().unwrap_or_else(|| format!("chaos-{}.html", history.run.seed).into());
     if let Some(path) = &options.history {
         write(path, |file| history.write(file))?;
-        println!("  history       {}", path.display());
     }
-    let path = report_path(options, &history);
-    write(&path, |file| report::write(&history, &verdict, file))?;
-    println!("  report        {}", path.display());
-    Ok(verdict)
+    write(&report, |file| report::write(history, &verdict, file))?;
+    let summary =
+        Summary { history, verdict: &verdict, report: &report, history_file: options.history.as_deref() };
+    print(&if options.json { format!("{}\n", json::result(&summary)) } else { summary.to_string() })?;
+    Ok(verdict.outcome())
 }
 
-fn report_path(options: &Options, history: &History) -> PathBuf {
-    options.report.clone().unwrap_or_else(|| format!("chaos-{}.html", history.run.seed).into())
+/// A reader that has gone, such as `head`, does not change the exit code.
+fn print(text: &str) -> io::Result<()> {
+    match io::stdout().write_all(text.as_bytes()) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        result => result,
+    }
 }
 
-fn write(
-    path: &Path,
-    content: impl FnOnce(&mut BufWriter<File>) -> std::io::Result<()>,
-) -> Result<(), Box<dyn Error>> {
-    let named = |error: std::io::Error| format!("{}: {error}", path.display());
+fn write(path: &Path, content: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>) -> Result<()> {
+    let named = |error: io::Error| format!("cannot write {}: {error}", path.display());
     let mut file = BufWriter::new(File::create(path).map_err(named)?);
     content(&mut file).and_then(|()| file.flush()).map_err(|error| named(error).into())
 }

@@ -1,5 +1,6 @@
-//! Faults on nodes, ways and clients, and a verdict on what the locks made of them.
+//! The command line of `redlock-chaos`.
 
+mod hold;
 mod model;
 mod mutants;
 mod scenarios;
@@ -8,66 +9,86 @@ mod soak;
 
 use std::env;
 use std::error::Error;
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
+use crate::program::keeper;
 use crate::{chaos, worker};
 
-/// Lets clients contend for locks while everything goes wrong, and says whether the locks held
+const AFTER_HELP: &str = "\
+The program locks on the Redis URLs in REDLOCK_NODES, with the TTL in CHAOS_TTL_MS.
+It sends lines to the TCP address in CHAOS_REPORT, and waits for `ok` after each:
+  enter NAME [TOKEN]  after it has acquired a lock
+  valid MS            the remaining validity (optional, repeatable)
+  leave               before it releases the lock
+
+Examples:
+  redlock-chaos -- redlock run job -- redlock-chaos hold job -- sleep 0.05
+  redlock-chaos --faults amnesia --for 20s -- python3 client.py
+  redlock-chaos --check ./verify-data -- ./service
+
+Exit codes:
+  0  no violation
+  1  a violation
+  2  too little evidence, or the program did not run";
+
+/// Tests whether a program's locks survive failing nodes, networks and processes
 #[derive(Parser)]
-#[command(
-    name = "chaos",
-    args_conflicts_with_subcommands = true,
-    after_help = "Exit codes: 0 nothing happened that must not; 1 it did, and what is printed says what; 2 it could not be tried"
-)]
+#[command(name = "redlock-chaos", version, args_conflicts_with_subcommands = true, after_help = AFTER_HELP)]
 struct Command {
     #[command(flatten)]
     run: chaos::Options,
     #[command(subcommand)]
-    what: Option<What>,
+    action: Option<Action>,
 }
 
 #[derive(Subcommand)]
-enum What {
-    /// The known failures of Redlock, by name, on real servers
+enum Action {
+    /// Report a hold around a command, from a script under test
+    Hold(hold::Options),
+    /// Test this library against the known failures of Redlock, on real servers
     Scenarios(scenarios::Options),
-    /// The library on virtual time, over nodes, clocks and a network that misbehave: a seed a run
+    /// Test this library in a deterministic simulation
     Simulate(simulate::Options),
-    /// The protocol as a model whose every state is visited
+    /// Check every state of a model of this library's protocol
     Model(model::Options),
-    /// The library without each of its safeguards, against every layer of the proof
+    /// Check that a test fails without each safeguard of this library
     Mutants(mutants::Options),
-    /// Locks for a long time while servers hang and restart, and looks whether anything grows
+    /// Test this library for leaks while servers hang and restart
     Soak(soak::Options),
-    /// One client, which writes a history of what it does
+    /// Run one built-in client
     #[command(hide = true)]
     Worker(worker::Options),
+    /// Run one copy of a program, and kill its processes when stdin closes
+    #[command(hide = true)]
+    Keeper {
+        #[arg(last = true, required = true)]
+        command: Vec<OsString>,
+    },
 }
 
 type Good = Result<bool, Box<dyn Error>>;
 
 pub fn main() -> ExitCode {
-    let command = Command::parse();
-    let result = match command.what {
-        None => run(&command.run),
-        Some(What::Scenarios(options)) => scenarios::run(&options),
-        Some(What::Simulate(options)) => simulate::run(&options),
-        Some(What::Model(options)) => model::run(&options),
-        Some(What::Mutants(options)) => mutants::run(&options),
-        Some(What::Soak(options)) => soak::run(&options),
-        Some(What::Worker(options)) => worker::run(&options).map(|()| true),
-    };
-    match result {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::from(1),
-        Err(error) => {
-            eprintln!("chaos: {error}");
-            ExitCode::from(2)
-        }
-    }
+    ExitCode::from(run(Command::parse()).unwrap_or_else(|error| {
+        eprintln!("redlock-chaos: {error}");
+        2
+    }))
 }
 
-fn run(options: &chaos::Options) -> Good {
-    Ok(chaos::run(options, &env::current_exe()?)?.is_good())
+fn run(command: Command) -> Result<u8, Box<dyn Error>> {
+    let code = |passed: bool| u8::from(!passed);
+    match command.action {
+        None => Ok(chaos::run(&command.run, &env::current_exe()?)? as u8),
+        Some(Action::Hold(options)) => Ok(hold::run(&options)?),
+        Some(Action::Keeper { command }) => Ok(keeper::run(&command)?),
+        Some(Action::Scenarios(options)) => scenarios::run(&options).map(code),
+        Some(Action::Simulate(options)) => simulate::run(&options).map(code),
+        Some(Action::Model(options)) => model::run(&options).map(code),
+        Some(Action::Mutants(options)) => mutants::run(&options).map(code),
+        Some(Action::Soak(options)) => soak::run(&options).map(code),
+        Some(Action::Worker(options)) => worker::run(&options).map(|()| 0),
+    }
 }

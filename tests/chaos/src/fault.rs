@@ -1,5 +1,6 @@
 //! What goes wrong in a run: kinds that a user names, and when each strikes what.
 
+mod aim;
 mod draw;
 mod limits;
 mod play;
@@ -8,9 +9,10 @@ mod schedule;
 mod span;
 mod strike;
 
+pub use aim::Holder;
 pub use play::{Progress, play};
 pub use possible::{check, possible};
-pub use schedule::{Plan, Store, left_out, schedule};
+pub use schedule::{Plan, Scope, Store, left_out, schedule};
 pub use strike::{Crew, Figures, Stage, Strike};
 
 use std::fmt;
@@ -108,6 +110,20 @@ impl FaultKind {
             self,
             Self::Power | Self::Flush | Self::Promote | Self::Backup | Self::Reset | Self::ClientKill
         )
+    }
+
+    /// Whether a node loses writes that it has acknowledged.
+    pub const fn loses_data(self) -> bool {
+        matches!(self, Self::Amnesia | Self::Power | Self::Flush | Self::Promote)
+    }
+
+    /// Whether clients must assume a loss of data. They cannot tell a clean restart from another one.
+    pub const fn may_lose_data(self) -> bool {
+        self.loses_data() || matches!(self, Self::Kill | Self::Outage)
+    }
+
+    pub const fn moves_clock(self) -> bool {
+        matches!(self, Self::Clock | Self::Slew)
     }
 
     /// Whether a node goes on as before: it keeps its memory, answers, and takes writes.

@@ -72,6 +72,11 @@ pub trait Fleet: Send + Sync + fmt::Debug {
     /// which comes last in the text.
     fn config(&self, reached_at: &[String]) -> String;
 
+    /// The URLs of Redis nodes at these addresses, with a user that any lock library can work with.
+    fn redis_urls(&self, _reached_at: &[String]) -> Option<Vec<String>> {
+        None
+    }
+
     /// What can be done to the nodes here, with any figures.
     fn actions(&self) -> Vec<Action> {
         Vec::new()

@@ -58,4 +58,25 @@ pub struct Run {
     #[serde(default)]
     pub granularity_millis: u64,
     pub without: Vec<String>,
+    #[serde(default)]
+    pub workload: Workload,
+    /// A run with fewer handovers under faults is inconclusive.
+    #[serde(default)]
+    pub min_handovers: usize,
+}
+
+/// The kind of clients in a run.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Workload {
+    /// The tool's own workers, which use this library.
+    #[default]
+    BuiltIn,
+    /// Copies of the user's program.
+    Program {
+        /// The number of clients that connected to a node.
+        connected: usize,
+        /// The number of times that a copy exited with an error, apart from injected kills.
+        failed_exits: usize,
+    },
 }

@@ -1,4 +1,4 @@
-//! Judges a history: what must not be, and what happened in numbers.
+//! Checks a history for violations, and counts the evidence for each rule.
 //!
 //! All clients of a history read one clock, so that their events can be compared. Every rule rests on what is certain,
 //! so that it never complains about a history of correct locks; where a rule allows for something, it says so.
@@ -9,6 +9,8 @@
 //! * A client that is stopped or killed writes nothing. What it wrote stands: that others find the lock free before the
 //!   validity that it wrote down has ended is as wrong as if it still ran. Rule by rule, see the modules.
 
+mod check;
+mod evidence;
 mod exclusion;
 mod fencing;
 mod figures;
@@ -22,12 +24,14 @@ mod terms;
 mod updates;
 mod verdict;
 
-pub use verdict::{Figures, OwnLocks, Percentiles, Rule, Terms, Updates, Verdict, Violation};
+pub use verdict::{
+    Figures, Outcome, OwnLocks, Percentiles, Rule, RuleResult, Status, Terms, Updates, Verdict, Violation,
+};
 
 use crate::history::History;
 use story::Story;
 
-/// What the history comes to. The violations are in the order of the rules, and of time within a rule.
+/// Checks all rules. The violations are in the order of the rules, and of time within a rule.
 ///
 /// The history of a run that still goes on can be judged as well: what is not known yet, breaks no rule.
 pub fn judge(history: &History) -> Verdict {
@@ -40,5 +44,9 @@ pub fn judge(history: &History) -> Verdict {
     violations.extend(liveness::violations(history, &story));
     violations.extend(left::violations(history));
     violations.extend(form::violations(history));
-    Verdict { violations, figures: figures::figures(history, &story) }
+    violations.extend(check::violations(history));
+    let figures = figures::figures(history, &story);
+    let rules = evidence::rules(&history.run, &story, &figures, &violations);
+    let missing_evidence = evidence::missing(&history.run, &story, &figures);
+    Verdict { violations, rules, missing_evidence, figures }
 }

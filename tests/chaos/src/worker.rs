@@ -7,6 +7,7 @@ mod control;
 mod crew;
 mod hold;
 mod leads;
+mod log;
 mod options;
 mod stands;
 mod starvation;

@@ -13,5 +13,5 @@ pub mod redis_kind;
 pub mod rivals;
 pub mod support;
 
-pub use clock_shim::{built_clock_shim, clock_shim};
+pub use clock_shim::{clock_shim, try_clock_shim};
 pub use isolation::{isolated, this_test};

@@ -1,73 +1,138 @@
-//! What a run of chaos is asked to do.
+//! The options of a run, and their defaults.
 
-use std::path::PathBuf;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Args;
+use clap::builder::PossibleValuesParser;
+use clap::{Args, ValueEnum as _, value_parser};
+use humantime::format_duration;
 use redlock::backend::redis::RedisConfig;
 
-use crate::fault::{self, FaultKind};
+use crate::fault::{self, FaultKind, Plan, Scope};
 use crate::fleet::{self, Fleet, UrlFleet};
 
-/// What a run is asked to do.
+/// The default faults for a program. Plain Redlock promises to survive them.
+const BASIC_FAULTS: [FaultKind; 5] =
+    [FaultKind::Kill, FaultKind::Pause, FaultKind::Partition, FaultKind::ClientKill, FaultKind::ClientPause];
+const MIN_HANDOVERS: usize = 20;
+const MAX_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
+
+const KINDS: &str = "\
+The faults to inject, separated by commas
+[default: kill,pause,partition,client-kill,client-pause; without a PROGRAM: all]
+
+kill          a node restarts with its data
+pause         a node freezes
+outage        some nodes stay down while another one restarts
+amnesia       a node restarts empty
+power         a node restarts without its last second of writes
+flush         a node is emptied
+promote       a lagging replica replaces a node
+replica       a replica follows a node
+backup        all nodes are backed up
+full          a node is out of memory
+clock, slew   a node's clock jumps, or runs up to 8 % wrong
+partition     the network blocks requests, replies or both
+delay, reset  the network delays messages, or resets connections
+reply-lost    a request arrives, but its reply does not
+client-kill   all processes of a client are killed
+client-pause  all processes of a client freeze
+all           every fault that the fleet supports";
+
 #[derive(Debug, Clone, Args)]
 pub struct Options {
-    /// What the locks are kept on: `process` (redis-servers of its own), `docker` (Redis in containers of its own), `memcached`
-    /// (servers of its own), `etcd` or `zookeeper` (the members of an ensemble of its own), `file` (a directory), or the URLs of Redis
-    /// servers that run already, with commas between them: nothing is done to those but what happens on the way to them
-    #[arg(long, default_value = "process", value_name = "KIND|URLS")]
-    pub fleet: String,
-    /// How many nodes, or members of an ensemble; without it 5, 3 members, or 1 directory; with URLs as many as there are
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=9))]
-    pub nodes: Option<u32>,
-    /// What goes wrong, with commas between the kinds; `all` is whatever can be done to such nodes
-    ///
-    /// To nodes: kill (SIGKILL, back with its data, if it keeps any), amnesia (back without), power (back with old data), pause
-    /// (SIGSTOP), flush (FLUSHALL, flush_all), promote (a lagging replica takes over), outage (some are down for long, and another one is
-    /// restarted meanwhile), replica (one follows for a while), backup (of all nodes, as by redis-cli --rdb), full (no memory for
-    /// writes), clock (jumps, until it is set right), slew (runs 8 % wrong). On the way: partition, reply-lost, delay, reset. To clients: client-kill,
-    /// client-pause. Redis processes can have all of them, memcached kill, amnesia, pause, flush, outage and clock, members of etcd and
-    /// ZooKeeper kill, pause and outage; all of these have those on the way, too. Clients can have theirs anywhere.
-    #[arg(long, default_value = "all", value_delimiter = ',', value_name = "KINDS")]
-    pub faults: Vec<Faults>,
-    /// How many clients, each in a process of its own
-    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=64))]
-    pub clients: u32,
-    /// How many tasks each client has, which may hand a lock to each other
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=16))]
-    pub tasks: u32,
-    /// How many locks they contend for
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1_000))]
-    pub names: u32,
-    /// Without the election that all clients stand for besides
+    /// The program to test, with its arguments. Without one, built-in clients test this library
+    #[arg(last = true, conflicts_with_all = ["tasks", "names", "no_election", "without"])]
+    pub program: Vec<OsString>,
+    /// The faults to inject, separated by commas; --help lists them
+    #[arg(long, value_delimiter = ',', value_name = "KINDS", long_help = KINDS)]
+    faults: Vec<Faults>,
+    /// How many nodes fail together [default: mixed; majority for a PROGRAM if nodes lose data]
     #[arg(long)]
-    pub no_election: bool,
-    /// The seed of everything random; without it a new one, which is printed
+    scope: Option<Scope>,
+    /// The number of clients [default: 3; without a PROGRAM: 8]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=64))]
+    clients: Option<u32>,
+    /// How long to inject faults
+    #[arg(long = "for", default_value = "60s", value_name = "DURATION", value_parser = duration)]
+    pub length: Duration,
+    /// The TTL of the locks. The length of the faults depends on it
+    #[arg(long, default_value = "2s", value_name = "DURATION", value_parser = duration)]
+    pub ttl: Duration,
+    /// The seed of the fault schedule [default: random]
     #[arg(long)]
     pub seed: Option<u64>,
-    /// How long things go wrong; what comes before and after takes a few TTLs more
-    #[arg(long = "for", default_value = "60s", value_name = "DURATION", value_parser = humantime::parse_duration)]
-    pub length: Duration,
-    /// The TTL of the locks
-    #[arg(long, default_value = "2s", value_name = "DURATION", value_parser = humantime::parse_duration)]
-    pub ttl: Duration,
-    /// The longest TTL, which nodes without their memory are out for; all clients of a node must agree on it. Without it, the TTL
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
-    pub max_ttl: Option<Duration>,
-    /// Where the report goes, an HTML file; without it `chaos-SEED.html`
-    #[arg(long, value_name = "FILE")]
+    /// Call the run inconclusive with fewer handovers under faults [default: 20]
+    #[arg(long, value_name = "N")]
+    min_handovers: Option<usize>,
+    /// End the faults after this many handovers under faults
+    #[arg(long, value_name = "N")]
+    pub until_handovers: Option<usize>,
+    /// End the faults at the first violation
+    #[arg(long)]
+    pub fail_fast: bool,
+
+    /// A shell command that tests your data after the run. A failure is a violation
+    #[arg(long, value_name = "CMD", requires = "program", help_heading = "Your program")]
+    pub check: Option<String>,
+    /// How long --check may take
+    #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = duration, help_heading = "Your program")]
+    pub check_timeout: Duration,
+    /// How long to wait for a hold at the start, and again after the faults
+    #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = duration, help_heading = "Your program")]
+    pub timeout: Duration,
+    /// Copy the program's output to stderr
+    #[arg(long, requires = "program", help_heading = "Your program")]
+    pub show_output: bool,
+
+    /// process (local Redis), docker, memcached, etcd, zookeeper, file, or URLs of running Redis servers
+    ///
+    /// URLs are separated by commas. With them, only the network and the clients fail.
+    #[arg(long, default_value = "process", value_name = "KIND|URLS", help_heading = "Nodes")]
+    pub fleet: String,
+    /// The number of nodes [default: 5; etcd and zookeeper: 3; file: 1]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=9), help_heading = "Nodes")]
+    nodes: Option<u32>,
+    /// The maxExpiration of clients that use this library [default: the TTL]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Nodes")]
+    max_ttl: Option<Duration>,
+
+    /// Print the result as JSON
+    #[arg(long, help_heading = "Output")]
+    pub json: bool,
+    /// The HTML report [default: chaos-SEED.html]
+    #[arg(long, value_name = "FILE", help_heading = "Output")]
     pub report: Option<PathBuf>,
-    /// Where the history goes, if it is wanted: an event a line, in JSON
-    #[arg(long, value_name = "FILE")]
+    /// Also write all events, as JSON lines
+    #[arg(long, value_name = "FILE", help_heading = "Output")]
     pub history: Option<PathBuf>,
-    /// Runs without this safeguard of the library, to see what it is for
-    #[arg(long, value_name = "SWITCH", value_parser = clap::builder::PossibleValuesParser::new(redlock::Protections::NAMES))]
+
+    /// The number of tasks in each client
+    #[arg(long, default_value_t = 2, value_name = "N", help_heading = "Built-in clients")]
+    #[arg(value_parser = value_parser!(u32).range(1..=16))]
+    pub tasks: u32,
+    /// The number of contested locks
+    #[arg(long, default_value_t = 3, value_name = "N", help_heading = "Built-in clients")]
+    #[arg(value_parser = value_parser!(u32).range(1..=1_000))]
+    pub names: u32,
+    /// Leave out the leader election
+    #[arg(long, help_heading = "Built-in clients")]
+    pub no_election: bool,
+    /// Disable a safeguard of the library, such as quarantine
+    #[arg(long, value_name = "SWITCH", hide_possible_values = true, help_heading = "Built-in clients")]
+    #[arg(value_parser = PossibleValuesParser::new(redlock::Protections::NAMES))]
     pub without: Option<String>,
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    let duration = humantime::parse_duration(text).map_err(|error| error.to_string())?;
+    (duration <= MAX_DURATION).then_some(duration).ok_or_else(|| "expected at most 365 days".to_owned())
 }
 
 /// One word of `--faults`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Faults {
+enum Faults {
     All,
     One(FaultKind),
 }
@@ -81,66 +146,144 @@ impl std::str::FromStr for Faults {
 }
 
 impl Options {
-    /// The kinds of faults that are asked for.
-    pub fn kinds(&self, fleet: &dyn Fleet) -> Result<Vec<FaultKind>, String> {
-        let mut kinds = Vec::new();
-        for faults in &self.faults {
-            match faults {
-                Faults::All => kinds.extend(fault::possible(fleet)),
-                Faults::One(kind) => kinds.push(*kind),
+    /// Finds mistakes before the run rather than after it.
+    pub(super) fn validate(&self) -> Result<(), String> {
+        if self.ttl < Duration::from_millis(10) || self.longest_ttl() < self.ttl {
+            return Err("--ttl must be at least 10ms, and at most --max-ttl".to_owned());
+        }
+        for file in self.report.iter().chain(&self.history) {
+            if file.is_dir() || !Path::new(".").join(file).parent().is_some_and(Path::is_dir) {
+                return Err(format!(
+                    "cannot write {}: expected a file in an existing directory",
+                    file.display()
+                ));
             }
         }
-        kinds.sort_unstable();
-        kinds.dedup();
+        Ok(())
+    }
+
+    pub(super) fn has_program(&self) -> bool {
+        !self.program.is_empty()
+    }
+
+    pub(super) fn kinds(&self, fleet: &dyn Fleet) -> Result<Vec<FaultKind>, String> {
+        let possible = fault::possible(fleet);
+        let is_chosen = |kind: &FaultKind| match &self.faults[..] {
+            [] => possible.contains(kind) && (!self.has_program() || BASIC_FAULTS.contains(kind)),
+            named => {
+                named.contains(&Faults::One(*kind)) || named.contains(&Faults::All) && possible.contains(kind)
+            }
+        };
+        let kinds: Vec<_> = FaultKind::ALL.into_iter().filter(is_chosen).collect();
         fault::check(fleet, &kinds)?;
         Ok(kinds)
     }
 
-    /// How many nodes are to be started.
-    pub fn nodes(&self) -> usize {
+    pub(super) fn scope(&self, kinds: &[FaultKind]) -> Result<Scope, String> {
+        let moves_clocks = kinds.iter().any(|kind| kind.moves_clock());
+        let loses_data = kinds.iter().any(|kind| kind.loses_data());
+        match self.scope {
+            Some(Scope::Majority) if moves_clocks => {
+                Err("clock and slew hit only a minority; name other --faults for --scope majority".to_owned())
+            }
+            Some(scope) => Ok(scope),
+            // A minority that loses data rarely breaks a lock, so a short run would pass by luck.
+            None if self.has_program() && loses_data && !moves_clocks => Ok(Scope::Majority),
+            None => Ok(Scope::Mixed),
+        }
+    }
+
+    /// A program often has only one lock, and each fault of its holder blocks that for a TTL.
+    pub(super) fn fault_interval(&self) -> Duration {
+        let shortest = Duration::from_millis(200);
+        if self.has_program() {
+            self.ttl.max(shortest)
+        } else {
+            (self.ttl / 2).clamp(shortest, Duration::from_secs(2))
+        }
+    }
+
+    pub(super) fn nodes(&self) -> usize {
         self.nodes.map_or_else(|| fleet::nodes_by_default(&self.fleet), |nodes| nodes as usize)
     }
 
-    pub fn longest_ttl(&self) -> Duration {
+    pub(super) fn clients(&self) -> usize {
+        self.clients.unwrap_or(if self.has_program() { 3 } else { 8 }) as usize
+    }
+
+    pub(super) fn longest_ttl(&self) -> Duration {
         self.max_ttl.unwrap_or(self.ttl)
     }
 
-    /// The command that repeats this run, for people.
-    pub fn command(&self, seed: u64, kinds: &[FaultKind]) -> String {
-        let kinds: Vec<&str> = kinds.iter().map(|kind| kind.name()).collect();
-        // URLs may hold passwords.
-        let fleet = if self.is_of_strangers() { "URLS" } else { &self.fleet };
-        let mut command = format!(
-            "cargo chaos --fleet {fleet} --nodes {} --faults {} --clients {} \
-             --tasks {} --names {} --seed {seed} --for {} --ttl {}",
-            self.nodes(),
-            kinds.join(","),
-            self.clients,
-            self.tasks,
-            self.names,
-            humantime::format_duration(self.length),
-            humantime::format_duration(self.ttl),
-        );
-        if let Some(longest) = self.max_ttl {
-            command += &format!(" --max-ttl {}", humantime::format_duration(longest));
-        }
-        if self.no_election {
-            command += " --no-election";
-        }
-        if let Some(safeguard) = &self.without {
-            command += &format!(" --without {safeguard}");
-        }
-        command
+    pub(super) fn min_handovers(&self) -> usize {
+        self.min_handovers.unwrap_or(self.until_handovers.unwrap_or(MIN_HANDOVERS).clamp(1, MIN_HANDOVERS))
     }
 
-    /// What the keys of the locks begin with.
-    pub fn prefix(&self) -> String {
-        // The users of servers of our own may have no other.
-        let prefix = if self.is_of_strangers() { UrlFleet::PREFIX } else { RedisConfig::DEFAULT_PREFIX };
-        prefix.to_owned()
+    /// The shell command that repeats the schedule of this run.
+    pub(super) fn command(&self, plan: &Plan) -> String {
+        let time = |duration| format_duration(duration).to_string().replace(' ', "");
+        let name = |faults: &Faults| if let Faults::One(kind) = faults { kind.name() } else { "all" };
+        let faults: Vec<_> = self.faults.iter().map(name).collect();
+        // URLs may contain passwords.
+        let fleet = if self.uses_existing_servers() { "URLS" } else { &self.fleet };
+        let options = [
+            ("seed", Some(plan.seed.to_string())),
+            ("for", Some(time(self.length))),
+            ("ttl", Some(time(self.ttl))),
+            ("max-ttl", self.max_ttl.map(time)),
+            ("fleet", (fleet != "process").then(|| fleet.to_owned())),
+            ("nodes", self.nodes.map(|nodes| nodes.to_string())),
+            ("clients", self.clients.map(|clients| clients.to_string())),
+            ("faults", (!faults.is_empty()).then(|| faults.join(","))),
+            ("scope", self.scope.and_then(|scope| Some(scope.to_possible_value()?.get_name().to_owned()))),
+            ("min-handovers", self.min_handovers.map(|count| count.to_string())),
+            ("until-handovers", self.until_handovers.map(|count| count.to_string())),
+            ("tasks", (!self.has_program()).then(|| self.tasks.to_string())),
+            ("names", (!self.has_program()).then(|| self.names.to_string())),
+            ("without", self.without.clone()),
+            ("check", self.check.as_deref().map(quoted)),
+        ];
+        let flags = [
+            ("--no-election", self.no_election),
+            ("--fail-fast", self.fail_fast),
+            ("--", self.has_program()),
+        ];
+        let mut words = vec!["redlock-chaos".to_owned()];
+        words.extend(options.into_iter().filter_map(|(name, value)| Some(format!("--{name} {}", value?))));
+        words.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()));
+        words.extend(self.program.iter().map(|word| quoted(&word.to_string_lossy())));
+        words.join(" ")
     }
 
-    pub fn is_of_strangers(&self) -> bool {
+    /// The key prefix of the built-in clients.
+    pub(super) fn prefix(&self) -> &'static str {
+        if self.uses_existing_servers() { UrlFleet::PREFIX } else { RedisConfig::DEFAULT_PREFIX }
+    }
+
+    pub(super) fn uses_existing_servers(&self) -> bool {
         self.fleet.contains("://")
+    }
+}
+
+/// Quotes a word for a shell. Reports are passed around, so the login of a URL is hidden.
+fn quoted(word: &str) -> String {
+    let mut parts = word.split("://");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let authority = part.split(['/', ' ']).next().unwrap_or_default();
+        text += &authority
+            .rfind('@')
+            .map_or_else(|| format!("://{part}"), |at| format!("://LOGIN{}", &part[at..]));
+    }
+    // Only a NUL cannot be quoted, and no argument contains one.
+    shlex::try_quote(&text).unwrap_or_default().into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_command_of_a_run_hides_logins_in_urls() {
+        let quoted = super::quoted("psql postgres://app:p@ss@db/x redis://cache a@b");
+        assert_eq!(quoted, "'psql postgres://LOGIN@db/x redis://cache a@b'");
     }
 }

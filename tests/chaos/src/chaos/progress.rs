@@ -1,74 +1,82 @@
-//! How far a run is, on stderr: a bar in a terminal, a line for each thing elsewhere.
+//! Shows the progress of a run on stderr: a bar on a terminal, otherwise a line for each phase and fault.
 
-use std::io::{self, IsTerminal as _};
+use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::history::{RunEvent, Target};
+use crate::text::count;
 
-pub struct Progress {
+pub(super) struct Progress {
     bar: ProgressBar,
-    is_terminal: bool,
     started: Instant,
 }
 
 impl Progress {
-    pub fn start() -> Self {
-        let bar = ProgressBar::new_spinner();
-        // A template of one's own that is wrong shows nothing: the default one is good enough.
-        if let Ok(style) = ProgressStyle::with_template("{spinner} {msg}") {
-            bar.set_style(style);
-        }
+    /// A bar would garble other output, so `is_plain` asks for lines.
+    pub(super) fn start(is_plain: bool) -> Self {
+        let bar = if is_plain { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
         bar.enable_steady_tick(Duration::from_millis(100));
-        Self { bar, is_terminal: io::stderr().is_terminal(), started: Instant::now() }
+        Self { bar, started: Instant::now() }
     }
 
-    pub fn stage(&self, what: &str) {
-        self.bar.set_message(what.to_owned());
-        self.line(what);
+    pub(super) fn has_bar(&self) -> bool {
+        !self.bar.is_hidden()
     }
 
-    /// Now things go wrong, for so long.
-    pub(super) fn faults(&self, length: Duration) {
+    pub(super) fn phase(&self, text: &str) {
+        self.bar.set_style(ProgressStyle::default_spinner());
+        self.show(text);
+    }
+
+    pub(super) fn start_faults(&self, length: Duration) {
         self.bar.set_length(length.as_secs());
-        if let Ok(style) = ProgressStyle::with_template("{elapsed:>4} [{bar:40}] {len} s  {msg}") {
+        if let Ok(style) = ProgressStyle::with_template("[{bar:24}] {pos}/{len} s  {prefix}\n{wide_msg}") {
             self.bar.set_style(style.progress_chars("=> "));
         }
-        self.bar.reset_elapsed();
-        self.bar.set_position(0);
+        self.show("injecting faults");
     }
 
-    pub(super) fn passes(&self, elapsed: Duration) {
+    pub(super) fn advance(&self, elapsed: Duration) {
         self.bar.set_position(elapsed.as_secs());
     }
 
-    /// Something was done to nodes, ways or clients.
-    pub(super) fn happens(&self, what: &RunEvent) {
-        let text = match what {
+    pub(super) fn evidence(&self, handovers: usize, violations: usize) {
+        let handovers = count(handovers, "handover", "handovers");
+        self.bar.set_prefix(format!(
+            "{handovers} under faults, {}",
+            count(violations, "violation", "violations")
+        ));
+    }
+
+    pub(super) fn event(&self, event: &RunEvent) {
+        match event {
             RunEvent::Fault { kind, target, detail, .. } => {
-                format!("{kind}: {} {detail}", of(*target)).trim_end().to_owned()
+                let detail = if detail.is_empty() { String::new() } else { format!(" ({detail})") };
+                self.show(&format!("{kind}: {}{detail}", name(*target)));
             }
-            RunEvent::Failed { why, .. } => format!("could not be done: {why}"),
-            _ => return,
-        };
-        self.bar.set_message(text.clone());
-        self.line(&text);
+            RunEvent::Failed { why, .. } => self.show(&format!("injection failed: {why}")),
+            _ => {}
+        }
     }
 
-    /// The end of it; what was shown in a terminal is gone.
-    pub fn end(&self) {
-        self.bar.finish_and_clear();
-    }
-
-    fn line(&self, text: &str) {
-        if !self.is_terminal {
-            eprintln!("{:7.1} s  {text}", self.started.elapsed().as_secs_f64());
+    fn show(&self, text: &str) {
+        self.bar.set_message(text.to_owned());
+        if !self.has_bar() {
+            // A closed stderr must not end the run.
+            let _ = writeln!(io::stderr(), "{:7.1} s  {text}", self.started.elapsed().as_secs_f64());
         }
     }
 }
 
-fn of(target: Target) -> String {
+impl Drop for Progress {
+    fn drop(&mut self) {
+        self.bar.finish_and_clear();
+    }
+}
+
+fn name(target: Target) -> String {
     match target {
         Target::Node(node) => format!("node {node}"),
         Target::Client(client) => format!("client {client}"),

@@ -1,6 +1,6 @@
-//! Ctrl-C and its kin end a run early: what was hurt is healed, and the report is written.
+//! A signal ends the faults early. The run still repairs them, and writes its report.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -26,7 +26,11 @@ pub(super) fn on_signals() -> io::Result<Arc<AtomicBool>> {
                 if count > 0 {
                     std::process::exit(130);
                 }
-                eprintln!("\nchaos: stopping; what was hurt is healed first (once more to leave at once)");
+                // After SIGHUP the terminal is gone.
+                let _ = writeln!(
+                    io::stderr(),
+                    "\nFinishing the run. Press Ctrl-C again to quit without a result.\n"
+                );
                 stopped.store(true, Ordering::SeqCst);
             }
         });

@@ -1,99 +1,137 @@
-//! What a run came to, for a terminal.
+//! The result of a run as text.
 
-use std::fmt::{self, Write as _};
-use std::time::Duration;
+use std::fmt;
+use std::path::Path;
 
-use crate::history::Run;
-use crate::oracle::{OwnLocks, Percentiles, Terms, Updates, Verdict};
+use console::style;
 
-/// So many violations are told; the report has all of them.
-const TOLD: usize = 10;
+use crate::history::{Event, History, Workload};
+use crate::oracle::{Outcome, Percentiles, Status, Terms, Updates, Verdict};
+use crate::text::{count, grouped, readable};
 
-/// What a run came to, in a few lines.
-pub struct Summary<'a> {
-    pub run: &'a Run,
-    pub verdict: &'a Verdict,
+/// The number of violations that are printed for each rule.
+const MAX_EXAMPLES: usize = 3;
+
+pub(super) struct Summary<'a> {
+    pub(super) history: &'a History,
+    pub(super) verdict: &'a Verdict,
+    pub(super) report: &'a Path,
+    pub(super) history_file: Option<&'a Path>,
 }
 
 impl fmt::Display for Summary<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { run, verdict } = self;
-        let figures = &verdict.figures;
-        if verdict.is_good() {
-            writeln!(f, "GOOD: nothing happened that must not")?;
-        } else {
-            writeln!(f, "VIOLATED: {} times", verdict.violations.len())?;
-            for violation in verdict.violations.iter().take(TOLD) {
-                writeln!(f, "  {:?}: {}", violation.rule, violation.detail)?;
+        let outcome = self.verdict.outcome();
+        let title = style(outcome.title().to_uppercase()).bold();
+        let title = match outcome {
+            Outcome::Passed => title.green(),
+            Outcome::Failed => title.red(),
+            Outcome::Inconclusive => title.yellow(),
+        };
+        writeln!(f, "{title}: {}\n", self.verdict.reason())?;
+        self.rules(f)?;
+        writeln!(f)?;
+        self.statistics(f)?;
+        line(f, "repeat", &self.history.run.command)?;
+        if let Some(path) = self.history_file {
+            line(f, "history", path.display())?;
+        }
+        line(f, "report", self.report.display())
+    }
+}
+
+impl Summary<'_> {
+    /// Converts a time of the history to seconds since its start.
+    pub(super) fn seconds(&self, at: u64) -> f64 {
+        at.saturating_sub(self.history.events.first().map_or(0, Event::at)) as f64 / 1e9
+    }
+
+    /// The requested kinds of faults that found no room in the run.
+    pub(super) fn not_injected(&self) -> Vec<&str> {
+        let is_missing =
+            |kind: &&str| self.verdict.figures.faults.iter().all(|(injected, _)| injected != kind);
+        self.history.run.faults.iter().map(String::as_str).filter(is_missing).collect()
+    }
+
+    fn rules(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for result in &self.verdict.rules {
+            let status = style(result.status.title());
+            let status = match result.status {
+                Status::Passed => status.green(),
+                Status::Failed => status.red(),
+                Status::NotExercised => status.yellow(),
+            };
+            line(f, result.rule.title(), format!("{status:<14} {}", result.evidence))?;
+            let violations = self.verdict.violations.iter().filter(|violation| violation.rule == result.rule);
+            for violation in violations.take(MAX_EXAMPLES) {
+                let detail = violation.detail.replace('\n', "\n      ");
+                writeln!(f, "    at {:.1} s: {detail}", self.seconds(violation.span.0))?;
             }
-            if verdict.violations.len() > TOLD {
-                writeln!(f, "  ... and {} more", verdict.violations.len() - TOLD)?;
+            if result.violations > MAX_EXAMPLES {
+                writeln!(f, "    and {} more", grouped(result.violations - MAX_EXAMPLES))?;
             }
         }
-        line(f, "nodes", &format!("{} ({}, {})", run.nodes.len(), run.fleet, run.server))?;
-        line(f, "faults", &counts(&figures.faults, figures.faults_failed))?;
-        let locks = format!("{} acquired, {} given up", figures.acquired, figures.given_up);
-        line(f, "locks", &locks)?;
-        line(f, "lost", &counts(&figures.lost, 0))?;
-        line(f, "waited", &percentiles(&figures.waits))?;
-        line(f, "held", &percentiles(&figures.holds))?;
-        if let Some(OwnLocks { waits, owed }) = &figures.own {
-            line(f, "its own lock", &percentiles(waits))?;
+        Ok(())
+    }
+
+    fn statistics(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (run, figures) = (&self.history.run, &self.verdict.figures);
+        line(f, "nodes", format!("{} ({}, {})", run.nodes.len(), run.fleet, run.server))?;
+        line(f, "faults", counts(&figures.faults))?;
+        if !self.not_injected().is_empty() {
+            line(f, "not injected", self.not_injected().join(", "))?;
+        }
+        if figures.faults_failed > 0 {
+            line(f, "failed injections", figures.faults_failed)?;
+        }
+        if figures.acquired > 0 {
             line(
                 f,
-                "majority up",
-                &format!("{:.0} % of the time for so long that locks are owed", owed * 100.0),
+                "holds",
+                format!("{} in all; {}", grouped(figures.acquired), percentiles(&figures.holds)),
             )?;
         }
-        if let Some(Terms { count, clients, lost, lasted, between }) = &figures.terms {
-            line(f, "leaders", &format!("{count} terms of {clients} clients, {lost} lost"))?;
-            line(f, "led", &percentiles(lasted))?;
-            line(f, "nobody led", &percentiles(between))?;
+        if figures.late_overlaps > 0 {
+            let overlaps = count(figures.late_overlaps, "overlap", "overlaps");
+            line(f, "late work", format!("{overlaps} after a pause or expiry; only fencing stops these"))?;
         }
-        line(f, "with fencing", &updates(&figures.fenced))?;
-        line(f, "without", &updates(&figures.unfenced))?;
-        if let Some(recovery) = figures.recovery {
-            line(f, "recovery", &format!("{} after the last fault everybody had a lock", short(recovery)))?;
+        match run.workload {
+            Workload::BuiltIn => self.built_in_statistics(f),
+            Workload::Program { failed_exits: 0, .. } => Ok(()),
+            Workload::Program { failed_exits, .. } => {
+                line(f, "failed exits", format!("{failed_exits}; see --show-output"))
+            }
         }
-        line(f, "seed", &run.seed.to_string())?;
-        line(f, "again", &run.command)
+    }
+
+    fn built_in_statistics(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let figures = &self.verdict.figures;
+        line(f, "waits", percentiles(&figures.waits))?;
+        line(f, "lost locks", counts(&figures.lost))?;
+        if let Some(Terms { count, clients, lost, .. }) = &figures.terms {
+            line(f, "leaders", format!("{count} terms of {clients} clients, {lost} lost"))?;
+        }
+        line(f, "with fencing", updates(&figures.fenced))?;
+        line(f, "without fencing", updates(&figures.unfenced))?;
+        figures
+            .recovery
+            .map_or(Ok(()), |time| line(f, "recovery", format!("{} after the last fault", readable(time))))
     }
 }
 
-fn line(f: &mut fmt::Formatter<'_>, what: &str, text: &str) -> fmt::Result {
-    writeln!(f, "  {what:<13} {text}")
+fn line(f: &mut fmt::Formatter<'_>, label: &str, text: impl fmt::Display) -> fmt::Result {
+    writeln!(f, "  {label:<18} {text}")
 }
 
-fn counts(counts: &[(String, usize)], failed: usize) -> String {
-    let mut text = String::new();
-    for (what, count) in counts {
-        let comma = if text.is_empty() { "" } else { ", " };
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{comma}{count} {what}");
-    }
-    if text.is_empty() {
-        text.push_str("none");
-    }
-    if failed > 0 {
-        let _ = write!(text, "; {failed} could not be done");
-    }
-    text
+fn counts(counts: &[(String, usize)]) -> String {
+    let parts: Vec<_> = counts.iter().map(|(name, count)| format!("{count} {name}")).collect();
+    if parts.is_empty() { "none".to_owned() } else { parts.join(", ") }
 }
 
-fn percentiles(figures: &Percentiles) -> String {
-    let Percentiles { p50, p90, p99, max } = *figures;
-    format!("median {}, 90 % {}, 99 % {}, longest {}", short(p50), short(p90), short(p99), short(max))
+fn percentiles(Percentiles { p50, p99, max, .. }: &Percentiles) -> String {
+    format!("median {}, p99 {}, max {}", readable(*p50), readable(*p99), readable(*max))
 }
 
-fn updates(updates: &Updates) -> String {
-    let Updates { done, refused, lost } = updates;
+fn updates(Updates { done, refused, lost }: &Updates) -> String {
     format!("{done} updates, {refused} refused, {lost} lost")
-}
-
-fn short(duration: Duration) -> String {
-    if duration < Duration::from_secs(1) {
-        format!("{:.1} ms", duration.as_secs_f64() * 1e3)
-    } else {
-        format!("{:.2} s", duration.as_secs_f64())
-    }
 }

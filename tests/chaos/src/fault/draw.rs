@@ -9,7 +9,7 @@ use redlock_testkit::network::{Direction, Protocol};
 
 use super::FaultKind;
 use super::limits::Limits;
-use super::schedule::Plan;
+use super::schedule::{Plan, Scope};
 use super::strike::{Figures, Strike};
 use crate::history::Target;
 
@@ -37,7 +37,7 @@ impl<'a> Draw<'a> {
     }
 
     pub(super) fn is_bold(&mut self) -> bool {
-        self.random.random_ratio(1, BOLD)
+        self.random.random_ratio(1, BOLD) && self.plan.scope != Scope::Minority
     }
 
     /// A fault of this kind, anywhere. The kind has something to strike.
@@ -108,6 +108,19 @@ impl<'a> Draw<'a> {
             Strike { after, target: Target::Node(node), ..first.clone() }
         });
         others.collect()
+    }
+
+    /// The same fault on a quorum of nodes at the same time.
+    pub(super) fn majority(&mut self, kind: FaultKind, after: Duration, limits: &Limits<'_>) -> Vec<Strike> {
+        let mut first = Strike { after, ..self.strike(kind, limits) };
+        if kind == FaultKind::Amnesia {
+            // Empty nodes do harm only if they are back before the lock expires.
+            first.lasts = Some(self.plan.ttl / 50);
+        }
+        let mut nodes: Vec<_> = (0..self.plan.nodes).collect();
+        nodes.shuffle(&mut self.random);
+        nodes.truncate(limits.quorum());
+        nodes.into_iter().map(|node| Strike { target: Target::Node(node), ..first.clone() }).collect()
     }
 
     fn between(&mut self, from: Duration, to: Duration) -> Duration {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::FaultKind;
-use super::schedule::Plan;
+use super::schedule::{Plan, Scope};
 use super::span::{Span, most_at_once, sweep};
 use super::strike::{Strike, ways_of};
 use crate::fleet::Servers;
@@ -23,7 +23,7 @@ pub(super) struct Limits<'a> {
 impl<'a> Limits<'a> {
     pub(super) fn new(plan: &'a Plan) -> Self {
         let mut limits = Self { plan, moves_clocks: false };
-        limits.moves_clocks = plan.kinds.iter().any(|&kind| moves_clock(kind) && limits.allow(kind));
+        limits.moves_clocks = plan.kinds.iter().any(|&kind| kind.moves_clock() && limits.allow(kind));
         limits
     }
 
@@ -45,7 +45,7 @@ impl<'a> Limits<'a> {
     pub(super) fn allow(&self, kind: FaultKind) -> bool {
         let has_nodes = self.plan.nodes > 0;
         match kind {
-            _ if moves_clock(kind) => self.quorum() > 1,
+            _ if kind.moves_clock() => self.quorum() > 1,
             FaultKind::Outage => self.most_down() > 0,
             FaultKind::ClientKill | FaultKind::ClientPause => self.plan.clients > 0,
             FaultKind::Partition | FaultKind::Delay | FaultKind::Reset | FaultKind::ReplyLost => {
@@ -61,7 +61,7 @@ impl<'a> Limits<'a> {
             FaultKind::Slew => 0,
             FaultKind::Clock => 1,
             FaultKind::Outage => 2,
-            _ if loses_memory(kind) => 3,
+            _ if kind.may_lose_data() => 3,
             FaultKind::Pause => 4,
             _ => 5,
         }
@@ -81,7 +81,7 @@ impl<'a> Limits<'a> {
 
     /// Whether a node counts as one without memory after such a fault. Members of a store have one another's.
     fn forgets(&self, kind: FaultKind) -> bool {
-        self.plan.store.servers == Servers::Nodes && loses_memory(kind)
+        self.plan.store.servers == Servers::Nodes && kind.may_lose_data()
     }
 
     /// For clocks that are read now and then, TTLs that are rounded up, and whatever is slow.
@@ -114,7 +114,7 @@ impl<'a> Limits<'a> {
                 2 * (self.plan.max_ttl + self.margin())
             }
             kind if self.forgets(kind) => self.plan.max_ttl + self.margin(),
-            kind if moves_clock(kind) => 2 * self.plan.max_ttl + self.margin(),
+            kind if kind.moves_clock() => 2 * self.plan.max_ttl + self.margin(),
             FaultKind::Reset => return None,
             kind if Place::of(kind) == Place::Node && self.plan.store.servers == Servers::Members => SETTLED,
             _ => Duration::ZERO,
@@ -156,11 +156,11 @@ impl<'a> Limits<'a> {
 
     /// Fewer than a quorum in any window. A window touches a fault if it ends while that lasts, or less than its length later.
     fn clocks_are_in_bounds<'s>(&self, new: &[Strike], all: impl Iterator<Item = &'s Strike>) -> bool {
-        let moved = all.filter(|strike| moves_clock(strike.kind)).filter_map(|strike| match strike.target {
+        let moved = all.filter(|strike| strike.kind.moves_clock()).filter_map(|strike| match strike.target {
             Target::Node(node) => Some((node, Span::new(strike.after, strike.ends() + self.clock_window()))),
             _ => None,
         });
-        !new.iter().any(|strike| moves_clock(strike.kind))
+        !new.iter().any(|strike| strike.kind.moves_clock())
             || most_at_once(&moved.collect::<Vec<_>>()) < self.quorum()
     }
 
@@ -199,7 +199,8 @@ impl<'a> Limits<'a> {
             .collect();
         let dark = self.dark(&away);
         let is_outage = new.iter().any(|strike| strike.kind == FaultKind::Outage);
-        let may_be_dark = is_bold || is_outage || self.plan.nodes == self.quorum();
+        let may_be_dark =
+            self.plan.scope != Scope::Minority && (is_bold || is_outage || self.plan.nodes == self.quorum());
         let is_dark = |span: &Span| dark.iter().any(|dark| dark.meets(*span));
         (may_be_dark || !spans.iter().any(is_dark))
             && dark.iter().all(|span| span.length() <= self.longest_dark())
@@ -230,37 +231,20 @@ impl<'a> Limits<'a> {
 
 /// What a kind strikes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+pub(super) enum Place {
     Node,
     Ways,
     Client,
 }
 
 impl Place {
-    const fn of(kind: FaultKind) -> Self {
+    pub(super) const fn of(kind: FaultKind) -> Self {
         match kind {
             FaultKind::Partition | FaultKind::ReplyLost | FaultKind::Delay | FaultKind::Reset => Self::Ways,
             FaultKind::ClientKill | FaultKind::ClientPause => Self::Client,
             _ => Self::Node,
         }
     }
-}
-
-/// Faults that take a node's memory, or what the library must take for that.
-const fn loses_memory(kind: FaultKind) -> bool {
-    matches!(
-        kind,
-        FaultKind::Kill
-            | FaultKind::Amnesia
-            | FaultKind::Power
-            | FaultKind::Flush
-            | FaultKind::Promote
-            | FaultKind::Outage
-    )
-}
-
-pub(super) const fn moves_clock(kind: FaultKind) -> bool {
-    matches!(kind, FaultKind::Clock | FaultKind::Slew)
 }
 
 /// Whether a fault of ways has nothing to strike, because the node at their end is down or stopped.

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use redlock_testkit::network::Network;
 
+use super::aim::Aim;
+use super::schedule::Plan;
 use super::strike::{Stage, Strike};
 use crate::history::RunEvent;
 
@@ -29,18 +31,19 @@ pub struct Progress {
 /// Plays a schedule until it is over or `stop` is set, and heals everything then, also after an error or a panic of `record`.
 ///
 /// Faults that cannot be done or undone are recorded ([`RunEvent::Failed`]), and the others go on. Where doing one takes long,
-/// the rest is put off by as much, so that the distances that the schedule keeps are kept; what would then end later than
-/// the schedule as a whole is left out.
+/// the rest is put off by as much, so that the distances that the schedule keeps are kept; faults that would then begin
+/// after the end of the run are left out. Returns the faults that were injected, with their real targets.
 pub fn play(
     stage: &Stage<'_>,
+    plan: &Plan,
     strikes: &[Strike],
     record: &dyn Fn(RunEvent),
     stop: &AtomicBool,
     progress: &dyn Fn(Progress),
-) -> Result<(), String> {
+) -> Result<Vec<Strike>, String> {
     let mut open = Open::new(stage);
     let mut watch = Watch { started: Instant::now(), put_off: Duration::ZERO };
-    let last = strikes.iter().map(Strike::ends).max().unwrap_or_default();
+    let (mut aim, mut injected) = (Aim::new(stage, plan), Vec::new());
     let mut waiting: VecDeque<&Strike> = strikes.iter().collect();
     waiting.make_contiguous().sort_by_key(|strike| strike.after);
     while let Some(at) =
@@ -55,14 +58,18 @@ pub fn play(
         // What ends makes room for what begins at the same time.
         if open.next_end() == Some(at) {
             open.end(at, record);
-        } else if let Some(strike) = waiting.pop_front()
-            && watch.put_off + strike.ends() <= last + LOOK
-        {
-            open.begin(strike, record);
+        } else if let Some(strike) = waiting.pop_front() {
+            let (strike, note) = aim.redirect(strike);
+            open.begin(&strike, note, record);
+            injected.push(strike);
         }
         watch.catch_up(at);
+        waiting.retain(|strike| strike.after == at || watch.put_off + strike.after <= plan.length);
     }
-    open.heal(record)
+    open.heal(record)?;
+    let tell = |elapsed| progress(Progress { elapsed, struck: strikes.len(), of: strikes.len() });
+    watch.sleep_until(plan.length.saturating_sub(watch.put_off), stop, &tell);
+    Ok(injected)
 }
 
 /// The schedule's time, which stands still while a fault takes long to do.
@@ -101,9 +108,9 @@ impl Watch {
 struct Open<'a> {
     stage: &'a Stage<'a>,
     /// To be undone at their times.
-    lasting: Vec<&'a Strike>,
+    lasting: Vec<Strike>,
     /// Those that could not be done or undone.
-    broken: Vec<&'a Strike>,
+    broken: Vec<Strike>,
 }
 
 impl<'a> Open<'a> {
@@ -113,27 +120,29 @@ impl<'a> Open<'a> {
 
     /// When the first of them is to be undone.
     fn next_end(&self) -> Option<Duration> {
-        self.lasting.iter().map(|strike| strike.ends()).min()
+        self.lasting.iter().map(Strike::ends).min()
     }
 
     /// Does nothing to what an earlier fault has left broken.
-    fn begin(&mut self, strike: &'a Strike, record: &dyn Fn(RunEvent)) {
+    fn begin(&mut self, strike: &Strike, note: Option<String>, record: &dyn Fn(RunEvent)) {
         self.revive(record);
         if self.broken.iter().any(|broken| broken.target == strike.target) {
             return;
         }
         // Whatever happens from here on, it will be undone.
-        self.broken.push(strike);
+        self.broken.push(strike.clone());
+        let details: Vec<_> =
+            [strike.detail()].into_iter().chain(note).filter(|text| !text.is_empty()).collect();
         record(RunEvent::Fault {
             id: strike.id,
             kind: strike.kind.name().to_owned(),
             target: strike.target,
-            detail: strike.detail(),
+            detail: details.join(", "),
         });
         let begun = self.stage.begin(strike);
         if begun.is_ok() {
             self.broken.pop();
-            self.lasting.extend(strike.lasts.map(|_| strike));
+            self.lasting.extend(strike.lasts.map(|_| strike.clone()));
         } else if let Err(why) = begun {
             record(RunEvent::Failed { id: strike.id, why });
             if self.stage.revive(strike).is_ok() {
@@ -146,13 +155,13 @@ impl<'a> Open<'a> {
     /// Undoes what is to be undone by then.
     fn end(&mut self, by: Duration, record: &dyn Fn(RunEvent)) {
         while let Some(index) = self.lasting.iter().position(|strike| strike.ends() <= by) {
-            let strike = self.lasting[index];
-            let undone = self.stage.end(strike);
+            let strike = self.lasting[index].clone();
+            let undone = self.stage.end(&strike);
             self.lasting.remove(index);
             match undone {
                 Ok(()) => record(RunEvent::Healed { id: strike.id }),
                 Err(why) => {
-                    self.broken.push(strike);
+                    self.broken.push(strike.clone());
                     record(RunEvent::Failed { id: strike.id, why });
                 }
             }
@@ -177,8 +186,8 @@ impl<'a> Open<'a> {
     /// Tries to undo what could not be undone before; returns what still cannot.
     fn revive(&mut self, record: &dyn Fn(RunEvent)) -> Vec<String> {
         let mut still = Vec::new();
-        while let Some(&strike) = self.broken.get(still.len()) {
-            match self.stage.revive(strike) {
+        while let Some(strike) = self.broken.get(still.len()).cloned() {
+            match self.stage.revive(&strike) {
                 Ok(()) => {
                     self.broken.remove(still.len());
                     record(RunEvent::Healed { id: strike.id });
@@ -194,7 +203,7 @@ impl Drop for Open<'_> {
     fn drop(&mut self) {
         // Nothing is left here, unless `record` or `progress` panicked.
         for strike in self.lasting.drain(..).chain(self.broken.drain(..)) {
-            let _ = self.stage.revive(strike);
+            let _ = self.stage.revive(&strike);
         }
         mend(self.stage.network);
     }

@@ -6,7 +6,7 @@ use redlock_testkit::network::Protocol;
 
 use super::FaultKind;
 use super::draw::Draw;
-use super::limits::Limits;
+use super::limits::{Limits, Place};
 use super::strike::Strike;
 use crate::fleet::Servers;
 
@@ -33,6 +33,20 @@ pub struct Plan {
     pub ttl: Duration,
     /// The longest TTL, which quarantines last.
     pub max_ttl: Duration,
+    pub scope: Scope,
+    /// The mean time between two faults.
+    pub interval: Duration,
+}
+
+/// The number of nodes that fail together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Scope {
+    /// A majority of the nodes is always healthy
+    Minority,
+    /// Mostly a minority fails, and sometimes a majority
+    Mixed,
+    /// Each fault of nodes hits a majority at once
+    Majority,
 }
 
 /// What nodes are, as far as faults depend on it.
@@ -76,15 +90,30 @@ pub fn schedule(plan: &Plan) -> Vec<Strike> {
     kinds.dedup();
     kinds.retain(|&kind| limits.allow(kind));
     kinds.sort_by_key(|&kind| limits.needs_room(kind));
+    if plan.scope == Scope::Majority {
+        let hits_majority = |kind: &mut FaultKind| {
+            Place::of(*kind) == Place::Node
+                && !kind.moves_clock()
+                && !kind.is_harmless()
+                && *kind != FaultKind::Outage
+        };
+        let of_nodes: Vec<_> = kinds.extract_if(.., hits_majority).collect();
+        strikes = majorities(&of_nodes, plan, &limits, &mut draw);
+    }
     for &kind in &kinds {
         place_first(kind, &limits, &mut draw, &mut strikes);
     }
+    // Paused holders cause the late writes that test fencing, so they keep their share among many kinds.
+    let extra_pauses = if kinds.contains(&FaultKind::ClientPause) { kinds.len() / 6 } else { 0 };
     let wanted = wanted(plan);
     let mut drawn = strikes.len();
     while drawn < wanted && !kinds.is_empty() {
         draw.shuffle(&mut kinds);
         for &kind in &kinds {
             place(kind, &limits, &mut draw, &mut strikes);
+        }
+        for _ in 0..extra_pauses {
+            place(FaultKind::ClientPause, &limits, &mut draw, &mut strikes);
         }
         drawn += kinds.len();
     }
@@ -100,9 +129,28 @@ pub fn left_out(plan: &Plan, strikes: &[Strike]) -> Vec<FaultKind> {
 
 /// How many faults are drawn; not all find a place.
 fn wanted(plan: &Plan) -> usize {
-    let apart = (plan.ttl / 2).clamp(Duration::from_millis(200), Duration::from_secs(2));
-    let wanted = plan.length.as_millis() / apart.as_millis();
+    let wanted = plan.length.as_millis() / plan.interval.as_millis().max(1);
     usize::try_from(wanted).unwrap_or(MOST).min(MOST)
+}
+
+/// Faults of a majority, of each kind in turn, as close together as the limits allow.
+fn majorities(kinds: &[FaultKind], plan: &Plan, limits: &Limits<'_>, draw: &mut Draw<'_>) -> Vec<Strike> {
+    let (mut strikes, mut after) = (Vec::new(), limits.first());
+    let mut kinds = kinds.iter().cycle().peekable();
+    while let Some(&&kind) = kinds.peek()
+        && after < limits.last()
+        && strikes.len() < MOST
+    {
+        let drawn = draw.majority(kind, after, limits);
+        if limits.admit(&drawn, &strikes, true) {
+            let recovered = drawn.iter().filter_map(|strike| limits.away(strike)).map(|(_, span)| span.to);
+            after = recovered.max().unwrap_or(after);
+            strikes.extend(drawn);
+            kinds.next();
+        }
+        after += (plan.ttl / 4).max(Duration::from_millis(50));
+    }
+    strikes
 }
 
 /// Anywhere; if that fails, wherever there is room.

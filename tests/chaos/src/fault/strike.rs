@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use redlock_testkit::network::{Direction, Network, Way};
 
-use super::FaultKind;
+use super::{FaultKind, Holder};
 use crate::fleet::{Action, Fleet};
 use crate::history::{FaultId, Target};
 
@@ -58,9 +58,9 @@ impl Strike {
             Figures::Jump { back: false, by } => format!("{by:.1?} forward"),
             Figures::Jump { back: true, by } => format!("{by:.1?} back"),
             Figures::Rate(rate) => format!("{:+.1} %", f64::from(*rate) / 10_000.0),
-            Figures::Cut(Direction::Requests) => "no requests".to_owned(),
-            Figures::Cut(Direction::Replies) => "no replies".to_owned(),
-            Figures::Cut(Direction::Both) => "nothing passes".to_owned(),
+            Figures::Cut(Direction::Requests) => "requests blocked".to_owned(),
+            Figures::Cut(Direction::Replies) => "replies blocked".to_owned(),
+            Figures::Cut(Direction::Both) => "both directions blocked".to_owned(),
             Figures::Late(by, _) => format!("late by {:.0?} to {:.0?}", by.start, by.end),
             Figures::ReplyTo(None) => "the next reply".to_owned(),
             Figures::ReplyTo(Some(word)) => format!("the next reply to {word}"),
@@ -82,6 +82,16 @@ pub trait Crew: Send + Sync {
 
     /// SIGKILL, and another process in its place.
     fn kill_and_replace(&self, client: usize) -> io::Result<()>;
+
+    /// The clients that are known to hold a contested lock now.
+    fn holders(&self) -> Vec<Holder> {
+        Vec::new()
+    }
+
+    /// Waits for a hold, and makes it last for most of its validity. Returns `None` if that is not possible.
+    fn prolong_next_hold(&self, _timeout: Duration) -> Option<Holder> {
+        None
+    }
 }
 
 pub struct Stage<'a> {

@@ -170,6 +170,15 @@ impl Fleet for DockerFleet {
         self.nodes.iter().map(DockerNode::address).collect()
     }
 
+    fn redis_urls(&self, reached_at: &[String]) -> Option<Vec<String>> {
+        Some(
+            reached_at
+                .iter()
+                .map(|address| format!("redis://default:{}@{address}", self.plan.admin))
+                .collect(),
+        )
+    }
+
     fn config(&self, reached_at: &[String]) -> String {
         let url = |address| format!("redis://locker:{}@{address}", self.plan.locker);
         let urls: Vec<_> = reached_at.iter().take(self.nodes.len()).map(url).collect();

@@ -17,7 +17,7 @@ pub struct MemcachedFleet {
 
 impl MemcachedFleet {
     pub fn start(nodes: usize) -> Result<Self, FleetError> {
-        let shim = redlock_testkit::built_clock_shim();
+        let shim = redlock_testkit::try_clock_shim();
         let options = shim.into_iter().fold(MemcachedServer::options(), MemcachedOptions::clock_shim);
         let start = |_| options.start().map_err(|error| text::failed("the nodes", error));
         let nodes = (0..nodes).map(start).collect::<Result<Vec<_>, _>>()?;
@@ -54,7 +54,7 @@ impl Fleet for MemcachedFleet {
 
     fn actions(&self) -> Vec<Action> {
         use Action::{Flush, Kill, Pause, Resume, Start, StartEmpty};
-        let clocks = redlock_testkit::built_clock_shim().map(|_| CLOCK_STEPS);
+        let clocks = redlock_testkit::try_clock_shim().map(|_| CLOCK_STEPS);
         let all = [Kill, Start, StartEmpty, Pause, Resume, Flush].into_iter();
         all.chain(clocks.into_iter().flatten()).collect()
     }

@@ -55,7 +55,7 @@ impl ProcessFleet {
 
     /// The same for another prefix: the clients' user may use no other keys.
     pub fn start_for_prefix(nodes: usize, prefix: &str) -> Result<Self, FleetError> {
-        let shim = redlock_testkit::built_clock_shim();
+        let shim = redlock_testkit::try_clock_shim();
         let options = shim.into_iter().fold(options(prefix), RedisOptions::clock_shim);
         let fleet = RedisFleet::start_with(nodes, &options).map_err(|error| failed("the nodes", error))?;
         let info = match fleet.iter().next() {
@@ -88,6 +88,10 @@ impl Fleet for ProcessFleet {
 
     fn addresses(&self) -> Vec<String> {
         self.addresses.clone()
+    }
+
+    fn redis_urls(&self, reached_at: &[String]) -> Option<Vec<String>> {
+        Some(reached_at.iter().map(|address| format!("redis://{address}")).collect())
     }
 
     fn config(&self, reached_at: &[String]) -> String {

@@ -65,10 +65,12 @@ impl Fleet for UrlFleet {
         self.addresses.clone()
     }
 
+    fn redis_urls(&self, reached_at: &[String]) -> Option<Vec<String>> {
+        Some(self.urls.iter().zip(reached_at).map(|(url, address)| text::redirected(url, address)).collect())
+    }
+
     fn config(&self, reached_at: &[String]) -> String {
-        let urls: Vec<_> =
-            self.urls.iter().zip(reached_at).map(|(url, address)| text::redirected(url, address)).collect();
-        text::config(&urls, &self.prefix)
+        text::config(&self.redis_urls(reached_at).unwrap_or_default(), &self.prefix)
     }
 
     /// Looks through all keys of the server, which its user must be allowed to: `+scan`.

@@ -73,6 +73,11 @@ pub enum ClientEvent {
     Works {
         hold: HoldId,
     },
+    /// A program worked from then until the event's time, after its validity or after a pause.
+    LateWork {
+        hold: HoldId,
+        from: u64,
+    },
     /// It begins to let go: from here on it holds nothing.
     Releases {
         hold: HoldId,
@@ -145,6 +150,8 @@ pub enum RunEvent {
         fenced: Vec<String>,
         unfenced: Vec<String>,
     },
+    /// The command of `--check` has exited. `output` has its last lines.
+    Checked { code: i32, output: String },
     /// A key of a lock that was still on a node when all clients had ended.
     LeftKey { node: usize, key: String },
 }

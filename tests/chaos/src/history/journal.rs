@@ -84,7 +84,11 @@ pub struct Recorder(Mutex<Vec<Event>>);
 
 impl Recorder {
     pub fn run(&self, what: RunEvent) {
-        self.add(Event::Run { at: Instant::now().as_nanos(), what });
+        self.run_at(Instant::now(), what);
+    }
+
+    pub fn run_at(&self, at: Instant, what: RunEvent) {
+        self.add(Event::Run { at: at.as_nanos(), what });
     }
 
     pub fn events(&self) -> Vec<Event> {

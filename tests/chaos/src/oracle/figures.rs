@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::story::{Added, Sets, Story};
-use super::{Figures, OwnLocks, Percentiles, Terms, Updates, liveness, majority};
+use super::{Figures, OwnLocks, Percentiles, Terms, Updates, evidence, liveness, majority};
 use crate::history::{ELECTION, Event, History, Write, is_own_lock};
 
 pub(super) fn figures(history: &History, story: &Story<'_>) -> Figures {
@@ -12,6 +12,8 @@ pub(super) fn figures(history: &History, story: &Story<'_>) -> Figures {
     let shared = || story.holds.iter().filter(|hold| !is_own_lock(hold.name));
     Figures {
         acquired: story.holds.len(),
+        handovers: evidence::handovers(&history.run, story).len(),
+        late_overlaps: evidence::late_overlaps(story),
         given_up: story.given_up,
         lost: count(story.holds.iter().filter_map(|hold| hold.lost.map(|loss| loss.why))),
         faults: count(story.faults.iter().map(|fault| fault.kind)),

@@ -90,6 +90,7 @@ impl<'h> Form<'h> {
             | ClientEvent::Holds { hold, .. }
             | ClientEvent::Lost { hold, .. }
             | ClientEvent::Works { hold }
+            | ClientEvent::LateWork { hold, .. }
             | ClientEvent::Releases { hold }
             | ClientEvent::Released { hold, .. } => {
                 process.step(at, *hold, what).map(|what| (Some(*hold), what))
@@ -113,6 +114,7 @@ impl<'h> Form<'h> {
             RunEvent::Fault { .. }
             | RunEvent::Healed { .. }
             | RunEvent::Failed { .. }
+            | RunEvent::Checked { .. }
             | RunEvent::LeftKey { .. } => {}
         }
     }
@@ -166,6 +168,7 @@ impl Process {
                 (stage, (!self.lost.insert(hold)).then_some("lost it twice"))
             }
             (ClientEvent::Added { .. } | ClientEvent::Works { .. }, Some(Held)) => (Held, None),
+            (ClientEvent::LateWork { .. }, Some(stage @ (Wanted | Held))) => (stage, None),
             (ClientEvent::Releases { .. }, Some(Held)) => (Releasing, None),
             (ClientEvent::Released { .. }, Some(Releasing)) => (Released, None),
             (ClientEvent::Released { .. }, stage) => {

@@ -12,15 +12,25 @@ use std::time::Duration;
 use super::majority::{self, nanos};
 use super::story::{Process, Story, duration};
 use super::{Rule, Violation};
-use crate::history::{ClientEvent, Event, History, HoldId, is_own_lock, own_lock};
+use crate::history::{ClientEvent, Event, History, HoldId, Workload, is_own_lock, own_lock};
 
 /// How long it may take a client to get a lock that nobody else wants. Half of the longest TTL where that is more.
 const PROMPT: Duration = Duration::from_secs(1);
 
 pub(super) fn violations(history: &History, story: &Story<'_>) -> Vec<Violation> {
+    if history.run.workload != Workload::BuiltIn {
+        return nobody_enters(story).into_iter().collect();
+    }
     let mut violations = in_vain(history, story);
     violations.extend(in_the_end(story));
     violations
+}
+
+/// A program does not report its waits, so one hold after the faults is enough.
+fn nobody_enters(story: &Story<'_>) -> Option<Violation> {
+    let calm = story.calm.filter(|&calm| !story.names.is_empty() && story.entries_since(calm) == 0)?;
+    let detail = "no client acquired a lock after the faults had ended".to_owned();
+    Some(Violation { rule: Rule::Liveness, detail, span: (calm, calm), holds: Vec::new() })
 }
 
 /// A client's wait for its own lock.

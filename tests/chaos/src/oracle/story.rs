@@ -23,6 +23,17 @@ pub(super) struct Story<'h> {
     pub(super) calm: Option<u64>,
     pub(super) sets: Option<Sets<'h>>,
     pub(super) names: BTreeSet<&'h str>,
+    pub(super) late_work: Vec<LateWork<'h>>,
+    pub(super) checks: usize,
+}
+
+/// Work of a program that its lock did not cover.
+pub(super) struct LateWork<'h> {
+    pub(super) name: &'h str,
+    pub(super) from: u64,
+    pub(super) to: u64,
+    /// Whether no part of the hold was covered.
+    pub(super) is_whole_hold: bool,
 }
 
 /// A lock that was held.
@@ -77,6 +88,7 @@ pub(super) struct Fault<'h> {
     pub(super) target: Target,
     pub(super) at: u64,
     pub(super) healed_at: Option<u64>,
+    pub(super) failed: bool,
 }
 
 /// What the resource had in the end.
@@ -137,6 +149,12 @@ impl<'h> Story<'h> {
         let last: BTreeMap<usize, &Process<'h>> =
             self.processes.iter().map(|process| (process.client, process)).collect();
         last.into_values()
+    }
+
+    /// Counts the holds that began at or after this time, including those that no validity covered.
+    pub(super) fn entries_since(&self, time: u64) -> usize {
+        let late = self.late_work.iter().filter(|work| work.is_whole_hold).map(|work| work.from);
+        self.holds.iter().map(|hold| hold.acquired_at).chain(late).filter(|&at| at >= time).count()
     }
 
     /// The holds of each name, in order.
@@ -214,6 +232,11 @@ impl<'h> Reader<'h> {
             ClientEvent::Works { hold } => self.with(process, *hold, |hold| hold.worked_at = Some(at)),
             ClientEvent::Releases { hold } => self.with(process, *hold, |hold| hold.released_at = Some(at)),
             ClientEvent::Released { .. } => {}
+            ClientEvent::LateWork { hold, from } => {
+                let Some(&(name, _)) = self.wants.get(&(process, *hold)) else { return };
+                let is_whole_hold = !self.holds.contains_key(&(process, *hold));
+                self.story.late_work.push(LateWork { name, from: *from, to: at, is_whole_hold });
+            }
             ClientEvent::Added { hold, element, fenced, unfenced } => self.with(process, *hold, |hold| {
                 hold.added.push(Added { at, element, fenced: *fenced, unfenced: *unfenced });
             }),
@@ -233,7 +256,7 @@ impl<'h> Reader<'h> {
     fn run(&mut self, at: u64, what: &'h RunEvent) {
         match what {
             RunEvent::Fault { id, kind, target, .. } => {
-                let fault = Fault { id: *id, kind, target: *target, at, healed_at: None };
+                let fault = Fault { id: *id, kind, target: *target, at, healed_at: None, failed: false };
                 self.story.faults.push(fault);
             }
             RunEvent::Healed { id } => {
@@ -241,7 +264,15 @@ impl<'h> Reader<'h> {
                     fault.healed_at = Some(at);
                 }
             }
-            RunEvent::Failed { .. } => self.story.faults_failed += 1,
+            RunEvent::Failed { id, .. } => {
+                self.story.faults_failed += 1;
+                self.story
+                    .faults
+                    .iter_mut()
+                    .filter(|fault| fault.id == *id)
+                    .for_each(|fault| fault.failed = true);
+            }
+            RunEvent::Checked { .. } => self.story.checks += 1,
             RunEvent::Calm => self.story.calm = Some(at),
             RunEvent::Sets { fenced, unfenced } => {
                 let set = |elements: &'h Vec<String>| elements.iter().map(String::as_str).collect();

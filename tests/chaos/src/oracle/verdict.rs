@@ -1,24 +1,99 @@
-//! What a history comes to.
+//! The result of checking a history.
 
 use std::time::Duration;
 
-use crate::history::HoldId;
+use serde::Serialize;
 
-/// What a history comes to.
+use crate::history::HoldId;
+use crate::text::count;
+
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Verdict {
-    /// What must not be. Empty: the run was good.
     pub violations: Vec<Violation>,
+    pub rules: Vec<RuleResult>,
+    /// The reason why the run tested too little to pass.
+    pub missing_evidence: Option<String>,
     pub figures: Figures,
 }
 
 impl Verdict {
+    /// Whether there is no violation, however little was tested.
     pub fn is_good(&self) -> bool {
         self.violations.is_empty()
     }
+
+    pub fn outcome(&self) -> Outcome {
+        match (self.is_good(), &self.missing_evidence) {
+            (false, _) => Outcome::Failed,
+            (true, Some(_)) => Outcome::Inconclusive,
+            (true, None) => Outcome::Passed,
+        }
+    }
+
+    /// The reason for the outcome, in one line.
+    pub fn reason(&self) -> String {
+        let handovers = count(self.figures.handovers, "handover", "handovers");
+        let is_checked =
+            self.rules.iter().any(|result| result.rule == Rule::DataCheck && result.exercised > 0);
+        match &self.missing_evidence {
+            _ if !self.is_good() => count(self.violations.len(), "violation", "violations"),
+            Some(reason) => reason.clone(),
+            None if is_checked && self.figures.acquired == 0 => {
+                "--check succeeded; the program reported no holds, so nothing else was tested".to_owned()
+            }
+            None => format!("no violation in {handovers} under faults"),
+        }
+    }
 }
 
-/// Something that must not be.
+/// The result of a run. The value is the exit code.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    Passed = 0,
+    Failed = 1,
+    Inconclusive = 2,
+}
+
+impl Outcome {
+    pub const fn title(self) -> &'static str {
+        match self {
+            Self::Passed => "Passed",
+            Self::Failed => "Failed",
+            Self::Inconclusive => "Inconclusive",
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct RuleResult {
+    pub rule: Rule,
+    pub status: Status,
+    pub violations: usize,
+    /// The number of events that put the rule to the test.
+    pub exercised: usize,
+    /// The same number in words, such as `12 late writes refused`.
+    pub evidence: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Status {
+    Passed,
+    Failed,
+    NotExercised,
+}
+
+impl Status {
+    pub const fn title(self) -> &'static str {
+        match self {
+            Self::Passed => "passed",
+            Self::Failed => "failed",
+            Self::NotExercised => "not exercised",
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     pub rule: Rule,
@@ -30,31 +105,59 @@ pub struct Violation {
     pub holds: Vec<(usize, HoldId)>,
 }
 
-/// A rule that a history must keep.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// A requirement on a history. [`Rule::description`] states it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Rule {
-    /// No two clients hold the same name at a time.
     MutualExclusion,
-    /// A later holder has a greater fencing token.
     TokenOrder,
-    /// A resource that checks fencing tokens loses no update.
     FencedUpdates,
-    /// A holder is told of its loss before the validity ends, unless it did not get the CPU.
     LostInTime,
-    /// A leader's work has ended before its term has, and before the next leader begins, unless it did not get the CPU.
     WorkInTerm,
-    /// With a majority of nodes up, every client gets its lock after two of the longest TTL at most; after the faults, every lock.
     Liveness,
-    /// Nothing stays on a node when all clients have ended.
     NothingLeft,
-    /// The history makes sense: nobody releases what it has not acquired.
     WellFormed,
+    DataCheck,
 }
 
-/// What happened, in numbers.
+impl Rule {
+    pub const fn title(self) -> &'static str {
+        match self {
+            Self::MutualExclusion => "mutual exclusion",
+            Self::TokenOrder => "token order",
+            Self::FencedUpdates => "fencing",
+            Self::LostInTime => "loss notification",
+            Self::WorkInTerm => "single leader",
+            Self::Liveness => "liveness",
+            Self::NothingLeft => "cleanup",
+            Self::WellFormed => "valid history",
+            Self::DataCheck => "data check",
+        }
+    }
+
+    pub const fn description(self) -> &'static str {
+        match self {
+            Self::MutualExclusion => "No two clients hold the same lock at the same time.",
+            Self::TokenOrder => "A later holder has a greater fencing token.",
+            Self::FencedUpdates => "A resource that checks fencing tokens loses no update.",
+            Self::LostInTime => "A running holder is notified of a loss before its validity ends.",
+            Self::WorkInTerm => "A running leader stops its work before its term ends.",
+            Self::Liveness => "Clients acquire locks again once the nodes have recovered.",
+            Self::NothingLeft => "No lock stays on a node after all clients have exited.",
+            Self::WellFormed => "The events of each hold are in a possible order.",
+            Self::DataCheck => "Your own test of the data succeeds after the run.",
+        }
+    }
+}
+
+/// The statistics of a run.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Figures {
     pub acquired: usize,
+    /// The number of times that a lock passed to a rival while a fault was in effect.
+    pub handovers: usize,
+    /// The number of times that a program worked outside its validity while another client held the lock.
+    pub late_overlaps: usize,
     pub given_up: usize,
     /// Locks that were lost, with the reasons and how often each.
     pub lost: Vec<(String, usize)>,

@@ -10,7 +10,7 @@ const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = include_str!("page.js");
 
 pub(super) fn page(story: &Story<'_>, verdict: &Verdict) -> Markup {
-    let word = if verdict.is_good() { "good" } else { "violated" };
+    let word = verdict.outcome().title();
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -18,15 +18,15 @@ pub(super) fn page(story: &Story<'_>, verdict: &Verdict) -> Markup {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
-                title { "Chaos run, seed " (story.run.seed) ": " (word) }
+                title { (word) ": redlock-chaos, seed " (story.run.seed) }
                 style { (PreEscaped(STYLE)) (PreEscaped(switches(story))) }
             }
             body {
                 (shapes())
                 (summary::headline(story, verdict))
-                section #rules { h2 { "The rules" } (violations::rules(verdict)) }
-                @if !verdict.is_good() { (violations::list(story, verdict)) }
+                section #rules { (violations::rules(verdict)) }
                 (timeline::timeline(story, verdict))
+                @if !verdict.is_good() { (violations::list(story, verdict)) }
                 div.cards {
                     (summary::run(story))
                     (summary::figures(story, &verdict.figures))
@@ -41,7 +41,7 @@ pub(super) fn page(story: &Story<'_>, verdict: &Verdict) -> Markup {
 
 /// What hides the holds of a name that is switched off.
 fn switches(story: &Story<'_>) -> String {
-    (0..story.names.len())
+    (0..story.names.len().min(timeline::MAX_NAMES))
         .map(|name| format!(".hides-name{name} .lane .name{name}{{display:none}}\n"))
         .collect()
 }

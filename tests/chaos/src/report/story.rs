@@ -9,8 +9,9 @@ pub(super) use fault::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::units::Scale;
-use crate::fault::FaultKind;
-use crate::history::{ClientEvent, Event, FaultId, History, HoldId, Run, RunEvent, Target, is_own_lock};
+use crate::history::{
+    ClientEvent, Event, FaultId, History, HoldId, Run, RunEvent, Target, Workload, is_own_lock,
+};
 
 pub(super) struct Story<'a> {
     pub(super) run: &'a Run,
@@ -58,6 +59,10 @@ impl<'a> Story<'a> {
             }
         }
         teller.end()
+    }
+
+    pub(super) fn is_built_in(&self) -> bool {
+        self.run.workload == Workload::BuiltIn
     }
 
     /// Those of the names that several clients want.
@@ -139,6 +144,7 @@ impl<'a> Teller<'a> {
             | ClientEvent::Holds { hold, .. }
             | ClientEvent::Lost { hold, .. }
             | ClientEvent::Works { hold }
+            | ClientEvent::LateWork { hold, .. }
             | ClientEvent::Releases { hold }
             | ClientEvent::Released { hold, .. }
             | ClientEvent::Added { hold, .. } => self.acquisition(at, client, *hold).takes(at, what),
@@ -157,14 +163,11 @@ impl<'a> Teller<'a> {
                 if let Target::Node(node) | Target::Way { node, .. } = *target {
                     self.make_room_for_node(node);
                 }
-                if let (Target::Client(client), true) = (*target, kind == FaultKind::ClientKill.name()) {
-                    self.ends(client, at);
-                }
             }
             RunEvent::Healed { id } => self.fault(*id, |fault| fault.healed = Some(at)),
             RunEvent::Failed { id, why } => self.fault(*id, |fault| fault.failed = Some(why)),
             RunEvent::Calm => self.story.calm = self.story.calm.or(Some(at)),
-            RunEvent::Sets { .. } => {}
+            RunEvent::Sets { .. } | RunEvent::Checked { .. } => {}
             RunEvent::LeftKey { node, key } => {
                 self.make_room_for_node(*node);
                 self.story.left.push((*node, key));

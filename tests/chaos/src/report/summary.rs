@@ -3,40 +3,42 @@
 use maud::{Markup, html};
 
 use super::story::Story;
-use super::units::{between, count, grouped, readable};
 use crate::history::ELECTION;
-use crate::oracle::{Figures, Percentiles, Updates, Verdict};
+use crate::oracle::{Figures, Outcome, Percentiles, Updates, Verdict};
+use crate::text::{between, count, grouped, readable};
 
 /// The verdict, big and clear, in words as well as in colour.
 pub(super) fn headline(story: &Story<'_>, verdict: &Verdict) -> Markup {
     let (figures, run) = (&verdict.figures, story.run);
     let faults: usize = figures.faults.iter().map(|(_, count)| count).sum();
-    let (class, icon, word) =
-        if verdict.is_good() { ("good", "✔", "Good") } else { ("violated", "✖", "Violated") };
+    let (class, icon) = match verdict.outcome() {
+        Outcome::Passed => ("good", "✔"),
+        Outcome::Failed => ("violated", "✖"),
+        Outcome::Inconclusive => ("inconclusive", "?"),
+    };
     html! {
         header.verdict.(class) {
             span.icon aria-hidden="true" { (icon) }
             div {
-                h1 { (word) }
+                h1 { (verdict.outcome().title()) }
                 p {
-                    @if verdict.is_good() { "No rule was broken." } @else {
-                        a href="#violations" { (count(verdict.violations.len(), "violation", "violations")) }
-                        " of the rules below."
-                    }
-                    " In " (between(story.scale.from, story.scale.to)) ", "
-                    (count(run.clients, "client", "clients")) " acquired " (count(figures.acquired, "lock", "locks"))
-                    " on " (count(run.nodes.len(), "node", "nodes")) " under " (count(faults, "fault", "faults")) "."
+                    (verdict.reason()) ". The run took " (between(story.scale.from, story.scale.to)) ", with "
+                    (count(run.clients, "client", "clients")) ", " (count(run.nodes.len(), "node", "nodes"))
+                    " and " (count(faults, "fault", "faults")) "."
                 }
             }
         }
-        @if figures.acquired == 0 {
-            p.notice { "No lock was acquired at all: such a run shows nothing about locks." }
+        @if figures.late_overlaps > 0 {
+            p.notice {
+                "Late work overlapped the next holder " (count(figures.late_overlaps, "time", "times"))
+                ". No lock can stop a holder that was paused or outlasted its validity. Protect the data with fencing tokens."
+            }
         }
         @if !run.without.is_empty() {
             p.notice {
-                "Switched off on purpose: "
+                "Disabled safeguard: "
                 @for (place, name) in run.without.iter().enumerate() { @if place > 0 { ", " } code { (name) } }
-                ". Such a run is meant to be violated; the library as it is has these safeguards always."
+                ". This run is expected to fail."
             }
         }
     }
@@ -47,8 +49,8 @@ pub(super) fn run(story: &Story<'_>) -> Markup {
     let run = story.run;
     html! {
         section.card {
-            h2 { "What was run" }
-            p { "The same seed plans the same faults again; what the machine's scheduler does with them differs." }
+            h2 { "Configuration" }
+            p { "The seed repeats the schedule of the faults. Their targets depend on who holds a lock." }
             div.command {
                 pre { code #command { (run.command) } }
                 button.needs-script type="button" data-copies="command" { "copy" }
@@ -61,7 +63,6 @@ pub(super) fn run(story: &Story<'_>) -> Markup {
                 dt { "clients" } dd { (run.clients) }
                 dt { "TTL" } dd { (millis(run.ttl_millis)) ", at most " (millis(run.max_ttl_millis)) }
                 dt { "faults" } dd { (if run.faults.is_empty() { "none".to_owned() } else { run.faults.join(", ") }) }
-                dt { "switched off" } dd { (if run.without.is_empty() { "nothing".to_owned() } else { run.without.join(", ") }) }
             }
         }
     }
@@ -75,32 +76,35 @@ pub(super) fn figures(story: &Story<'_>, figures: &Figures) -> Markup {
     let lost: usize = figures.lost.iter().map(|(_, count)| count).sum();
     html! {
         section.card {
-            h2 { "What happened" }
+            h2 { "Statistics" }
             ul.numbers {
-                li { b { (grouped(figures.acquired)) } "acquired" }
-                li { b { (grouped(figures.given_up)) } "given up" }
-                li { b { (grouped(lost)) } "lost" }
+                li { b { (grouped(figures.acquired)) } "holds in all" }
+                li { b { (grouped(figures.handovers)) } "handovers under faults" }
+                @if story.is_built_in() {
+                    li { b { (grouped(figures.given_up)) } "failed attempts" }
+                    li { b { (grouped(lost)) } "locks lost" }
+                }
                 @if let Some(recovery) = figures.recovery {
                     li { b { (readable(recovery)) } "until every client had acquired again after the last fault" }
                 }
             }
             table.figures {
-                tr { th {} th scope="col" { "half" } th scope="col" { "90 %" } th scope="col" { "99 %" } th scope="col" { "longest" } }
-                (percentiles("waited at most", figures.waits))
-                (percentiles("held at most", figures.holds))
-                @if let Some(own) = figures.own { (percentiles("waited for its own lock at most", own.waits)) }
+                tr { th {} th scope="col" { "median" } th scope="col" { "p90" } th scope="col" { "p99" } th scope="col" { "max" } }
+                @if story.is_built_in() { (percentiles("wait time", figures.waits)) }
+                (percentiles("hold time", figures.holds))
+                @if let Some(own) = figures.own { (percentiles("wait time, uncontested", own.waits)) }
             }
             @if let Some(own) = figures.own {
                 p.hint {
-                    "Each client has a lock that nobody else wants. For " (format!("{:.0} %", own.owed * 100.0)) " of the time a majority of "
-                    "nodes had been up for so long that it must get that lock at once."
+                    "Each client also takes an uncontested lock. For " (format!("{:.0} %", own.owed * 100.0)) " of the run "
+                    "a majority was healthy, and had to grant that lock promptly."
                 }
             }
-            (updates(figures))
+            @if story.is_built_in() { (updates(figures)) }
             @if !figures.lost.is_empty() { (counted("Locks lost, by reason", &figures.lost)) }
             @if !figures.faults.is_empty() { (counted("Faults, by kind", &figures.faults)) }
             @if figures.faults_failed > 0 {
-                p.notice { (count(figures.faults_failed, "fault", "faults")) " could not be done or undone: the table of faults says why." }
+                p.notice { (count(figures.faults_failed, "fault", "faults")) " could not be injected or repaired. The table of faults has the reasons." }
             }
             @if !story.left.is_empty() {
                 h3 { "Keys that were left" }
@@ -117,8 +121,8 @@ pub(super) fn leaders(figures: &Figures) -> Markup {
         section.card #leaders {
             h2 { "Leaders" }
             p {
-                "The clients stood for the election " code { (ELECTION) } " besides, in " code { "Election::run" } ": some work listened when it "
-                "was told to stop, some did not. A term is a hold of that name in the picture above, its fencing token the epoch."
+                "The clients also campaigned in the election " code { (ELECTION) } ". Some leaders ignored the request to stop. "
+                "The timeline shows a term as a hold, with the epoch as its token."
             }
             ul.numbers {
                 li { b { (grouped(terms.count)) } (if terms.count == 1 { "term" } else { "terms" }) }
@@ -126,9 +130,9 @@ pub(super) fn leaders(figures: &Figures) -> Markup {
                 li { b { (grouped(terms.lost)) } "lost" }
             }
             table.figures {
-                tr { th {} th scope="col" { "half" } th scope="col" { "90 %" } th scope="col" { "99 %" } th scope="col" { "longest" } }
-                (percentiles("led at most", terms.lasted))
-                (percentiles("nobody led for at most", terms.between))
+                tr { th {} th scope="col" { "median" } th scope="col" { "p90" } th scope="col" { "p99" } th scope="col" { "max" } }
+                (percentiles("term length", terms.lasted))
+                (percentiles("time without a leader", terms.between))
             }
         }
     }
@@ -156,14 +160,13 @@ fn updates(figures: &Figures) -> Markup {
     html! {
         h3 { "Updates of shared sets (read, sleep, write)" }
         table.figures {
-            tr { th {} th scope="col" { "done" } th scope="col" { "refused" } th scope="col" { "lost" } }
-            (row("checks fencing tokens", figures.fenced))
-            (row("checks nothing", figures.unfenced))
+            tr { th {} th scope="col" { "accepted" } th scope="col" { "refused" } th scope="col" { "lost" } }
+            (row("with fencing", figures.fenced))
+            (row("without fencing", figures.unfenced))
         }
         p.hint {
-            "A holder that is stopped between reading and writing writes after its lock has ended, over what the next holder "
-            "wrote. The set that checks fencing tokens refuses such a write; the other one loses updates, which is no "
-            "violation but what fencing tokens are for."
+            "A holder that is paused after its read writes too late. Fencing refuses that write. "
+            "Without fencing it overwrites the updates of later holders, which is expected."
         }
     }
 }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use maud::{Markup, html};
 
 use super::story::{Acquisition, Fate, Story};
-use super::units::{between, count};
+use crate::text::{between, count};
 
 /// So many of the longest waits are shown.
 const WAITS: usize = 30;
@@ -15,10 +15,9 @@ const LOSSES: usize = 1_000;
 pub(super) fn tables(story: &Story<'_>) -> Markup {
     html! {
         section #tables {
-            h2 { "In detail" }
+            h2 { "Details" }
             (faults(story))
-            (losses(story))
-            (waits(story))
+            @if story.is_built_in() { (losses(story)) (waits(story)) }
         }
     }
 }
@@ -28,7 +27,7 @@ fn faults(story: &Story<'_>) -> Markup {
         details {
             summary { (count(story.faults.len(), "fault", "faults")) }
             div.wide { table {
-                tr { th { "at" } th { "kind" } th { "struck" } th { "what" } th { "lasted" } }
+                tr { th { "at" } th { "kind" } th { "target" } th { "detail" } th { "duration" } }
                 @for fault in &story.faults {
                     tr {
                         td { (place(story, &format!("fault-{}", fault.id), fault.at, (fault.at, fault.end()))) }
@@ -38,7 +37,7 @@ fn faults(story: &Story<'_>) -> Markup {
                             (fault.detail)
                             @if let Some(why) = fault.failed { " " span.failed { "✖ failed: " (why) } }
                         }
-                        td { @if fault.healed.is_some() { (between(fault.at, fault.end())) } @else { "a moment" } }
+                        td { @if fault.healed.is_some() { (between(fault.at, fault.end())) } @else { "instant" } }
                     }
                 }
             } }
@@ -61,7 +60,7 @@ fn losses(story: &Story<'_>) -> Markup {
         details {
             summary { (count(lost.len(), "lock lost", "locks lost")) }
             div.wide { table {
-                tr { th { "told at" } th { "client" } th { "lock" } th { "fencing token" } th { "validity ended" } th { "why" } }
+                tr { th { "notified at" } th { "client" } th { "lock" } th { "fencing token" } th { "validity ended" } th { "reason" } }
                 @for &(index, one, at, why) in lost.iter().take(LOSSES) {
                     tr {
                         td { (place(story, &format!("a{index}"), at, (one.begin, one.drawn_to()))) }
@@ -87,7 +86,7 @@ fn waits(story: &Story<'_>) -> Markup {
     longest.truncate(WAITS);
     html! {
         details {
-            summary { "The longest waits" }
+            summary { "Longest waits" }
             div.wide { table {
                 tr { th { "since" } th { "client" } th { "lock" } th { "waited" } th { "until" } }
                 @for (index, one) in longest {

@@ -24,6 +24,9 @@ use words::Tokens;
 /// browser opens at once.
 const DESCRIBED_HOLDS: usize = 8_000;
 
+/// Further locks get no row and no switch. The rows of the clients still show them.
+pub(super) const MAX_NAMES: usize = 24;
+
 struct Scene<'a, 'b> {
     story: &'b Story<'a>,
     bad: BTreeSet<usize>,
@@ -51,7 +54,7 @@ struct Row {
 /// The timeline, with its legend and its means of control.
 pub(super) fn timeline(story: &Story<'_>, verdict: &Verdict) -> Markup {
     let holds = story.acquisitions.iter().filter(|one| one.acquired.is_some()).count();
-    let concerned = verdict.violations.iter().map(|one| story.concerned(&one.holds, one.span));
+    let concerned = super::violations::shown(verdict).iter().map(|one| story.concerned(&one.holds, one.span));
     let scene = Scene {
         story,
         bad: concerned.flatten().collect(),
@@ -59,13 +62,9 @@ pub(super) fn timeline(story: &Story<'_>, verdict: &Verdict) -> Markup {
         describes_all: holds <= DESCRIBED_HOLDS,
     };
     let sections = [
-        ("Locks", "who holds which, each client on its own line", locks::rows(&scene)),
-        (
-            "Clients",
-            "what each wants and holds, and what is done to it and its ways to the nodes",
-            clients::rows(&scene),
-        ),
-        ("Nodes", "what is done to each", faults::node_rows(&scene)),
+        ("Nodes", "faults of each node", faults::node_rows(&scene)),
+        ("Locks", "one line for each client; two bars above each other are two holders", locks::rows(&scene)),
+        ("Clients", "holds of each client, and faults of its process and network", clients::rows(&scene)),
     ];
     html! {
         section #timeline {

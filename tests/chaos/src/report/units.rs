@@ -1,41 +1,4 @@
-//! Times and places as text.
-
-use std::time::Duration;
-
-/// A duration for people: three digits or so.
-pub(super) fn readable(time: Duration) -> String {
-    let seconds = time.as_secs_f64();
-    match time.as_nanos() {
-        0 => "0".to_owned(),
-        1..1_000_000 => format!("{} µs", time.as_micros()),
-        1_000_000..10_000_000 => format!("{:.1} ms", seconds * 1e3),
-        10_000_000..1_000_000_000 => format!("{:.0} ms", seconds * 1e3),
-        1_000_000_000..10_000_000_000 => format!("{seconds:.2} s"),
-        10_000_000_000..60_000_000_000 => format!("{seconds:.1} s"),
-        _ => format!("{} min {} s", time.as_secs() / 60, time.as_secs() % 60),
-    }
-}
-
-pub(super) fn between(from: u64, to: u64) -> String {
-    readable(Duration::from_nanos(to.saturating_sub(from)))
-}
-
-/// How many of what, in the right number.
-pub(super) fn count(number: usize, one: &str, many: &str) -> String {
-    format!("{} {}", grouped(number), if number == 1 { one } else { many })
-}
-
-pub(super) fn grouped(number: usize) -> String {
-    let digits = number.to_string();
-    let mut text = String::new();
-    for (index, digit) in digits.chars().enumerate() {
-        if index > 0 && (digits.len() - index).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
+//! Converts times to positions in the timeline.
 
 /// The run's time, and where it is in the picture.
 #[derive(Debug, Clone, Copy)]

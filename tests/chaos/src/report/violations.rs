@@ -3,62 +3,36 @@
 use maud::{Markup, html};
 
 use super::story::Story;
-use super::units::{between, count};
-use crate::oracle::{Rule, Verdict};
+use crate::oracle::{Status, Verdict, Violation};
+use crate::text::{between, count};
 
-const RULES: [Rule; 8] = [
-    Rule::MutualExclusion,
-    Rule::TokenOrder,
-    Rule::FencedUpdates,
-    Rule::LostInTime,
-    Rule::WorkInTerm,
-    Rule::Liveness,
-    Rule::NothingLeft,
-    Rule::WellFormed,
-];
+/// A program without a lock causes thousands of violations, which would make the page unusable.
+const MAX_SHOWN: usize = 200;
 
-pub(super) const fn rule_title(rule: Rule) -> &'static str {
-    match rule {
-        Rule::MutualExclusion => "mutual exclusion",
-        Rule::TokenOrder => "order of fencing tokens",
-        Rule::FencedUpdates => "fenced updates",
-        Rule::LostInTime => "told of the loss in time",
-        Rule::WorkInTerm => "work within its term",
-        Rule::Liveness => "liveness",
-        Rule::NothingLeft => "nothing left behind",
-        Rule::WellFormed => "a history that makes sense",
-    }
+pub(super) fn shown(verdict: &Verdict) -> &[Violation] {
+    &verdict.violations[..verdict.violations.len().min(MAX_SHOWN)]
 }
 
-const fn rule_text(rule: Rule) -> &'static str {
-    match rule {
-        Rule::MutualExclusion => "No two clients hold the same name at a time.",
-        Rule::TokenOrder => "A later holder has a greater fencing token.",
-        Rule::FencedUpdates => "A resource that checks fencing tokens loses no update.",
-        Rule::LostInTime => {
-            "A holder is told of its loss before the validity ends, unless it did not get the CPU."
-        }
-        Rule::WorkInTerm => {
-            "A leader's work ends before its term does, and before the next leader begins, unless it did not get the CPU."
-        }
-        Rule::Liveness => {
-            "With a majority of nodes up, every client gets its lock after two of the longest TTL at most; after the faults, every lock."
-        }
-        Rule::NothingLeft => "Nothing stays on a node when all clients have ended.",
-        Rule::WellFormed => "Nobody releases what it has not acquired.",
-    }
-}
-
-/// Every rule, and whether it was kept.
+/// The result of each rule, with its evidence.
 pub(super) fn rules(verdict: &Verdict) -> Markup {
     html! {
-        ul.rules {
-            @for rule in RULES {
-                @let broken = verdict.violations.iter().filter(|one| one.rule == rule).count();
-                @if broken == 0 {
-                    li { span.kept { "✔ kept" } " " (rule_text(rule)) }
-                } @else {
-                    li.is-broken { span.broken { "✖ broken " (count(broken, "time", "times")) } " " (rule_text(rule)) }
+        table.rules {
+            @for result in &verdict.rules {
+                @let (class, icon) = match result.status {
+                    Status::Passed => ("kept", "✔ "),
+                    Status::Failed => ("broken", "✖ "),
+                    Status::NotExercised => ("untested", "– "),
+                };
+                tr {
+                    td.(class) { (icon) (result.status.title()) }
+                    th scope="row" { (result.rule.title()) }
+                    td {
+                        @if result.violations > 0 {
+                            a href="#violations" { (count(result.violations, "violation", "violations")) } ", "
+                        }
+                        (result.evidence)
+                    }
+                    td.description { (result.rule.description()) }
                 }
             }
         }
@@ -71,10 +45,11 @@ pub(super) fn list(story: &Story<'_>, verdict: &Verdict) -> Markup {
     html! {
         section #violations {
             h2 { "Violations" }
+            @if verdict.violations.len() > MAX_SHOWN { p.hint { "The first " (MAX_SHOWN) " are shown." } }
             ol {
-                @for (index, one) in verdict.violations.iter().enumerate() {
+                @for (index, one) in shown(verdict).iter().enumerate() {
                     li id={ "violation-" (index + 1) } {
-                        strong { (rule_title(one.rule)) } " "
+                        strong { (one.rule.title()) } " "
                         a.place href={ "#place-" (index + 1) } data-from=(scale.x(one.span.0)) data-to=(scale.x(one.span.1)) {
                             "at " (scale.moment(one.span.0))
                             @if one.span.1 > one.span.0 { " for " (between(one.span.0, one.span.1)) }

@@ -1,7 +1,6 @@
 //! The workers of a run, as the process that starts them sees them.
 
-use std::fs::File;
-use std::io::{self, BufReader, Write as _};
+use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -11,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
+use super::log::Log;
 use super::options::Options;
 use crate::fault;
 use crate::history::Event;
@@ -25,7 +25,7 @@ struct Member {
     /// Of its first process.
     options: Options,
     process: Process,
-    histories: Vec<PathBuf>,
+    histories: Vec<Log>,
 }
 
 impl Crew {
@@ -33,7 +33,7 @@ impl Crew {
     pub fn start(program: &Path, clients: Vec<Options>) -> io::Result<Self> {
         let start = |options: Options| {
             let process = Process::start(program, &options)?;
-            let histories = vec![options.history.clone()];
+            let histories = vec![Log::new(options.history.clone())];
             Ok(Mutex::new(Member { options, process, histories }))
         };
         let members = clients.into_iter().map(start).collect::<io::Result<_>>()?;
@@ -83,13 +83,9 @@ impl Crew {
     pub fn events(&self) -> io::Result<Vec<Event>> {
         let mut events = Vec::new();
         for client in 0..self.members.len() {
-            for path in &self.member(client)?.histories {
-                match File::open(path) {
-                    Ok(file) => events.extend(Event::read_lines(BufReader::new(file))?),
-                    // It was killed before it had begun.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    Err(error) => return Err(error),
-                }
+            for log in &mut self.member(client)?.histories {
+                log.refresh()?;
+                events.extend_from_slice(&log.events);
             }
         }
         Ok(events)
@@ -110,6 +106,19 @@ impl Crew {
 }
 
 impl fault::Crew for Crew {
+    fn holders(&self) -> Vec<fault::Holder> {
+        let current = |member: &Mutex<Member>| {
+            let mut member = locked(member);
+            let log = member.histories.last_mut()?;
+            // `events` reports a file that cannot be read.
+            log.refresh().ok()?;
+            log.held.values().max_by_key(|holder| holder.since).cloned()
+        };
+        // Reading the backlog can take longer than a hold, so only the second pass is up to date.
+        self.members.iter().filter_map(current).for_each(drop);
+        self.members.iter().filter_map(current).collect()
+    }
+
     fn pause(&self, client: usize) -> io::Result<()> {
         self.member(client)?.process.pause()
     }
@@ -126,7 +135,7 @@ impl fault::Crew for Crew {
         options.history.as_mut_os_string().push(format!(".{generation}"));
         // What it does must not be what the first one has done.
         options.seed = options.seed.wrapping_add(1_000_003 * generation as u64);
-        member.histories.push(options.history.clone());
+        member.histories.push(Log::new(options.history.clone()));
         member.process = Process::start(&self.program, &options)?;
         Ok(())
     }

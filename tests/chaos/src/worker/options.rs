@@ -45,7 +45,7 @@ pub struct Options {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub enum Habit {
     /// Waits, tries and loses patience; keeps locks for a moment, for several TTLs, or unrenewed to their end; updates the
-    /// resource under half of them.
+    /// resource under most of them.
     #[default]
     Mixed,
     /// Updates the resource under every lock, and lets two TTLs pass between its read and its write, without a look at the

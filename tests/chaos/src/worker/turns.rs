@@ -121,7 +121,7 @@ impl Turns {
             if matches!(span, Span::Unrenewed) { lock.renew_at_most(Duration::from_nanos(1)) } else { lock };
         let Some(holding) = self.acquire(&name, lock, way).await? else { return Ok(()) };
         let began = Instant::now();
-        if let Some(pause) = self.update_now(holding.held().ttl().get()) {
+        if let Some(pause) = self.update_now(&span, holding.held().ttl().get()) {
             self.update(&holding, pause)?;
         }
         let until = match span {
@@ -172,22 +172,27 @@ impl Turns {
         }
     }
 
+    /// Most holds are short, because a lock can fail only when it changes hands.
     fn span(&mut self) -> Span {
-        match self.random.random_range(0..8) {
-            0..5 => Span::For(self.millis(0, 100)),
-            5 | 6 => Span::Ttls(self.random.random_range(50..300)),
-            _ => Span::Unrenewed,
+        match self.random.random_range(0..80) {
+            0 => Span::Ttls(self.random.random_range(50..200)),
+            1 => Span::Unrenewed,
+            _ => Span::For(self.millis(0, 80)),
         }
     }
 
-    /// Whether the resource is updated under this hold, and how.
-    fn update_now(&mut self, ttl: Duration) -> Option<Pause> {
+    /// Decides whether a hold updates the resource. An update fills its hold, so a pause of the holder falls
+    /// between the read and the write.
+    fn update_now(&mut self, span: &Span, ttl: Duration) -> Option<Pause> {
         match self.habit {
             Habit::Careless | Habit::Leads => Some(Pause { time: ttl * 2, looks: false }),
-            Habit::Mixed => self.random.random_bool(0.5).then(|| {
-                let hundredths = if self.random.random_bool(0.7) { 5 } else { 100 };
-                let time = ttl * self.random.random_range(0..=hundredths) / 100;
-                Pause { time, looks: self.random.random_bool(0.5) }
+            Habit::Mixed => self.random.random_bool(0.9).then(|| {
+                let time = match span {
+                    Span::For(time) => *time,
+                    Span::Ttls(hundredths) => ttl * *hundredths / 100,
+                    Span::Unrenewed => ttl * 5 / 4,
+                };
+                Pause { time, looks: self.random.random_bool(0.1) }
             }),
         }
     }

@@ -12,6 +12,10 @@ use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 fn chaos(arguments: &[&str], folder: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_redlock-chaos"));
     command.args(arguments).current_dir(folder);
+    if arguments.contains(&"--for") {
+        // A run of a few seconds on a busy machine may have no handover during a fault.
+        command.args(["--min-handovers", "0"]);
+    }
     command
 }
 
@@ -31,9 +35,9 @@ fn a_good_run_says_so_and_writes_its_report_and_its_history() {
         [&BRIEF[..], &["--seed", "7", "--history", "h.jsonl", "--faults", "kill,partition"]].concat();
     let (code, stdout, _) = run(&arguments, folder.path());
     assert_eq!(code, Some(0));
-    assert!(stdout.starts_with("GOOD"), "{stdout}");
+    assert!(stdout.starts_with("PASSED"), "{stdout}");
     let report = fs::read_to_string(folder.path().join("chaos-7.html")).unwrap();
-    assert!(report.contains("No rule was broken") && report.contains("<h2>Leaders</h2>"));
+    assert!(report.contains("<h1>Passed</h1>") && report.contains("<h2>Leaders</h2>"));
     assert!(stdout.contains(" terms of 2 clients, "), "{stdout}");
     assert!(fs::read_to_string(folder.path().join("h.jsonl")).unwrap().lines().count() > 10);
 }
@@ -45,7 +49,7 @@ fn locks_withstand_what_operators_do_to_nodes() {
     let brief = ["--for", "14s", "--ttl", "1s", "--seed", "5"];
     let (code, stdout, _) = run(&[&operators[..], &brief].concat(), folder.path());
     assert_eq!(code, Some(0));
-    assert!(stdout.starts_with("GOOD"), "{stdout}");
+    assert!(stdout.starts_with("PASSED"), "{stdout}");
     for kind in ["outage", "backup", "replica", "full"] {
         assert!(stdout.contains(&format!(" {kind}")), "{kind}: {stdout}");
     }
@@ -54,13 +58,15 @@ fn locks_withstand_what_operators_do_to_nodes() {
 #[track_caller]
 fn a_run_is_good_on(fleet: &str, server: &str) {
     let folder = tempfile::tempdir().unwrap();
-    let brief = ["--clients", "3", "--for", "5s", "--ttl", "1s", "--seed", "5"];
+    // The timeouts follow the TTL, and an ensemble on a busy machine needs long ones.
+    let ttl = if matches!(fleet, "etcd" | "zookeeper") { "4s" } else { "1s" };
+    let brief = ["--clients", "3", "--for", "5s", "--ttl", ttl, "--seed", "5"];
     let (code, stdout, _) = run(&[&["--fleet", fleet], &brief[..]].concat(), folder.path());
     assert_eq!(code, Some(0));
-    assert!(stdout.starts_with("GOOD") && stdout.contains(&format!("({fleet}, {server}")), "{stdout}");
-    assert!(!stdout.contains(" 0 acquired"), "{stdout}");
+    assert!(stdout.starts_with("PASSED") && stdout.contains(&format!("({fleet}, {server}")), "{stdout}");
+    assert!(!stdout.contains("not exercised  0 locks acquired"), "{stdout}");
     let report = fs::read_to_string(folder.path().join("chaos-5.html")).unwrap();
-    assert!(report.contains("No rule was broken") && report.contains(server));
+    assert!(report.contains("<h1>Passed</h1>") && report.contains(server));
 }
 
 #[test]
@@ -103,12 +109,19 @@ fn a_run_without_a_safeguard_is_violated_and_shows_where() {
             "--seed",
             &seed,
         ];
-        let without =
-            ["--without", "release_owner_check", "--faults", "client-pause,delay", "--report", "r.html"];
+        let without = [
+            "--without",
+            "release_owner_check",
+            "--faults",
+            "client-pause,delay",
+            "--report",
+            "r.html",
+            "--fail-fast",
+        ];
         let (code, stdout, _) = run(&[&brief[..], &without].concat(), folder.path());
         if code != Some(0) {
             assert_eq!(code, Some(1));
-            assert!(stdout.starts_with("VIOLATED") && stdout.contains("two holders of chaos-"), "{stdout}");
+            assert!(stdout.starts_with("FAILED") && stdout.contains("two holders of chaos-"), "{stdout}");
             let report = fs::read_to_string(folder.path().join("r.html")).unwrap();
             assert!(report.contains("two holders of chaos-"));
             return;
@@ -155,6 +168,10 @@ fn what_cannot_be_done_is_said_and_nothing_is_started() {
         (&["--fleet", "redis://127.0.0.1:1", "--for", "1s"], "127.0.0.1:1"),
         (&["scenarios", "nowhere"], "there is no scenario `nowhere`"),
         (&["model", "boundless"], "there is no bound `boundless`"),
+        (&["--report", "missing/report.html"], "expected a file in an existing directory"),
+        (&["--ttl", "0s"], "--ttl must be at least 10ms"),
+        (&["--check", "true"], "<PROGRAM>"),
+        (&["hold", "job", "--", "true"], "CHAOS_REPORT is not set"),
         (&["--without", "nothing"], "validity_check"),
     ] {
         let (code, _, stderr) = run(arguments, folder.path());
@@ -176,7 +193,7 @@ fn clients_that_cannot_work_end_the_run_with_what_they_said() {
     let (code, _, stderr) = run(&arguments, folder.path());
     drop(others);
     assert_eq!(code, Some(2));
-    assert!(stderr.contains("maxExpiration") && stderr.contains("ended by itself"), "{stderr}");
+    assert!(stderr.contains("maxExpiration") && stderr.contains("exited with the error above"), "{stderr}");
 }
 
 #[test]

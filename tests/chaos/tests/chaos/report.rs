@@ -50,7 +50,7 @@ fn violated(text: &str) -> Forge {
 #[test]
 fn a_run_that_is_violated_says_so_and_shows_where() {
     let page = page(&violated("chaos-0"));
-    assert!(page.contains("<h1>Violated</h1>") && page.contains("two holders of chaos-0"));
+    assert!(page.contains("<h1>Failed</h1>") && page.contains("two holders of chaos-0"));
     assert_eq!(
         page.matches("class=\"bad\"").count(),
         4,
@@ -91,7 +91,7 @@ fn a_run_with_more_holds_than_can_be_described_still_opens() {
         forge.releases(hold * 20 + 11, 0, hold);
     }
     let page = page(&forge);
-    assert!(page.contains("<h1>Good</h1>") && page.contains("So many holds are drawn as one shape a row"));
+    assert!(page.contains("<h1>Passed</h1>") && page.contains("So many holds are drawn as one shape a row"));
     assert!(page.len() < 5_000_000, "{} bytes", page.len());
     elements(&page);
 }

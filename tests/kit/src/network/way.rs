@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -42,6 +42,7 @@ pub struct Way {
     lateness: Mutex<StdRng>,
     waiting: Arc<AtomicUsize>,
     connections: Arc<AtomicUsize>,
+    was_used: AtomicBool,
     flooded: AtomicUsize,
     tampering: Mutex<Tampering>,
 }
@@ -88,6 +89,7 @@ impl Way {
             lateness: Mutex::new(StdRng::seed_from_u64(0)),
             waiting: Arc::default(),
             connections: Arc::default(),
+            was_used: AtomicBool::new(false),
             flooded: AtomicUsize::new(0),
             tampering: Mutex::default(),
         }
@@ -178,6 +180,11 @@ impl Way {
         self.connections.load(Ordering::SeqCst)
     }
 
+    /// Whether a client has ever connected.
+    pub fn was_used(&self) -> bool {
+        self.was_used.load(Ordering::SeqCst)
+    }
+
     /// The bytes of [`Deed::Endless`] that were sent so far.
     pub fn flooded(&self) -> usize {
         self.flooded.load(Ordering::SeqCst)
@@ -188,6 +195,7 @@ impl Way {
     }
 
     pub(super) fn count_connection(&self) -> Counted {
+        self.was_used.store(true, Ordering::SeqCst);
         Counted::new(&self.connections)
     }
 

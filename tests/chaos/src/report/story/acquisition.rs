@@ -22,6 +22,7 @@ pub(in crate::report) struct Acquisition<'a> {
     pub(in crate::report) end: u64,
     /// Writes under it that were refused for its token.
     pub(in crate::report) refused: usize,
+    pub(in crate::report) late_work: Option<(u64, u64)>,
     releases: Option<u64>,
     died: Option<u64>,
 }
@@ -51,6 +52,7 @@ impl<'a> Acquisition<'a> {
             begin: at,
             end: at,
             refused: 0,
+            late_work: None,
             releases: None,
             died: None,
         }
@@ -72,6 +74,7 @@ impl<'a> Acquisition<'a> {
                 self.fate = Fate::Lost(at, why);
                 self.valid_until = *valid_until;
             }
+            ClientEvent::LateWork { from, .. } => self.late_work = Some((*from, at)),
             ClientEvent::Releases { .. } => self.releases = Some(at),
             // A lost lock is let go of as well, and remains a lost one.
             ClientEvent::Released { outcome, .. } if !matches!(self.fate, Fate::Lost(..)) => {

@@ -52,20 +52,13 @@ impl<'a> Fault<'a> {
 
     /// Whether its node has another memory, or another process, afterwards, and so grants nothing new for a while.
     pub(in crate::report) fn is_followed_by_quarantine(&self) -> bool {
-        use FaultKind as Kind;
-        let kind = FaultKind::from_str(self.kind);
-        self.failed.is_none()
-            && matches!(
-                kind,
-                Ok(Kind::Kill | Kind::Amnesia | Kind::Power | Kind::Flush | Kind::Promote | Kind::Outage)
-            )
+        self.failed.is_none() && FaultKind::from_str(self.kind).is_ok_and(FaultKind::may_lose_data)
     }
 
     pub(in crate::report) fn label(&self) -> String {
-        let what = if (1..=24).contains(&self.detail.chars().count()) { self.detail } else { self.kind };
         match self.target {
-            Target::Way { node, .. } => format!("n{node} {what}"),
-            Target::Node(_) | Target::Client(_) => what.to_owned(),
+            Target::Way { node, .. } => format!("{}, node {node}", self.kind),
+            Target::Node(_) | Target::Client(_) => self.kind.to_owned(),
         }
     }
 }

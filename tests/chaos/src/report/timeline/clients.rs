@@ -1,5 +1,6 @@
 //! A row for each client: its processes, what it waits for and holds, and what is done to it and to its ways.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use maud::{Markup, html};
@@ -7,9 +8,10 @@ use maud::{Markup, html};
 use super::faults::{self, Drawn};
 use super::lanes::Lanes;
 use super::{Row, Scene};
-use crate::history::Target;
+use crate::history::{Target, is_own_lock};
 use crate::report::story::{Acquisition, Fate};
-use crate::report::units::{Scale, between};
+use crate::report::units::Scale;
+use crate::text::between;
 
 const LANE: usize = 18;
 
@@ -20,9 +22,22 @@ pub(super) fn rows(scene: &Scene<'_, '_>) -> Vec<Row> {
     (0..scene.story.clients.len()).map(|client| row(scene, client)).collect()
 }
 
-/// The class of what belongs to a name.
-pub(super) fn colour(name: Option<usize>) -> String {
-    name.map_or_else(|| "unnamed".to_owned(), |name| format!("n{} name{name}", name % COLOURS))
+/// The CSS classes of a lock. Uncontested locks are grey.
+pub(super) fn colour(scene: &Scene<'_, '_>, name: Option<usize>) -> String {
+    let contested = name.filter(|&name| !is_own_lock(scene.story.names[name]));
+    contested.map_or_else(|| "uncontested".to_owned(), |name| format!("n{} name{name}", name % COLOURS))
+}
+
+/// The part of a hold that its validity did not cover.
+pub(super) fn late_work(scene: &Scene<'_, '_>, one: &Acquisition<'_>, y: usize, height: usize) -> Markup {
+    let scale = scene.story.scale;
+    html! {
+        @if let Some((from, to)) = one.late_work {
+            rect.late-work x=(scale.percent(from)) y=(y) width=(scale.percent_wide(from, to)) height=(height) {
+                title { (super::words::describe(scene.story, one)) }
+            }
+        }
+    }
 }
 
 /// The width of a hold: one that was seen only once is a line.
@@ -58,13 +73,13 @@ fn row(scene: &Scene<'_, '_>, client: usize) -> Row {
         class: "client",
         label: html! {
             span.name { "client " (client) }
-            @if ways.height > 0 { span.ways style={ "top:" (height) "px" } { "ways" } }
+            @if ways.height > 0 { span.ways style={ "top:" (height) "px" } { "network" } }
         },
         height: full,
         picture: html! {
             (processes(scene, client, height))
             svg.stretch viewBox=(scene.story.scale.view_box(full)) preserveAspectRatio="none" width="100%" height=(full) {
-                @for name in names(&placed) { (of_name(scene, &placed, name)) }
+                @for (name, holds) in by_name(&placed) { (of_name(scene, &holds, name)) }
             }
             @for fault in &own { (faults::draw(scene, fault)) }
             (starved(scene, client, height))
@@ -74,18 +89,18 @@ fn row(scene: &Scene<'_, '_>, client: usize) -> Row {
     }
 }
 
-fn names(placed: &[Placed<'_, '_>]) -> Vec<Option<usize>> {
-    let mut names: Vec<_> = placed.iter().map(|placed| placed.one.name).collect();
-    names.sort_unstable();
-    names.dedup();
+fn by_name<'p, 'a, 'b>(placed: &'p [Placed<'a, 'b>]) -> BTreeMap<Option<usize>, Vec<&'p Placed<'a, 'b>>> {
+    let mut names: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for hold in placed {
+        names.entry(hold.one.name).or_default().push(hold);
+    }
     names
 }
 
-fn of_name(scene: &Scene<'_, '_>, placed: &[Placed<'_, '_>], name: Option<usize>) -> Markup {
+fn of_name(scene: &Scene<'_, '_>, placed: &[&Placed<'_, '_>], name: Option<usize>) -> Markup {
     let scale = scene.story.scale;
-    let mine = || placed.iter().filter(move |placed| placed.one.name == name);
     let (mut waits, mut promised, mut merged) = (String::new(), String::new(), String::new());
-    for placed in mine() {
+    for placed in placed {
         let one = placed.one;
         if let (Some((from, to)), false) = (one.wait(), matches!(one.fate, Fate::GaveUp(_))) {
             let _ = write!(waits, "M{} {}h{}", scale.x(from), placed.y + 7, scale.width(from, to));
@@ -101,11 +116,11 @@ fn of_name(scene: &Scene<'_, '_>, placed: &[Placed<'_, '_>], name: Option<usize>
         }
     }
     html! {
-        g.(colour(name)) {
+        g.(colour(scene, name)) {
             path.waits d=(waits) {}
             path.promised d=(promised) {}
             @if !merged.is_empty() { path.certain d=(merged) {} }
-            @for placed in mine() {
+            @for placed in placed {
                 @let one = placed.one;
                 @if let (Some((from, to)), true) = (one.certain(), scene.is_single(placed.index)) {
                     rect.bad[scene.bad.contains(&placed.index)] id={ "a" (placed.index) }
@@ -135,9 +150,10 @@ fn marks(scene: &Scene<'_, '_>, placed: &[Placed<'_, '_>]) -> Markup {
             @if let (Some((from, to)), Some(token)) = (one.certain(), one.token) {
                 @let label = scene.tokens.short(token);
                 @if to - from >= scale.room(&label) {
-                    text.(colour(one.name)) x=(scale.percent(from)) dx="3" y=(placed.y + 11) { (label) }
+                    text.(colour(scene, one.name)) x=(scale.percent(from)) dx="3" y=(placed.y + 11) { (label) }
                 }
             }
+            (late_work(scene, one, placed.y, 14))
             @if let Fate::Lost(at, _) = one.fate {
                 use.lost href="#mark-lost" x=(scale.percent(at)) y=(placed.y) {
                     title { (super::words::describe(scene.story, one)) }
@@ -167,7 +183,7 @@ fn starved(scene: &Scene<'_, '_>, client: usize, height: usize) -> Markup {
         @for &(from, to) in &scene.story.clients[client].starved {
             rect.starved x=(scale.percent(from)) y=(height - 3) width=(scale.percent_wide(from, to)) height="3" {
                 title {
-                    "client " (client) " did not get the CPU for " (between(from, to)) "\n"
+                    "client " (client) " got no CPU time for " (between(from, to)) "\n"
                     (scale.moment(from)) " to " (scale.moment(to))
                 }
             }

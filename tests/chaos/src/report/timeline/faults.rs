@@ -6,7 +6,7 @@ use super::lanes::Lanes;
 use super::{Row, Scene};
 use crate::history::Target;
 use crate::report::story::Fault;
-use crate::report::units::between;
+use crate::text::between;
 
 const LANE: usize = 13;
 
@@ -60,7 +60,7 @@ fn node_row(scene: &Scene<'_, '_>, node: usize) -> Row {
         class: "node",
         label: html! {
             span.name title=(scene.story.node(node)) { "node " (node) }
-            span.address { (tail(&scene.story.nodes[node])) }
+            span.address { (scene.story.nodes[node]) }
         },
         height,
         picture: html! {
@@ -68,8 +68,8 @@ fn node_row(scene: &Scene<'_, '_>, node: usize) -> Row {
             @for (from, to) in quarantines(scene, node) {
                 rect.quarantine x=(scale.percent(from)) y="0" width=(scale.percent_wide(from, to)) height=(height) {
                     title {
-                        (scene.story.node(node)) "\ngrants nothing new: it may have forgotten locks\n"
-                        (scale.moment(from)) " to " (scale.moment(to)) ", as expected of a client that sees it at once"
+                        (scene.story.node(node)) "\nin quarantine, because it may have lost locks\n"
+                        (scale.moment(from)) " to " (scale.moment(to)) " (expected)"
                     }
                 }
             }
@@ -78,17 +78,13 @@ fn node_row(scene: &Scene<'_, '_>, node: usize) -> Row {
     }
 }
 
-/// The end of an address, which tells the nodes apart where there is little room.
-fn tail(address: &str) -> String {
-    let all = address.chars().count();
-    let rest: String = address.chars().skip(all.saturating_sub(10)).collect();
-    if all > 10 { format!("…{rest}") } else { rest }
-}
-
 /// When a node is expected to grant nothing new, those that overlap as one.
 fn quarantines(scene: &Scene<'_, '_>, node: usize) -> Vec<(u64, u64)> {
     let run = scene.story.run;
-    if !run.restarts_forget || run.without.iter().any(|name| name == "quarantine") {
+    if !scene.story.is_built_in()
+        || !run.restarts_forget
+        || run.without.iter().any(|name| name == "quarantine")
+    {
         return Vec::new();
     }
     let lasts = run.max_ttl_millis.saturating_mul(1_000_000);

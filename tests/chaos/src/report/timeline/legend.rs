@@ -1,33 +1,47 @@
-//! What the shapes and colours mean, and the means of control.
+//! The legend and the controls of the timeline.
 
 use maud::{Markup, html};
 
 use super::Scene;
 use super::clients::{COLOURS, colour};
 
-/// More names than this have no switch of their own.
-const MOST: usize = 24;
+const FAULTS: [(&str, &str); 6] = [
+    ("down", "down"),
+    ("paused", "paused"),
+    ("cut", "network blocked"),
+    ("late", "network delayed"),
+    ("other", "other fault"),
+    ("undone", "injection failed"),
+];
 
+/// Explains the shapes that can occur in this run.
 pub(super) fn legend(scene: &Scene<'_, '_>) -> Markup {
-    let common = &scene.tokens.common;
+    let (story, common) = (scene.story, &scene.tokens.common);
+    let bar = |class: &str| html! { svg width="34" height="14" { rect.(class) x="1" y="1" width="32" height="12" {} } };
     html! {
         ul.legend {
-            li { svg width="34" height="14" { g.n0 { rect x="1" y="0" width="32" height="14" {} } } "holds for certain" }
-            li { svg width="34" height="14" { g.n0 { path.promised d="M1 4h32v6h-32z" {} } } "holds as far as promised" }
-            li { svg width="34" height="14" { g.n0 { path.waits d="M1 7h32" {} } } "waits" }
-            li { svg width="34" height="14" { g.n0 { path.vain d="M1 7h32" {} } } "waits in vain" }
-            li { svg.mark width="14" height="14" { use.lost href="#mark-lost" x="7" y="0" {} } "told of the loss" }
-            li { svg width="34" height="14" { rect.starved x="1" y="9" width="32" height="4" {} } "does not get the CPU" }
-            li { (swatch("down")) "down" }
-            li { (swatch("paused")) "stopped" }
-            li { (swatch("cut")) "way cut" }
-            li { (swatch("late")) "way slow" }
-            li { (swatch("other")) "other fault" }
-            li { svg.mark width="14" height="14" { g.fault.other { use href="#mark-moment" x="7" y="1" {} } } "fault of a moment" }
-            @if scene.story.faults.iter().any(|fault| fault.failed.is_some()) { li { (swatch("undone")) "fault not done" } }
-            li { svg width="34" height="14" { rect.quarantine x="1" y="0" width="32" height="14" {} } "node grants nothing new (expected)" }
-            li { svg width="34" height="14" { rect.calm x="1" y="0" width="32" height="14" {} } "calm: no faults any more" }
-            li { svg width="34" height="14" { rect.violation x="1" y="0" width="32" height="14" {} } "violation" }
+            li { (bar("n0")) "held" }
+            @if story.is_built_in() {
+                li { (bar("uncontested")) "uncontested lock" }
+                li { svg width="34" height="14" { g.n0 { path.promised d="M1 4h32v6h-32z" {} } } "remaining validity" }
+                li { svg width="34" height="14" { g.n0 { path.waits d="M1 7h32" {} } } "waiting" }
+                li { svg width="34" height="14" { g.n0 { path.vain d="M1 7h32" {} } } "failed attempt" }
+                li { svg.mark width="14" height="14" { use.lost href="#mark-lost" x="7" y="0" {} } "loss notified" }
+                li { (bar("quarantine")) "quarantine (expected)" }
+            } @else {
+                li { (bar("late-work")) "late work (after the validity or a pause)" }
+            }
+            @if story.clients.iter().any(|client| !client.starved.is_empty()) {
+                li { svg width="34" height="14" { rect.starved x="1" y="9" width="32" height="4" {} } "no CPU time" }
+            }
+            @for (look, text) in FAULTS {
+                @if story.faults.iter().any(|fault| fault.look() == look) { li { (swatch(look)) (text) } }
+            }
+            @if story.faults.iter().any(|fault| fault.healed.is_none()) {
+                li { svg.mark width="14" height="14" { g.fault.other { use href="#mark-moment" x="7" y="1" {} } } "instant fault" }
+            }
+            li { (bar("calm")) "after the faults" }
+            li { (bar("violation")) "violation" }
             @if !common.is_empty() { li { "… stands for " (common) " in fencing tokens" } }
         }
     }
@@ -49,14 +63,14 @@ pub(super) fn controls(scene: &Scene<'_, '_>) -> Markup {
             @for (class, text) in [("lock", "locks"), ("client", "clients"), ("node", "nodes"), ("fault", "faults")] {
                 label.needs-script { input type="checkbox" checked data-hides=(class); (text) }
             }
-            @for (place, name) in scene.story.shared().take(MOST).map(|place| (place, scene.story.names[place])) {
+            @for (place, name) in scene.story.shared().take(super::MAX_NAMES).map(|place| (place, scene.story.names[place])) {
                 label.name-switch {
                     input.needs-script type="checkbox" checked data-hides={ "name" (place) };
-                    svg width="14" height="14" { g.(colour(Some(place))) { rect x="1" y="1" width="12" height="12" {} } }
+                    svg width="14" height="14" { g.(colour(scene, Some(place))) { rect x="1" y="1" width="12" height="12" {} } }
                     (name)
                 }
             }
-            @if scene.story.names.len() > COLOURS { span.hint { "Colours repeat after " (COLOURS) " names." } }
+            @if scene.story.shared().count() > COLOURS { span.hint { "Colours repeat after " (COLOURS) " names." } }
             span.hint.needs-script { "Zoom: Ctrl and wheel, or + − 0. Move: drag, or scroll." }
         }
     }

@@ -8,9 +8,6 @@ use maud::{Markup, html};
 use super::{Row, Scene};
 use crate::report::story::Acquisition;
 
-/// More names than this are not drawn: the clients' rows still have them.
-const MOST: usize = 24;
-
 /// A row for each lock that several clients want.
 pub(super) fn rows(scene: &Scene<'_, '_>) -> Vec<Row> {
     let count = scene.story.clients.len();
@@ -19,7 +16,7 @@ pub(super) fn rows(scene: &Scene<'_, '_>) -> Vec<Row> {
         9..=16 => 6,
         _ => 3,
     };
-    scene.story.shared().take(MOST).map(|name| row(scene, name, line)).collect()
+    scene.story.shared().take(super::MAX_NAMES).map(|name| row(scene, name, line)).collect()
 }
 
 fn row(scene: &Scene<'_, '_>, name: usize, line: usize) -> Row {
@@ -46,7 +43,7 @@ fn picture(scene: &Scene<'_, '_>, name: usize, line: usize, height: usize) -> Ma
         .enumerate()
         .filter(|(_, one)| one.name == Some(name) && one.acquired.is_some())
         .collect();
-    let class = super::clients::colour(Some(name));
+    let class = super::clients::colour(scene, Some(name));
     let y = |one: &Acquisition<'_>| one.client * line + 3;
     let (mut promised, mut merged) = (String::new(), String::new());
     for &(index, one) in &holds {
@@ -84,6 +81,9 @@ fn picture(scene: &Scene<'_, '_>, name: usize, line: usize, height: usize) -> Ma
                 }
             }
         }
+        @for one in story.acquisitions.iter().filter(|one| one.name == Some(name)) {
+            (super::clients::late_work(scene, one, y(one), line - 1))
+        }
         @if line >= 12 {
             @for &(index, one) in &holds {
                 @if let (Some((from, to)), true) = (one.certain(), scene.is_single(index)) {
@@ -97,5 +97,5 @@ fn picture(scene: &Scene<'_, '_>, name: usize, line: usize, height: usize) -> Ma
 }
 
 fn label(scene: &Scene<'_, '_>, one: &Acquisition<'_>) -> String {
-    one.token.map_or_else(|| format!("c{}", one.client), |token| scene.tokens.short(token))
+    one.token.map_or_else(|| format!("client {}", one.client), |token| scene.tokens.short(token))
 }

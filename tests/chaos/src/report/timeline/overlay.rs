@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use crate::oracle::Verdict;
 use crate::report::story::Story;
-use crate::report::violations::rule_title;
+use crate::report::violations::shown;
 
 pub(super) fn behind(story: &Story<'_>) -> Markup {
     let scale = story.scale;
@@ -35,9 +35,6 @@ pub(super) fn axis(story: &Story<'_>) -> Markup {
                         text x=(scale.percent(at)) dx="3" y="14" { (format!("{:.digits$}", (at - scale.from) as f64 / 1e9)) }
                     }
                 }
-                @if let Some(calm) = story.calm {
-                    text.calm-text x=(scale.percent(calm)) dx="30" y="14" { "calm" }
-                }
             }
         }
     }
@@ -50,11 +47,10 @@ pub(super) fn violations_row(story: &Story<'_>, verdict: &Verdict) -> Markup {
         div.row.violations {
             div.label { "violations" }
             svg.lane height="18" {
-                @for (index, one) in verdict.violations.iter().enumerate() {
+                @for (index, one) in shown(verdict).iter().enumerate() {
                     a href={ "#violation-" (index + 1) } id={ "place-" (index + 1) } {
-                        title { (index + 1) ": " (rule_title(one.rule)) "\n" (one.detail) }
+                        title { (index + 1) ": " (one.rule.title()) "\n" (one.detail) }
                         rect x=(scale.percent(one.span.0)) y="2" width=(scale.percent_wide(one.span.0, one.span.1)) height="14" {}
-                        text x=(scale.percent(one.span.0)) dx="4" y="13" { "✖" (index + 1) }
                     }
                 }
             }
@@ -66,7 +62,7 @@ pub(super) fn before(story: &Story<'_>, verdict: &Verdict) -> Markup {
     let scale = story.scale;
     html! {
         svg.before aria-hidden="true" {
-            @for one in &verdict.violations {
+            @for one in shown(verdict) {
                 rect x=(scale.percent(one.span.0)) y="0" width=(scale.percent_wide(one.span.0, one.span.1)) height="100%" {}
                 line x1=(scale.percent(one.span.0)) x2=(scale.percent(one.span.0)) y1="0" y2="100%" {}
             }

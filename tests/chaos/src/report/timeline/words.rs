@@ -1,7 +1,7 @@
 //! What is said about a hold.
 
 use crate::report::story::{Acquisition, Fate, Story};
-use crate::report::units::between;
+use crate::text::between;
 
 /// How fencing tokens are written where there is little room: without the digits that all of them begin with.
 pub(super) struct Tokens {
@@ -39,29 +39,29 @@ pub(super) fn describe(story: &Story<'_>, one: &Acquisition<'_>) -> String {
         text.push('\n');
         text.push_str(&line);
     };
-    if let Some((from, to)) = one.wait() {
-        let what = if one.acquired.is_some() { "waited" } else { "waited in vain" };
+    if let Some((from, to)) = one.wait().filter(|_| story.is_built_in()) {
+        let what = if one.acquired.is_some() { "waited" } else { "failed after waiting" };
         line(format!("{what} {} since {}", between(from, to), scale.moment(from)));
     }
     if let Some(from) = one.acquired {
         line(one.token.map_or("no fencing token".to_owned(), |token| format!("fencing token {token}")));
         let (to, until) = (scale.moment(one.certain_to), scale.moment(one.valid_until));
-        line(format!("holds {} to {to} for certain ({})", scale.moment(from), between(from, one.certain_to)));
+        line(format!("held from {} to {to} ({})", scale.moment(from), between(from, one.certain_to)));
         let beyond = if one.valid_until > scale.to { ", beyond the run's end" } else { "" };
-        line(format!("promised until {until}{beyond}"));
+        line(format!("valid until {until}{beyond}"));
+    }
+    if let Some((from, to)) = one.late_work {
+        line(format!("late work for {} from {}", between(from, to), scale.moment(from)));
     }
     match one.fate {
-        Fate::Open if one.died() => line("its process ended before it did".to_owned()),
+        Fate::Open if one.died() => line("the process exited during the hold".to_owned()),
         Fate::Open => {}
-        Fate::GaveUp(why) => line(format!("given up: {why}")),
+        Fate::GaveUp(why) => line(format!("not held: {why}")),
         Fate::Lost(at, why) => line(format!("lost at {}: {why}", scale.moment(at))),
-        Fate::Released(outcome) => line(format!("released: {outcome}")),
+        Fate::Released(outcome) => line(format!("end: {outcome}")),
     }
     if one.refused > 0 {
-        line(format!(
-            "{} refused for the fencing token",
-            crate::report::units::count(one.refused, "write", "writes")
-        ));
+        line(format!("{} refused for the fencing token", crate::text::count(one.refused, "write", "writes")));
     }
     text
 }

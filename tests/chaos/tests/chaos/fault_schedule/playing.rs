@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use redlock_chaos::fault::{
-    Crew, FaultKind, Figures, Plan, Stage, Store, Strike, check, play, possible, schedule,
+    Crew, FaultKind, Figures, Plan, Scope, Stage, Store, Strike, check, play, possible, schedule,
 };
 use redlock_chaos::fleet::{Action, CLOCK_STEPS, Fleet, FleetError};
 use redlock_chaos::history::{RunEvent, Target};
@@ -154,14 +154,13 @@ fn played(mock: &Mock, strikes: &[Strike], stop: &AtomicBool) -> (Result<(), Str
     let stage = Stage { fleet: mock, network: &network, crew: mock };
     let events = RefCell::new(Vec::new());
     let record = |event| events.borrow_mut().push(event);
-    let outcome = play(&stage, strikes, &record, stop, &|_| {});
+    let outcome = play(&stage, &brief(), strikes, &record, stop, &|_| {}).map(drop);
     assert!(!network.ways().any(|way| way.is_losing_a_reply()));
     (outcome, events.into_inner())
 }
 
-/// Every kind, several times, within a moment.
-fn strikes(seed: u64) -> Vec<Strike> {
-    schedule(&Plan {
+fn plan(seed: u64) -> Plan {
+    Plan {
         seed,
         kinds: FaultKind::ALL.to_vec(),
         nodes: NODES,
@@ -170,11 +169,26 @@ fn strikes(seed: u64) -> Vec<Strike> {
         length: Duration::from_secs(60),
         ttl: Duration::from_millis(500),
         max_ttl: Duration::from_millis(500),
-    })
-    .into_iter()
-    // The same in less time.
-    .map(|strike| Strike { after: strike.after / 60, lasts: strike.lasts.map(|lasts| lasts / 60), ..strike })
-    .collect()
+        scope: Scope::Mixed,
+        interval: Duration::from_millis(250),
+    }
+}
+
+fn brief() -> Plan {
+    Plan { length: Duration::from_secs(1), ttl: Duration::from_millis(8), ..plan(0) }
+}
+
+/// Every kind, several times, within a moment.
+fn strikes(seed: u64) -> Vec<Strike> {
+    schedule(&plan(seed))
+        .into_iter()
+        // The same in less time.
+        .map(|strike| Strike {
+            after: strike.after / 60,
+            lasts: strike.lasts.map(|lasts| lasts / 60),
+            ..strike
+        })
+        .collect()
 }
 
 fn one(id: u64, kind: FaultKind, target: Target, figures: Figures) -> Strike {
@@ -245,7 +259,7 @@ fn a_run_that_is_stopped_in_the_middle_is_healed() {
     let network = Network::start(&mock.addresses(), CLIENTS).unwrap();
     let stage = Stage { fleet: &mock, network: &network, crew: &mock };
     let (stop, events) = (AtomicBool::new(false), RefCell::new(Vec::new()));
-    play(&stage, &lasting(), &|event| events.borrow_mut().push(event), &stop, &|progress| {
+    play(&stage, &brief(), &lasting(), &|event| events.borrow_mut().push(event), &stop, &|progress| {
         if progress.struck == lasting().len() {
             assert!(mock.nodes.lock().unwrap()[0].dead && mock.clients.lock().unwrap()[1].stopped);
             assert!(network.way(0, 0).is_losing_a_reply());
@@ -268,7 +282,7 @@ fn a_panic_of_the_recorder_leaves_everything_healed() {
     let recorded = AtomicUsize::new(0);
     let panics = catch_unwind(AssertUnwindSafe(|| {
         let record = |_| assert!(recorded.fetch_add(1, Ordering::SeqCst) < 4, "no room is left");
-        play(&stage, &lasting(), &record, &AtomicBool::new(false), &|_| {})
+        play(&stage, &brief(), &lasting(), &record, &AtomicBool::new(false), &|_| {})
     }));
     assert!(panics.is_err());
     mock.assert_healed();

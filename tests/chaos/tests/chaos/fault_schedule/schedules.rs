@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::sample::subsequence;
-use redlock_chaos::fault::{FaultKind, Figures, Plan, Store, Strike, left_out, schedule};
+use redlock_chaos::fault::{FaultKind, Figures, Plan, Scope, Store, Strike, left_out, schedule};
 use redlock_chaos::fleet::Servers;
 use redlock_chaos::history::Target;
 use redlock_testkit::network::Protocol;
@@ -138,6 +138,8 @@ fn plans() -> impl Strategy<Value = Plan> {
             length: Duration::from_secs(seconds),
             ttl: Duration::from_millis(ttl),
             max_ttl: Duration::from_millis(ttl) * times,
+            scope: Scope::Mixed,
+            interval: Duration::from_millis(ttl / 2),
         },
     )
 }
@@ -237,6 +239,8 @@ fn plan(seed: u64) -> Plan {
         length: Duration::from_secs(60),
         ttl: Duration::from_secs(2),
         max_ttl: Duration::from_secs(3),
+        scope: Scope::Mixed,
+        interval: Duration::from_secs(1),
     }
 }
 
@@ -297,5 +301,18 @@ fn a_node_is_restarted_while_as_many_as_may_be_are_down_for_long() {
                 );
             }
         }
+    }
+}
+
+#[test]
+fn the_scope_sets_how_many_nodes_fail_together() {
+    for seed in 0..10 {
+        let kinds = vec![FaultKind::Kill, FaultKind::Amnesia, FaultKind::Pause];
+        let minority = Plan { kinds, scope: Scope::Minority, ..plan(seed) };
+        assert_eq!(most(&away(&minority, &schedule(&minority))), 2);
+        let majority = Plan { scope: Scope::Majority, ..minority };
+        let strikes = schedule(&majority);
+        assert_eq!(left_out(&majority, &strikes), []);
+        assert!(strikes.chunk_by(|one, next| one.after == next.after).all(|together| together.len() == 3));
     }
 }

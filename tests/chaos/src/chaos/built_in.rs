@@ -1,0 +1,111 @@
+//! A run with the built-in clients, which test this library.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::session::{Clients, Session};
+use super::{Options, Result};
+use crate::fault::{self, Figures, Strike};
+use crate::fleet::{Action, Fleet};
+use crate::history::{History, RunEvent, Target, Workload};
+use crate::resource::Resource;
+use crate::worker::{self, Crew, Habit};
+
+/// The time for the clients to acquire every lock once more and exit, apart from quarantines.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(90);
+
+struct Workers<'a> {
+    session: &'a Session<'a>,
+    crew: Crew,
+}
+
+pub(super) fn run(session: &Session<'_>) -> Result<History> {
+    let Session { options, fleet, plan, progress, recorder, .. } = session;
+    let resource = Resource::start(session.folder.path())?;
+    progress.phase("starting the clients");
+    let clients = (0..plan.clients).map(|client| worker_options(session, client, &resource));
+    let workers = Workers { session, crew: Crew::start(session.tool, clients.collect::<Result<_>>()?)? };
+    let injected = session.inject_faults(&workers)?;
+
+    progress.phase("faults repaired; every client acquires every lock once more");
+    recorder.run(RunEvent::Calm);
+    workers.crew.calm()?;
+    // The liveness rule reports a client that does not exit.
+    workers.crew.wait(EXIT_TIMEOUT + 3 * plan.max_ttl)?;
+    let mut events = workers.crew.events()?;
+    drop(workers);
+
+    progress.phase("checking for leftover keys");
+    outlast_wrong_clocks(&**fleet, &injected)?;
+    for (node, key) in keys_left(&**fleet, options, plan.store.granularity)? {
+        recorder.run(RunEvent::LeftKey { node, key });
+    }
+    recorder.run(resource.sets());
+    events.extend(recorder.events());
+    Ok(session.history(Workload::BuiltIn, events))
+}
+
+fn worker_options(session: &Session<'_>, client: usize, resource: &Resource) -> Result<worker::Options> {
+    let options = session.options;
+    Ok(worker::Options {
+        client,
+        config: session.write_config(&format!("client-{client}"), &session.network.reached_at(client))?,
+        history: session.folder.path().join(format!("client-{client}.jsonl")),
+        seed: session.plan.seed.wrapping_add(client as u64),
+        names: options.names as usize,
+        resource: Some(resource.path().to_owned()),
+        without: options.without.clone(),
+        tasks: options.tasks as usize,
+        stands: !options.no_election,
+        owns: true,
+        habit: Habit::Mixed,
+    })
+}
+
+impl Clients for Workers<'_> {
+    fn crew(&self) -> &dyn fault::Crew {
+        &self.crew
+    }
+
+    fn check_health(&self) -> Result<()> {
+        match self.crew.failed()?.first() {
+            Some(client) => Err(format!("client {client} exited with the error above").into()),
+            None => Ok(()),
+        }
+    }
+
+    fn history(&self) -> Result<History> {
+        let mut events = self.crew.events()?;
+        events.extend(self.session.recorder.events());
+        Ok(self.session.history(Workload::BuiltIn, events))
+    }
+}
+
+/// Lets time pass on nodes whose clocks have jumped: a lock from before or meanwhile may last as much longer there.
+fn outlast_wrong_clocks(fleet: &dyn Fleet, strikes: &[Strike]) -> Result<()> {
+    for strike in strikes {
+        if let (Target::Node(node), Figures::Jump { by, .. }) = (strike.target, &strike.figures) {
+            fleet.act(node, Action::ClockForward(*by))?;
+        }
+    }
+    Ok(())
+}
+
+/// Keys of locks that are there when the last of them must have expired.
+fn keys_left(fleet: &dyn Fleet, options: &Options, granularity: Duration) -> Result<Vec<(usize, String)>> {
+    // Clients that were killed have released nothing; a node that was set back or slewed takes longer, and one that counts in
+    // seconds keeps a lock for up to three more.
+    let timeout = 2 * options.longest_ttl() + 3 * granularity + Duration::from_secs(5);
+    let started = Instant::now();
+    loop {
+        let mut left = Vec::new();
+        for node in 0..fleet.addresses().len() {
+            let keys = fleet.lock_keys(node, options.prefix())?;
+            left.extend(keys.into_iter().map(|key| (node, key)));
+        }
+        if left.is_empty() || started.elapsed() > timeout {
+            return Ok(left);
+        }
+        thread::sleep(Duration::from_millis(50));
+    }
+}

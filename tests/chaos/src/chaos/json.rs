@@ -1,0 +1,39 @@
+//! The result of a run as JSON. `docs/chaos.md` describes the fields.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::summary::Summary;
+use crate::oracle::Violation;
+
+pub(super) fn result(summary: &Summary<'_>) -> Value {
+    let (run, verdict, figures) = (&summary.history.run, summary.verdict, &summary.verdict.figures);
+    let violation = |violation: &Violation| {
+        json!({
+            "rule": violation.rule,
+            "detail": violation.detail,
+            "at_seconds": summary.seconds(violation.span.0),
+            "clients": violation.holds.iter().map(|(client, _)| client).collect::<Vec<_>>(),
+        })
+    };
+    json!({
+        "outcome": verdict.outcome(),
+        "reason": verdict.reason(),
+        "rules": verdict.rules,
+        "violations": verdict.violations.iter().map(violation).collect::<Vec<_>>(),
+        "holds": figures.acquired,
+        "handovers": figures.handovers,
+        "late_overlaps": figures.late_overlaps,
+        "faults": figures.faults.iter().cloned().collect::<BTreeMap<_, _>>(),
+        "not_injected": summary.not_injected(),
+        "server": run.server,
+        "seed": run.seed,
+        "command": run.command,
+        "report": summary.report.to_string_lossy(),
+    })
+}
+
+pub(super) fn error(reason: &str) -> Value {
+    json!({ "outcome": "error", "reason": reason })
+}

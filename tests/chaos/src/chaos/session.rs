@@ -1,0 +1,162 @@
+//! The parts of a run that do not depend on its clients: nodes, proxies and faults.
+
+use std::cell::{Cell, OnceCell};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use futures::executor::block_on;
+use redlock::config::Config;
+use redlock_testkit::network::{Network, Protocol};
+use tempfile::TempDir;
+
+use super::progress::Progress;
+use super::{Options, Result, stop};
+use crate::fault::{self, Crew, Plan, Stage, Store, Strike};
+use crate::fleet::{self, Fleet, Servers};
+use crate::history::{Event, History, Recorder, Run, Workload};
+use crate::oracle::{self, Rule};
+
+const EVALUATION_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The clients of a run.
+pub(super) trait Clients {
+    fn crew(&self) -> &dyn Crew;
+
+    /// Returns an error if the run cannot continue.
+    fn check_health(&self) -> Result<()>;
+
+    /// The history so far.
+    fn history(&self) -> Result<History>;
+}
+
+pub(super) struct Session<'a> {
+    pub(super) options: &'a Options,
+    pub(super) tool: &'a Path,
+    pub(super) plan: Plan,
+    pub(super) network: Network,
+    pub(super) fleet: Box<dyn Fleet>,
+    pub(super) folder: TempDir,
+    pub(super) recorder: Recorder,
+    pub(super) progress: Progress,
+    interrupted: Arc<AtomicBool>,
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn start(options: &'a Options, tool: &'a Path) -> Result<Self> {
+        let interrupted = stop::on_signals()?;
+        let progress = Progress::start(options.show_output);
+        progress.phase("starting the nodes");
+        let fleet = fleet::open(&options.fleet, options.nodes())?;
+        let network = fleet::ways_to(&*fleet, options.clients())?;
+        let kinds = options.kinds(&*fleet)?;
+        let protocol = fleet.protocol().unwrap_or(Protocol::Bytes);
+        let plan = Plan {
+            seed: options.seed.unwrap_or_else(|| rand::random::<u32>().into()),
+            scope: options.scope(&kinds)?,
+            kinds,
+            nodes: network.nodes(),
+            store: Store { servers: fleet.servers(), protocol, granularity: Duration::ZERO },
+            clients: options.clients(),
+            length: options.length,
+            ttl: options.ttl,
+            max_ttl: options.longest_ttl(),
+            interval: options.fault_interval(),
+        };
+        let (folder, recorder) = (tempfile::tempdir()?, Recorder::default());
+        let mut session =
+            Self { options, tool, plan, network, fleet, folder, recorder, progress, interrupted };
+        if !options.uses_existing_servers() {
+            // New nodes have no locks, so they need no quarantine.
+            let config = Config::from_file(session.write_config("init", &session.fleet.addresses())?)?;
+            let locks = block_on(config.into_builder()?.init())?;
+            let granularities = locks.nodes().iter().map(|node| node.abilities().ttl_granularity);
+            session.plan.store.granularity = granularities.max().unwrap_or_default();
+        }
+        Ok(session)
+    }
+
+    /// Writes a configuration of this library. Its timeout is long, because servers on a busy machine are slow.
+    pub(super) fn write_config(&self, name: &str, addresses: &[String]) -> Result<PathBuf> {
+        let (ttl, max_ttl) = (millis(self.plan.ttl), millis(self.plan.max_ttl));
+        let settings = format!(
+            "\nexpiration = \"{ttl}ms\"\nmaxExpiration = \"{max_ttl}ms\"\nnodeTimeout = \"{}ms\"\n",
+            ttl / 4
+        );
+        let path = self.folder.path().join(format!("{name}.toml"));
+        fs::write(&path, self.fleet.config(addresses) + &settings)?;
+        Ok(path)
+    }
+
+    pub(super) fn is_interrupted(&self) -> bool {
+        self.interrupted.load(Ordering::SeqCst)
+    }
+
+    /// Injects the faults, repairs them all, and returns them.
+    pub(super) fn inject_faults(&self, clients: &dyn Clients) -> Result<Vec<Strike>> {
+        let stage = Stage { fleet: &*self.fleet, network: &self.network, crew: clients.crew() };
+        let strikes = fault::schedule(&self.plan);
+        let (stop, failure, due) = (AtomicBool::new(false), OnceCell::new(), Cell::new(Instant::now()));
+        let record = |event| {
+            self.progress.event(&event);
+            self.recorder.run(event);
+        };
+        let on_tick = |progress: fault::Progress| {
+            self.progress.advance(progress.elapsed);
+            let is_done = clients.check_health().and_then(|()| self.evaluate(clients, &due));
+            let is_done = is_done.unwrap_or_else(|error| {
+                failure.get_or_init(|| error);
+                true
+            });
+            stop.fetch_or(is_done || self.is_interrupted(), Ordering::SeqCst);
+        };
+        self.progress.start_faults(self.plan.length);
+        let injected = fault::play(&stage, &self.plan, &strikes, &record, &stop, &on_tick)?;
+        failure.into_inner().map_or(Ok(injected), Err)
+    }
+
+    /// Shows the evidence so far, if that is due. Returns whether the faults can end early.
+    fn evaluate(&self, clients: &dyn Clients, due: &Cell<Instant>) -> Result<bool> {
+        let Options { fail_fast, until_handovers, .. } = *self.options;
+        let started = Instant::now();
+        if started < due.get() || !(fail_fast || until_handovers.is_some() || self.progress.has_bar()) {
+            return Ok(false);
+        }
+        let verdict = oracle::judge(&clients.history()?);
+        // A long history takes long to check, and the next fault must wait for that.
+        due.set(Instant::now() + EVALUATION_INTERVAL.max(started.elapsed() * 30));
+        // Events that are not written yet may still excuse a violation of the other rules.
+        let is_final = |rule| matches!(rule, Rule::MutualExclusion | Rule::TokenOrder);
+        let violations = verdict.violations.iter().filter(|violation| is_final(violation.rule)).count();
+        let handovers = verdict.figures.handovers;
+        self.progress.evidence(handovers, violations);
+        Ok(fail_fast && violations > 0 || until_handovers.is_some_and(|enough| handovers >= enough))
+    }
+
+    pub(super) fn history(&self, workload: Workload, events: Vec<Event>) -> History {
+        let Self { options, plan, fleet, .. } = self;
+        let run = Run {
+            command: options.command(plan),
+            seed: plan.seed,
+            fleet: fleet.kind().to_owned(),
+            server: fleet.server(),
+            nodes: fleet.addresses(),
+            clients: plan.clients,
+            restarts_forget: fleet.servers() == Servers::Nodes,
+            faults: plan.kinds.iter().map(ToString::to_string).collect(),
+            ttl_millis: millis(plan.ttl),
+            max_ttl_millis: millis(plan.max_ttl),
+            granularity_millis: millis(plan.store.granularity),
+            without: options.without.iter().cloned().collect(),
+            workload,
+            min_handovers: options.min_handovers(),
+        };
+        History::new(run, events)
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

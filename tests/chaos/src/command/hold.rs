@@ -1,0 +1,40 @@
+//! `redlock-chaos hold`
+
+use std::ffi::OsString;
+use std::process::Command;
+use std::{env, io};
+
+use clap::Args;
+
+use crate::program::{Reporter, keeper};
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The name of the lock that the caller holds
+    #[arg(value_parser = name)]
+    name: String,
+    /// The fencing token of the hold [default: REDLOCK_FENCING_TOKEN, if set]
+    #[arg(long)]
+    token: Option<u64>,
+    /// The work to do. Its exit code is passed on
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+fn name(text: &str) -> Result<String, &'static str> {
+    let is_word = !text.is_empty() && !text.contains(char::is_whitespace);
+    is_word.then(|| text.to_owned()).ok_or("expected a name without spaces")
+}
+
+pub(crate) fn run(options: &Options) -> io::Result<u8> {
+    let (program, arguments) = options.command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+    let token =
+        options.token.map(|token| token.to_string()).or_else(|| env::var("REDLOCK_FENCING_TOKEN").ok());
+    let mut reporter = Reporter::from_env()?;
+    reporter.report(&format!("enter {} {}", options.name, token.unwrap_or_default()))?;
+    let status = Command::new(program).args(arguments).status();
+    let status =
+        status.map_err(|error| io::Error::other(format!("cannot start {}: {error}", program.display())))?;
+    reporter.report("leave")?;
+    Ok(keeper::exit_code(status))
+}

@@ -1,0 +1,168 @@
+//! Redirects scheduled faults to a current holder, and to the nodes that granted its lock.
+//!
+//! The schedule names placeholders. Two placeholders swap their targets only while no fault affects either,
+//! so the limits of the schedule still hold for the real nodes.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use redlock_testkit::network::Protocol;
+
+use super::limits::{Limits, Place};
+use super::{Figures, Plan, Scope, Stage, Strike};
+use crate::fleet::Action;
+use crate::history::Target;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A client that holds a contested lock.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Holder {
+    pub client: usize,
+    pub name: String,
+    /// The start of the hold, on the clock of the history.
+    pub since: u64,
+}
+
+pub(super) struct Aim<'a> {
+    stage: &'a Stage<'a>,
+    plan: &'a Plan,
+    nodes: Targets,
+    processes: Targets,
+    /// The clients again, as targets of network faults.
+    links: Targets,
+    /// The time and the holder of the last fault. Simultaneous faults aim at the same holder.
+    last: Option<(Duration, Option<Holder>)>,
+}
+
+impl<'a> Aim<'a> {
+    pub(super) fn new(stage: &'a Stage<'a>, plan: &'a Plan) -> Self {
+        let [nodes, processes, links] = [plan.nodes, plan.clients, plan.clients].map(Targets::new);
+        Self { stage, plan, nodes, processes, links, last: None }
+    }
+
+    /// Returns the fault with its real target, and a note if that target holds or granted a lock.
+    pub(super) fn redirect(&mut self, planned: &Strike) -> (Strike, Option<String>) {
+        let holder = match self.last.take() {
+            Some((at, holder)) if at == planned.after => holder,
+            _ => self.find_holder(planned),
+        };
+        let (target, is_hit, verb) = match planned.target {
+            Target::Node(node) => {
+                let (node, is_hit) = self.node(node, planned, holder.as_ref());
+                (Target::Node(node), is_hit, "granted")
+            }
+            Target::Client(client) => {
+                let (client, is_hit) = self.client(client, planned, holder.as_ref());
+                (Target::Client(client), is_hit, "holds")
+            }
+            Target::Way { client, node } => {
+                let (client, is_hit) = self.client(client, planned, holder.as_ref());
+                (Target::Way { client, node: self.node(node, planned, holder.as_ref()).0 }, is_hit, "holds")
+            }
+        };
+        let mut strike = Strike { target, ..planned.clone() };
+        if let Figures::While(down) = &mut strike.figures {
+            down.iter_mut().for_each(|node| *node = self.nodes.real[*node]);
+        }
+        let note = holder.as_ref().filter(|_| is_hit).map(|holder| format!("{verb} {}", holder.name));
+        self.last = Some((planned.after, holder));
+        (strike, note)
+    }
+
+    fn find_holder(&self, planned: &Strike) -> Option<Holder> {
+        let is_wipe = self.plan.scope == Scope::Majority && planned.kind.loses_data();
+        // Waiting postpones the whole schedule, so only faults that are pointless without a holder wait.
+        let timeout = match Place::of(planned.kind) {
+            _ if is_wipe => self.plan.ttl,
+            Place::Client => self.plan.ttl / 8,
+            Place::Node | Place::Ways => Duration::ZERO,
+        };
+        let started = Instant::now();
+        if is_wipe && let Some(holder) = self.stage.crew.prolong_next_hold(timeout) {
+            return Some(holder);
+        }
+        loop {
+            let holders = self.stage.crew.holders().into_iter();
+            let running = holders.filter(|holder| self.processes.is_idle(holder.client, planned.after));
+            let newest = running.max_by_key(|holder| holder.since);
+            if newest.is_some() || started.elapsed() >= timeout {
+                return newest;
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    fn client(&mut self, placeholder: usize, planned: &Strike, holder: Option<&Holder>) -> (usize, bool) {
+        let is_process = Place::of(planned.kind) == Place::Client;
+        let targets = if is_process { &mut self.processes } else { &mut self.links };
+        let holds = |client| holder.is_some_and(|holder| holder.client == client);
+        targets.choose(placeholder, planned.after, planned.ends(), holds)
+    }
+
+    fn node(&mut self, placeholder: usize, planned: &Strike, holder: Option<&Holder>) -> (usize, bool) {
+        let fleet = self.stage.fleet;
+        // Listing keys is quick only on Redis servers of our own.
+        let holder = holder.filter(|_| fleet.protocol() == Some(Protocol::Resp) && fleet.can(Action::Kill));
+        let granted = |node| {
+            holder.is_some_and(|holder| {
+                fleet.lock_keys(node, "").is_ok_and(|keys| keys.iter().any(|key| key.contains(&holder.name)))
+            })
+        };
+        let until = Limits::new(self.plan).away(planned).map_or(planned.ends(), |(_, span)| span.to);
+        self.nodes.choose(placeholder, planned.after, until, granted)
+    }
+}
+
+/// Maps placeholders to real nodes or clients. Times are those of the schedule.
+struct Targets {
+    real: Vec<usize>,
+    /// The end of the effect of the last fault, for each real target.
+    busy_until: Vec<Option<Duration>>,
+}
+
+impl Targets {
+    fn new(count: usize) -> Self {
+        Self { real: (0..count).collect(), busy_until: vec![None; count] }
+    }
+
+    fn is_idle(&self, target: usize, now: Duration) -> bool {
+        self.busy_until.get(target).is_some_and(|until| *until < Some(now))
+    }
+
+    /// Returns the real target, and whether it is a preferred one.
+    fn choose(
+        &mut self,
+        placeholder: usize,
+        now: Duration,
+        until: Duration,
+        is_preferred: impl Fn(usize) -> bool,
+    ) -> (usize, bool) {
+        let is_idle = |index: usize| self.is_idle(self.real[index], now);
+        let mut candidates = (placeholder..self.real.len()).chain(0..placeholder);
+        let found = candidates
+            .find(|&other| is_idle(placeholder) && is_idle(other) && is_preferred(self.real[other]));
+        self.real.swap(placeholder, found.unwrap_or(placeholder));
+        let target = self.real[placeholder];
+        self.busy_until[target] = self.busy_until[target].max(Some(until));
+        (target, found.is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fault_is_redirected_only_between_idle_targets() {
+        let mut targets = Targets::new(3);
+        let mut choose = |placeholder, now, preferred| {
+            let now = Duration::from_secs(now);
+            targets.choose(placeholder, now, now + Duration::from_secs(5), |target| target == preferred)
+        };
+        assert_eq!(choose(0, 1, 2), (2, true));
+        assert_eq!(choose(2, 2, 2), (0, false), "the preferred target is busy");
+        assert_eq!(choose(0, 3, 1), (2, false), "a third target would be affected at the same time");
+        assert_eq!(choose(0, 9, 1), (1, true));
+    }
+}

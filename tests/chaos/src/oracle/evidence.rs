@@ -1,0 +1,138 @@
+//! Counts how often each rule was put to the test. A rule without evidence has not passed.
+
+use std::collections::BTreeMap;
+
+use super::story::{Fault, Hold, Story};
+use super::{Figures, Rule, RuleResult, Status, Violation};
+use crate::fault::FaultKind;
+use crate::history::{Run, Workload};
+use crate::text::count;
+
+/// The pairs of successive holds in which a lock passed to a rival while a fault was in effect.
+pub(super) fn handovers<'s, 'h>(run: &Run, story: &'s Story<'h>) -> Vec<[&'s Hold<'h>; 2]> {
+    let faults = story.faults.iter().filter(|fault| !fault.failed);
+    let faults = Intervals::new(faults.map(|fault| (fault.at, end_of_effect(run, story, fault))).collect());
+    let is_evidence = |[first, next]: &[&Hold<'_>; 2]| {
+        let is_contested = first.client != next.client || next.wanted_at < first.certain_until;
+        // A hold without a duration cannot overlap another one, so it proves nothing.
+        is_contested
+            && first.acquired_at < first.certain_until
+            && story.calm.is_none_or(|calm| next.acquired_at < calm)
+            && faults.overlap(first.acquired_at, next.acquired_at)
+    };
+    let names = story.by_name();
+    let pairs = names.values().flat_map(|holds| holds.windows(2).map(|pair| [pair[0], pair[1]]));
+    pairs.filter(is_evidence).collect()
+}
+
+/// A node that was restarted or emptied may lack locks for one TTL. A library that avoids the node for
+/// that long is tested in the next TTL, when the node votes again.
+fn end_of_effect(run: &Run, story: &Story<'_>, fault: &Fault<'_>) -> u64 {
+    let kind = fault.kind.parse::<FaultKind>().ok();
+    let unhealed = if kind.is_some_and(FaultKind::lasts) { story.calm.unwrap_or(u64::MAX) } else { fault.at };
+    let millis =
+        if kind.is_some_and(FaultKind::may_lose_data) { run.max_ttl_millis + run.ttl_millis } else { 0 };
+    fault.healed_at.unwrap_or(unhealed).saturating_add(millis.saturating_mul(1_000_000))
+}
+
+/// Counts the work outside a validity that went on while somebody else held the lock.
+pub(super) fn late_overlaps(story: &Story<'_>) -> usize {
+    let intervals = |holds: Vec<&Hold<'_>>| {
+        Intervals::new(holds.iter().map(|hold| (hold.acquired_at, hold.certain_until)).collect())
+    };
+    let held: BTreeMap<_, _> =
+        story.by_name().into_iter().map(|(name, all)| (name, intervals(all))).collect();
+    let late = story.late_work.iter();
+    late.filter(|work| held.get(work.name).is_some_and(|held| held.overlap(work.from, work.to))).count()
+}
+
+/// The result of each rule that applies to the workload.
+pub(super) fn rules(run: &Run, story: &Story<'_>, figures: &Figures, found: &[Violation]) -> Vec<RuleResult> {
+    let has_tokens = |pair: &&[&Hold<'_>; 2]| pair.iter().all(|hold| hold.token.is_some());
+    let with_tokens = handovers(run, story).iter().filter(has_tokens).count();
+    let recovered = story.calm.map_or(0, |calm| story.entries_since(calm));
+    let mut rules = vec![
+        (Rule::MutualExclusion, figures.handovers, "handover", "under faults"),
+        (Rule::TokenOrder, with_tokens, "handover", "with tokens"),
+        (Rule::Liveness, recovered, "lock", "acquired after the faults"),
+    ];
+    match run.workload {
+        Workload::BuiltIn => rules.extend([
+            (Rule::FencedUpdates, figures.fenced.refused, "late write", "refused"),
+            (Rule::LostInTime, figures.lost.iter().map(|(_, times)| times).sum(), "lock", "lost"),
+            (
+                Rule::WorkInTerm,
+                figures.terms.map_or(0, |terms| terms.count.saturating_sub(1)),
+                "change",
+                "of term",
+            ),
+            (Rule::NothingLeft, story.calm.map_or(0, |_| run.nodes.len()), "node", "inspected"),
+        ]),
+        Workload::Program { .. } => rules.push((Rule::DataCheck, story.checks, "run", "of --check")),
+    }
+    if found.iter().any(|violation| violation.rule == Rule::WellFormed) {
+        rules.push((Rule::WellFormed, figures.acquired, "hold", "recorded"));
+    }
+    let result = |(rule, exercised, noun, rest): (Rule, usize, &str, &str)| {
+        let violations = found.iter().filter(|violation| violation.rule == rule).count();
+        let status = match (violations, exercised) {
+            (0, 0) => Status::NotExercised,
+            (0, _) => Status::Passed,
+            _ => Status::Failed,
+        };
+        let evidence = format!("{} {rest}", count(exercised, noun, &format!("{noun}s")));
+        RuleResult { rule, status, violations, exercised, evidence }
+    };
+    rules.into_iter().map(result).collect()
+}
+
+/// Explains why the run cannot pass even without a violation.
+pub(super) fn missing(run: &Run, story: &Story<'_>, figures: &Figures) -> Option<String> {
+    if let Workload::Program { connected, failed_exits } = run.workload {
+        let faults = story.faults.iter().filter(|fault| !fault.failed).count();
+        if connected == 0 {
+            return Some("the program never connected to the nodes in REDLOCK_NODES".to_owned());
+        }
+        if faults == 0 {
+            return Some("no fault was injected; run for longer with --for".to_owned());
+        }
+        // A program that reports nothing is judged by the check alone.
+        if story.names.is_empty() && story.checks > 0 {
+            if connected < 2 {
+                return Some("only one client used the nodes, so it had no rival".to_owned());
+            }
+            return (failed_exits > faults * run.clients).then(|| {
+                format!(
+                    "the program failed {failed_exits} times, more than the faults explain; see --show-output"
+                )
+            });
+        }
+    }
+    (figures.handovers < run.min_handovers).then(|| {
+        format!(
+            "{} under faults, expected at least {}; run for longer, or let the clients compete for fewer locks",
+            count(figures.handovers, "handover", "handovers"),
+            run.min_handovers
+        )
+    })
+}
+
+/// Intervals sorted by their start. Each end is the latest so far, which permits a binary search.
+struct Intervals(Vec<(u64, u64)>);
+
+impl Intervals {
+    fn new(mut intervals: Vec<(u64, u64)>) -> Self {
+        intervals.sort_unstable();
+        let mut latest = 0;
+        for (_, end) in &mut intervals {
+            latest = latest.max(*end);
+            *end = latest;
+        }
+        Self(intervals)
+    }
+
+    fn overlap(&self, from: u64, to: u64) -> bool {
+        let started = self.0.partition_point(|&(start, _)| start <= to);
+        self.0[..started].last().is_some_and(|&(_, end)| end > from)
+    }
+}

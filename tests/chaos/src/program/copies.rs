@@ -1,0 +1,198 @@
+//! Supervises the copies of a program. A copy that exits is started again, as a service manager would do.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+use std::{io, mem, thread};
+
+use rustix::process::Signal;
+
+use super::process::{Launcher, Process};
+use super::reports::Prolong;
+use super::server::Server;
+use super::{REPORT_VARIABLE, holds, locked, now, tree};
+use crate::fault::{Crew, Holder};
+use crate::history::{ClientEvent, Event};
+
+/// The least time between two starts of a copy that fails.
+const RESTART_INTERVAL: Duration = Duration::from_millis(200);
+/// The time between SIGTERM and SIGKILL at the end of a run.
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
+
+pub(crate) struct Copies {
+    members: Vec<Mutex<Member>>,
+    server: Server,
+    ttl: Duration,
+}
+
+/// The exits of one copy, apart from injected kills.
+#[derive(Clone, Default)]
+pub(crate) struct Exits {
+    pub(crate) successful: usize,
+    pub(crate) failed: usize,
+    /// The code and the output of the last exit.
+    pub(crate) last: Option<(u8, String)>,
+}
+
+struct Member {
+    client: usize,
+    launcher: Launcher,
+    process: Process,
+    started: Instant,
+    is_paused: bool,
+    exits: Exits,
+    events: Vec<Event>,
+}
+
+impl Copies {
+    pub(crate) fn start(launchers: Vec<Launcher>, ttl: Duration) -> io::Result<Self> {
+        tree::check_support()?;
+        // A pause in the middle of a line lasts less than three TTLs.
+        let server = Server::start(Duration::from_secs(10) + 3 * ttl)?;
+        let mut members = Vec::new();
+        for (client, mut launcher) in launchers.into_iter().enumerate() {
+            launcher.variables.push((REPORT_VARIABLE, server.listen(client)?.to_string().into()));
+            launcher.variables.push(("CHAOS_CLIENT", client.to_string().into()));
+            let (process, event) = launch(client, &launcher)?;
+            let (started, exits, events) = (Instant::now(), Exits::default(), vec![event]);
+            members.push(Mutex::new(Member {
+                client,
+                launcher,
+                process,
+                started,
+                is_paused: false,
+                exits,
+                events,
+            }));
+        }
+        Ok(Self { members, server, ttl })
+    }
+
+    pub(crate) fn restart_exited(&self) {
+        // A copy that is locked is being paused or killed.
+        for mut member in self.members.iter().filter_map(|member| member.try_lock().ok()) {
+            if let Err(error) = member.restart_if_exited() {
+                locked(&self.server.reports)
+                    .fail(format!("cannot restart client {}: {error}", member.client));
+            }
+        }
+    }
+
+    /// Records that this machine stood still, which counts as a pause of every client.
+    pub(crate) fn record_stall(&self, from: u64, to: u64) {
+        for (client, member) in self.members.iter().enumerate() {
+            locked(member).events.push(Event::Client { at: to, client, what: ClientEvent::Starved { from } });
+        }
+    }
+
+    /// The first malformed report or failed restart.
+    pub(crate) fn error(&self) -> Option<String> {
+        locked(&self.server.reports).error.clone()
+    }
+
+    pub(crate) fn hold_count(&self) -> usize {
+        locked(&self.server.reports).holds.len()
+    }
+
+    pub(crate) fn exits(&self) -> Vec<Exits> {
+        self.members.iter().map(|member| locked(member).exits.clone()).collect()
+    }
+
+    /// The last output of the current process of a client.
+    pub(crate) fn output(&self, client: usize) -> String {
+        locked(&self.members[client]).process.output()
+    }
+
+    /// Adds the events of the clients to those of the run.
+    pub(crate) fn add_events(&self, events: &mut Vec<Event>) {
+        let reported = locked(&self.server.reports).holds.clone();
+        self.members.iter().for_each(|member| events.extend_from_slice(&locked(member).events));
+        holds::add_events(&reported, self.ttl, events);
+    }
+
+    /// Sends SIGTERM to all processes, and kills those that outlast the grace period.
+    pub(crate) fn terminate(self) -> io::Result<()> {
+        for root in self.members.iter().filter_map(|member| locked(member).process.root()) {
+            // The pause keeps a new child from missing the signal.
+            tree::pause(root);
+            tree::signal(root, Signal::TERM);
+            tree::signal(root, Signal::CONT);
+        }
+        let started = Instant::now();
+        for member in &self.members {
+            locked(member).process.wait(GRACE_PERIOD.saturating_sub(started.elapsed()))?;
+        }
+        Ok(())
+    }
+}
+
+impl Crew for Copies {
+    fn pause(&self, client: usize) -> io::Result<()> {
+        let mut member = locked(&self.members[client]);
+        member.is_paused = true;
+        member.process.root().into_iter().for_each(tree::pause);
+        Ok(())
+    }
+
+    fn resume(&self, client: usize) -> io::Result<()> {
+        let mut member = locked(&self.members[client]);
+        member.is_paused = false;
+        member.process.root().into_iter().for_each(|root| tree::signal(root, Signal::CONT));
+        Ok(())
+    }
+
+    fn kill_and_replace(&self, client: usize) -> io::Result<()> {
+        let mut member = locked(&self.members[client]);
+        member.process.kill()?;
+        member.restart()
+    }
+
+    fn holders(&self) -> Vec<Holder> {
+        locked(&self.server.reports).holders.values().cloned().collect()
+    }
+
+    fn prolong_next_hold(&self, timeout: Duration) -> Option<Holder> {
+        let (reports, requested) = (&self.server.reports, || Prolong::Requested { ttl: self.ttl });
+        match &mut locked(reports).prolong {
+            Prolong::Unavailable => return None,
+            state => *state = requested(),
+        }
+        let started = Instant::now();
+        while locked(reports).prolong == requested() && started.elapsed() < timeout {
+            thread::sleep(Duration::from_millis(2));
+        }
+        match mem::replace(&mut locked(reports).prolong, Prolong::Idle) {
+            Prolong::Granted(holder) => Some(holder),
+            _ => None,
+        }
+    }
+}
+
+impl Member {
+    fn restart_if_exited(&mut self) -> io::Result<()> {
+        let Some(code) = self.process.wait(Duration::ZERO)? else { return Ok(()) };
+        if self.is_paused || code != 0 && self.started.elapsed() < RESTART_INTERVAL {
+            return Ok(());
+        }
+        match code {
+            0 => self.exits.successful += 1,
+            _ => self.exits.failed += 1,
+        }
+        self.exits.last = Some((code, self.process.output()));
+        self.restart()
+    }
+
+    fn restart(&mut self) -> io::Result<()> {
+        let (process, event) = launch(self.client, &self.launcher)?;
+        (self.process, self.started) = (process, Instant::now());
+        self.events.push(event);
+        Ok(())
+    }
+}
+
+fn launch(client: usize, launcher: &Launcher) -> io::Result<(Process, Event)> {
+    // The start must precede the first report in the history.
+    let at = now();
+    let process = launcher.start()?;
+    let what = ClientEvent::Started { pid: process.id() };
+    Ok((process, Event::Client { at, client, what }))
+}

@@ -1,0 +1,122 @@
+//! Starts a command under a keeper, and collects the end of its output.
+
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use rustix::process::Pid;
+
+use super::{keeper, locked};
+
+/// The user's own settings must not lead a program to other nodes than those of the run.
+const HIDDEN_VARIABLES: [&str; 4] =
+    ["REDLOCK_CONFIG", "REDLOCK_NODES", "REDLOCK_NODE_SET", "REDLOCK_PASSWORD"];
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+const TAIL_BYTES: usize = 2048;
+const TAIL_LINES: usize = 12;
+
+pub(crate) struct Launcher {
+    /// The path of this tool.
+    pub(crate) tool: PathBuf,
+    pub(crate) command: Vec<OsString>,
+    pub(crate) variables: Vec<(&'static str, OsString)>,
+    pub(crate) shows_output: bool,
+}
+
+impl Launcher {
+    pub(crate) fn start(&self) -> io::Result<Process> {
+        let (mut reader, writer) = io::pipe()?;
+        let output = Output { tail: Arc::default(), is_shown: self.shows_output };
+        let mut sink = output.clone();
+        let reader = thread::Builder::new()
+            .name("output".to_owned())
+            .spawn(move || io::copy(&mut reader, &mut sink))?;
+        let mut command = Command::new(&self.tool);
+        for name in HIDDEN_VARIABLES {
+            command.env_remove(name);
+        }
+        command.args(["keeper", "--"]).args(&self.command).envs(self.variables.iter().cloned());
+        let keeper = command.stdin(Stdio::piped()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
+        Ok(Process { keeper, reader, output })
+    }
+}
+
+/// A tree of processes. Dropping it kills them all.
+pub(crate) struct Process {
+    keeper: Child,
+    reader: JoinHandle<io::Result<u64>>,
+    output: Output,
+}
+
+impl Process {
+    pub(super) fn id(&self) -> u32 {
+        self.keeper.id()
+    }
+
+    /// The root of the tree, while its id cannot belong to another process.
+    pub(super) fn root(&mut self) -> Option<Pid> {
+        matches!(self.keeper.try_wait(), Ok(None)).then(|| Pid::from_child(&self.keeper))
+    }
+
+    /// Returns the exit code, or `None` if a process still runs after the timeout.
+    pub(crate) fn wait(&mut self, timeout: Duration) -> io::Result<Option<u8>> {
+        let started = Instant::now();
+        loop {
+            let status = self.keeper.try_wait()?.filter(|_| self.reader.is_finished());
+            if status.is_some() || started.elapsed() >= timeout {
+                return Ok(status.map(keeper::exit_code));
+            }
+            thread::sleep(Duration::from_millis(2));
+        }
+    }
+
+    pub(super) fn kill(&mut self) -> io::Result<()> {
+        drop(self.keeper.stdin.take());
+        let survives = || io::Error::other("a process survived SIGKILL; does it belong to another user?");
+        self.wait(KILL_TIMEOUT)?.map(drop).ok_or_else(survives)
+    }
+
+    /// The last lines of stdout and stderr, without control characters.
+    pub(crate) fn output(&self) -> String {
+        let text = String::from_utf8_lossy(&locked(&self.output.tail)).into_owned();
+        let text = console::strip_ansi_codes(&text);
+        let lines: Vec<_> = text.lines().map(|line| line.replace(char::is_control, " ")).collect();
+        lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        if let Err(error) = self.kill() {
+            eprintln!("redlock-chaos: below process {}: {error}", self.id());
+        }
+    }
+}
+
+#[derive(Clone)]
+struct Output {
+    tail: Arc<Mutex<Vec<u8>>>,
+    is_shown: bool,
+}
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.is_shown {
+            // A closed stderr must not break the program's pipe.
+            let _ = io::stderr().write_all(bytes);
+        }
+        let mut tail = locked(&self.tail);
+        tail.extend_from_slice(bytes);
+        let excess = tail.len().saturating_sub(TAIL_BYTES);
+        tail.drain(..excess);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

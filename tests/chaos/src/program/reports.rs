@@ -1,0 +1,92 @@
+//! The reports of all clients so far.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::holds::ReportedHold;
+use super::protocol::{Line, ProtocolError};
+use crate::fault::Holder;
+
+/// Bounds the memory of a run.
+const MAX_HOLDS: usize = 500_000;
+
+#[derive(Default)]
+pub(super) struct Reports {
+    pub(super) holds: Vec<ReportedHold>,
+    /// The open holds, by their index in `holds`.
+    pub(super) holders: BTreeMap<usize, Holder>,
+    pub(super) prolong: Prolong,
+    /// The first error, which ends the run.
+    pub(super) error: Option<String>,
+}
+
+/// A request to delay one reply, so that a short hold lasts until a slow fault has taken effect.
+#[derive(Default, PartialEq, Eq)]
+pub(super) enum Prolong {
+    /// The program has reported no validity, so a delay could cause a false alarm.
+    #[default]
+    Unavailable,
+    Idle,
+    Requested {
+        ttl: Duration,
+    },
+    Granted(Holder),
+}
+
+/// The state of one connection.
+pub(super) struct Task {
+    pub(super) client: usize,
+    pub(super) hold: Option<usize>,
+    pub(super) last_ok: u64,
+}
+
+impl Reports {
+    /// Records a line, and returns the delay of its reply.
+    pub(super) fn record(&mut self, task: &mut Task, at: u64, line: Line) -> Result<Duration, ProtocolError> {
+        match (line, task.hold) {
+            (Line::Enter { .. }, Some(_)) => return Err(ProtocolError::AlreadyInside),
+            (Line::Valid(_) | Line::Leave, None) => return Err(ProtocolError::NotInside),
+            (Line::Enter { name, token }, None) => {
+                let index = *task.hold.insert(self.holds.len());
+                self.holders.insert(index, Holder { client: task.client, name: name.clone(), since: at });
+                self.holds.push(ReportedHold::enter(at, task.client, name, token));
+                if index == MAX_HOLDS {
+                    self.fail(format!(
+                        "more than {MAX_HOLDS} holds were reported; shorten --for, or hold for longer"
+                    ));
+                }
+            }
+            (Line::Valid(remaining), Some(index)) => {
+                self.holds[index].valid(at, task.last_ok, remaining);
+                return Ok(self.delay(index, remaining));
+            }
+            (Line::Leave, Some(index)) => {
+                self.holds[index].leave(at);
+                self.close(task);
+            }
+        }
+        Ok(Duration::ZERO)
+    }
+
+    pub(super) fn close(&mut self, task: &mut Task) {
+        if let Some(index) = task.hold.take() {
+            self.holders.remove(&index);
+        }
+    }
+
+    pub(super) fn fail(&mut self, error: String) {
+        self.error.get_or_insert(error);
+    }
+
+    fn delay(&mut self, index: usize, remaining: Duration) -> Duration {
+        match self.prolong {
+            Prolong::Unavailable => self.prolong = Prolong::Idle,
+            Prolong::Requested { ttl } if remaining >= ttl / 4 => {
+                self.prolong = Prolong::Granted(self.holders[&index].clone());
+                return remaining.min(ttl) * 3 / 4;
+            }
+            Prolong::Idle | Prolong::Requested { .. } | Prolong::Granted(_) => {}
+        }
+        Duration::ZERO
+    }
+}

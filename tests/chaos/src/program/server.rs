@@ -1,0 +1,121 @@
+//! Receives reports on one loopback port for each client, and takes the time of each line.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::{Builder, Runtime};
+use tokio::time::{sleep, timeout};
+
+use super::protocol::{self, MAX_LINE, ProtocolError};
+use super::reports::{Reports, Task};
+use super::{locked, now};
+
+/// An error quotes this many bytes of a line.
+const QUOTED: usize = 60;
+
+/// Dropping the server closes all connections.
+pub(super) struct Server {
+    runtime: Runtime,
+    pub(super) reports: Arc<Mutex<Reports>>,
+    /// The time from the first byte of a line to its end.
+    line_timeout: Duration,
+}
+
+impl Server {
+    pub(super) fn start(line_timeout: Duration) -> io::Result<Self> {
+        let runtime =
+            Builder::new_multi_thread().worker_threads(1).thread_name("reports").enable_all().build()?;
+        Ok(Self { runtime, reports: Arc::default(), line_timeout })
+    }
+
+    pub(super) fn listen(&self, client: usize) -> io::Result<SocketAddr> {
+        let listener = self.runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
+        let address = listener.local_addr()?;
+        let (reports, line_timeout) = (Arc::clone(&self.reports), self.line_timeout);
+        self.runtime.spawn(async move {
+            let error = loop {
+                match listener.accept().await {
+                    Ok((stream, _)) => {
+                        drop(tokio::spawn(serve(stream, client, Arc::clone(&reports), line_timeout)))
+                    }
+                    Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
+                    Err(error) => break error,
+                }
+            };
+            locked(&reports).fail(format!("cannot accept a report of client {client}: {error}"));
+        });
+        Ok(address)
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    /// A killed program resets its connection.
+    #[error(transparent)]
+    Closed(#[from] io::Error),
+    #[error(transparent)]
+    Protocol(#[from] ProtocolError),
+}
+
+async fn serve(stream: TcpStream, client: usize, reports: Arc<Mutex<Reports>>, line_timeout: Duration) {
+    let mut stream = BufReader::new(stream);
+    let (mut task, mut line) = (Task { client, hold: None, last_ok: 0 }, Vec::new());
+    let result: Result<(), Failure> = async {
+        while read_line(&mut stream, &mut line, line_timeout).await? {
+            let parsed = protocol::parse(&line)?;
+            let at = now();
+            if !is_waiting(&stream)? {
+                break;
+            }
+            let delay = locked(&reports).record(&mut task, at, parsed)?;
+            if !delay.is_zero() {
+                sleep(delay).await;
+            }
+            task.last_ok = now();
+            stream.write_all(b"ok\n").await?;
+        }
+        Ok(())
+    }
+    .await;
+    locked(&reports).close(&mut task);
+    if let Err(Failure::Protocol(error)) = result {
+        let quoted = String::from_utf8_lossy(&line[..line.len().min(QUOTED)]);
+        locked(&reports).fail(format!("client {client} reported {:?}: {error}", quoted.trim_end()));
+        // The run reports the error even if the program has gone.
+        let _ = stream.write_all(format!("error: {error}\n").as_bytes()).await;
+    }
+}
+
+/// Returns `false` at the end of the connection.
+async fn read_line(
+    stream: &mut BufReader<TcpStream>,
+    line: &mut Vec<u8>,
+    limit: Duration,
+) -> Result<bool, Failure> {
+    line.clear();
+    stream.fill_buf().await?;
+    let mut bounded = stream.take(MAX_LINE as u64);
+    timeout(limit, bounded.read_until(b'\n', line)).await.map_err(|_| ProtocolError::Unfinished)??;
+    match line.ends_with(b"\n") {
+        false if line.len() == MAX_LINE => Err(ProtocolError::TooLong.into()),
+        is_complete => Ok(is_complete),
+    }
+}
+
+/// Checks that the sender still waits for its reply. Otherwise it may have died and lost its lock before the
+/// time of its line was taken.
+fn is_waiting(stream: &BufReader<TcpStream>) -> Result<bool, ProtocolError> {
+    if !stream.buffer().is_empty() {
+        return Err(ProtocolError::Pipelined);
+    }
+    // Asks the kernel directly, because the readiness that tokio has cached may be out of date.
+    match rustix::io::read(stream.get_ref(), &mut [0_u8; 1]) {
+        Err(rustix::io::Errno::AGAIN) => Ok(true),
+        Ok(0) | Err(_) => Ok(false),
+        Ok(_) => Err(ProtocolError::Pipelined),
+    }
+}

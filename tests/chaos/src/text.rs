@@ -1,0 +1,38 @@
+//! Formats numbers and durations for the terminal and the report.
+
+use std::time::Duration;
+
+/// A duration with about three digits.
+pub(crate) fn readable(time: Duration) -> String {
+    let seconds = time.as_secs_f64();
+    match time.as_nanos() {
+        0 => "0".to_owned(),
+        1..1_000_000 => format!("{} µs", time.as_micros()),
+        1_000_000..10_000_000 => format!("{:.1} ms", seconds * 1e3),
+        10_000_000..1_000_000_000 => format!("{:.0} ms", seconds * 1e3),
+        1_000_000_000..10_000_000_000 => format!("{seconds:.2} s"),
+        10_000_000_000..60_000_000_000 => format!("{seconds:.1} s"),
+        _ => format!("{} min {} s", time.as_secs() / 60, time.as_secs() % 60),
+    }
+}
+
+pub(crate) fn between(from: u64, to: u64) -> String {
+    readable(Duration::from_nanos(to.saturating_sub(from)))
+}
+
+/// A number with its noun in the singular or plural.
+pub(crate) fn count(number: usize, one: &str, many: &str) -> String {
+    format!("{} {}", grouped(number), if number == 1 { one } else { many })
+}
+
+pub(crate) fn grouped(number: usize) -> String {
+    let digits = number.to_string();
+    let mut text = String::new();
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
