@@ -38,7 +38,11 @@ impl Nodes {
         }
     }
 
-    fn given(list: &str) -> anyhow::Result<Self> {
+    /// Parses addresses or URLs, separated by commas or spaces.
+    ///
+    /// # Errors
+    /// If the list is empty.
+    pub fn given(list: &str) -> anyhow::Result<Self> {
         let urls: Vec<String> =
             list.split([',', ' ']).filter(|address| !address.is_empty()).map(as_url).collect();
         if urls.is_empty() {
@@ -74,22 +78,4 @@ impl Nodes {
 
 fn as_url(address: &str) -> String {
     if address.contains("://") { address.to_owned() } else { format!("redis://{address}") }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nodes_may_be_given_as_addresses_and_as_urls() {
-        let nodes = Nodes::given("127.0.0.1:7001, rediss://10.0.0.1,").unwrap();
-        assert_eq!(nodes.urls(), ["redis://127.0.0.1:7001", "rediss://10.0.0.1"]);
-        assert!(nodes.own_servers().is_none());
-    }
-
-    #[test]
-    fn an_empty_list_of_nodes_is_refused() {
-        let error = Nodes::given(" , ").unwrap_err();
-        assert!(error.to_string().contains("expected addresses such as"), "{error}");
-    }
 }

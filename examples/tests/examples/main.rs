@@ -4,5 +4,6 @@
 
 mod fencing;
 mod guide;
+mod nodes;
 mod run_all;
 mod service;

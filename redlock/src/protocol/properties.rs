@@ -9,8 +9,14 @@ mod validities;
 mod votes;
 
 use proptest::prelude::*;
+use proptest::test_runner::RngAlgorithm;
 
 use super::Quorum;
+
+/// Runs `cases` cases, or `PROPTEST_CASES`. Unoptimised, the default generator takes most of a test's time.
+fn cases(cases: u32) -> ProptestConfig {
+    ProptestConfig { cases, rng_algorithm: RngAlgorithm::XorShift, ..ProptestConfig::default() }
+}
 
 /// Any quorum of up to nine nodes.
 fn quorum() -> impl Strategy<Value = Quorum> {

@@ -99,7 +99,7 @@ const ALL: [(&str, &str); 14] = [
     ("stores", "--blocks 5 --cycles 2 --tasks 1"),
     ("cost", "--locks 1000"),
     ("start", "--starts 1"),
-    ("instructions", "--cycles 64"),
+    ("instructions", "--cycles 64 --rows 1"),
 ];
 
 pub fn main() -> Result<()> {

@@ -27,6 +27,9 @@ pub struct Effort {
     /// Cycles that are counted, one at a time or together
     #[arg(long, default_value_t = 3_200, value_parser = clap::value_parser!(u32).range(TOGETHER as i64..))]
     cycles: u32,
+    /// Count only the first rows of the table
+    #[arg(long, default_value_t = CONTENDERS.len())]
+    rows: usize,
 }
 
 const TOGETHER: u32 = 64;
@@ -70,8 +73,9 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let columns = if cfg!(debug_assertions) { &COLUMNS[..2] } else { &COLUMNS[..] };
     let headings = ["", "a server, 1 task", "a server, 64 tasks", "the client, 64 tasks"];
     let mut table = Table::new(headings.into_iter().take(1 + columns.len()));
-    let mut progress = Progress::start("instructions".to_owned(), (columns.len() * CONTENDERS.len()) as u32);
-    for (contender, (name, _)) in CONTENDERS.into_iter().enumerate() {
+    let contenders = CONTENDERS.into_iter().take(effort.rows);
+    let mut progress = Progress::start("instructions".to_owned(), (columns.len() * contenders.len()) as u32);
+    for (contender, (name, _)) in contenders.enumerate() {
         let mut cells = vec![name.to_owned()];
         for &(together, count) in columns {
             let rounds = effort.cycles / together;

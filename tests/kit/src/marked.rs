@@ -39,20 +39,3 @@ impl Marks {
         })
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_part_takes_the_place_of_the_one_before_and_nothing_else_changes() {
-        let marks = Marks::new("figures", "count --write");
-        let around = |part: &str| {
-            format!(
-                "before\n<!-- figures: made by `count --write` -->\n{part}\n<!-- end of figures -->\nbehind\n"
-            )
-        };
-        assert_eq!(marks.replace(&around("old\nold"), "new\n").unwrap(), around("new"));
-        assert_eq!(marks.part(&around("old")).unwrap().trim(), "old");
-    }
-}

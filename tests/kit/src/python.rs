@@ -37,7 +37,8 @@ pub fn interpreter(cache: &Path) -> io::Result<PathBuf> {
 
 fn install(environment: &Path) -> Result<(), String> {
     succeed(Command::new("python3").args(["-m", "venv"]).arg(environment))?;
-    let install = ["-m", "pip", "install", "--quiet", "--no-input", "--disable-pip-version-check"];
+    let install =
+        ["-m", "pip", "install", "--quiet", "--no-input", "--no-compile", "--disable-pip-version-check"];
     succeed(Command::new(environment.join("bin/python")).args(install).args(PACKAGES))
 }
 

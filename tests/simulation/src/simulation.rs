@@ -37,7 +37,9 @@ mod watched;
 mod workload;
 mod world;
 
-pub use many::{Summary, first_violation, first_violation_in, plan_names, run_many, run_many_in};
+pub use many::{
+    Summary, first_violation, first_violation_in, plan_names, run_many, run_many_in, violation_of,
+};
 pub use outcome::{Outcome, Run, Violation, command};
 pub use run::{replay, run};
 pub use situations::Record;

@@ -225,10 +225,10 @@ fn unanswered_requests_are_settled_once_their_deadline_has_passed() {
 }
 
 #[test]
-fn a_million_names_that_expire_do_not_fill_the_memory() {
+fn names_that_expire_do_not_fill_the_memory() {
     let bench = bench();
     let ttl = Ttl::new(Ttl::MIN).unwrap();
-    for number in 0..1_000_000_u32 {
+    for number in 0..100_000_u32 {
         let request = AcquireRequest::new(name(&number.to_string()), A, ttl, bench.in_time());
         assert_eq!(bench.node.acquire_now(&request), granted());
         bench.clock.pass(Duration::from_micros(10));

@@ -27,7 +27,7 @@ fn why() -> impl Strategy<Value = RoundFailure> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
+    #![proptest_config(super::cases(2_000))]
 
     #[test]
     fn a_pause_is_never_zero_and_never_above_its_bound(

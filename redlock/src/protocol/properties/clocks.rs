@@ -68,7 +68,7 @@ fn watched(nodes: usize, seconds: u64) -> (Clocks, u64) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
+    #![proptest_config(super::cases(2_000))]
 
     #[test]
     fn an_honest_clock_is_never_blamed(

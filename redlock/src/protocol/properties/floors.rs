@@ -72,7 +72,7 @@ fn case() -> impl Strategy<Value = (Quorum, Vec<Fate>, Vec<u64>, Vec<usize>)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 4_000, ..ProptestConfig::default() })]
+    #![proptest_config(super::cases(4_000))]
 
     #[test]
     fn a_floor_is_above_every_token_that_a_quorum_stored_while_enough_nodes_remember(

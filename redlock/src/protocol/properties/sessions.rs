@@ -292,7 +292,7 @@ const TTLS: [u64; 2] = [15, LONG];
 const LONG: u64 = 100_000;
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 8_000, ..ProptestConfig::default() })]
+    #![proptest_config(super::cases(8_000))]
 
     #[test]
     fn a_settled_session_has_left_nothing_that_is_or_can_come(
@@ -399,7 +399,7 @@ impl Kept {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 8_000, ..ProptestConfig::default() })]
+    #![proptest_config(super::cases(8_000))]
 
     #[test]
     fn a_round_is_decided_by_its_own_votes_in_time_and_what_has_ended_stays_ended(

@@ -29,7 +29,7 @@ fn started() -> impl Strategy<Value = Instant> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 3_000, ..ProptestConfig::default() })]
+    #![proptest_config(super::cases(3_000))]
 
     #[test]
     fn validity_never_wraps_around((factor, started, ttl) in (factor(), started(), ttl()), on in any::<bool>()) {

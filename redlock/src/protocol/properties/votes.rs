@@ -33,7 +33,7 @@ fn truth(quorum: Quorum, votes: &[Vote]) -> ReleaseOutcome {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
+    #![proptest_config(super::cases(2_000))]
 
     #[test]
     fn each_node_has_one_vote_and_what_is_decided_stays_decided((quorum, votes) in quorum_and_answers(vote())) {

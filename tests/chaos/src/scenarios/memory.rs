@@ -12,6 +12,8 @@ use crate::fleet::Action;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("amnesia", amnesia)
+        // The lock must outlast the restart of two containers on a busy machine.
+        .ttl(15_000)
         .about("nodes that crash and come back without their memory grant what somebody holds")
         .source("Kleppmann 2016, \"How to do distributed locking\"; the delayed restarts of Redis' own page")
         .kills(&["quarantine"]),

@@ -71,6 +71,8 @@ fn late_replies(scene: &Scene) -> Result {
         Ok(scene.with_lock()? == scene.nodes() && scene.ways(0).all(|way| way.waiting() > 0))
     })?;
     let rival = scene.acquire(&other)?;
+    // The round's timeout stays late. The pause after a failed round must not be.
+    env.be_late(false);
     scene.ways(0).for_each(Way::mend);
     let handed_out = joined(acquiring)?;
     bad_if(

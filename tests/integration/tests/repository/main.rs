@@ -1,4 +1,6 @@
-//! The manual and the layers of the library match the code.
+//! The manual, the library's layers and the traits of its public types. These tests need no server.
 
 mod arrows;
 mod manual;
+mod marks;
+mod public_api;

@@ -140,6 +140,7 @@ pub fn plan_names() -> impl Iterator<Item = &'static str> {
     plans::all().map(|plan| plan.name)
 }
 
-fn violation_of(seed: u64, protections: Protections) -> Option<(u64, String)> {
+/// Runs one seed, and returns it with its first violation.
+pub fn violation_of(seed: u64, protections: Protections) -> Option<(u64, String)> {
     Some((seed, run(seed, protections).outcome.violations.first()?.to_string()))
 }

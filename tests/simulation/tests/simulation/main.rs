@@ -5,3 +5,10 @@ mod guarded_nodes;
 mod lock_on_virtual_time;
 mod model;
 mod seeds;
+
+/// Reads a number from an environment variable.
+fn number(name: &str) -> Option<u64> {
+    std::env::var(name)
+        .ok()
+        .map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
+}

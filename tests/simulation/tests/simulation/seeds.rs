@@ -5,16 +5,13 @@
 
 mod mutants;
 
+use std::collections::BTreeSet;
 use std::thread::available_parallelism;
 
 use redlock::Protections;
 use redlock_simulation::simulation::{self, command, plan_names};
 
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name)
-        .ok()
-        .map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
-}
+use crate::number;
 
 fn threads() -> usize {
     available_parallelism().map_or(1, usize::from)
@@ -51,11 +48,12 @@ fn one_seed() {
 fn a_seed_repeats_itself_to_the_last_event_and_is_like_no_other() {
     // The plans repeat after this many seeds. Every fifth seed has a special one.
     let plans = 5 * (plan_names().count() as u64 - 1);
+    let mut traces = BTreeSet::new();
     for seed in (0..plans).filter(|seed| *seed < 15 || seed % 5 == 4) {
         let run = |seed| simulation::run(seed, Protections::default());
         let first = run(seed);
         assert_eq!(first, run(seed), "{}", command(seed));
-        assert_ne!(first.outcome.trace, run(seed + plans).outcome.trace);
+        assert!(traces.insert(first.outcome.trace), "seed {seed} repeats another seed");
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::join_all;
 use redlock::node::Node;
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::hostile::{Deed, HostileServer};
@@ -49,7 +50,7 @@ fn a_connection_that_ends_or_falls_silent_while_it_is_set_up_is_given_up() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let mut deeds = silences();
     deeds.extend((0..60).step_by(3).map(Deed::CutAfter));
-    let nodes: Vec<_> = COMMANDS
+    let (nodes, servers): (Vec<_>, Vec<_>) = COMMANDS
         .into_iter()
         .flat_map(|command| deeds.iter().map(move |deed| (command, deed.clone())))
         .map(|(command, deed)| {
@@ -58,9 +59,8 @@ fn a_connection_that_ends_or_falls_silent_while_it_is_set_up_is_given_up() {
             (start(&server, &env), server)
         })
         .collect();
-    for (node, server) in nodes {
-        let _ = ends(&env, "connecting", Arc::clone(&node).probe());
-        drop(node);
+    ends(&env, "connecting", join_all(nodes.into_iter().map(Node::probe)));
+    for server in servers {
         eventually("no connection is left", || server.connections() == 0);
     }
     assert_no_panic();

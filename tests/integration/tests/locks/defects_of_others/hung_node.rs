@@ -23,13 +23,13 @@ fn thousands_of_cycles_past_a_hung_server_take_bounded_memory_and_leave_no_key()
 async fn measure() {
     let fleet = RedisFleet::start(5).unwrap();
     let locks = builder(&fleet).node_timeout(Duration::from_secs(10)).build().await.unwrap();
-    cycles(&locks).await;
+    cycles(&locks, CYCLES / 10).await;
     assert_no_key_is_left(&fleet);
     let well = resident_kib();
     fleet.server(2).pause().unwrap();
-    cycles(&locks).await;
+    cycles(&locks, CYCLES).await;
     let hung = resident_kib();
-    cycles(&locks).await;
+    cycles(&locks, CYCLES).await;
     let later = resident_kib();
     println!("{well} KiB, grown by the hang to {hung} KiB, and later to {later} KiB");
     assert!(hung.saturating_sub(well) < MOST_KIB, "{well} KiB before the hang, {hung} KiB in it");
@@ -39,11 +39,11 @@ async fn measure() {
 }
 
 /// Half of the locks are released, the others dropped.
-async fn cycles(locks: &Locks) {
+async fn cycles(locks: &Locks, count: usize) {
     let tasks = (0..TASKS).map(|task| {
         let locks = locks.clone();
         tokio::spawn(async move {
-            for round in 0..CYCLES / TASKS {
+            for round in 0..count / TASKS {
                 let guard = locks.lock(format!("{task}:{round}")).acquire().await.unwrap();
                 if round % 2 == 0 { guard.release().await.unwrap() } else { drop(guard) }
             }

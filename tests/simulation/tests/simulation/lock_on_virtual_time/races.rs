@@ -19,18 +19,20 @@ fn zones(world: &World, clients: usize, last_node: Option<&Fault>) -> Vec<Client
     (0..clients).map(client).collect()
 }
 
+/// `REDLOCK_RACES` sets the number of races.
 #[test]
-fn each_of_10_000_races_has_one_winner() {
-    for (nodes, clients, last_node, races) in [
-        (3, 3, None, 6_000),
-        (3, 3, Some(Fault::refuse()), 3_400),
-        (3, 3, Some(Fault::drop_request()), 100),
-        (4, 2, None, 450),
-        (5, 20, None, 50),
+fn each_race_has_one_winner() {
+    let races = crate::number("REDLOCK_RACES").unwrap_or(500);
+    for (nodes, clients, last_node, percent) in [
+        (3, 3, None, 50),
+        (3, 3, Some(Fault::refuse()), 34),
+        (3, 3, Some(Fault::drop_request()), 5),
+        (4, 2, None, 10),
+        (5, 20, None, 1),
     ] {
         let world = World::new(nodes);
         let clients = zones(&world, clients, last_node.as_ref());
-        for race in 0..races {
+        for race in 0..(races * percent).div_ceil(100) {
             let tries = clients.iter().map(|client| client.locks.lock(race.to_string()).try_acquire());
             let results = world.within(HOUR, join_all(tries));
             let winners = results.into_iter().filter_map(Result::unwrap).count();

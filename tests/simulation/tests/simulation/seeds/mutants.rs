@@ -2,17 +2,23 @@
 
 use redlock::Protections;
 use redlock_simulation::ON_REAL_SERVERS;
-use redlock_simulation::simulation::first_violation_in;
+use redlock_simulation::simulation::{first_violation_in, violation_of};
 
 /// A test for each safeguard, with a plan, the switches that its seeds must have, and the most runs.
+///
+/// The seed after `@` is known to fail, and saves the search. A change of the workload can outdate it. The test
+/// then searches, and prints the new seed.
 macro_rules! missed {
-    ($($plan:ident $switches:tt: $($safeguard:ident $limit:literal)+;)+) => {
+    ($($plan:ident $switches:tt: $($safeguard:ident $limit:literal $(@ $known:literal)?)+;)+) => {
         $($(#[test]
         fn $safeguard() {
             let protections = Protections::without(stringify!($safeguard)).unwrap();
-            let found = first_violation_in(stringify!($plan), &$switches, protections, $limit);
-            let (seed, what) = found.expect("the safeguard is off, and nothing happens");
-            println!("seed {seed}: {what}");
+            let (seed, what) = [$($known)?]
+                .into_iter()
+                .find_map(|seed| violation_of(seed, protections))
+                .or_else(|| first_violation_in(stringify!($plan), &$switches, protections, $limit))
+                .expect("the safeguard is off, and nothing happens");
+            println!("{} @ {seed}: {what}", stringify!($safeguard));
         })+)+
 
         const MISSED: &[&str] = &[$($(stringify!($safeguard)),+),+];

@@ -1,7 +1,5 @@
 //! What the public types promise to the compiler. Everything here is checked when it is compiled.
 
-#![cfg(all(feature = "redis", feature = "memory", feature = "config"))]
-
 use std::error::Error;
 use std::fmt::Debug;
 use std::time::Duration;
