@@ -139,7 +139,7 @@ impl Client {
     fn acquire(&mut self, name: &str, lock: &Lock) -> io::Result<Option<(HoldId, LockGuard)>> {
         let hold = self.next;
         self.next += 1;
-        self.journal.note(ClientEvent::Wants { hold, name: name.to_owned() })?;
+        self.journal.note(ClientEvent::Wants { hold, name: name.to_owned(), shared: false })?;
         match block_on(lock.acquire()) {
             Ok(guard) => Ok(self.journal.acquired(hold, &guard)?.then_some((hold, guard))),
             Err(error) => {

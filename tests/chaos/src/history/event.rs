@@ -42,6 +42,9 @@ pub enum ClientEvent {
     Wants {
         hold: HoldId,
         name: String,
+        /// Whether it wants the lock as a reader.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        shared: bool,
     },
     /// It did not get what it wanted.
     GaveUp {

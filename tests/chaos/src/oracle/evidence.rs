@@ -16,6 +16,7 @@ pub(super) fn handovers<'s, 'h>(run: &Run, story: &'s Story<'h>) -> Vec<[&'s Hol
         let is_contested = first.client != next.client || next.wanted_at < first.certain_until;
         // A hold without a duration cannot overlap another one, so it proves nothing.
         is_contested
+            && !(first.shared && next.shared)
             && first.acquired_at < first.certain_until
             && story.calm.is_none_or(|calm| next.acquired_at < calm)
             && faults.overlap(first.acquired_at, next.acquired_at)

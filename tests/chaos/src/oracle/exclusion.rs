@@ -1,4 +1,5 @@
 //! No two clients hold the same name at a time, and none gets what is promised to another.
+//! Only readers may overlap each other.
 //!
 //! A hold lasts from `Acquired` to
 //! * the last `Holds` if it was released, or lost for another reason than expiry: what came after it is not certain. Above
@@ -23,11 +24,16 @@ pub(super) fn violations(story: &Story<'_>) -> Vec<Violation> {
     for (name, holds) in story.by_name() {
         // Of those before, the one that lasts longest.
         let mut latest: Option<Lasting<'_, '_>> = None;
+        let mut latest_writer = latest;
         for hold in holds.into_iter().map(|hold| Lasting { hold, end: end(story, hold) }) {
-            if let Some(earlier) = latest.filter(|earlier| hold.hold.acquired_at < earlier.end) {
+            let rival = if hold.hold.shared { latest_writer } else { latest };
+            if let Some(earlier) = rival.filter(|earlier| hold.hold.acquired_at < earlier.end) {
                 violations.push(violation(name, earlier, hold));
             }
             latest = latest.filter(|latest| latest.end >= hold.end).or(Some(hold));
+            if !hold.hold.shared {
+                latest_writer = latest_writer.filter(|latest| latest.end >= hold.end).or(Some(hold));
+            }
         }
     }
     violations.sort_by_key(|violation| violation.span);

@@ -1,4 +1,4 @@
-//! A later holder has a greater fencing token.
+//! A later holder has a greater fencing token. The tokens of readers have no order among themselves.
 //!
 //! The order is that of `Acquired`. Where no two holds overlap, it is the order in which the lock was acquired: had the later
 //! one been acquired first, it would have been held from then on until its event, and so while the other one was held. Holds
@@ -11,16 +11,20 @@ pub(super) fn violations(story: &Story<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
     for (name, holds) in story.by_name() {
         let mut highest: Option<&Hold<'_>> = None;
+        let mut highest_writer = highest;
         for hold in holds.into_iter().filter(|hold| hold.token.is_some()) {
-            if let Some(earlier) = highest.filter(|highest| hold.token <= highest.token) {
+            let rival = if hold.shared { highest_writer } else { highest };
+            if let Some(earlier) = rival.filter(|rival| hold.token <= rival.token) {
                 violations.push(Violation {
                     rule: Rule::TokenOrder,
                     detail: format!("{name} was held by {} after {}", holder(hold), holder(earlier)),
                     span: (hold.acquired_at, hold.acquired_at),
                     holds: vec![(earlier.client, earlier.id), (hold.client, hold.id)],
                 });
+            } else if hold.shared {
+                highest = highest.filter(|highest| highest.token > hold.token).or(Some(hold));
             } else {
-                highest = Some(hold);
+                (highest, highest_writer) = (Some(hold), Some(hold));
             }
         }
     }

@@ -48,7 +48,7 @@ pub(super) fn waits(history: &History) -> Vec<Wait> {
     for event in &history.events {
         let Event::Client { at, client, what } = event else { continue };
         let which = match what {
-            ClientEvent::Wants { hold, name } if is_own_lock(name) => {
+            ClientEvent::Wants { hold, name, .. } if is_own_lock(name) => {
                 open.push(Wait { client: *client, hold: *hold, from: *at, to: *at });
                 continue;
             }

@@ -43,6 +43,7 @@ pub(super) struct Hold<'h> {
     pub(super) process: usize,
     pub(super) id: HoldId,
     pub(super) name: &'h str,
+    pub(super) shared: bool,
     pub(super) wanted_at: u64,
     pub(super) acquired_at: u64,
     pub(super) token: Option<u64>,
@@ -174,6 +175,8 @@ struct Reader<'h> {
     current: BTreeMap<usize, usize>,
     /// What each process wants, and since when.
     wants: BTreeMap<(usize, HoldId), (&'h str, u64)>,
+    /// The acquisitions that ask for a shared lock.
+    readers: BTreeSet<(usize, HoldId)>,
     holds: BTreeMap<(usize, HoldId), usize>,
 }
 
@@ -192,7 +195,8 @@ impl<'h> Reader<'h> {
         let Some(&process) = self.current.get(&client) else { return };
         match what {
             ClientEvent::Started { .. } => {}
-            ClientEvent::Wants { hold, name } => {
+            ClientEvent::Wants { hold, name, shared } => {
+                self.readers.extend(shared.then_some((process, *hold)));
                 self.story.names.insert(name);
                 self.wants.insert((process, *hold), (name, at));
             }
@@ -211,6 +215,7 @@ impl<'h> Reader<'h> {
                     process,
                     id: *hold,
                     name,
+                    shared: self.readers.contains(&(process, *hold)),
                     wanted_at,
                     acquired_at: at,
                     token: *token,
@@ -292,8 +297,9 @@ pub(super) fn duration(from: u64, to: u64) -> String {
 
 /// For people: a client's number and its token.
 pub(super) fn holder(hold: &Hold<'_>) -> String {
+    let role = if hold.shared { " as a reader" } else { "" };
     match hold.token {
-        Some(token) => format!("client {} (token {token})", hold.client),
-        None => format!("client {}", hold.client),
+        Some(token) => format!("client {}{role} (token {token})", hold.client),
+        None => format!("client {}{role}", hold.client),
     }
 }

@@ -137,8 +137,8 @@ impl Rule {
 
     pub const fn description(self) -> &'static str {
         match self {
-            Self::MutualExclusion => "No two clients hold the same lock at the same time.",
-            Self::TokenOrder => "A later holder has a greater fencing token.",
+            Self::MutualExclusion => "No two clients hold a lock at the same time, unless both are readers.",
+            Self::TokenOrder => "A later holder has a greater fencing token, unless both are readers.",
             Self::FencedUpdates => "A resource that checks fencing tokens loses no update.",
             Self::LostInTime => "A running holder is notified of a loss before its validity ends.",
             Self::WorkInTerm => "A running leader stops its work before its term ends.",

@@ -83,7 +83,7 @@ impl ReportedHold {
 
     fn add_events(&self, hold: HoldId, covered_until: Option<u64>, events: &mut Vec<Event>) {
         let mut add = |at, what| events.push(Event::Client { at, client: self.client, what });
-        add(self.entered, ClientEvent::Wants { hold, name: self.name.clone() });
+        add(self.entered, ClientEvent::Wants { hold, name: self.name.clone(), shared: false });
         let Some(valid_until) = covered_until else {
             add(self.last_line, ClientEvent::LateWork { hold, from: self.entered });
             let why = "the lock may have expired before `enter`".to_owned();

@@ -132,12 +132,13 @@ impl<'a> Teller<'a> {
             }
             ClientEvent::Ended => self.ends(client, at),
             ClientEvent::Starved { from } => self.story.clients[client].starved.push((*from, at)),
-            ClientEvent::Wants { hold, name } => {
+            ClientEvent::Wants { hold, name, shared } => {
                 let next = self.names.len();
                 let name = *self.names.entry(name).or_insert(next);
                 let one = self.acquisition(at, client, *hold);
                 one.name = Some(name);
                 one.wants = Some(at);
+                one.shared = *shared;
             }
             ClientEvent::GaveUp { hold, .. }
             | ClientEvent::Acquired { hold, .. }

@@ -35,7 +35,7 @@ pub(super) fn lead(
         if control.is_calm() {
             break;
         }
-        journal.note(ClientEvent::Wants { hold, name: name.clone() })?;
+        journal.note(ClientEvent::Wants { hold, name: name.clone(), shared: false })?;
         let mut leadership = match block_on(election.campaign()) {
             Ok(leadership) => leadership,
             Err(error) => {

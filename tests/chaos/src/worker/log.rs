@@ -45,7 +45,7 @@ impl Log {
     fn track(&mut self, event: &Event) {
         let Event::Client { at, client, what } = event else { return };
         match what {
-            ClientEvent::Wants { hold, name } if !is_own_lock(name) && name != ELECTION => {
+            ClientEvent::Wants { hold, name, .. } if !is_own_lock(name) && name != ELECTION => {
                 self.wanted.insert(*hold, name.clone());
             }
             ClientEvent::Acquired { hold, .. } => {

@@ -130,7 +130,7 @@ impl Wish {
     fn anew(&self) {
         let hold = self.next.fetch_add(1, Ordering::Relaxed);
         *locked(&self.wanted) = Wanted { hold, in_calm: self.control.is_calm() };
-        self.note(ClientEvent::Wants { hold, name: ELECTION.to_owned() });
+        self.note(ClientEvent::Wants { hold, name: ELECTION.to_owned(), shared: false });
     }
 
     fn note(&self, what: ClientEvent) {

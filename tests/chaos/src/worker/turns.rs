@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use redlock::node::LockMode;
 use redlock::{FencingToken, Lock, LockGuard, Locks};
 
 use super::control::Control;
@@ -85,7 +86,9 @@ impl Turns {
         }
         for number in 0..self.names {
             let lock = self.locks.lock(name_of(number));
-            if let Some(holding) = self.acquire(&name_of(number), lock, Way::Waits(CALM_LIMIT)).await? {
+            if let Some(holding) =
+                self.acquire(&name_of(number), lock, LockMode::Exclusive, Way::Waits(CALM_LIMIT)).await?
+            {
                 holding.end(true).await?;
             }
         }
@@ -99,7 +102,9 @@ impl Turns {
         loop {
             let is_last = self.control.is_calm();
             let lock = self.locks.lock(&name);
-            if let Some(holding) = self.acquire(&name, lock, Way::Waits(CALM_LIMIT)).await? {
+            if let Some(holding) =
+                self.acquire(&name, lock, LockMode::Exclusive, Way::Waits(CALM_LIMIT)).await?
+            {
                 self.pause(Duration::from_millis(50)).await;
                 holding.end(true).await?;
             }
@@ -119,9 +124,12 @@ impl Turns {
         let lock = self.locks.lock(&name);
         let lock =
             if matches!(span, Span::Unrenewed) { lock.renew_at_most(Duration::from_nanos(1)) } else { lock };
-        let Some(holding) = self.acquire(&name, lock, way).await? else { return Ok(()) };
+        let mode = self.mode();
+        let Some(holding) = self.acquire(&name, lock, mode, way).await? else { return Ok(()) };
         let began = Instant::now();
-        if let Some(pause) = self.update_now(&span, holding.held().ttl().get()) {
+        if mode == LockMode::Exclusive
+            && let Some(pause) = self.update_now(&span, holding.held().ttl().get())
+        {
             self.update(&holding, pause)?;
         }
         let until = match span {
@@ -139,9 +147,17 @@ impl Turns {
         holding.end(self.random.random_bool(0.8)).await
     }
 
-    async fn acquire(&mut self, name: &str, lock: Lock, way: Way) -> io::Result<Option<Holding>> {
+    async fn acquire(
+        &mut self,
+        name: &str,
+        lock: Lock,
+        mode: LockMode,
+        way: Way,
+    ) -> io::Result<Option<Holding>> {
         let hold: HoldId = self.next.fetch_add(1, Ordering::Relaxed);
-        self.journal.note(ClientEvent::Wants { hold, name: name.to_owned() })?;
+        let shared = mode == LockMode::Shared;
+        let lock = if shared { lock.shared() } else { lock };
+        self.journal.note(ClientEvent::Wants { hold, name: name.to_owned(), shared })?;
         match ask(lock, way).await {
             Ok(guard) => Holding::begin(hold, guard, &self.journal),
             Err(why) => {
@@ -162,6 +178,12 @@ impl Turns {
             !pause.looks || held.is_valid()
         });
         self.journal.note(ClientEvent::Added { hold: holding.hold, element, fenced, unfenced })
+    }
+
+    /// A quarter of the turns only read, if the nodes have shared locks.
+    fn mode(&mut self) -> LockMode {
+        let may_read = self.habit == Habit::Mixed && self.locks.nodes().iter().all(|node| node.can_share());
+        if may_read && self.random.random_ratio(1, 4) { LockMode::Shared } else { LockMode::Exclusive }
     }
 
     fn way(&mut self) -> Way {

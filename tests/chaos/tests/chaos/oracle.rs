@@ -3,6 +3,7 @@
 pub(crate) mod forge;
 mod liveness;
 mod properties;
+mod readers;
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufReader, Write as _};

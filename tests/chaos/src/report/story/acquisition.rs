@@ -11,6 +11,7 @@ pub(in crate::report) struct Acquisition<'a> {
     pub(in crate::report) name: Option<usize>,
     pub(in crate::report) wants: Option<u64>,
     pub(in crate::report) acquired: Option<u64>,
+    pub(in crate::report) shared: bool,
     pub(in crate::report) token: Option<u64>,
     /// Held until here for certain.
     pub(in crate::report) certain_to: u64,
@@ -45,6 +46,7 @@ impl<'a> Acquisition<'a> {
             name: None,
             wants: None,
             acquired: None,
+            shared: false,
             token: None,
             certain_to: at,
             valid_until: at,

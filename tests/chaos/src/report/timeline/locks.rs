@@ -97,5 +97,6 @@ fn picture(scene: &Scene<'_, '_>, name: usize, line: usize, height: usize) -> Ma
 }
 
 fn label(scene: &Scene<'_, '_>, one: &Acquisition<'_>) -> String {
-    one.token.map_or_else(|| format!("client {}", one.client), |token| scene.tokens.short(token))
+    let label = one.token.map_or_else(|| format!("client {}", one.client), |token| scene.tokens.short(token));
+    if one.shared { format!("read {label}") } else { label }
 }

@@ -44,6 +44,9 @@ pub(super) fn describe(story: &Story<'_>, one: &Acquisition<'_>) -> String {
         line(format!("{what} {} since {}", between(from, to), scale.moment(from)));
     }
     if let Some(from) = one.acquired {
+        if one.shared {
+            line("shared: other readers may overlap".to_owned());
+        }
         line(one.token.map_or("no fencing token".to_owned(), |token| format!("fencing token {token}")));
         let (to, until) = (scale.moment(one.certain_to), scale.moment(one.valid_until));
         line(format!("held from {} to {to} ({})", scale.moment(from), between(from, one.certain_to)));

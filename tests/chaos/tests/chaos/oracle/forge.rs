@@ -35,7 +35,7 @@ impl Forge {
     }
 
     pub(crate) fn wants(&mut self, name: &str, at: u64, client: usize, hold: HoldId) {
-        self.client(at, client, ClientEvent::Wants { hold, name: name.to_owned() });
+        self.client(at, client, ClientEvent::Wants { hold, name: name.to_owned(), shared: false });
     }
 
     /// Wants `a`, and has it at once.

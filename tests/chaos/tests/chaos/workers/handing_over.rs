@@ -22,6 +22,9 @@ fn tasks_of_two_processes_hand_a_lock_on_and_every_rule_holds() {
     let options = |client| Options { tasks: 4, ..world.options(client, 1, Habit::Mixed) };
     let crew = Crew::start(program(), vec![options(0), options(1)]).unwrap();
     eventually("locks are handed over", || handed_over(&world.history(&[&crew])) >= 2);
+    let reads =
+        |event: &Event| matches!(event, Event::Client { what: ClientEvent::Wants { shared: true, .. }, .. });
+    eventually("readers take part", || world.history(&[&crew]).events.iter().any(reads));
     let verdict = world.end(&[&crew]);
     println!("{:#?}", verdict.figures);
     assert!(verdict.is_good(), "{verdict:#?}");
