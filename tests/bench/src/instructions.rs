@@ -15,7 +15,7 @@ use redlock::Locks;
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{RedisFleet, RedisServer, redis_program};
 
-use super::contender::{Connecting, Contender};
+use super::contender::{Connecting, Contender, Reader};
 use super::progress::Progress;
 use super::section::Section;
 use super::table::Table;
@@ -39,25 +39,33 @@ type Count = fn(Load) -> Result<u64>;
 
 const COLUMNS: [(u32, Count); 3] = [(1, count_server), (TOGETHER, count_server), (TOGETHER, count_client)];
 
-const CONTENDERS: [(&str, Connect); 3] =
-    [("redlock", fenced), ("redlock unfenced", unfenced), ("fred (SET NX)", bare_fred::plain)];
+const CONTENDERS: [(&str, Connect); 4] = [
+    ("redlock", fenced),
+    ("redlock unfenced", unfenced),
+    ("redlock shared", shared),
+    ("fred (SET NX)", bare_fred::plain),
+];
 
 fn fenced(urls: Vec<String>) -> Connecting {
-    connect(urls, true)
+    connect(urls, true, |locks| locks)
 }
 
 fn unfenced(urls: Vec<String>) -> Connecting {
-    connect(urls, false)
+    connect(urls, false, |locks| locks)
+}
+
+fn shared(urls: Vec<String>) -> Connecting {
+    connect(urls, true, Reader)
 }
 
 /// The library with its defaults, but patient: a server that is counted is fifty times slower.
-fn connect(urls: Vec<String>, fencing: bool) -> Connecting {
+fn connect<C: Contender>(urls: Vec<String>, fencing: bool, wrap: fn(Locks) -> C) -> Connecting {
     async move {
         let mut builder = Locks::builder().fencing(fencing).ttl(PATIENCE).node_timeout(PATIENCE);
         for url in urls {
             builder = builder.redis(RedisConfig::from_url(&url)?.connect_timeout(PATIENCE));
         }
-        Ok(Arc::new(builder.init().await?) as Arc<dyn Contender>)
+        Ok(Arc::new(wrap(builder.init().await?)) as Arc<dyn Contender>)
     }
     .boxed()
 }
