@@ -26,7 +26,7 @@ pub(crate) use session::LockSession;
 pub use size::{InvalidQuorum, Quorum};
 pub use validity::{DriftFactor, InvalidDriftFactor};
 pub(crate) use votes::{ReleaseOutcome, Vote, VoteTally};
-pub(crate) use waiter::{FailedRound, SlotState, Step, WaitPolicy, Waiter};
+pub(crate) use waiter::{FailedRound, NodeTurn, SlotState, Step, Turn, WaitPolicy, Waiter};
 
 #[cfg(test)]
 mod properties;

@@ -121,8 +121,8 @@ impl Locks {
                 env.spawn(Box::pin(task));
                 report.await
             };
-            match &driver.monitor {
-                Some(monitor) => report.hindered_by(monitor.obstacles(driver.nodes(), driver.env.now())),
+            match &driver.health {
+                Some(health) => report.hindered_by(health.obstacles(driver.nodes(), driver.env.now())),
                 None => report,
             }
         }
@@ -140,7 +140,7 @@ impl Locks {
     /// The nodes whose settings differ from those of this client, if they leave no quorum. Contacts no node.
     pub(crate) fn settings_conflict(&self) -> Option<Readiness> {
         let driver = &self.core.driver;
-        let foreign = driver.monitor.as_ref()?.foreign(driver.nodes());
+        let foreign = driver.health.as_ref()?.foreign(driver.nodes());
         Some(Readiness::new(driver.quorum, foreign.iter().map(Obstacle::failed)))
             .filter(|found| !found.is_ready())
     }

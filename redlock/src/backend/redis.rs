@@ -9,6 +9,7 @@ mod ask;
 mod auxiliary;
 #[cfg(feature = "testing")]
 mod bench;
+mod callback;
 mod carry_over;
 mod client;
 mod cluster;

@@ -149,7 +149,7 @@ impl<'a> Acquisition<'a> {
                 return Ok(Progress::Done(acquired));
             }
         }
-        if let Some((ours, theirs)) = core.driver.monitor.as_ref().and_then(|monitor| monitor.replaced()) {
+        if let Some((ours, theirs)) = core.driver.health.as_ref().and_then(|health| health.replaced()) {
             return Err(NotAcquired::NodeSetChanged { ours, theirs });
         }
         let is_held_here = |slot: usize| core.queue.holder(&self.request.names()[slot]).is_some();

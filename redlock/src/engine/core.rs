@@ -9,6 +9,7 @@ use tokio::sync::{Notify, watch};
 use crate::engine::deadline::before;
 use crate::engine::driver::Driver;
 use crate::engine::holder::HolderInfo;
+use crate::engine::monitor::NodeMonitor;
 use crate::engine::queue::LocalQueue;
 use crate::engine::renewal::Renewal;
 use crate::engine::settings::Settings;
@@ -40,10 +41,7 @@ impl Core {
     /// Starts the background work: renewal, and the monitoring of the nodes.
     pub(crate) fn start(driver: Arc<Driver>, settings: Settings) -> Arc<Self> {
         let renewal = Renewal::start(&driver);
-        if let Some(monitor) = &driver.monitor {
-            let guard = Arc::clone(monitor).run(Arc::clone(&driver), Arc::clone(&renewal));
-            driver.spawn_service(guard);
-        }
+        NodeMonitor::start(&driver, Arc::clone(&renewal));
         let by = settings.describe_holder.then(HolderInfo::of_this_process);
         Arc::new(Self {
             has_wait_queue: settings.wait_queue && driver.has_queue(),
@@ -114,8 +112,8 @@ impl Drop for Core {
         }
         self.renewal.close();
         self.driver.latecomers.close();
-        if let Some(monitor) = &self.driver.monitor {
-            monitor.close();
+        if let Some(health) = &self.driver.health {
+            health.close();
         }
         self.driver.linger(self.settings.linger);
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::engine::monitor::NodeMonitor;
+use crate::engine::health::NodeHealth;
 use crate::engine::readiness::ObstacleKind;
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::env::{Env, Process, wait_for};
@@ -37,8 +37,8 @@ pub(crate) struct Driver {
     nodes: Vec<Arc<dyn Node>>,
     /// The nodes' addresses, shared with every report.
     addresses: Arc<[Arc<str>]>,
-    /// The guard over the nodes, where there is one.
-    pub(crate) monitor: Option<Arc<NodeMonitor>>,
+    /// `None` without the restart guard.
+    pub(crate) health: Option<NodeHealth>,
     pub(crate) latecomers: Latecomers,
     outages: Outages,
     pub(crate) meters: Meters,
@@ -55,7 +55,7 @@ impl Driver {
         quorum: Quorum,
         drift: DriftFactor,
         protections: Protections,
-        monitor: Option<Arc<NodeMonitor>>,
+        health: Option<NodeHealth>,
     ) -> Arc<Self> {
         let addresses: Arc<[Arc<str>]> = nodes.iter().map(|node| node.address().into()).collect();
         let meters = Meters::new(&addresses);
@@ -67,7 +67,7 @@ impl Driver {
             protections,
             nodes,
             addresses,
-            monitor,
+            health,
             latecomers: Latecomers::default(),
             outages: Outages::default(),
             meters,
@@ -156,9 +156,9 @@ impl Driver {
 
     /// Judges an answer: a grant of a node that cannot be relied on becomes an error.
     pub(crate) fn validate_vote(&self, node: usize, answer: &mut Result<Reply, NodeError>) {
-        let why = self.monitor.as_ref().and_then(|monitor| {
+        let why = self.health.as_ref().and_then(|health| {
             let reading = self.nodes[node].clock();
-            monitor.validate_vote(node, &self.addresses[node], reading, self.env.now(), answer)
+            health.validate_vote(node, &self.addresses[node], reading, self.env.now(), answer)
         });
         if let Some(why) = why {
             *answer = Err(why);
@@ -174,7 +174,7 @@ impl Driver {
 
     /// How many times our own clock was found wrong.
     pub(crate) fn own_moves(&self) -> u64 {
-        self.monitor.as_ref().map_or(0, |monitor| monitor.own_moves())
+        self.health.as_ref().map_or(0, |health| health.own_moves())
     }
 
     /// What each node said, for an error.

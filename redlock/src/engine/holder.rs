@@ -112,8 +112,10 @@ impl HolderInfo {
             (Some(by), text) => {
                 let mut said =
                     String::with_capacity(by.len() + 15 + text.as_ref().map_or(0, |text| text.len()));
+                said.push_str(by);
+                said.push(' ');
                 // Writing to a string cannot fail.
-                let _ = write!(said, "{by} {}", self.since);
+                let _ = write!(said, "{}", self.since);
                 if let Some(text) = text {
                     said.push(' ');
                     said.push_str(text);

@@ -17,6 +17,7 @@ mod subscription;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use crate::engine::driver::Driver;
@@ -69,7 +70,7 @@ pub(crate) struct Lease {
 #[derive(Debug)]
 struct Inner {
     session: LockSession,
-    subscribers: Vec<Subscriber>,
+    subscribers: SmallVec<[Subscriber; 1]>,
     /// Votes up to this round are forgotten: what a client does without that safeguard.
     forgotten: Option<RoundId>,
     holder: CurrentHolder,
@@ -98,7 +99,7 @@ impl Lease {
             own_moves,
             inner: Mutex::new(Inner {
                 session: LockSession::new(driver.quorum, driver.protections),
-                subscribers: Vec::new(),
+                subscribers: SmallVec::new(),
                 forgotten: None,
                 holder: CurrentHolder::new(options, info, started),
                 failed_renewal: None,

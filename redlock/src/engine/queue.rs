@@ -4,11 +4,13 @@
 //! The others wait in FIFO order without network traffic. A release in this process wakes the waiter at the
 //! head at once.
 
+use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap};
-use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use foldhash::fast::RandomState;
+use slab::Slab;
+use smallvec::SmallVec;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::engine::lease::Lease;
@@ -18,8 +20,6 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 
 /// Identifies a queue. A lease is handed over only within the queue that it was acquired for.
-///
-/// Keys sort by name first, so the queues of one name are adjacent.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct QueueKey {
     pub(crate) name: LockName,
@@ -37,14 +37,10 @@ pub(crate) enum LockKind {
     },
 }
 
-impl QueueKey {
-    /// The keys of all queues whose waiters compete with this one on the nodes.
-    fn competitors(&self) -> RangeInclusive<Self> {
-        let semaphore = |permits| Self { name: self.name.clone(), kind: LockKind::Semaphore { permits } };
-        match self.kind {
-            LockKind::Exclusive | LockKind::Shared => self.clone()..=self.clone(),
-            LockKind::Semaphore { .. } => semaphore(0)..=semaphore(u32::MAX),
-        }
+impl LockKind {
+    /// Whether waiters of the other kind compete with this one on the nodes.
+    fn competes_with(self, other: Self) -> bool {
+        std::mem::discriminant(&self) == std::mem::discriminant(&other)
     }
 }
 
@@ -57,12 +53,38 @@ pub(crate) struct LocalQueue {
 #[derive(Debug, Default)]
 struct State {
     /// A line exists while it has a waiter.
-    lines: BTreeMap<QueueKey, Line>,
+    lines: Slab<Line>,
+    /// The ids of the lines of each name.
+    ids: HashMap<LockName, SmallVec<[(LockKind, usize); 1]>, RandomState>,
     /// Leases by their name on the nodes. A permit has the name of its slot.
-    holders: HashMap<LockName, Arc<Lease>>,
+    holders: HashMap<LockName, Arc<Lease>, RandomState>,
 }
 
 impl State {
+    fn line(&mut self, key: &QueueKey) -> Option<&mut Line> {
+        let &(_, id) = self.ids.get(&key.name)?.iter().find(|(kind, _)| *kind == key.kind)?;
+        self.lines.get_mut(id)
+    }
+
+    /// Returns the id of a key's line, and creates the line if there is none.
+    fn open_line(&mut self, key: &QueueKey) -> usize {
+        let ids = self.ids.entry(key.name.clone()).or_default();
+        if let Some(&(_, id)) = ids.iter().find(|(kind, _)| *kind == key.kind) {
+            return id;
+        }
+        let id = self.lines.insert(Line::default());
+        ids.push((key.kind, id));
+        id
+    }
+
+    fn remove_line(&mut self, name: &LockName, id: usize) {
+        self.lines.try_remove(id);
+        if let Some((name, mut ids)) = self.ids.remove_entry(name).filter(|(_, ids)| ids.len() > 1) {
+            ids.retain(|(_, other)| *other != id);
+            self.ids.insert(name, ids);
+        }
+    }
+
     /// Removes the lease, unless another one has its place. Drop the result after the mutex is released.
     fn take_holder(&mut self, lease: &Arc<Lease>) -> Option<Arc<Lease>> {
         match self.holders.entry(lease.name.clone()) {
@@ -120,7 +142,7 @@ impl Line {
             .get_or_insert_with(|| Arc::new(Signals { head: Semaphore::new(0), changed: Notify::new() }))
     }
 
-    /// Whether somebody waits whom no lease was offered to.
+    /// Whether there are more waiters than offered leases.
     fn wants_lease(&self) -> bool {
         self.waiting > self.offered.len()
     }
@@ -139,15 +161,16 @@ impl LocalQueue {
 
     /// Waits until this caller is at the head. Cancel safe: a dropped future leaves the queue.
     pub(crate) async fn enter(&self, key: &QueueKey) -> QueueTicket<'_> {
-        let signals = {
+        let (id, signals) = {
             let mut state = self.state();
-            let line = state.lines.entry(key.clone()).or_default();
+            let id = state.open_line(key);
+            let line = &mut state.lines[id];
             line.waiting += 1;
             // The only waiter is at the head at once.
-            (line.waiting > 1).then(|| Arc::clone(line.signals()))
+            (id, (line.waiting > 1).then(|| Arc::clone(line.signals())))
         };
         // Create the ticket before waiting, so that a dropped future leaves the queue.
-        let mut turn = QueueTicket { queue: self, key: key.clone(), is_head: signals.is_none() };
+        let mut turn = QueueTicket { queue: self, name: key.name.clone(), id, is_head: signals.is_none() };
         if let Some(signals) = signals {
             // The semaphore is fair, and is never closed.
             if let Ok(permit) = signals.head.acquire().await {
@@ -160,7 +183,7 @@ impl LocalQueue {
 
     /// Whether somebody in this process waits for this key, and no lease was offered to it.
     pub(crate) fn is_waited_for(&self, key: &QueueKey) -> bool {
-        self.state().lines.get(key).is_some_and(Line::wants_lease)
+        self.state().line(key).is_some_and(|line| line.wants_lease())
     }
 
     /// The lease of this name that this process holds, if that is known.
@@ -177,7 +200,7 @@ impl LocalQueue {
     /// Offers a lease to the waiter at the head. Returns it if nobody waits any more.
     pub(crate) fn offer(&self, guard: Box<LeaseGuard>) -> Result<(), Box<LeaseGuard>> {
         let mut state = self.state();
-        let line = state.lines.get_mut(guard.key()).filter(|line| line.wants_lease());
+        let line = state.line(guard.key()).filter(|line| line.wants_lease());
         let Some(line) = line else { return Err(guard) };
         line.offered.push(guard);
         let signals = line.mark_changed();
@@ -189,8 +212,8 @@ impl LocalQueue {
     /// Releases the leases that were offered and not taken, and leaves the wait queues of the nodes.
     pub(crate) fn shut_down(&self) {
         let mut state = self.state();
-        let offers: Vec<_> = state.lines.values_mut().flat_map(|line| line.offered.drain(..)).collect();
-        let entries: Vec<_> = state.lines.values().filter_map(|line| line.entries.upgrade()).collect();
+        let offers: Vec<_> = state.lines.iter_mut().flat_map(|(_, line)| line.offered.drain(..)).collect();
+        let entries: Vec<_> = state.lines.iter().filter_map(|(_, line)| line.entries.upgrade()).collect();
         drop(state);
         entries.iter().for_each(QueueEntries::leave_all);
         // Each release calls the queue again, so the mutex must be free.
@@ -208,12 +231,18 @@ impl LocalQueue {
     ) {
         let mut state = self.state();
         let was_holder = state.take_holder(lease);
-        if let Some(line) = state.lines.get_mut(key) {
-            line.yield_until = yield_until.or(line.yield_until);
-            line.released_at = env.now();
+        let State { lines, ids, .. } = &mut *state;
+        let mut signals = Vec::new();
+        for &(kind, id) in ids.get(&key.name).into_iter().flatten() {
+            let line = &mut lines[id];
+            if kind == key.kind {
+                line.yield_until = yield_until.or(line.yield_until);
+                line.released_at = env.now();
+            }
+            if kind.competes_with(key.kind) {
+                signals.extend(line.mark_changed());
+            }
         }
-        let signals: Vec<_> =
-            state.lines.range_mut(key.competitors()).filter_map(|(_, line)| line.mark_changed()).collect();
         drop(state);
         drop(was_holder);
         notify(signals);
@@ -228,7 +257,9 @@ fn notify(signals: impl IntoIterator<Item = Arc<Signals>>) {
 #[derive(Debug)]
 pub(crate) struct QueueTicket<'a> {
     queue: &'a LocalQueue,
-    key: QueueKey,
+    name: LockName,
+    /// The id of its line.
+    id: usize,
     is_head: bool,
 }
 
@@ -239,7 +270,7 @@ impl QueueTicket<'_> {
         let signals = {
             let mut state = self.queue.state();
             // The queue exists as long as anybody waits in it.
-            let Some(line) = state.lines.get_mut(&self.key) else { return };
+            let Some(line) = state.lines.get_mut(self.id) else { return };
             if std::mem::take(&mut line.must_look) {
                 return;
             }
@@ -251,8 +282,8 @@ impl QueueTicket<'_> {
     /// The state of the queue, whose slots have these `names`. An offered lease is taken out by this call.
     pub(crate) fn inspect(&self, names: &[LockName], env: &dyn Env) -> QueueView {
         let mut state = self.queue.state();
-        let State { lines, holders } = &mut *state;
-        let Some(line) = lines.get_mut(&self.key) else { return QueueView::Free };
+        let State { lines, holders, .. } = &mut *state;
+        let Some(line) = lines.get_mut(self.id) else { return QueueView::Free };
         if let Some(guard) = line.offered.pop() {
             return QueueView::Offered(guard);
         }
@@ -264,14 +295,14 @@ impl QueueTicket<'_> {
 
     /// Records the head's entries on the nodes, for a shutdown.
     pub(crate) fn set_entries(&self, entries: &Arc<QueueEntries>) {
-        if let Some(line) = self.queue.state().lines.get_mut(&self.key) {
+        if let Some(line) = self.queue.state().lines.get_mut(self.id) {
             line.entries = Arc::downgrade(entries);
         }
     }
 
     /// The latest release by a holder from this queue.
     pub(crate) fn released_at(&self) -> Instant {
-        self.queue.state().lines.get(&self.key).map(|line| line.released_at).unwrap_or_default()
+        self.queue.state().lines.get(self.id).map(|line| line.released_at).unwrap_or_default()
     }
 
     /// Removes a lease that has ended without a notice to the queue.
@@ -284,13 +315,13 @@ impl QueueTicket<'_> {
 impl Drop for QueueTicket<'_> {
     fn drop(&mut self) {
         let mut state = self.queue.state();
-        let Some(line) = state.lines.get_mut(&self.key) else { return };
+        let Some(line) = state.lines.get_mut(self.id) else { return };
         line.waiting -= 1;
         let mut unclaimed = Vec::new();
         let mut next = None;
         if line.waiting == 0 {
             unclaimed = std::mem::take(&mut line.offered);
-            state.lines.remove(&self.key);
+            state.remove_line(&self.name, self.id);
         } else if self.is_head {
             next = line.signals.clone();
         }
@@ -351,6 +382,7 @@ mod tests {
         assert_eq!(queue.state().lines.len(), 1);
         drop(turn);
         assert!(queue.state().lines.is_empty());
+        assert!(queue.state().ids.is_empty());
     }
 
     #[test]

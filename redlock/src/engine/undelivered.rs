@@ -2,8 +2,9 @@
 //!
 //! Their acquisitions cannot be relied on for that: a future may never be polled again.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use slab::Slab;
 
 use crate::engine::lease::Lease;
 use crate::engine::renewal::{Renewal, RenewalTicket};
@@ -13,8 +14,8 @@ pub(crate) struct Undelivered(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    leases: BTreeMap<u64, Entry>,
-    last_id: u64,
+    /// Stays empty after a shutdown, so the id of a released lease is never reused.
+    leases: Slab<Entry>,
     is_shut_down: bool,
 }
 
@@ -40,9 +41,7 @@ impl Undelivered {
         if state.is_shut_down {
             return None;
         }
-        state.last_id += 1;
-        let id = state.last_id;
-        state.leases.insert(id, Entry { lease: Arc::clone(lease), renewal });
+        let id = state.leases.insert(Entry { lease: Arc::clone(lease), renewal });
         Some(UndeliveredLease { registry: Some(Arc::clone(self)), id, lease: Arc::clone(lease) })
     }
 
@@ -53,7 +52,7 @@ impl Undelivered {
             state.is_shut_down = true;
             std::mem::take(&mut state.leases)
         };
-        for Entry { lease, renewal } in leases.into_values() {
+        for (_, Entry { lease, renewal }) in leases {
             if let Some(ticket) = renewal {
                 lease.end();
                 schedule.remove(ticket);
@@ -68,7 +67,7 @@ impl Undelivered {
 pub(crate) struct UndeliveredLease {
     /// `None` once the lease is delivered.
     registry: Option<Arc<Undelivered>>,
-    id: u64,
+    id: usize,
     pub(crate) lease: Arc<Lease>,
 }
 
@@ -76,7 +75,7 @@ impl UndeliveredLease {
     /// Notes that the lease is being renewed.
     pub(crate) fn set_renewal(&self, ticket: RenewalTicket) {
         if let Some(registry) = &self.registry
-            && let Some(entry) = registry.state().leases.get_mut(&self.id)
+            && let Some(entry) = registry.state().leases.get_mut(self.id)
         {
             entry.renewal = Some(ticket);
         }
@@ -84,7 +83,7 @@ impl UndeliveredLease {
 
     /// Leaves the lease to its caller. Returns `false` if a shutdown has released it.
     pub(crate) fn deliver(mut self) -> bool {
-        self.registry.take().is_some_and(|registry| registry.state().leases.remove(&self.id).is_some())
+        self.registry.take().is_some_and(|registry| registry.state().leases.try_remove(self.id).is_some())
     }
 }
 
@@ -94,7 +93,7 @@ impl Drop for UndeliveredLease {
         if let Some(registry) = self.registry.take().filter(|_| !self.lease.was_left_by_fork()) {
             // The release begins first, so that a shutdown always finds one of the two.
             self.lease.release_in_background();
-            registry.state().leases.remove(&self.id);
+            registry.state().leases.try_remove(self.id);
         }
     }
 }

@@ -21,12 +21,8 @@ impl Ticket {
     /// The ticket of a writer that arrives at `micros` on the nodes' clocks. `random` breaks ties.
     pub fn new(micros: u64, random: u64) -> Self {
         let mut text = [b'w'; Self::BYTES];
-        for (range, mut number) in [(0..16, micros), (16..23, random)] {
-            for digit in text[range].iter_mut().rev() {
-                *digit = b'0' + (number % 10) as u8;
-                number /= 10;
-            }
-        }
+        write_digits::<16>(&mut text, micros);
+        write_digits::<7>(&mut text[16..], random);
         Self(text)
     }
 
@@ -50,6 +46,14 @@ impl Ticket {
     /// The text to store. Texts sort as their tickets do.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
+    }
+}
+
+/// Writes the last `N` decimal digits of a number.
+fn write_digits<const N: usize>(text: &mut [u8], mut number: u64) {
+    for digit in text[..N].iter_mut().rev() {
+        *digit = b'0' + (number % 10) as u8;
+        number /= 10;
     }
 }
 

@@ -26,6 +26,11 @@ const FIRST_SPLIT_PAUSE: Duration = Duration::from_millis(1);
 const MAX_SPLIT_PAUSE: Duration = Duration::from_millis(256);
 /// The longest pause while too few nodes answer, unless the interval is longer.
 const MAX_UNREACHABLE_PAUSE: Duration = Duration::from_millis(500);
+/// The first and the longest pause of a waiter that found the wait queue full.
+const FIRST_OVERFLOW_PAUSE: Duration = Duration::from_millis(250);
+const MAX_OVERFLOW_PAUSE: Duration = Duration::from_secs(2);
+/// The longest pause that slow rounds cause.
+const MAX_LOAD_PAUSE: Duration = Duration::from_secs(2);
 /// More splits would not make the pauses longer, but would delay their decrease.
 const MAX_SPLITS: u32 = 9;
 /// One client, in the unit of [`Backoff::contenders`].
@@ -129,6 +134,18 @@ pub(super) fn pause_after_split(
 ) -> Duration {
     let max = round.saturating_mul(32).min(node_timeout.saturating_mul(4)).max(MAX_SPLIT_PAUSE);
     full_jitter(doubled(round.max(FIRST_SPLIT_PAUSE), retry).min(max), random)
+}
+
+/// The pause after the `count`-th round that found the wait queue full. Such a waiter has no entry to refresh,
+/// and opens no connection for notifications. So hundreds of them cost little.
+pub(super) fn pause_after_overflow(count: u32, round: Duration, random: u64) -> Duration {
+    let max = doubled(FIRST_OVERFLOW_PAUSE, count).max(round.saturating_mul(32)).min(MAX_OVERFLOW_PAUSE);
+    max / 2 + full_jitter(max / 2, random) + pause_for_load(round, random)
+}
+
+/// A pause that grows with the duration of a round, so that waiters slow down with the nodes.
+pub(super) fn pause_for_load(round: Duration, random: u64) -> Duration {
+    full_jitter(round.saturating_mul(8).min(MAX_LOAD_PAUSE), random)
 }
 
 /// `base`, doubled for every failure after the first.

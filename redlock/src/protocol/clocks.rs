@@ -37,8 +37,8 @@ pub(crate) struct Clocks {
 #[derive(Debug, Clone, Copy)]
 struct Median {
     offsets: [i64; 2],
-    /// The time of the oldest reading that it includes.
-    oldest: Instant,
+    /// The time at which its oldest reading leaves the window.
+    valid_until: Instant,
 }
 
 /// How far a clock may move: as far as the drift allowance of locks covers it.
@@ -77,6 +77,8 @@ struct Watch {
     /// The reading before the latest one.
     previous: Option<Slot>,
     moved: Option<Moved>,
+    /// The result of [`Watch::may_have_jumped`] for the latest reading.
+    is_in_doubt: bool,
     /// Agreement with the other clocks does not count before this time, because this clock or ours has moved.
     agreement_counts_from: Option<Instant>,
 }
@@ -145,17 +147,18 @@ impl Clocks {
 
     /// Records that the offset of a node's clock was between `least` and `most` at `taken`.
     pub(crate) fn observe(&mut self, node: usize, least: i64, most: i64, taken: Instant) {
-        let budget = self.budget;
-        if let Some(watch) = self.watches.get_mut(node) {
+        // All votes of a batch come with the same reading.
+        let is_known = |slot: Option<Slot>| {
+            slot.is_some_and(|slot| (slot.to, slot.least, slot.most) == (taken, least, most))
+        };
+        if let Some(watch) = self.watches.get_mut(node)
+            && !(is_known(watch.latest) && is_known(watch.previous))
+        {
             // The distance between the bounds is the round trip.
             let round_trip = u64::try_from(most.saturating_sub(least)).unwrap_or(0);
             let sent = taken.saturating_sub(Duration::from_micros(round_trip));
-            let reading = Slot { from: sent, to: taken, least, most };
-            // All votes of a batch come with the same reading.
-            if watch.latest != Some(reading) || watch.previous != Some(reading) {
-                watch.observe(reading, &budget);
-                self.median.set(None);
-            }
+            watch.observe(Slot { from: sent, to: taken, least, most }, &self.budget);
+            self.median.set(None);
         }
     }
 
@@ -165,7 +168,7 @@ impl Clocks {
         if let Some(moved) = watch.moved {
             return Trust::Moved(moved);
         }
-        if watch.is_mature(now, self.window) && !watch.may_have_jumped(&self.budget) {
+        if watch.is_mature(now, self.window) && !watch.is_in_doubt {
             return Trust::Trusted;
         }
         let distance = self.distance_from_median(node, now);
@@ -180,26 +183,32 @@ impl Clocks {
     /// clock was not too far from the others.
     pub(crate) fn distance_if_above(&self, node: usize, now: Instant, limit: Duration) -> Option<i64> {
         let distance = self.distance_from_median(node, now)?;
-        (distance.abs() > micros(limit)).then_some(distance)
+        (distance != 0 && distance.abs() > micros(limit)).then_some(distance)
     }
 
     /// How far a node's clock is certainly ahead of the median of the known clocks. `None` if fewer than a
     /// quorum are known. With an even number of clocks, the one of the two middle ones counts that is further
     /// away. Otherwise a wrong clock could be its own median.
     fn distance_from_median(&self, node: usize, now: Instant) -> Option<i64> {
-        let middle = self.median(now)?.offsets;
+        let [low, high] = self.median(now)?.offsets;
         let read = self.watches.get(node)?.latest?;
         // Zero if the reading is too imprecise to show a difference.
         let ahead_of =
             |other: i64| read.least.saturating_sub(other).max(0) + read.most.saturating_sub(other).min(0);
-        middle.into_iter().map(ahead_of).max_by_key(|distance| distance.unsigned_abs())
+        if low == high {
+            return Some(ahead_of(low));
+        }
+        Some(std::cmp::max_by_key(ahead_of(low), ahead_of(high), |distance| distance.unsigned_abs()))
     }
 
     fn median(&self, now: Instant) -> Option<Median> {
+        let cached = self.median.get().filter(|median| now <= median.valid_until);
+        cached.or_else(|| self.compute_median(now))
+    }
+
+    #[cold]
+    fn compute_median(&self, now: Instant) -> Option<Median> {
         let is_recent = |taken: Instant| now.saturating_since(taken) <= self.window;
-        if let Some(median) = self.median.get().filter(|median| is_recent(median.oldest)) {
-            return Some(median);
-        }
         let readings = self.watches.iter().filter_map(|watch| watch.latest).filter(|read| is_recent(read.to));
         let mut known: Vec<i64> = readings.clone().map(|read| read.middle()).collect();
         if known.len() < self.quorum.size() {
@@ -207,7 +216,8 @@ impl Clocks {
         }
         known.sort_unstable();
         let offsets = [known[(known.len() - 1) / 2], known[known.len() / 2]];
-        self.median.set(readings.map(|read| read.to).min().map(|oldest| Median { offsets, oldest }));
+        let valid_until = readings.map(|read| read.to).min()?.saturating_add(self.window);
+        self.median.set(Some(Median { offsets, valid_until }));
         self.median.get()
     }
 
@@ -286,6 +296,7 @@ impl Watch {
         while self.slots.get(1).is_some_and(|second| new.to.saturating_since(second.to) >= budget.window) {
             self.slots.pop_front();
         }
+        self.is_in_doubt = self.may_have_jumped(budget);
     }
 
     /// The earlier readings that a new one is compared with.

@@ -9,6 +9,8 @@ mod round;
 
 use std::time::Duration;
 
+use smallvec::SmallVec;
+
 use super::{Fencing, LostReason, NodeSet, Quorum, Vote, VoteTally};
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
@@ -25,7 +27,7 @@ pub(crate) struct LockSession {
     /// The account of each node.
     nodes: Box<[NodeAccount]>,
     /// Undecided rounds: one while it is acquired, none while it is just held.
-    rounds: Vec<Round>,
+    rounds: SmallVec<[Round; 1]>,
     /// How many rounds were begun.
     begun: u32,
     valid_until: Instant,
@@ -83,7 +85,7 @@ impl LockSession {
             quorum,
             on,
             nodes: vec![NodeAccount::default(); quorum.nodes()].into(),
-            rounds: Vec::new(),
+            rounds: SmallVec::new(),
             begun: 0,
             valid_until: Instant::from_nanos(0),
             end: None,
@@ -125,8 +127,6 @@ impl LockSession {
         self.begun = self.begun.wrapping_add(1);
         let id = RoundId(self.begun);
         let votes = VoteTally::new(self.quorum);
-        // Room for more than one would stay with every lock that is held.
-        self.rounds.reserve_exact(1);
         self.rounds.push(Round { id, votes, valid_until, open: self.quorum.nodes(), kind });
         id
     }
@@ -159,12 +159,14 @@ impl LockSession {
     }
 
     /// The raises and releases to send now. They count as sent.
+    #[inline]
     pub(crate) fn next_requests(&mut self, now: Instant) -> Vec<NextRequest> {
         let mut due = Vec::new();
         for round in &mut self.rounds {
             round.raise(now, &self.on, &mut due);
         }
-        if self.is_closing() {
+        if self.is_closing() && self.nodes.iter().any(|node| node.is_due(now)) {
+            due.reserve(self.nodes.len());
             for (index, node) in self.nodes.iter_mut().enumerate().filter(|(_, node)| node.is_due(now)) {
                 due.push(NextRequest::Release { node: index, unknown_until: node.release() });
             }

@@ -10,15 +10,17 @@ mod sightings;
 mod slots;
 #[cfg(test)]
 mod tests;
+mod turn;
 
 use std::time::Duration;
 
-use super::backoff::pause_after_split;
+use super::backoff::{pause_after_overflow, pause_after_split, pause_for_load};
 use super::{Backoff, Ballot, Quorum, RoundFailure, classify_failure};
 use crate::id::Instant;
 use sightings::Sightings;
 pub(crate) use slots::SlotState;
 use slots::Slots;
+pub(crate) use turn::{NodeTurn, Turn};
 
 /// The most split rounds that the last attempt repeats.
 const MAX_SPLIT_RETRIES: u32 = 16;
@@ -42,8 +44,8 @@ pub(crate) enum Step {
     Sleep {
         until: Instant,
     },
-    /// Watch what each node's refusal has named. Call [`Waiter::on_turn`] when a quorum is clear, or
-    /// [`Waiter::on_unwatchable`] if no quorum can notify. Begin an attempt at `refresh_at`.
+    /// Watch what each node's refusal has named. Call [`Waiter::on_turn`] when the [`Turn`] is decided.
+    /// Begin an attempt at `refresh_at`.
     AwaitTurn {
         refresh_at: Instant,
     },
@@ -112,6 +114,8 @@ pub(crate) struct Waiter<O> {
     sightings: Sightings<O>,
     attempts: u32,
     split_retries: u32,
+    /// The rounds that found the wait queue full.
+    overflows: u32,
     /// Consecutive rounds that failed for a permanent cause.
     permanent_failures: u32,
     has_reconnected: bool,
@@ -130,6 +134,7 @@ impl<O: Copy + Eq> Waiter<O> {
             sightings: Sightings::new(policy.quorum, policy.node_timeout),
             attempts: 0,
             split_retries: 0,
+            overflows: 0,
             permanent_failures: 0,
             has_reconnected: false,
             failure: None,
@@ -240,7 +245,12 @@ impl<O: Copy + Eq> Waiter<O> {
         if let Some(interval) = self.policy.refresh_interval().filter(|_| self.carries_ticket()) {
             return Step::AwaitTurn { refresh_at: now.saturating_add(interval) };
         }
-        let poll_at = now.saturating_add(self.backoff.pause(failure, random));
+        let mut pause = self.backoff.pause(failure, random);
+        // Overloaded nodes may drop all waiters from the queue at once. Their polls must not add to the load.
+        if self.policy.refresh_interval().is_some() && failure != RoundFailure::Unreachable {
+            pause = pause.max(pause_for_load(self.last_round, random));
+        }
+        let poll_at = now.saturating_add(pause);
         // A limited number of attempts must last as long as the interval says. Unreachable nodes do not notify.
         if self.policy.max_retries.is_some() || failure == RoundFailure::Unreachable {
             Step::Sleep { until: poll_at }
@@ -249,8 +259,24 @@ impl<O: Copy + Eq> Waiter<O> {
         }
     }
 
-    /// A quorum of nodes may grant this slot to the queued waiter.
-    pub(crate) fn on_turn(&mut self, slot: usize, now: Instant, random: u64) -> Step {
+    /// Ends [`Step::AwaitTurn`]. The engine leaves the queue if the next round carries no ticket.
+    pub(crate) fn on_turn(&mut self, turn: Turn, slot: usize, now: Instant, random: u64) -> Step {
+        match turn {
+            Turn::Ready => self.on_ready(slot, now, random),
+            Turn::Overflow => {
+                self.overflows = self.overflows.saturating_add(1);
+                Step::Sleep {
+                    until: now.saturating_add(pause_after_overflow(self.overflows, self.last_round, random)),
+                }
+            }
+            Turn::Unwatchable => {
+                self.queueing = Queueing::Off;
+                self.end_attempt(now, random)
+            }
+        }
+    }
+
+    fn on_ready(&mut self, slot: usize, now: Instant, random: u64) -> Step {
         self.slots.choose(slot);
         // An earlier waiter that leaves frees no particular slot, so a survey must follow.
         let was_queued = self.failure == Some(RoundFailure::Queued);
@@ -258,12 +284,6 @@ impl<O: Copy + Eq> Waiter<O> {
         self.backoff
             .throttle(now, random)
             .map_or(Step::Attempt, |pause| Step::Sleep { until: now.saturating_add(pause) })
-    }
-
-    /// No quorum can notify. The engine leaves the queue.
-    pub(crate) fn on_unwatchable(&mut self, now: Instant, random: u64) -> Step {
-        self.queueing = Queueing::Off;
-        self.end_attempt(now, random)
     }
 
     /// A quorum of nodes has reported that this slot may be free.

@@ -44,7 +44,7 @@ pub struct Effort {
     #[arg(long, value_delimiter = ',', default_value = "8,50", value_parser = clap::value_parser!(u16).range(2..))]
     pub always: Vec<u16>,
     /// Processes in the largest queue; the benchmark needs two file descriptors for each
-    #[arg(long, default_value_t = 200)]
+    #[arg(long, default_value_t = 500)]
     pub flood: u16,
 }
 
@@ -287,9 +287,13 @@ impl Crowd {
     fn start(way: Way, count: usize, urls: &[String]) -> Result<Self> {
         let way = way.to_possible_value().ok_or("every way has a name")?;
         let words = ["contention-client", way.get_name()];
-        let members = (0..count).map(|_| Asked::start(|hear| Told::start_self(&words, urls, hear)));
-        let members = members.collect::<Result<Vec<_>>>()?;
-        members.iter().try_for_each(Asked::answer::<()>)?;
+        let mut members = Vec::with_capacity(count);
+        // One at a time: hundreds of starting processes would leave the servers no CPU time.
+        for _ in 0..count {
+            let member = Asked::start(|hear| Told::start_self(&words, urls, hear))?;
+            member.answer::<()>()?;
+            members.push(member);
+        }
         Ok(Self(members))
     }
 

@@ -11,6 +11,7 @@ use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
 use crate::api::preflight::{self, Criteria};
 use crate::engine::driver::Driver;
+use crate::engine::monitor::NodeMonitor;
 use crate::engine::settings::{MOST_HANDOFF, Settings};
 use crate::env::{Env, RealEnv};
 use crate::id::Ttl;
@@ -44,12 +45,12 @@ impl LocksBuilder {
     /// [`BuildError`] says which setting or node is wrong, and what was expected.
     pub async fn build(self) -> Result<Locks, BuildError> {
         let (driver, settings) = self.connect(WaitFor::Quorum).await?;
-        if let Some(monitor) = &driver.monitor {
-            monitor.look(&driver, None).await;
-            if let Some((ours, theirs)) = monitor.replaced() {
+        if let Some(monitor) = NodeMonitor::of(&driver) {
+            monitor.look(None).await;
+            if let Some((ours, theirs)) = monitor.health.replaced() {
                 return Err(BuildError::NodeSetChanged { ours, theirs });
             }
-            let nodes = monitor.mismatches(&driver);
+            let nodes = monitor.health.mismatches(driver.nodes());
             if !nodes.is_empty() {
                 return Err(BuildError::Misconfigured { nodes });
             }
@@ -111,8 +112,8 @@ impl LocksBuilder {
                 report.log_warnings();
             }
         }
-        let monitor = self.guard(quorum, &settings, &env, &nodes).map(Arc::new);
-        let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, monitor);
+        let health = self.guard(quorum, &settings, &env, &nodes);
+        let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, health);
         late.into_iter().for_each(|node| driver.latecomers.hold_back(node));
         Ok((driver, settings))
     }

@@ -9,6 +9,7 @@ use futures::future::{Either, join_all, select};
 use super::{BuildError, LocksBuilder, WaitFor};
 use crate::api::locks::Locks;
 use crate::engine::driver::Driver;
+use crate::engine::monitor::NodeMonitor;
 use crate::engine::settings::MaxTtlSource;
 use crate::env::Env;
 use crate::id::{LockName, MemoryStatus};
@@ -43,17 +44,17 @@ impl LocksBuilder {
             self.settings.max_ttl_source = MaxTtlSource::NodesIfLonger;
         }
         let (driver, settings) = self.connect(WaitFor::All).await?;
-        if let Some(monitor) = &driver.monitor {
-            if monitor.needs_init(&driver) {
+        if let Some(monitor) = NodeMonitor::of(&driver) {
+            if monitor.needs_init() {
                 warn_of_held_locks(&driver).await;
             }
-            monitor.init(&driver).await.map_err(|nodes| {
+            monitor.init().await.map_err(|nodes| {
                 match nodes.iter().all(|node| node.kind.is_transient()) {
                     true => BuildError::InitIncomplete { nodes },
                     false => BuildError::Misconfigured { nodes },
                 }
             })?;
-            monitor.look(&driver, None).await;
+            monitor.look(None).await;
         }
         Ok(self.start(driver, settings))
     }

@@ -11,8 +11,8 @@ use crate::api::inspector::Inspector;
 use crate::api::locks::Locks;
 use crate::api::preflight::{self, Criteria, Finding, FindingKind, Report};
 use crate::engine::driver::Driver;
+use crate::engine::health::NodeHealth;
 use crate::engine::look::{self, FleetView, NodeState};
-use crate::engine::monitor::NodeMonitor;
 use crate::engine::settings::Settings;
 use crate::env::{Env, random_number};
 use crate::id::LockName;
@@ -55,7 +55,7 @@ impl LocksBuilder {
             Self { nodes: started, env: Some(Arc::clone(env)), ..self.clone() }.start_without_quorum();
         client.settings.only_looks = true;
         let (driver, settings) = Box::pin(client.connect(WaitFor::Quorum)).await?;
-        match driver.monitor.as_ref().map(|monitor| monitor.foreign(nodes)) {
+        match driver.health.as_ref().map(|health| health.foreign(nodes)) {
             Some(nodes) if !nodes.is_empty() => Err(BuildError::Misconfigured { nodes }),
             _ => Ok(settings),
         }
@@ -103,11 +103,11 @@ impl LocksBuilder {
         let env = self.environment()?;
         let mut report = preflight::run(&env, nodes, Criteria::new(quorum, &settings)).await;
         self.add_look_alike_warnings(&mut report);
-        if let Some(monitor) = self.guard(quorum, &settings, &env, nodes) {
-            for error in monitor.foreign(nodes) {
+        if let Some(health) = self.guard(quorum, &settings, &env, nodes) {
+            for error in health.foreign(nodes) {
                 report.add(Finding::new(Some(Arc::clone(&error.node)), FindingKind::Unusable { error }));
             }
-            report = report.hindered_by(monitor.obstacles(nodes, env.now()));
+            report = report.hindered_by(health.obstacles(nodes, env.now()));
         }
         Ok(self.with_start_error(report, &env, nodes).await)
     }
@@ -146,16 +146,16 @@ impl LocksBuilder {
         Ok(FleetView { quorum, node_set: settings.node_set, nodes, locks, readiness })
     }
 
-    /// The monitor that judges the nodes' settings, markers and clocks, if the restart guard is on.
+    /// The record of the nodes' settings, markers and clocks, if the restart guard is on.
     pub(super) fn guard(
         &self,
         quorum: Quorum,
         settings: &Settings,
         env: &Arc<dyn Env>,
         nodes: &[Arc<dyn Node>],
-    ) -> Option<NodeMonitor> {
+    ) -> Option<NodeHealth> {
         settings
             .restart_guard
-            .then(|| NodeMonitor::new(quorum, settings, self.protections, nodes, random_number(&**env)))
+            .then(|| NodeHealth::new(quorum, settings, self.protections, nodes, random_number(&**env)))
     }
 }

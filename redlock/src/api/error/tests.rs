@@ -27,6 +27,7 @@ fn failed(kind: NodeErrorKind) -> NodeVote {
 
 fn busy(left: [Option<u64>; 3], holder: Option<Option<u64>>) -> AcquireError {
     let holding = |left: Option<u64>| Holding {
+        readers: 0,
         holder: None,
         held_for: None,
         remaining: left.map(secs),

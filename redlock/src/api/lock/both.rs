@@ -2,13 +2,14 @@
 //!
 //! Such a lock is never handed over, because its token was raised above its span.
 
-use futures::future::{Either, select};
+use futures::future::{BoxFuture, FutureExt as _, pending};
 
 use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::engine::error::ExtendError;
 use crate::engine::lease::LockState;
+use crate::engine::sequence::acquire_sequence;
 use crate::id::Instant;
 
 impl Lock {
@@ -32,27 +33,20 @@ impl Lock {
         let (core, name, _) = self.checked()?;
         second.checked()?;
         let is_limited = give_up_at.is_some() || self.max_retries.is_some();
-        let mut attempts = 0_u32;
-        loop {
-            attempts = attempts.saturating_add(1);
-            let here = self.acquire_here(started, give_up_at).await?;
-            let there = {
-                let lost = std::pin::pin!(here.lost());
-                match select(std::pin::pin!(second.acquire_here(started, give_up_at)), lost).await {
-                    Either::Left((there, _)) => there?,
-                    Either::Right(_) => continue,
-                }
-            };
+        let name = &name;
+        let acquire = |index: usize| [self, second][index].acquire_here(started, give_up_at);
+        let combine = |guards: Vec<LockGuard>, attempts| async move {
+            let Ok([here, there]) = <[_; 2]>::try_from(guards) else { return Ok(None) };
             match join(here, there).await {
-                Ok(guard) => return Ok(guard),
                 Err(ExtendError::Failed { nodes, .. }) if is_limited => {
                     let waited = core.driver.env.now().saturating_since(started);
-                    return Err(AcquireError::Unavailable { name, waited, attempts, nodes });
+                    Err(AcquireError::Unavailable { name: name.clone(), waited, attempts, nodes })
                 }
-                // One of them was lost meanwhile, or there is no limit: try again.
-                Err(_) => {}
+                // After a loss, or without a limit, both are acquired again.
+                joined => Ok(joined.ok()),
             }
-        }
+        };
+        acquire_sequence(2, acquire, loss_of_first, combine).await
     }
 
     /// Tries both once. `None` if either is not available now.
@@ -71,6 +65,10 @@ impl Lock {
             Err(_) => Ok(None),
         }
     }
+}
+
+fn loss_of_first(guards: &[LockGuard]) -> BoxFuture<'_, ()> {
+    guards.first().map_or_else(|| pending().boxed(), |first| first.lost().map(drop).boxed())
 }
 
 /// Combines two guards into one, with one fencing token that a quorum of each group stores. Both must still

@@ -1,11 +1,13 @@
 //! Acquires several locks together, with one guard for each argument.
 
 use std::collections::BTreeMap;
+use std::future::{pending, ready};
 
 use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::engine::queue::LockKind;
+use crate::engine::sequence::acquire_sequence;
 use crate::id::Instant;
 
 mod sealed {
@@ -130,15 +132,16 @@ async fn acquire_in_order(
     locks: &[&Lock],
     wait: impl Fn(&Lock, Instant) -> (Instant, Option<Instant>),
 ) -> Result<Vec<LockGuard>, AcquireError> {
-    loop {
-        let mut guards = Vec::with_capacity(locks.len());
-        for lock in locks {
-            let (started, deadline) = wait(lock, lock.now()?);
-            guards.push(lock.acquire_until(started, deadline).await?);
-        }
-        if guards.iter().all(|guard| guard.is_valid()) {
-            LockGuard::deliver(&mut guards)?;
-            return Ok(guards);
-        }
-    }
+    let wait = &wait;
+    let acquire = |index: usize| async move {
+        let lock = locks[index];
+        let (started, deadline) = wait(lock, lock.now()?);
+        lock.acquire_until(started, deadline).await
+    };
+    let if_valid =
+        |guards: Vec<LockGuard>, _| ready(Ok(guards.iter().all(|guard| guard.is_valid()).then_some(guards)));
+    // A loss does not abort a wait, so that its limit is reached.
+    let mut guards = acquire_sequence(locks.len(), acquire, |_| Box::pin(pending()), if_valid).await?;
+    LockGuard::deliver(&mut guards)?;
+    Ok(guards)
 }

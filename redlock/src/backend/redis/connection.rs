@@ -6,6 +6,7 @@
 //!
 //! A connection is used once. When it breaks, every request on it fails, and nothing is repeated.
 
+mod encoded;
 #[cfg(fuzzing)]
 pub mod fuzz;
 mod queue;
@@ -29,7 +30,6 @@ use tokio::sync::{Notify, oneshot};
 
 use super::config::RedisConfig;
 use super::failure::{closed_early, is_for, refused_command};
-use super::operation::Operation;
 use super::reply::{self, ScriptReply};
 use super::scripts::Hashes;
 use crate::backend::shared::dial::{Dialer, Stream, WriteHalf};
@@ -39,6 +39,7 @@ use crate::backend::shared::reconnect::{Control, ControlRequest};
 use crate::env::{Env, Process, when_idle};
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
+pub(super) use encoded::Encoded;
 use queue::{Awaited, SendQueue};
 pub(super) use queue::{MAX_PENDING, Waiting};
 pub(super) use reader::Reader;
@@ -186,13 +187,7 @@ impl Connection {
 
     /// Runs an operation on the keys of a name, behind all earlier requests. It goes out at once, or together
     /// with others.
-    pub(super) fn request(
-        self: &Arc<Self>,
-        hashes: &Hashes,
-        operation: &Operation,
-        key: &[u8],
-        waiting: Waiting,
-    ) {
+    pub(super) fn request(self: &Arc<Self>, hashes: &Hashes, operation: &Encoded, waiting: Waiting) {
         let mut output = match self.output() {
             Ok(output) if output.queue.is_full() => {
                 drop(output);
@@ -201,17 +196,19 @@ impl Connection {
             Ok(output) => output,
             Err(why) => return waiting.end(Outcome::NotSent(why)),
         };
-        let now = self.env.now();
+        // A batch reads the clock once.
+        let now = output.queue.collecting_since().unwrap_or_else(|| self.env.now());
         let give_up_at = waiting.give_up_at;
         let waiting = waiting.since(now);
         let flush_needed = if output.queue.is_free(now) {
-            let script = operation.script();
-            let arguments = operation.alone(hashes.of(script), key, hashes.guard_keys(script));
-            output.send(now, "EVALSHA", &arguments, Awaited::Alone(waiting))
+            let Output { queue, unsent, .. } = &mut *output;
+            queue.encode_alone(hashes, operation, unsent);
+            queue.sent(now, Awaited::Alone(waiting));
+            output.try_write()
         } else {
             // The first finds somebody to send them all. Without room, they go out with the reply that makes some.
             let is_first = !output.queue.has_collected();
-            output.queue.collect(hashes, operation, key, waiting);
+            output.queue.collect(hashes, operation, waiting);
             is_first && output.queue.has_room() && !(output.queue.is_busy(now) && self.send_when_idle())
         };
         if give_up_at.is_some_and(|at| output.timer_at.is_none_or(|timer| at < timer)) {

@@ -21,6 +21,7 @@ const UNKNOWN_SCRIPTS: &str =
     "the server has lost the lock scripts and refuses to load them, so its locks can only expire";
 
 impl RedisNode {
+    #[inline]
     pub(super) fn decode_reply<T>(
         &self,
         session: &Session,
@@ -29,34 +30,35 @@ impl RedisNode {
         decoder: Decoder<T>,
     ) -> Decoded<T> {
         let answer = match outcome {
-            Outcome::Answered(ScriptReply::Answer(answer)) => answer,
-            Outcome::Answered(ScriptReply::Refused(text)) => {
-                if let Some(why) = session.connection.refuses_scripts().filter(|_| is_for(&text, "NOSCRIPT"))
-                {
-                    return Err(why.about(UNKNOWN_SCRIPTS).to_error(&self.address));
-                }
-                let rights = || acl::rule(&self.shared.config);
-                return Err(refused_by_server(&self.address, script.name(), &text, rights));
-            }
-            Outcome::Answered(ScriptReply::ProtocolError(why)) => {
-                return Err(self.protocol_error(session, script, &why));
-            }
-            Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded => {
-                return Err(why.to_error(&self.address));
-            }
-            Outcome::NotSent(why) => return Err(self.not_connected(&why.detail)),
-            Outcome::Lost(why) => return Err(self.disconnected(&why)),
-            Outcome::GivenUp(waited) => {
-                let detail = format!("no reply within {waited:.1?}");
-                return Err(NodeError::with_unknown_effect(&self.address, NodeErrorKind::Timeout, detail));
-            }
+            Outcome::Answered(ScriptReply::Answer(answer)) if !answer.is_unmarked() => answer,
+            failed => return Err(self.error_of(session, script, failed)),
         };
-        if answer.is_unmarked() {
-            return Err(self.unmarked());
-        }
         let clock = answer.clock;
         let result = decoder(answer).map_err(|why| self.protocol_error(session, script, &why))?;
         Ok((result, clock))
+    }
+
+    #[cold]
+    fn error_of(&self, session: &Session, script: Script, outcome: Outcome<ScriptReply>) -> NodeError {
+        match outcome {
+            Outcome::Answered(ScriptReply::Answer(_)) => self.unmarked(),
+            Outcome::Answered(ScriptReply::Refused(text)) => {
+                if let Some(why) = session.connection.refuses_scripts().filter(|_| is_for(&text, "NOSCRIPT"))
+                {
+                    return why.about(UNKNOWN_SCRIPTS).to_error(&self.address);
+                }
+                let rights = || acl::rule(&self.shared.config);
+                refused_by_server(&self.address, script.name(), &text, rights)
+            }
+            Outcome::Answered(ScriptReply::ProtocolError(why)) => self.protocol_error(session, script, &why),
+            Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded => why.to_error(&self.address),
+            Outcome::NotSent(why) => self.not_connected(&why.detail),
+            Outcome::Lost(why) => self.disconnected(&why),
+            Outcome::GivenUp(waited) => {
+                let detail = format!("no reply within {waited:.1?}");
+                NodeError::with_unknown_effect(&self.address, NodeErrorKind::Timeout, detail)
+            }
+        }
     }
 
     pub(super) fn not_connected(&self, why: &str) -> NodeError {

@@ -167,22 +167,33 @@ impl Operation {
         all
     }
 
-    /// Encodes its argument in a batch. `buffer` is reused for all operations.
-    pub(super) fn entry<'a>(&self, key_count: usize, buffer: &'a mut Packed) -> &'a [u8] {
-        buffer.0.clear();
-        if !matches!(self, Self::Release { .. }) {
-            buffer.number(self.number());
-            buffer.number(key_count as u64);
+    /// Returns its deadline, and leaves zero in its place.
+    pub(super) fn take_deadline(&mut self) -> Option<u64> {
+        match self {
+            Self::Acquire { terms, .. }
+            | Self::Extend { terms, .. }
+            | Self::Raise { terms, .. }
+            | Self::Shared { terms, .. } => Some(std::mem::take(&mut terms.deadline)),
+            _ => None,
         }
-        self.pack(buffer);
-        &buffer.0
+    }
+
+    /// Replaces the content of `packed` by its entry in a batch.
+    pub(super) fn pack_entry(&self, key_count: usize, packed: &mut Packed) {
+        packed.bytes.clear();
+        if !matches!(self, Self::Release { .. }) {
+            packed.number(self.number());
+            packed.number(key_count as u64);
+        }
+        packed.argument_at = packed.bytes.len();
+        self.pack(packed);
     }
 
     /// Its argument when it is sent alone.
     pub(super) fn argument(&self) -> Vec<u8> {
-        let mut packed = Packed(Vec::with_capacity(USUAL));
+        let mut packed = Packed { bytes: Vec::with_capacity(USUAL), ..Packed::default() };
         self.pack(&mut packed);
-        packed.0
+        packed.bytes
     }
 
     /// Appends `owner, ttl, deadline, keep, token_text, token, span`, and `ticket` or `restore`,
@@ -223,8 +234,8 @@ impl Operation {
                 }
                 match description.as_ref().map(stored_description) {
                     Some(text) => {
-                        packed.0.extend_from_slice(&[TEXT, text.len() as u8]);
-                        packed.0.extend(text);
+                        packed.bytes.extend_from_slice(&[TEXT, text.len() as u8]);
+                        packed.bytes.extend(text);
                     }
                     None => packed.nothing(1),
                 }
@@ -237,7 +248,7 @@ impl Operation {
                 packed.boolean(*tells_time);
             }
             Self::Leave { ticket } => packed.short_text(ticket.as_bytes()),
-            Self::Release { owner, .. } => packed.0.extend_from_slice(&owner.hex()),
+            Self::Release { owner, .. } => packed.bytes.extend_from_slice(&owner.hex()),
             Self::Inspect => packed.nothing(1),
         }
     }
@@ -247,7 +258,13 @@ impl Operation {
 /// as many arguments. Numbers that a command needs are texts, which saves a conversion. Numbers that Lua calculates
 /// with are numbers.
 #[derive(Default)]
-pub(super) struct Packed(Vec<u8>);
+pub(super) struct Packed {
+    bytes: Vec<u8>,
+    /// The start of the argument, behind the header of an entry.
+    argument_at: usize,
+    /// The start of the deadline's eight bytes.
+    deadline_at: usize,
+}
 
 /// How many bytes an operation has at most, unless its description is long.
 const USUAL: usize = 256;
@@ -261,14 +278,31 @@ const SHORT_TEXT: u8 = 0xa0;
 const LONG_TEXT: u8 = 0xda;
 
 impl Packed {
+    /// The operation's entry in a batch.
+    pub(super) fn entry(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// The argument of an operation that is sent alone.
+    pub(super) fn argument(&self) -> &[u8] {
+        &self.bytes[self.argument_at..]
+    }
+
+    /// Replaces the deadline, here and in a `copy` of the argument. The operation must have one.
+    pub(super) fn set_deadline(&mut self, deadline: u64, copy: &mut [u8]) {
+        let bytes = deadline.min(i64::MAX as u64).to_be_bytes();
+        self.bytes[self.deadline_at..][..8].copy_from_slice(&bytes);
+        copy[self.deadline_at - self.argument_at..][..8].copy_from_slice(&bytes);
+    }
+
     /// Lua would read a value above half of the range as negative.
     fn number(&mut self, value: u64) {
         let value = value.min(i64::MAX as u64);
         match u8::try_from(value) {
-            Ok(small @ ..0x80) => self.0.push(small),
+            Ok(small @ ..0x80) => self.bytes.push(small),
             _ => {
-                self.0.push(NUMBER);
-                self.0.extend_from_slice(&value.to_be_bytes());
+                self.bytes.push(NUMBER);
+                self.bytes.extend_from_slice(&value.to_be_bytes());
             }
         }
     }
@@ -280,36 +314,38 @@ impl Packed {
 
     /// A text of fewer than 32 bytes.
     fn short_text(&mut self, text: &[u8]) {
-        self.0.push(SHORT_TEXT | text.len() as u8);
-        self.0.extend_from_slice(text);
+        self.bytes.push(SHORT_TEXT | text.len() as u8);
+        self.bytes.extend_from_slice(text);
     }
 
     /// Writes the parts one after the other. Such a text may have 65,535 bytes, and this one is far shorter.
     fn described(&mut self, described: Described<'_>) {
-        self.0.push(LONG_TEXT);
+        self.bytes.push(LONG_TEXT);
         let length = described.parts().iter().map(|part| part.len()).sum::<usize>();
-        self.0.extend_from_slice(&(length as u16).to_be_bytes());
-        described.parts().iter().for_each(|part| self.0.extend_from_slice(part));
+        self.bytes.extend_from_slice(&(length as u16).to_be_bytes());
+        described.parts().iter().for_each(|part| self.bytes.extend_from_slice(part));
     }
 
     fn owner(&mut self, owner: &OwnerToken) {
         const LENGTH: u8 = 2 * OwnerToken::BYTES as u8;
-        self.0.extend_from_slice(&[TEXT, LENGTH]);
-        self.0.extend_from_slice(&owner.hex());
+        self.bytes.extend_from_slice(&[TEXT, LENGTH]);
+        self.bytes.extend_from_slice(&owner.hex());
     }
 
     fn boolean(&mut self, value: bool) {
-        self.0.push(if value { TRUE } else { FALSE });
+        self.bytes.push(if value { TRUE } else { FALSE });
     }
 
     fn nothing(&mut self, values: usize) {
-        self.0.extend(std::iter::repeat_n(FALSE, values));
+        self.bytes.extend(std::iter::repeat_n(FALSE, values));
     }
 
     fn terms(&mut self, terms: &Terms) {
         self.owner(&terms.owner);
         self.text(terms.ttl);
-        self.number(terms.deadline);
+        self.bytes.push(NUMBER);
+        self.deadline_at = self.bytes.len();
+        self.bytes.extend_from_slice(&terms.deadline.min(i64::MAX as u64).to_be_bytes());
     }
 
     /// For how long the counter is kept, the text to be stored, and the number in it.

@@ -27,6 +27,13 @@ pub(super) struct Answer {
     number: Option<i64>,
     /// The fencing counter of an inspection.
     counter: Option<i64>,
+    /// Boxed, because a success has none and is moved often.
+    details: Option<Box<Details>>,
+}
+
+/// The further content of a refusal or an inspection.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+struct Details {
     /// Of an inspection, or of a refusal: who has the name.
     holder: Option<StoredHolder>,
     /// Of a refusal by the wait queue: the nearest earlier ticket.
@@ -81,7 +88,11 @@ pub(super) fn of_batch(frame: &Resp3Frame, count: usize) -> Batch {
         if data.len() != count {
             return Err(ProtocolError("an array of another length than the batch"));
         }
-        data.iter().map(in_batch).collect::<Result<Vec<_>, _>>()
+        let mut each = Vec::with_capacity(count);
+        for frame in data {
+            each.push(in_batch(frame)?);
+        }
+        Ok(each)
     };
     match read() {
         Ok(each) => {
@@ -133,12 +144,15 @@ impl Answer {
         match (code, rest) {
             (code::QUEUED, [left, ticket]) => {
                 let ahead = Ticket::from_bytes(bytes(ticket)?);
-                return Ok(Self { code, clock, number: Some(number(left)?), ahead, ..Self::default() });
+                let details = Some(Box::new(Details { ahead, ..Details::default() }));
+                return Ok(Self { code, clock, number: Some(number(left)?), counter: None, details });
             }
             (code::MISSING, [_, _, waiters]) | (code::HELD, [_, _, _, _, waiters]) => {
                 let waiters = u8::try_from(number(waiters)?)
                     .map_err(|_| ProtocolError("a number of waiters out of range"))?;
-                return Ok(Self { waiters, ..Self::with(code, clock, &rest[..rest.len() - 1])? });
+                let mut answer = Self::with(code, clock, &rest[..rest.len() - 1])?;
+                answer.details.get_or_insert_default().waiters = waiters;
+                return Ok(answer);
             }
             _ => {}
         }
@@ -160,9 +174,7 @@ impl Answer {
             clock,
             number: optional(0)?,
             counter: optional(1)?,
-            holder,
-            readers,
-            ..Self::default()
+            details: holder.is_some().then(|| Box::new(Details { holder, readers, ..Details::default() })),
         })
     }
 
@@ -215,8 +227,9 @@ impl Answer {
             (code::QUARANTINED, Some(left), None) => (RefusalReason::Quarantined, remaining(left)?),
             _ => return Err(UNEXPECTED),
         };
-        let owner = self.holder.map(|holder| holder.owner);
-        Ok(Reply::Refused(Refusal { owner, ahead: self.ahead, ..Refusal::new(reason, remaining) }))
+        let details = self.details.unwrap_or_default();
+        let owner = details.holder.map(|holder| holder.owner);
+        Ok(Reply::Refused(Refusal { owner, ahead: details.ahead, ..Refusal::new(reason, remaining) }))
     }
 
     /// Of release: whether the owner had the name.
@@ -234,15 +247,16 @@ impl Answer {
             Some(counter) => Some(token(counter)?.get()),
             None => return Err(UNEXPECTED),
         };
-        let inspection = match (self.code, self.number, self.holder) {
+        let details = self.details.unwrap_or_default();
+        let inspection = match (self.code, self.number, details.holder) {
             (code::HELD, Some(pttl), Some(StoredHolder { owner, description })) => {
                 Inspection::new(true, remaining(pttl)?).of_owner(owner, description)
             }
             (code::MISSING, Some(_), None) => Inspection::new(false, None),
             _ => return Err(UNEXPECTED),
         };
-        let readers = self.readers.unwrap_or_default().into();
-        Ok(Inspection { counter, waiters: self.waiters.into(), readers, ..inspection })
+        let readers = details.readers.unwrap_or_default().into();
+        Ok(Inspection { counter, waiters: details.waiters.into(), readers, ..inspection })
     }
 }
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 use fred::types::Value;
 use tokio::sync::oneshot;
 
-use super::connection::Waiting;
+use super::callback::{Callback, Origin};
+use super::connection::{Encoded, Waiting};
 use super::decode::{Decoded, Decoder};
 use super::link::{self, Session};
 use super::operation::{Count, Least, Operation, Queued, Terms};
@@ -16,8 +17,8 @@ use super::scripts::{Guard, Script};
 use super::{RedisNode, keys};
 use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl, millis_up};
 use crate::node::{
-    AcquireRequest, ExtendRequest, Grant, Inspection, LockMode, NodeError, NodeFuture, NodeRequest,
-    QueuePlace, Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo, RevokeRequest,
+    AcquireRequest, ExtendRequest, Inspection, LockMode, NodeError, NodeFuture, NodeRequest, QueuePlace,
+    Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo, RevokeRequest,
 };
 
 impl RedisNode {
@@ -67,15 +68,10 @@ impl RedisNode {
             Err(error) => return callback(Err(error)),
         };
         let proposed = operation.counter();
-        let decoder = if proposed.is_some() { Answer::fenced_vote } else { Answer::vote };
-        self.send_script(&session, name, &operation, give_up_at, decoder, move |_, session, decoded| {
-            callback(decoded.map(|(reply, _)| match reply {
-                Reply::Granted(grant) => {
-                    let grant = Grant { counter: grant.counter.or(proposed), ..grant };
-                    Reply::Granted(session.marker.sign(grant, session.incarnation()))
-                }
-                refused @ Reply::Refused(_) => refused,
-            }));
+        self.send_script(&session, name, operation, give_up_at, |origin| Callback::Vote {
+            origin,
+            proposed,
+            reply_to: callback,
         });
     }
 
@@ -95,64 +91,55 @@ impl RedisNode {
             LockMode::Exclusive => Operation::Release { owner, tells_time },
             LockMode::Shared => Operation::ReleaseShared { owner, tells_time },
         };
-        self.send_script(
-            &session,
-            name,
-            &operation,
-            give_up_at,
-            Answer::was_held,
-            move |node, _, decoded| {
-                callback(decoded.map(|(was_held, clock)| {
-                    // Without any stated deadline, no request was sent that could still run.
-                    let settled_after = unsettled.and_then(|unsettled| node.times().settled_after(unsettled));
-                    Released::new(was_held, settled_after.is_none_or(|settled| clock > Some(settled)))
-                }));
-            },
-        );
+        self.send_script(&session, name, operation, give_up_at, |origin| Callback::Release {
+            origin,
+            unsettled,
+            reply_to: callback,
+        });
     }
 
     pub(super) fn send_inspect(self: &Arc<Self>, name: &LockName, callback: ReplyTo<Inspection>) {
-        self.send_untimed(name, &Operation::Inspect, Answer::inspection, callback);
+        self.send_untimed(name, Operation::Inspect, Answer::inspection, callback);
     }
 
     pub(super) fn send_leave(self: &Arc<Self>, place: &QueuePlace, callback: ReplyTo<()>) {
         let decoder = |answer: Answer| answer.was_held().map(drop);
-        self.send_untimed(&place.queue, &Operation::Leave { ticket: place.ticket }, decoder, callback);
+        self.send_untimed(&place.queue, Operation::Leave { ticket: place.ticket }, decoder, callback);
     }
 
     /// Sends an operation whose caller has its own timeout.
     fn send_untimed<T: 'static>(
         self: &Arc<Self>,
         name: &LockName,
-        operation: &Operation,
+        operation: Operation,
         decoder: Decoder<T>,
         callback: ReplyTo<T>,
     ) {
         match self.session() {
-            Ok(session) => self.send_script(&session, name, operation, None, decoder, |_, _, decoded| {
-                callback(decoded.map(|(value, _)| value));
+            Ok(session) => self.send_script(&session, name, operation, None, |origin| {
+                Callback::other(move |outcome| {
+                    callback(origin.decode(outcome, decoder).map(|(value, _)| value))
+                })
             }),
             Err(error) => callback(Err(error)),
         }
     }
 
-    /// Sends an operation on a name, alone or in a batch. `callback` runs exactly once.
-    fn send_script<T: 'static>(
+    /// Sends an operation on a name, alone or in a batch.
+    fn send_script(
         self: &Arc<Self>,
         session: &Arc<Session>,
         name: &LockName,
-        operation: &Operation,
+        operation: Operation,
         give_up_at: Option<Instant>,
-        decoder: Decoder<T>,
-        callback: impl FnOnce(&Self, &Session, Decoded<T>) + Send + 'static,
+        callback: impl FnOnce(Origin) -> Callback,
     ) {
-        let node = Arc::clone(self);
-        let sent_on = Arc::clone(session);
-        let script = operation.script();
-        let waiting = Waiting::new(give_up_at, move |outcome| {
-            callback(&node, &sent_on, node.decode_reply(&sent_on, script, outcome, decoder));
+        let origin =
+            Origin { node: Arc::clone(self), session: Arc::clone(session), script: operation.script() };
+        let waiting = Waiting::new(give_up_at, callback(origin));
+        Encoded::with(&self.shared.config.prefix, name, operation, |encoded| {
+            session.connection.request(&session.hashes, encoded, waiting);
         });
-        session.connection.request(&session.hashes, operation, &self.key(name), waiting);
     }
 
     /// Calls a script that is never part of a batch. `arguments` are those of EVALSHA.

@@ -19,6 +19,8 @@
 
 mod assemble;
 
+use std::sync::OnceLock;
+
 use fred::bytes_utils::Str;
 
 use super::readers::Action;
@@ -27,6 +29,9 @@ use crate::backend::shared::marker_text::{self, MarkerState};
 use crate::node::{Marker, QueuePlace, ReaderEntry, Ticket};
 use crate::protections::Protections;
 use assemble::Assembler;
+
+/// Encloses the name of a constant in a template.
+const PLACEHOLDER: char = '\0';
 
 /// What the scripts of one connection expect of the server's memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,7 +149,27 @@ impl Script {
 
     /// The script for one server process.
     pub(super) fn render(self, run_id: &str, guard: Guard<'_>, protections: &Protections) -> String {
-        let mut constants = guard.constants();
+        // Assembling costs more than the rest of a connection, so all connections share the result.
+        static TEMPLATES: [OnceLock<String>; Script::ALL.len()] =
+            [const { OnceLock::new() }; Script::ALL.len()];
+        let template = match TEMPLATES.get(self as usize).filter(|_| *protections == Protections::default()) {
+            Some(cached) => cached.get_or_init(|| self.template(protections)),
+            None => &self.template(protections),
+        };
+        let values = guard.constants();
+        let mut text = format!("-- redlock {run_id}\n");
+        for part in template.split(PLACEHOLDER) {
+            text.push_str(values.iter().find(|(name, _)| *name == part).map_or(part, |(_, value)| value));
+        }
+        text
+    }
+
+    /// The script with placeholders for the constants of a [`Guard`].
+    fn template(self, protections: &Protections) -> String {
+        let mut constants = fixed_constants();
+        constants.extend(
+            Guard::Off.constants().map(|(name, _)| (name, format!("{PLACEHOLDER}{name}{PLACEHOLDER}"))),
+        );
         if matches!(self, Self::Release | Self::Leave) {
             // Reading the clock would cost as much as the rest of a release.
             constants.push(("now", "-1".to_owned()));
@@ -168,7 +193,7 @@ impl Script {
                 script.add_function(operation.name(), operation.file());
             }
         }
-        format!("-- redlock {run_id}\n{}", script.finish(self.file(), self.arguments()))
+        script.finish(self.file(), self.arguments())
     }
 }
 
@@ -181,11 +206,10 @@ impl<'a> Guard<'a> {
         }
     }
 
-    /// The constants that the prelude does not define.
-    fn constants(self) -> Vec<(&'static str, String)> {
+    /// The constants that describe the server's marker.
+    fn constants(self) -> [(&'static str, String); 5] {
         // No text under the marker's key is equal to a number.
         const NONE: &str = "0";
-        let quoted = |text: &str| format!("'{text}'");
         let (expected, stored, marker) = match self {
             Self::Off => ("nil".to_owned(), "nil".to_owned(), None),
             Self::Unmarked { stored } if marker_text::is_plain(stored) => {
@@ -197,7 +221,7 @@ impl<'a> Guard<'a> {
         let floor = marker.map_or(Some(0), |marker| marker.floor);
         let end = marker.map_or(0, |marker| marker.until);
         let admission = marker.and_then(Marker::latest_admission).unwrap_or(0);
-        vec![
+        [
             // The marker with which the server grants. Without the restart guard there is none.
             ("MARKER", expected),
             // What was under the marker's key when the connection was set up.
@@ -206,29 +230,39 @@ impl<'a> Guard<'a> {
             ("FLOOR", floor.map_or_else(|| "nil".to_owned(), |floor| floor.to_string())),
             ("QUARANTINE_END", end.to_string()),
             ("LATEST_ADMISSION", admission.to_string()),
-            ("MARKER_KEY", quoted(keys::MARKER)),
-            ("TOP_KEY", quoted(keys::TOP)),
-            ("DONE", code::DONE.to_string()),
-            ("HELD", code::HELD.to_string()),
-            ("MISSING", code::MISSING.to_string()),
-            ("STALE", code::STALE.to_string()),
-            ("EXHAUSTED", code::EXHAUSTED.to_string()),
-            ("QUARANTINED", code::QUARANTINED.to_string()),
-            ("QUEUED", code::QUEUED.to_string()),
-            ("TICKET_LENGTH", Ticket::BYTES.to_string()),
-            ("MAX_ENTRIES", QueuePlace::MAX_ENTRIES.to_string()),
-            ("MAX_ENTRY_MILLIS", QueuePlace::MAX_LIFETIME.as_millis().to_string()),
-            ("UNMARKED", code::UNMARKED.to_string()),
-            ("SHARED_HEADER", quoted(&readers::HEADER.escape_ascii().to_string())),
-            ("SHARED_HEADER_LENGTH", readers::HEADER.len().to_string()),
-            ("MAX_READERS", ReaderEntry::MAX_PER_NAME.to_string()),
-            ("ACQUIRE", (Action::Acquire as u8).to_string()),
-            ("EXTEND", (Action::Extend as u8).to_string()),
-            ("RESTORE", (Action::Restore as u8).to_string()),
-            ("RAISE", (Action::Raise as u8).to_string()),
-            ("REVOKE", (Action::Revoke as u8).to_string()),
         ]
     }
+}
+
+/// The constants that the scripts share with the Rust code.
+fn fixed_constants() -> Vec<(&'static str, String)> {
+    vec![
+        ("MARKER_KEY", quoted(keys::MARKER)),
+        ("TOP_KEY", quoted(keys::TOP)),
+        ("DONE", code::DONE.to_string()),
+        ("HELD", code::HELD.to_string()),
+        ("MISSING", code::MISSING.to_string()),
+        ("STALE", code::STALE.to_string()),
+        ("EXHAUSTED", code::EXHAUSTED.to_string()),
+        ("QUARANTINED", code::QUARANTINED.to_string()),
+        ("QUEUED", code::QUEUED.to_string()),
+        ("TICKET_LENGTH", Ticket::BYTES.to_string()),
+        ("MAX_ENTRIES", QueuePlace::MAX_ENTRIES.to_string()),
+        ("MAX_ENTRY_MILLIS", QueuePlace::MAX_LIFETIME.as_millis().to_string()),
+        ("UNMARKED", code::UNMARKED.to_string()),
+        ("SHARED_HEADER", quoted(&readers::HEADER.escape_ascii().to_string())),
+        ("SHARED_HEADER_LENGTH", readers::HEADER.len().to_string()),
+        ("MAX_READERS", ReaderEntry::MAX_PER_NAME.to_string()),
+        ("ACQUIRE", (Action::Acquire as u8).to_string()),
+        ("EXTEND", (Action::Extend as u8).to_string()),
+        ("RESTORE", (Action::Restore as u8).to_string()),
+        ("RAISE", (Action::Raise as u8).to_string()),
+        ("REVOKE", (Action::Revoke as u8).to_string()),
+    ]
+}
+
+fn quoted(text: &str) -> String {
+    format!("'{text}'")
 }
 
 /// The hashes under which one server process knows the scripts.

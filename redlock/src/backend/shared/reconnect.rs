@@ -9,6 +9,7 @@ use tokio::sync::{Notify, watch};
 use super::failure::Failure;
 use super::task::{sleep, within};
 use crate::env::{Env, jitter};
+use crate::id::Instant;
 use crate::node::NodeErrorKind;
 use crate::telemetry::Link;
 
@@ -147,9 +148,10 @@ pub(crate) async fn keep_connected<S, F: Future<Output = Failure>>(
         let started = env.now();
         let failure = connection().await;
         telemetry.failed(&failure.detail);
+        let was_connected = state.now().session().is_some();
         state.set(ConnectionState::Disconnected(failure));
-        // A connection that has lasted for a while was a good one.
-        if env.now().saturating_since(started) > LONGEST_PAUSE + connect_timeout {
+        // A slow attempt that failed must not reset the backoff, because the server may be overloaded.
+        if was_connected && env.now().saturating_since(started) > LONGEST_PAUSE + connect_timeout {
             failures = 0;
         }
         sleep(env, pause(failures, jitter(env))).await;
@@ -177,9 +179,11 @@ pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
     answers: impl Fn() -> u64,
     ping: impl Fn() -> F,
 ) -> Failure {
+    const STEP: u64 = CHECK_EVERY.as_nanos() as u64;
     let mut idle = 0;
     loop {
-        sleep(env, CHECK_EVERY).await;
+        // All connections are checked at the same moments, so that the threads wake up once.
+        env.sleep_until(Instant::from_nanos((env.now().as_nanos() + 1).next_multiple_of(STEP))).await;
         idle += 1;
         if !has_waiting() && idle < IDLE_CHECKS {
             continue;

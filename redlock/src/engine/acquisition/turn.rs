@@ -16,7 +16,7 @@ use crate::engine::report::NodeVote;
 use crate::engine::wait_queue::{Enqueued, QueueEntries};
 use crate::id::Instant;
 use crate::node::{Blocker, OwnerId, QueuePlace, Refusal, RefusalReason, Ticket};
-use crate::protocol::{RoundFailure, Step};
+use crate::protocol::{NodeTurn, RoundFailure, Step, Turn};
 
 impl Acquisition<'_> {
     /// The entries whose ticket the next round carries. Draws the ticket from `hint`, the time of the nodes.
@@ -46,7 +46,7 @@ impl Acquisition<'_> {
     pub(super) async fn await_turn(&mut self, refresh_at: Instant) -> Step {
         self.watching.clear();
         let env = self.env();
-        let turn = {
+        let (turn, slot) = {
             let Some(failure) = &self.failure else { return Step::Attempt };
             // Only the first waiter of a semaphore watches all slots.
             let slots = match failure.cause {
@@ -59,7 +59,7 @@ impl Acquisition<'_> {
                 failure,
                 asked_slot: self.slot(),
             };
-            let any_slot = select_all(slots.map(|slot| Box::pin(blockers.until_quorum_is_clear(slot))));
+            let any_slot = select_all(slots.map(|slot| Box::pin(blockers.turn(slot))));
             tokio::select! {
                 biased;
                 () = released_here(self.head.as_ref()) => return Step::Attempt,
@@ -67,13 +67,11 @@ impl Acquisition<'_> {
                 () = env.sleep_until(refresh_at) => return Step::Attempt,
             }
         };
-        match turn {
-            Some(slot) => self.waiter.on_turn(slot, env.now(), self.random()),
-            None => {
-                self.enqueued = None;
-                self.waiter.on_unwatchable(env.now(), self.random())
-            }
+        let step = self.waiter.on_turn(turn, slot, env.now(), self.random());
+        if !self.waiter.carries_ticket() {
+            self.enqueued = None;
         }
+        step
     }
 }
 
@@ -86,24 +84,28 @@ struct Blockers<'a> {
 }
 
 impl Blockers<'_> {
-    /// Returns the slot when a quorum may grant it, or `None` if too few nodes can notify.
-    async fn until_quorum_is_clear(&self, slot: usize) -> Option<usize> {
+    /// Watches all nodes until the turn for this slot is decided.
+    async fn turn(&self, slot: usize) -> (Turn, usize) {
         let quorum = self.driver.quorum;
-        let mut nodes: FuturesUnordered<_> =
-            (0..quorum.nodes()).map(|node| self.until_clear(slot, node)).collect();
-        let mut missing = quorum.size();
-        while missing > 0 && missing <= nodes.len() {
-            missing -= usize::from(nodes.next().await?);
+        let mut nodes: FuturesUnordered<_> = (0..quorum.nodes()).map(|node| self.watch(slot, node)).collect();
+        let mut results = Vec::with_capacity(quorum.nodes());
+        while let Some(result) = nodes.next().await {
+            results.push(result);
+            if let Some(turn) = Turn::decide(&results, quorum) {
+                return (turn, slot);
+            }
         }
-        (missing == 0).then_some(slot)
+        (Turn::Unwatchable, slot)
     }
 
-    /// Returns `true` when this node may grant the slot, or `false` if it cannot notify.
-    async fn until_clear(&self, slot: usize, index: usize) -> bool {
+    /// Watches the blocker that one node has named.
+    async fn watch(&self, slot: usize, index: usize) -> NodeTurn {
         let node = Arc::clone(&self.driver.nodes()[index]);
         let name = self.request.names()[slot].clone();
-        let (watch, expires_in) = match self.failure.vote_of(index).await {
-            NodeVote::Granted if slot == self.asked_slot => return true,
+        let vote = self.failure.vote_of(index).await;
+        let is_behind = matches!(vote, NodeVote::Refused(Refusal { ahead: Some(_), .. }));
+        let (watch, expires_in) = match vote {
+            NodeVote::Granted if slot == self.asked_slot => return NodeTurn::Clear,
             NodeVote::Refused(Refusal { ahead: Some(ticket), remaining, .. }) => {
                 let ahead = QueuePlace::new(self.request.queue_name().clone(), ticket);
                 (node.watch_blocker(Blocker::Waiter(ahead)), remaining)
@@ -122,11 +124,14 @@ impl Blockers<'_> {
                     LockKind::Semaphore { .. } => (node.watch(name), None),
                 }
             }
-            _ => return false,
+            NodeVote::Refused(Refusal { reason: RefusalReason::Queued, .. }) => return NodeTurn::Full,
+            _ => return NodeTurn::Silent,
         };
         let expiry = expires_in.map(|left| self.driver.env.now().saturating_add(left));
-        before(&*self.driver.env, expiry, async { watch.await?.await })
-            .await
-            .is_none_or(|notified| notified.is_ok())
+        match before(&*self.driver.env, expiry, async { watch.await?.await }).await {
+            Some(Err(_)) => NodeTurn::Silent,
+            _ if is_behind => NodeTurn::MovedUp,
+            _ => NodeTurn::Clear,
+        }
     }
 }

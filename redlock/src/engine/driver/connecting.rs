@@ -124,8 +124,8 @@ impl Driver {
 
     /// Counts those of the nodes whose markers and clocks let them grant.
     fn count_granting(&self, nodes: &[usize]) -> usize {
-        let Some(monitor) = &self.monitor else { return nodes.len() };
-        let obstacles = monitor.obstacles(&self.nodes, self.env.now());
+        let Some(health) = &self.health else { return nodes.len() };
+        let obstacles = health.obstacles(&self.nodes, self.env.now());
         nodes.iter().filter(|&&node| obstacles.iter().all(|one| one.node != self.addresses[node])).count()
     }
 }

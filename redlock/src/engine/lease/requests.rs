@@ -91,7 +91,7 @@ impl Lease {
         let event = inner.session.advance_release(now);
         let wakers = inner.take_wakers(now);
         drop(inner);
-        wakers.into_iter().for_each(Waker::wake);
+        wakers.iter().for_each(Waker::wake_by_ref);
         match event {
             Some(ReleaseEvent::Settled) => self.driver.note_settled(),
             Some(ReleaseEvent::Stalled) => self.driver.env.spawn(Box::pin(Arc::clone(self).retry_release())),

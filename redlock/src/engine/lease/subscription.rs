@@ -2,6 +2,8 @@
 
 use std::task::{Poll, Waker};
 
+use smallvec::SmallVec;
+
 use super::{Inner, Lease};
 use crate::engine::report::NodeVote;
 use crate::id::Instant;
@@ -62,17 +64,19 @@ impl Inner {
     }
 
     /// Takes the wakers of the subscribers whose topic is decided.
-    pub(super) fn take_wakers(&mut self, now: Instant) -> Vec<Waker> {
-        let session = &self.session;
-        let is_decided = |topic| match topic {
-            Topic::Acquire(round) | Topic::Extend(round) => session.is_decided(round, now),
-            Topic::Release => session.release_outcome() != ReleaseOutcome::Pending,
-        };
-        let sleeping = self.subscribers.iter_mut().filter(|subscriber| subscriber.waker.is_some());
-        sleeping
-            .filter(|subscriber| is_decided(subscriber.topic))
-            .filter_map(|subscriber| subscriber.waker.take())
-            .collect()
+    #[inline]
+    pub(super) fn take_wakers(&mut self, now: Instant) -> SmallVec<[Waker; 1]> {
+        let mut wakers = SmallVec::new();
+        for Subscriber { topic, waker, .. } in &mut self.subscribers {
+            let decided = waker.take_if(|_| match *topic {
+                Topic::Acquire(round) | Topic::Extend(round) => self.session.is_decided(round, now),
+                Topic::Release => self.session.release_outcome() != ReleaseOutcome::Pending,
+            });
+            if let Some(waker) = decided {
+                wakers.push(waker);
+            }
+        }
+        wakers
     }
 
     /// A vote of the failed acquire, even if it came after its decision.
@@ -98,8 +102,6 @@ pub(super) struct Subscription<'a> {
 impl<'a> Subscription<'a> {
     /// Subscribes. Call it before the requests are sent, so that no reply is missed.
     pub(super) fn new(lease: &'a Lease, inner: &mut Inner, topic: Topic) -> Self {
-        // Spare capacity would stay with every lock that is held.
-        inner.subscribers.reserve_exact(1);
         inner.subscribers.push(Subscriber { topic, waker: None, replies: Replies::default() });
         Self { lease, topic, is_done: false }
     }

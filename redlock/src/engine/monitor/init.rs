@@ -15,22 +15,22 @@ const MAX_PASSES: u32 = 50;
 /// The pause after a conflict grows by this much with each pass.
 const PAUSE: Duration = Duration::from_millis(4);
 
-impl NodeMonitor {
+impl NodeMonitor<'_> {
     /// Whether `init` would change a marker, by what is known without a request.
-    pub(crate) fn needs_init(&self, driver: &Driver) -> bool {
-        let nodes: Vec<_> = driver.nodes().iter().map(|node| node.standing()).enumerate().collect();
-        init_step(self.wanted, &nodes) != InitStep::Done
+    pub(crate) fn needs_init(&self) -> bool {
+        let nodes: Vec<_> = self.driver.nodes().iter().map(|node| node.standing()).enumerate().collect();
+        init_step(self.health.wanted, &nodes) != InitStep::Done
     }
 
     /// Admits every node in one fleet with this client's settings. Changes nothing unless every node replies.
-    pub(crate) async fn init(&self, driver: &Driver) -> Result<(), Vec<NodeError>> {
+    pub(crate) async fn init(&self) -> Result<(), Vec<NodeError>> {
         let mut unfinished = Vec::new();
         for pass in 1..=MAX_PASSES {
-            unfinished = match self.init_pass(driver).await {
+            unfinished = match self.init_pass().await {
                 Ok(marked) if marked.is_empty() => return Ok(()),
-                Ok(marked) => marked.into_iter().map(|node| conflict(driver, node)).collect(),
+                Ok(marked) => marked.into_iter().map(|node| conflict(self.driver, node)).collect(),
                 Err(errors) if errors.iter().all(|error| error.kind == NodeErrorKind::NotReady) => {
-                    driver.env.sleep_until(driver.env.now().saturating_add(PAUSE * pass)).await;
+                    self.driver.env.sleep_until(self.driver.env.now().saturating_add(PAUSE * pass)).await;
                     errors
                 }
                 Err(errors) => return Err(errors),
@@ -40,15 +40,15 @@ impl NodeMonitor {
     }
 
     /// Reads all markers and takes the next step. Returns the nodes that were written to.
-    async fn init_pass(&self, driver: &Driver) -> Result<Vec<usize>, Vec<NodeError>> {
+    async fn init_pass(&self) -> Result<Vec<usize>, Vec<NodeError>> {
         let (mut floor, mut nodes, mut errors) = (0, Vec::new(), Vec::new());
-        for (node, reply) in driver.survey(0..self.quorum.nodes(), TIMEOUT).await {
+        for (node, reply) in self.driver.survey(0..self.health.quorum.nodes(), TIMEOUT).await {
             match reply {
-                Ok(identity) if driver.is_current(node, &identity) => {
+                Ok(identity) if self.driver.is_current(node, &identity) => {
                     floor = floor.max(identity.ceiling.unwrap_or(0));
-                    nodes.push((identity.instance, driver.nodes()[node].address(), node));
+                    nodes.push((identity.instance, self.driver.nodes()[node].address(), node));
                 }
-                Ok(_) => errors.push(conflict(driver, node)),
+                Ok(_) => errors.push(conflict(self.driver, node)),
                 Err(error) => errors.push(error),
             }
         }
@@ -57,23 +57,23 @@ impl NodeMonitor {
         }
         // Clients may list the servers in different orders, and by different names.
         nodes.sort_unstable();
-        let standing = |node: usize| driver.nodes()[node].standing();
+        let standing = |node: usize| self.driver.nodes()[node].standing();
         let nodes: Vec<_> = nodes.into_iter().map(|(_, _, node)| (node, standing(node))).collect();
         let request = |charter, incarnation| MarkRequest::new(charter, Mark::Init { incarnation, floor });
-        let requests = match init_step(self.wanted, &nodes) {
+        let requests = match init_step(self.health.wanted, &nodes) {
             InitStep::Done => Vec::new(),
-            InitStep::Create(node) => vec![(node, request(self.wanted, new_incarnation(driver)))],
+            InitStep::Create(node) => vec![(node, request(self.health.wanted, new_incarnation(self.driver)))],
             InitStep::Admit(nodes, charter) => {
                 // A node leaves another fleet only for a request that names its memory.
                 let memory = |node| match standing(node) {
                     MemoryStatus::Marked(marker) => marker.incarnation,
-                    _ => new_incarnation(driver),
+                    _ => new_incarnation(self.driver),
                 };
                 nodes.into_iter().map(|node| (node, request(charter, memory(node)))).collect()
             }
         };
         let marked = requests.iter().map(|&(node, _)| node).collect();
-        let errors = driver.mark(requests, TIMEOUT).await;
+        let errors = self.driver.mark(requests, TIMEOUT).await;
         if errors.is_empty() { Ok(marked) } else { Err(errors) }
     }
 }

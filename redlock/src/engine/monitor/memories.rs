@@ -2,34 +2,33 @@
 
 use std::time::Duration;
 
-use super::{LoggedState, NodeMonitor, micros, new_incarnation};
-use crate::engine::driver::Driver;
+use super::{NodeMonitor, micros, new_incarnation};
+use crate::engine::health::LoggedState;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Mark, MarkRequest};
 use crate::protocol::Trust;
 use crate::protocol::restart::{self, Agreed, ConfigMismatch, ObservedNode, Step};
 use crate::telemetry::events;
 
-impl NodeMonitor {
+impl NodeMonitor<'_> {
     /// Creates markers, and begins and ends quarantines. `quarantine_over` says which quarantines were over before the
     /// nodes were asked. Returns whether there is a problem that needs another look soon.
     pub(super) async fn look_at_memories(
         &self,
-        driver: &Driver,
         seen: &[ObservedNode],
         quarantine_over: &[bool],
-        patience: Duration,
+        timeout: Duration,
     ) -> bool {
-        let has_epochs = self.protections.node_set_epoch();
-        let agreed = restart::agree(self.wanted, seen, has_epochs);
+        let has_epochs = self.health.protections.node_set_epoch();
+        let agreed = restart::agree(self.health.wanted, seen, has_epochs);
         let steps = restart::steps(seen, agreed, has_epochs);
-        let now = driver.env.now();
+        let now = self.driver.env.now();
         let mut requests = Vec::new();
         let (mut odd, mut replaced) = (false, Vec::new());
-        for (node, known) in driver.nodes().iter().enumerate() {
+        for (node, known) in self.driver.nodes().iter().enumerate() {
             let standing = seen[node].standing;
             let step = steps[node];
-            self.log_state(driver, node, known.address(), standing, step);
+            self.log_state(node, known.address(), standing, step);
             odd |= !matches!(step, Step::Rest | Step::Confirm);
             if let Step::Foreign(ConfigMismatch::Replaced { theirs, .. }) = step {
                 replaced.push(theirs);
@@ -42,28 +41,30 @@ impl NodeMonitor {
             let (charter, mark) = match step {
                 Step::Rest | Step::Foreign(_) => continue,
                 Step::Quarantine(charter) => {
-                    let lasts = if self.protections.quarantine() { self.quarantine } else { Duration::ZERO };
-                    (charter, Mark::Quarantine { incarnation: new_incarnation(driver), lasts })
+                    let lasts = if self.health.protections.quarantine() {
+                        self.health.quarantine
+                    } else {
+                        Duration::ZERO
+                    };
+                    (charter, Mark::Quarantine { incarnation: new_incarnation(self.driver), lasts })
                 }
                 Step::Join(charter) => (charter, Mark::Join),
                 Step::Wait if agreed.marks.is_some() && self.is_endless(standing, known.clock(), now) => {
-                    let lasts = self.quarantine;
-                    (own, Mark::Quarantine { incarnation: new_incarnation(driver), lasts })
+                    let lasts = self.health.quarantine;
+                    (own, Mark::Quarantine { incarnation: new_incarnation(self.driver), lasts })
                 }
                 Step::Wait | Step::Confirm if !quarantine_over[node] => continue,
-                Step::Wait | Step::Confirm => {
-                    match self.admission(driver, node, standing, (seen, agreed), now) {
-                        Some(mark) => (own, mark),
-                        None => continue,
-                    }
-                }
+                Step::Wait | Step::Confirm => match self.admission(node, standing, (seen, agreed), now) {
+                    Some(mark) => (own, mark),
+                    None => continue,
+                },
             };
             requests.push((node, MarkRequest::new(charter, mark)));
         }
-        if replaced.len() >= self.quorum.blocking() {
-            self.note_replaced(replaced.into_iter().max());
+        if replaced.len() >= self.health.quorum.blocking() {
+            self.health.note_replaced(replaced.into_iter().max());
         }
-        for error in driver.mark(requests, patience).await {
+        for error in self.driver.mark(requests, timeout).await {
             events::marker_not_changed(&error);
         }
         odd
@@ -73,36 +74,39 @@ impl NodeMonitor {
     /// that is not possible yet.
     fn admission(
         &self,
-        driver: &Driver,
         node: usize,
         standing: MemoryStatus,
         (seen, agreed): (&[ObservedNode], Agreed),
         now: Instant,
     ) -> Option<Mark> {
         let MemoryStatus::Marked(marker) = standing else { return None };
-        let reading = driver.nodes()[node].clock();
+        let reading = self.driver.nodes()[node].clock();
         // A client whose node set is being replaced must not admit nodes.
         if agreed.marks.is_none() || !self.needs_floor(standing, reading, now) {
             return None;
         }
-        let mut state = self.state();
+        let mut state = self.health.state();
         // Quarantine ends by the node's clock, so that clock must be trusted. Feed it the latest reading
         // first.
-        if let Some(reading) = reading.filter(|_| self.is_watched(node)) {
+        if let Some(reading) = reading.filter(|_| self.health.is_watched(node)) {
             state.clocks.observe(node, reading.least, reading.most, reading.taken);
         }
-        if self.is_watched(node) && state.clocks.trust(node, now) != Trust::Trusted {
+        if self.health.is_watched(node) && state.clocks.trust(node, now) != Trust::Trusted {
             return None;
         }
         let known = state.nodes.get(node).map_or(0, |known| known.floor);
-        let from_others = self.protections.fence_floor();
-        if let Some(floor) = restart::floor(node, seen, self.quorum, agreed, from_others) {
+        let from_others = self.health.protections.fence_floor();
+        if let Some(floor) = restart::floor(node, seen, self.health.quorum, agreed, from_others) {
             return Some(Mark::Admit { floor: floor.max(known) });
         }
-        let after = if self.protections.late_admission() { self.wanted.max_ttl } else { Duration::ZERO };
+        let after = if self.health.protections.late_admission() {
+            self.health.wanted.max_ttl
+        } else {
+            Duration::ZERO
+        };
         let is_late = reading?.at(now) >= marker.until.saturating_add(micros(after));
         // A floor that is derived from the time is only as good as the clock.
-        if marker.provisional || !is_late || self.clock_too_far(&state.clocks, node, now).is_some() {
+        if marker.provisional || !is_late || self.health.clock_too_far(&state.clocks, node, now).is_some() {
             return None;
         }
         let floor = restart::provisional_floor(node, seen, agreed)?;
@@ -110,8 +114,8 @@ impl NodeMonitor {
     }
 
     /// Records the state of a node, and logs it once.
-    fn log_state(&self, driver: &Driver, node: usize, address: &str, standing: MemoryStatus, step: Step) {
-        let mut state = self.state();
+    fn log_state(&self, node: usize, address: &str, standing: MemoryStatus, step: Step) {
+        let mut state = self.health.state();
         let Some(known) = state.nodes.get_mut(node) else { return };
         if standing == MemoryStatus::Unknown {
             return;
@@ -136,19 +140,19 @@ impl NodeMonitor {
         match current {
             LoggedState::Foreign(mismatch) => events::node_foreign(address, mismatch),
             LoggedState::Quarantined(_) => {
-                driver.meters.quarantined(node);
-                events::node_quarantined(address, self.quarantine);
+                self.driver.meters.quarantined(node);
+                events::node_quarantined(address, self.health.quarantine);
             }
             // Do not log nodes that were in order from the start, or whose provisional floor became final.
             LoggedState::Admitted(_) if before.is_none() => {}
             LoggedState::Admitted(memory) if before == Some(LoggedState::AdmittedProvisionally(memory)) => {}
             LoggedState::AdmittedProvisionally(_) if before.is_none() => {}
             LoggedState::AdmittedProvisionally(_) => {
-                driver.meters.admitted(node);
+                self.driver.meters.admitted(node);
                 events::node_admitted_provisionally(address);
             }
             LoggedState::Admitted(_) => {
-                driver.meters.admitted(node);
+                self.driver.meters.admitted(node);
                 events::node_admitted(address);
             }
         }

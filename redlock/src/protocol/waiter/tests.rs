@@ -94,3 +94,23 @@ fn the_round_after_an_outage_carries_no_ticket() {
     assert_eq!(fail(&mut waiter, "aa!", 10), Step::Attempt);
     assert!(waiter.carries_ticket());
 }
+
+#[test]
+fn only_a_waiter_without_any_entry_overflows() {
+    use NodeTurn::{Clear, Full, MovedUp, Silent};
+    let decide = |results: &[NodeTurn]| Turn::decide(results, Quorum::majority(3).unwrap());
+    assert_eq!(decide(&[Full, Full]), None);
+    assert_eq!(decide(&[Full, Full, MovedUp]), Some(Turn::Ready));
+    assert_eq!(decide(&[Full, Silent, Clear]), Some(Turn::Overflow));
+    assert_eq!(decide(&[Silent, Silent]), Some(Turn::Unwatchable));
+}
+
+#[test]
+fn a_waiter_behind_a_full_queue_backs_off_with_its_ticket() {
+    let mut waiter = begin(3, 1, None);
+    for max in [250, 500, 1_000, 2_000, 2_000] {
+        fail(&mut waiter, "<<.", 0);
+        let Step::Sleep { until } = waiter.on_turn(Turn::Overflow, 0, at(0), RANDOM) else { panic!() };
+        assert!((at(max / 2)..at(max + 9)).contains(&until) && waiter.carries_ticket());
+    }
+}

@@ -1,4 +1,4 @@
-//! Who waits for which reply, and what waits to be sent.
+//! The requests that wait for a reply, and those that wait to be sent.
 //!
 //! An operation goes out at once, unless another one is unanswered or several have just come together. Then it is
 //! collected, and all that were collected go out as one call (group commit). The busier the machine is, the more go
@@ -14,9 +14,9 @@ use std::time::Duration;
 use fred::bytes_utils::Str;
 use tokio::sync::oneshot;
 
-use super::Outcome;
 use super::resp::{self, Arguments};
-use crate::backend::redis::operation::{Operation, Packed};
+use super::{Encoded, Outcome};
+use crate::backend::redis::callback::Callback;
 use crate::backend::redis::reply::ScriptReply;
 use crate::backend::redis::scripts::{Hashes, Script};
 use crate::id::Instant;
@@ -25,10 +25,10 @@ use crate::id::Instant;
 pub(in super::super) const MAX_PENDING: usize = 8_192;
 
 /// The most operations in one call. The server does nothing else meanwhile.
-const LARGEST_BATCH: usize = 128;
+const MAX_BATCH: usize = 128;
 
 /// No batch goes out while so many calls have no answer. A server that hangs has less to refuse when it goes on.
-const MOST_CALLS: usize = 3;
+const MAX_CALLS: usize = 3;
 
 /// After a batch of several operations, more are expected for so long.
 const BUSY_FOR: Duration = Duration::from_millis(20);
@@ -51,7 +51,8 @@ pub(super) struct SendQueue {
     usual: usize,
     /// When the last batch was sent.
     last_batch: Instant,
-    entry_buffer: Packed,
+    /// Empty buffers for the next call.
+    spare: Call,
 }
 
 /// A command without a reply so far.
@@ -66,23 +67,17 @@ pub(super) enum Awaited {
     Batch(Vec<Waiting>),
 }
 
-type Tell = Box<dyn FnOnce(Outcome<ScriptReply>) + Send>;
-
-/// Somebody who waits for what becomes of an operation.
+/// The callback and the timeout of an operation.
 pub(in super::super) struct Waiting {
     since: Instant,
     pub(super) give_up_at: Option<Instant>,
     /// `None`: it was given up.
-    tell: Option<Tell>,
+    callback: Option<Callback>,
 }
 
 impl Waiting {
-    /// `tell` is called once, on any thread, and under no lock.
-    pub(in super::super) fn new(
-        give_up_at: Option<Instant>,
-        tell: impl FnOnce(Outcome<ScriptReply>) + Send + 'static,
-    ) -> Self {
-        Self { since: Instant::from_nanos(0), give_up_at, tell: Some(Box::new(tell)) }
+    pub(in super::super) fn new(give_up_at: Option<Instant>, callback: Callback) -> Self {
+        Self { since: Instant::from_nanos(0), give_up_at, callback: Some(callback) }
     }
 
     pub(super) fn since(self, since: Instant) -> Self {
@@ -90,15 +85,15 @@ impl Waiting {
     }
 
     pub(super) fn end(self, outcome: Outcome<ScriptReply>) {
-        if let Some(tell) = self.tell {
-            tell(outcome);
+        if let Some(callback) = self.callback {
+            callback.call(outcome);
         }
     }
 
-    /// Takes whom to tell if the time has passed, and how long that was.
-    fn take_late(&mut self, now: Instant) -> Option<(Tell, Duration)> {
+    /// Takes the callback if the request has timed out, with the time that it waited.
+    fn take_late(&mut self, now: Instant) -> Option<(Callback, Duration)> {
         let at = self.give_up_at.filter(|&at| at <= now)?;
-        Some((self.tell.take()?, at.saturating_since(self.since)))
+        Some((self.callback.take()?, at.saturating_since(self.since)))
     }
 }
 
@@ -106,7 +101,7 @@ impl Sent {
     /// Ends it without a reply.
     pub(super) fn lose(self, why: &str) {
         match self.awaited {
-            Awaited::Command(tell) => drop(tell.send(Outcome::Lost(why.to_owned()))),
+            Awaited::Command(callback) => drop(callback.send(Outcome::Lost(why.to_owned()))),
             Awaited::Alone(waiting) => waiting.end(Outcome::Lost(why.to_owned())),
             Awaited::Batch(all) => {
                 all.into_iter().for_each(|waiting| waiting.end(Outcome::Lost(why.to_owned())))
@@ -131,6 +126,11 @@ impl SendQueue {
     /// Whether something waits to be sent.
     pub(super) fn has_collected(&self) -> bool {
         !self.collected.is_empty()
+    }
+
+    /// The time of the first operation in a batch that is about to be sent.
+    pub(super) fn collecting_since(&self) -> Option<Instant> {
+        Some(self.collected.back().filter(|_| self.has_room())?.waiting.first()?.since)
     }
 
     /// Whether an operation may go out by itself, now.
@@ -174,37 +174,50 @@ impl SendQueue {
         Some(sent)
     }
 
+    /// Appends the call of a single operation to `out`.
+    pub(super) fn encode_alone(&mut self, hashes: &Hashes, operation: &Encoded, out: &mut Vec<u8>) {
+        let script = operation.script();
+        self.spare.keys.append(&operation.keys);
+        self.spare.arguments.push(&[operation.packed.argument()]);
+        self.spare.finish(hashes.of(script), hashes.guard_keys(script), out);
+    }
+
     /// Puts an operation behind all that have been collected.
-    pub(super) fn collect(&mut self, hashes: &Hashes, operation: &Operation, key: &[u8], waiting: Waiting) {
+    pub(super) fn collect(&mut self, hashes: &Hashes, operation: &Encoded, waiting: Waiting) {
         let hash = hashes.of(Script::Batch);
         self.waiting += 1;
         // Another hash means another marker, which needs a batch of its own.
-        let fits = |batch: &Batch| batch.waiting.len() < LARGEST_BATCH && batch.hash == *hash;
+        let fits = |batch: &Batch| batch.waiting.len() < MAX_BATCH && batch.hash == *hash;
         if !self.collected.back().is_some_and(fits) {
-            self.collected.push_back(Batch::new(hash.clone(), hashes.guard_keys(Script::Batch), self.usual));
+            self.collected.push_back(Batch {
+                hash: hash.clone(),
+                guard_keys: hashes.guard_keys(Script::Batch),
+                call: std::mem::take(&mut self.spare),
+                waiting: Vec::with_capacity(self.usual),
+            });
         }
         if let Some(batch) = self.collected.back_mut() {
-            let key_count = operation.keys(key, |key| batch.keys.push(key));
-            batch.entries.push(&[operation.entry(key_count, &mut self.entry_buffer)]);
+            batch.call.keys.append(&operation.keys);
+            batch.call.arguments.append(&operation.entry);
             batch.waiting.push(waiting);
         }
     }
 
     /// Whether a further batch may go out.
     pub(super) fn has_room(&self) -> bool {
-        self.alone + self.batches < MOST_CALLS
+        self.alone + self.batches < MAX_CALLS
     }
 
     /// Appends the batches that may go out now. Says whether there were any.
     pub(super) fn send_batches(&mut self, now: Instant, out: &mut Vec<u8>) -> bool {
         let before = self.batches;
         while self.has_room()
-            && let Some(Batch { hash, mut keys, guard_keys, entries, waiting }) = self.collected.pop_front()
+            && let Some(Batch { hash, guard_keys, mut call, waiting }) = self.collected.pop_front()
         {
             (self.usual, self.last_batch) = (waiting.len(), now);
             self.sent(now, Awaited::Batch(waiting));
-            guard_keys.iter().for_each(|key| keys.push(&[key.as_bytes()]));
-            resp::encode_script(out, &hash, &keys, &entries);
+            call.finish(&hash, guard_keys, out);
+            self.spare = call;
         }
         self.batches > before
     }
@@ -218,14 +231,14 @@ impl SendQueue {
     }
 
     /// Takes those whose time has passed.
-    pub(super) fn take_late(&mut self, now: Instant) -> Vec<(Tell, Duration)> {
+    pub(super) fn take_late(&mut self, now: Instant) -> Vec<(Callback, Duration)> {
         self.all_waiting().filter_map(|waiting| waiting.take_late(now)).collect()
     }
 
     /// When the next one is to be given up.
     pub(super) fn next_give_up(&mut self) -> Option<Instant> {
         self.all_waiting()
-            .filter(|waiting| waiting.tell.is_some())
+            .filter(|waiting| waiting.callback.is_some())
             .filter_map(|waiting| waiting.give_up_at)
             .min()
     }
@@ -240,20 +253,27 @@ impl SendQueue {
     }
 }
 
-/// Operations that go out together, each with who waits for it.
+/// Operations that are sent together, and their callbacks.
 struct Batch {
     hash: Str,
-    keys: Arguments,
     guard_keys: &'static [&'static str],
-    entries: Arguments,
+    call: Call,
     waiting: Vec<Waiting>,
 }
 
-impl Batch {
-    /// With room for so many operations.
-    fn new(hash: Str, guard_keys: &'static [&'static str], expected: usize) -> Self {
-        const BYTES_EACH: usize = 160;
-        let room = || Arguments::with_capacity(expected * BYTES_EACH);
-        Self { hash, keys: room(), guard_keys, entries: room(), waiting: Vec::with_capacity(expected) }
+/// The keys and arguments of one script call.
+#[derive(Default)]
+struct Call {
+    keys: Arguments,
+    arguments: Arguments,
+}
+
+impl Call {
+    /// Appends the command to `out`, and empties the buffers.
+    fn finish(&mut self, hash: &str, guard_keys: &[&str], out: &mut Vec<u8>) {
+        guard_keys.iter().for_each(|key| self.keys.push(&[key.as_bytes()]));
+        resp::encode_script(out, hash, &self.keys, &self.arguments);
+        self.keys.clear();
+        self.arguments.clear();
     }
 }

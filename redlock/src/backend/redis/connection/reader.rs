@@ -115,21 +115,21 @@ impl Connection {
     fn dispatch(&self, sent: Sent, frame: Resp3Frame, on_clock: impl Fn(u64, Instant)) {
         match sent.awaited {
             // It fails if nobody waits any more.
-            Awaited::Command(tell) => drop(tell.send(Outcome::Answered(frame))),
+            Awaited::Command(sender) => drop(sender.send(Outcome::Answered(frame))),
             Awaited::Alone(waiting) => {
-                let told = ScriptReply::of_one(&frame);
-                if let ScriptReply::Answer(answer) = &told {
+                let reply = ScriptReply::of_one(&frame);
+                if let ScriptReply::Answer(answer) = &reply {
                     answer.clock.into_iter().for_each(|clock| on_clock(clock, sent.at));
                 }
-                self.handle(&told);
-                waiting.end(Outcome::Answered(told));
+                self.handle(&reply);
+                waiting.end(Outcome::Answered(reply));
             }
             Awaited::Batch(all) => {
-                let told = reply::of_batch(&frame, all.len());
-                told.clock.into_iter().for_each(|clock| on_clock(clock, sent.at));
-                told.each.iter().for_each(|told| self.handle(told));
-                let each = all.into_iter().zip(told.each);
-                each.for_each(|(waiting, told)| waiting.end(Outcome::Answered(told)));
+                let batch = reply::of_batch(&frame, all.len());
+                batch.clock.into_iter().for_each(|clock| on_clock(clock, sent.at));
+                batch.each.iter().for_each(|reply| self.handle(reply));
+                let each = all.into_iter().zip(batch.each);
+                each.for_each(|(waiting, reply)| waiting.end(Outcome::Answered(reply)));
             }
         }
     }
@@ -166,7 +166,7 @@ impl Connection {
                 // A new request may have a shorter timeout.
                 select(self.env.sleep_until(at), pin!(self.timer_needed.notified())).await;
                 let late = lock(&self.output).queue.take_late(self.env.now());
-                late.into_iter().for_each(|(tell, waited)| tell(Outcome::GivenUp(waited)));
+                late.into_iter().for_each(|(callback, waited)| callback.call(Outcome::GivenUp(waited)));
             }
         }
     }

@@ -26,17 +26,31 @@ pub(super) fn encode(out: &mut Vec<u8>, command: &str, arguments: &[Value]) {
 }
 
 /// Arguments of a command, encoded as they come.
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Arguments {
     encoded: Vec<u8>,
     count: usize,
 }
 
 impl Arguments {
-    pub(super) fn with_capacity(bytes: usize) -> Self {
-        Self { encoded: Vec::with_capacity(bytes), count: 0 }
+    pub(super) fn clear(&mut self) {
+        self.encoded.clear();
+        self.count = 0;
+    }
+
+    pub(super) fn append(&mut self, others: &Self) {
+        self.encoded.extend_from_slice(&others.encoded);
+        self.count += others.count;
+    }
+
+    /// The last `length` bytes of the last argument.
+    pub(super) fn tail_mut(&mut self, length: usize) -> &mut [u8] {
+        let end = self.encoded.len() - b"\r\n".len();
+        &mut self.encoded[end - length..end]
     }
 
     /// Appends one argument that consists of these parts.
+    #[inline]
     pub(super) fn push(&mut self, parts: &[&[u8]]) {
         length_line(&mut self.encoded, b'$', parts.iter().map(|part| part.len()).sum());
         parts.iter().for_each(|part| self.encoded.extend_from_slice(part));
@@ -55,10 +69,16 @@ pub(super) fn encode_script(out: &mut Vec<u8>, hash: &str, keys: &Arguments, oth
     out.extend_from_slice(&others.encoded);
 }
 
+#[inline]
 fn length_line(out: &mut Vec<u8>, kind: u8, length: usize) {
-    // Most keys and owners have a length of two digits.
+    // Most keys and owners have a length of two digits, and most entries one of three.
     if let Ok(length @ 10..100) = u8::try_from(length) {
         return out.extend_from_slice(&[kind, b'0' + length / 10, b'0' + length % 10, b'\r', b'\n']);
+    }
+    if let 100..1_000 = length {
+        let [hundreds, tens, ones] =
+            [length / 100, length / 10 % 10, length % 10].map(|digit| b'0' + digit as u8);
+        return out.extend_from_slice(&[kind, hundreds, tens, ones, b'\r', b'\n']);
     }
     out.push(kind);
     out.extend_from_slice(Digits::new(length as u64).as_bytes());
@@ -114,19 +134,32 @@ impl<'a> Reader<'a> {
                 None => Ok(Resp3Frame::Null),
                 Some(_) if depth == 0 => Err(Stop::Invalid("a reply that is nested too deeply")),
                 Some(length) => {
-                    // Nothing is allocated for what has not come.
-                    let mut data = Vec::with_capacity(length.min((self.input.len() - self.at) / 3));
-                    for _ in 0..length {
-                        data.push(self.frame(depth - 1)?);
-                    }
-                    Ok(Resp3Frame::Array { data, attributes: None })
+                    Ok(Resp3Frame::Array { data: self.elements(length, depth - 1)?, attributes: None })
                 }
             },
             _ => Err(Stop::Invalid("an unknown reply type")),
         }
     }
 
-    /// Without its end.
+    fn elements(&mut self, count: usize, depth: usize) -> Result<Vec<Resp3Frame>, Stop> {
+        // Nothing is allocated for bytes that have not arrived.
+        let mut elements = Vec::with_capacity(count.min((self.input.len() - self.at) / 3));
+        while elements.len() < count {
+            let start = self.at;
+            elements.push(self.frame(depth)?);
+            // Every success in a batch is the same number, which is parsed once.
+            if let Some(&Resp3Frame::Number { data, .. }) = elements.last() {
+                let line = &self.input[start..self.at];
+                while elements.len() < count && self.input[self.at..].starts_with(line) {
+                    self.at += line.len();
+                    elements.push(Resp3Frame::Number { data, attributes: None });
+                }
+            }
+        }
+        Ok(elements)
+    }
+
+    /// Reads a line, without its end.
     fn line(&mut self) -> Result<&'a [u8], Stop> {
         let rest = &self.input[self.at..];
         let end = rest.iter().position(|&byte| byte == b'\r').ok_or(Stop::Incomplete)?;
@@ -194,6 +227,13 @@ mod tests {
             Resp3Frame::Array { data: inner, .. },
         ] if &text[..] == b"a\r\nbc" && matches!(&inner[..], [Resp3Frame::SimpleError { data, .. }] if &data[..] == "ERR no")));
         assert_eq!(decode(b":1\r\n:2\r\n").unwrap().unwrap().1, 4);
+    }
+
+    #[test]
+    fn repeated_numbers_end_with_their_array() {
+        let data = [7, 7, 71, 71].map(|data| Resp3Frame::Number { data, attributes: None }).into();
+        let input = b"*4\r\n:7\r\n:7\r\n:71\r\n:71\r\n:71\r\n";
+        assert_eq!(decode(input), Ok(Some((Resp3Frame::Array { data, attributes: None }, input.len() - 5))));
     }
 
     #[test]

@@ -6,8 +6,11 @@ use futures::FutureExt as _;
 use futures::executor::block_on;
 
 use super::*;
+use crate::backend::redis::callback::Callback;
+use crate::backend::redis::operation::Operation;
 use crate::backend::redis::scripts::Script;
 use crate::env::RealEnv;
+use crate::id::LockName;
 
 /// A connection to a server that never answers.
 fn unanswered() -> (Arc<Connection>, TcpListener) {
@@ -28,6 +31,10 @@ fn close(connection: &Connection) {
     connection.close(Failure::new(NodeErrorKind::Unreachable, "closed by the test"));
 }
 
+fn inspect(send: impl FnOnce(&Encoded)) {
+    Encoded::with("", &LockName::new("a").unwrap(), Operation::Inspect, send);
+}
+
 fn hashes() -> Hashes {
     Hashes::new(Script::ALL.map(|_| "0a".into()), false)
 }
@@ -38,8 +45,8 @@ fn request(
     give_up_at: Option<Instant>,
 ) -> mpsc::Receiver<Outcome<ScriptReply>> {
     let (tell, told) = mpsc::channel();
-    let waiting = Waiting::new(give_up_at, move |outcome| tell.send(outcome).unwrap());
-    connection.request(&hashes(), &Operation::Inspect, b"a", waiting);
+    let waiting = Waiting::new(give_up_at, Callback::other(move |outcome| tell.send(outcome).unwrap()));
+    inspect(|operation| connection.request(&hashes(), operation, waiting));
     told
 }
 
@@ -112,7 +119,13 @@ fn a_short_timeout_does_not_wait_for_a_longer_one() {
 #[tokio::test]
 async fn what_a_caller_has_put_off_is_sent_although_its_runtime_is_blocked() {
     let (connection, server) = unanswered();
-    lock(&connection.output).queue.collect(&hashes(), &Operation::Inspect, b"a", Waiting::new(None, drop));
+    inspect(|operation| {
+        lock(&connection.output).queue.collect(
+            &hashes(),
+            operation,
+            Waiting::new(None, Callback::other(drop)),
+        )
+    });
     assert!(connection.send_when_idle());
     let (stream, _) = server.accept().unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
@@ -127,7 +140,9 @@ fn an_operation_waits_for_company_only_soon_after_others_had_some() {
     queue.allow_batches(true);
     for (together, is_free) in [(2, false), (1, true)] {
         for _ in 0..together {
-            queue.collect(&hashes(), &Operation::Inspect, b"a", Waiting::new(None, drop));
+            inspect(|operation| {
+                queue.collect(&hashes(), operation, Waiting::new(None, Callback::other(drop)))
+            });
         }
         assert!(queue.send_batches(at(100), &mut Vec::new()) && queue.answered().is_some());
         assert_eq!([queue.is_free(at(101)), queue.is_free(at(200))], [is_free, true]);

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 /// A difference between clocks in microseconds, formatted for people.
-pub(super) struct Shift(pub(super) i64);
+pub(crate) struct Shift(pub(crate) i64);
 
 impl Shift {
-    pub(super) fn relative_to(&self, reference: &str) -> String {
+    pub(crate) fn relative_to(&self, reference: &str) -> String {
         let of = if self.0 < 0 { "" } else { " of" };
         format!("{self}{of} {reference}")
     }

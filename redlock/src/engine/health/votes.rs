@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{NodeMonitor, Shift};
+use super::{NodeHealth, Shift};
 use crate::id::Instant;
 use crate::node::{ClockReading, NodeError, NodeErrorKind, RefusalReason, Reply};
 use crate::protocol::{Clocks, Trust, restart};
@@ -10,7 +10,7 @@ use crate::protocol::{Clocks, Trust, restart};
 /// The reference for the clock of a node.
 const MEDIAN: &str = "the median of the nodes' clocks";
 
-impl NodeMonitor {
+impl NodeHealth {
     /// Returns an error if a grant of this node must not count, because the node cannot be trusted. Problems
     /// also wake the background task.
     pub(crate) fn validate_vote(
@@ -94,7 +94,7 @@ impl NodeMonitor {
     }
 
     /// How far the clock of a node is from the others, if that is too far for fencing tokens.
-    pub(super) fn clock_too_far(&self, clocks: &Clocks, node: usize, now: Instant) -> Option<i64> {
+    pub(crate) fn clock_too_far(&self, clocks: &Clocks, node: usize, now: Instant) -> Option<i64> {
         clocks.distance_if_above(node, now, self.wanted.max_ttl).filter(|_| self.protections.near_clocks())
     }
 }

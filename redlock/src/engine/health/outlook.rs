@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::NodeMonitor;
+use super::NodeHealth;
 use crate::engine::readiness::{Obstacle, ObstacleKind};
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Grant, Node, Reply};
 
-impl NodeMonitor {
+impl NodeHealth {
     /// The nodes that would not grant now, with the reasons, by their settings, markers and clocks. Asks and
     /// changes nothing. Nodes of unknown state are left out.
     pub(crate) fn obstacles(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Vec<Obstacle> {

@@ -1,0 +1,136 @@
+//! The health of the nodes: their markers and clocks, and whether their grants count.
+//!
+//! This module sends nothing. The monitor inspects the nodes, and records its results here.
+
+mod mismatches;
+mod outlook;
+mod shift;
+mod votes;
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use crate::engine::settings::Settings;
+use crate::id::{Incarnation, Instant, NodeSetConfig};
+use crate::node::Node;
+use crate::protections::Protections;
+use crate::protocol::restart::ConfigMismatch;
+use crate::protocol::{Clocks, Quorum};
+pub(super) use shift::Shift;
+
+/// The known state of the nodes, shared by all rounds.
+#[derive(Debug)]
+pub(crate) struct NodeHealth {
+    pub(super) quorum: Quorum,
+    pub(super) protections: Protections,
+    /// The expected content of the markers, except for the fleet if there is one already.
+    pub(super) wanted: NodeSetConfig,
+    /// How long a node with a new memory grants no new locks.
+    pub(super) quarantine: Duration,
+    /// For each node, whether its clock can be set, and so must be watched.
+    pub(super) watched: Vec<bool>,
+    pub(super) state: Mutex<State>,
+    /// A vote has shown a problem, or the monitor must end.
+    pub(super) wake: Notify,
+    pub(super) closed: AtomicBool,
+    /// How many times this client's own clock was found wrong.
+    pub(super) own_moves: AtomicU64,
+    /// The node set that has replaced this client's. Once it is set, the client gets no locks any more.
+    pub(super) replaced: OnceLock<u64>,
+}
+
+#[derive(Debug)]
+pub(super) struct State {
+    pub(super) clocks: Clocks,
+    pub(super) nodes: Vec<NodeRecord>,
+    /// From this time on, clients with a smaller `maxExpiration` may get locks that this one holds.
+    pub(super) short_quarantine_end: Option<Instant>,
+}
+
+/// The known state of a node, apart from its clock.
+#[derive(Debug, Clone, Default)]
+pub(super) struct NodeRecord {
+    pub(super) mismatch: Option<ConfigMismatch>,
+    /// The minimum for its fencing counters. They may have reached it before the node's clock was set back.
+    pub(super) floor: u64,
+    /// When the node was last asked for its identity.
+    pub(super) asked: Option<Instant>,
+    /// The last state that was logged, to log each state once.
+    pub(super) logged: Option<LoggedState>,
+    /// When the last logged jump of its clock was noticed.
+    pub(super) moved: Option<Instant>,
+    /// Its last memory with a sufficient `maxExpiration`. The keys in it stay if `init` lowers the value.
+    pub(super) safe_memory: Option<Incarnation>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LoggedState {
+    Quarantined(Incarnation),
+    Admitted(Incarnation),
+    AdmittedProvisionally(Incarnation),
+    Foreign(ConfigMismatch),
+}
+
+impl NodeHealth {
+    /// `fleet` is a random number for nodes that belong to no fleet yet.
+    pub(crate) fn new(
+        quorum: Quorum,
+        settings: &Settings,
+        protections: Protections,
+        nodes: &[Arc<dyn Node>],
+        fleet: u64,
+    ) -> Self {
+        let &Settings { ttl, max_ttl, drift_factor: drift, node_set, .. } = settings;
+        let whole = Duration::from_millis(crate::id::millis_up(max_ttl.get()));
+        let size = |nodes: usize| u32::try_from(nodes).unwrap_or(u32::MAX);
+        let wanted = NodeSetConfig::new(fleet, node_set, size(quorum.nodes()), size(quorum.size()), whole);
+        let quarantine = whole.saturating_add(drift.allowance(max_ttl));
+        let clocks = Clocks::new(quorum, quarantine, ttl, drift);
+        let state = Mutex::new(State {
+            clocks,
+            nodes: vec![NodeRecord::default(); quorum.nodes()],
+            short_quarantine_end: None,
+        });
+        let (wake, closed, own_moves) = (Notify::new(), AtomicBool::new(false), AtomicU64::new(0));
+        let watched = nodes.iter().map(|node| node.abilities().settable_clock).collect();
+        let replaced = OnceLock::new();
+        Self { quorum, protections, wanted, quarantine, watched, state, wake, closed, own_moves, replaced }
+    }
+
+    /// How many times this client's own clock was found wrong. Anything that began before the latest time
+    /// does not count.
+    pub(crate) fn own_moves(&self) -> u64 {
+        self.own_moves.load(Ordering::SeqCst)
+    }
+
+    /// The number of this client's node set and of the one that has replaced it. `None` until so many nodes
+    /// refuse this client that it can get no lock any more.
+    pub(crate) fn replaced(&self) -> Option<(u64, u64)> {
+        self.replaced.get().map(|&theirs| (self.wanted.epoch, theirs))
+    }
+
+    /// This is final, even if nodes forget the new set later.
+    pub(super) fn note_replaced(&self, theirs: Option<u64>) {
+        if let Some(theirs) = theirs {
+            self.replaced.get_or_init(|| theirs);
+        }
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the clock of this node is watched.
+    pub(super) fn is_watched(&self, node: usize) -> bool {
+        self.protections.clock_guard() && self.watched.get(node).is_some_and(|&is_watched| is_watched)
+    }
+
+    /// Ends the monitor.
+    pub(crate) fn close(&self) {
+        self.closed.store(true, Ordering::SeqCst);
+        self.wake.notify_one();
+    }
+}
