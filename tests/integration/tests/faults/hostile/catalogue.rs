@@ -44,6 +44,9 @@ pub(crate) fn lies() -> Vec<Vec<u8>> {
     lies
 }
 
+/// A true reply that a client may accept or give up on, depending on when it gets the CPU.
+pub(crate) const LATE: Deed = Deed::Late(Duration::from_secs(2));
+
 /// Answers that never come to their end.
 pub(crate) fn silences() -> Vec<Deed> {
     let unfinished = [
@@ -58,8 +61,8 @@ pub(crate) fn silences() -> Vec<Deed> {
     let pause = Duration::from_millis(20);
     let endless = [("$1000000000\r\n", "x"), ("*1000000000\r\n", ":0\r\n"), ("+", "x")];
     let endless = endless.map(|(head, again)| Deed::Endless(head.into(), again.into(), pause));
-    let late = [Deed::Late(Duration::from_secs(2)), Deed::SilentAfter(0), Deed::SilentAfter(7)];
-    unfinished.into_iter().chain(endless).chain(late).collect()
+    let silent = [Deed::SilentAfter(0), Deed::SilentAfter(7)];
+    unfinished.into_iter().chain(endless).chain(silent).collect()
 }
 
 /// Arrays in arrays, so many.

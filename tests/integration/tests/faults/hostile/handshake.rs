@@ -8,7 +8,7 @@ use redlock::testing::servers::RedisServer;
 use redlock_testkit::hostile::{Deed, HostileServer};
 use redlock_testkit::support::eventually;
 
-use crate::hostile::catalogue::{lies, silences};
+use crate::hostile::catalogue::{LATE, lies, silences};
 use crate::hostile::{assert_heals, assert_no_panic, ends, environment, start};
 
 /// What a node asks while it connects; those that it does not ask do no harm here.
@@ -49,7 +49,7 @@ fn a_lie_while_connecting_is_told_and_an_honest_server_is_found() {
 fn a_connection_that_ends_or_falls_silent_while_it_is_set_up_is_given_up() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let mut deeds = silences();
-    deeds.extend((0..60).step_by(3).map(Deed::CutAfter));
+    deeds.extend((0..60).step_by(3).map(Deed::CutAfter).chain([LATE]));
     let (nodes, servers): (Vec<_>, Vec<_>) = COMMANDS
         .into_iter()
         .flat_map(|command| deeds.iter().map(move |deed| (command, deed.clone())))

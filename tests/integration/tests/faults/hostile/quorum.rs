@@ -9,7 +9,7 @@ use redlock::{AcquireError, Locks};
 use redlock_testkit::hostile::{Deed, HostileServer};
 use redlock_testkit::support::{assert_no_key_is_left, eventually};
 
-use crate::hostile::catalogue::{lies, silences};
+use crate::hostile::catalogue::{LATE, lies, silences};
 use crate::hostile::{assert_no_panic, count_panics, ends, environment};
 
 const NODES: usize = 5;
@@ -65,7 +65,7 @@ fn deeds() -> Vec<Deed> {
 fn a_hostile_minority_keeps_nobody_from_a_lock() {
     let besieged = Besieged::start(2, Duration::from_secs(2));
     let env = environment();
-    for deed in deeds() {
+    for deed in deeds().into_iter().chain([LATE]) {
         besieged.all(&deed);
         let lock = besieged.locks.lock("a").wait_at_most(Duration::from_secs(20));
         let guard = ends(&env, "acquiring", lock.acquire());
@@ -81,7 +81,7 @@ fn a_hostile_minority_keeps_nobody_from_a_lock() {
 fn a_hostile_majority_grants_nothing_by_what_is_no_grant() {
     let besieged = Besieged::start(3, Duration::from_millis(200));
     let env = environment();
-    for deed in deeds().into_iter().filter(|deed| !matches!(deed, Deed::Late(_))) {
+    for deed in deeds() {
         besieged.all(&deed);
         let lock = besieged.locks.lock("a").wait_at_most(Duration::from_millis(60));
         let result = ends(&env, "acquiring", lock.acquire());

@@ -12,7 +12,7 @@ use redlock::testing::servers::RedisServer;
 use redlock_testkit::hostile::{Deed, HostileServer};
 use redlock_testkit::support::{LIMIT, LONG, eventually};
 
-use crate::hostile::catalogue::{lies, silences};
+use crate::hostile::catalogue::{LATE, lies, silences};
 use crate::hostile::{assert_no_panic, count_panics, ends, environment, name, start};
 
 #[test]
@@ -21,7 +21,7 @@ fn a_waiter_gets_its_lock_whatever_the_server_tells_about_changes() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let replaced = lies().into_iter().step_by(2).map(Deed::Replace);
     let appended = lies().into_iter().skip(1).step_by(2).map(Deed::Append);
-    let deeds: Vec<_> = replaced.chain(appended).chain(silences()).collect();
+    let deeds: Vec<_> = replaced.chain(appended).chain(silences()).chain([LATE]).collect();
     let server = HostileServer::before(&real);
     for command in ["PTTL", "CLIENT TRACKING", "HELLO"] {
         // A `Locks` for each command: wake-ups that have failed are tried again after a while alone.

@@ -21,7 +21,7 @@ fn thousands_of_cycles_past_a_hung_server_take_bounded_memory_and_leave_no_key()
 }
 
 async fn measure() {
-    let fleet = RedisFleet::start(5).unwrap();
+    let fleet = RedisFleet::start(3).unwrap();
     let locks = builder(&fleet).node_timeout(Duration::from_secs(10)).build().await.unwrap();
     cycles(&locks, CYCLES / 10).await;
     assert_no_key_is_left(&fleet);

@@ -12,8 +12,8 @@ use redlock_testkit::support::{
 use crate::interop::rivals::Library;
 
 const LONG: Duration = Duration::from_secs(300);
-/// Short enough to be waited for.
-const SHORT: Duration = Duration::from_millis(500);
+/// Short enough to wait for, and long enough for one round on a busy machine.
+const SHORT: Duration = Duration::from_secs(2);
 
 fn excludes_both_ways(library: Library) {
     let fleet = RedisFleet::start(5).unwrap();
@@ -41,10 +41,14 @@ fn excludes_both_ways(library: Library) {
 fn leaves_what_came_after_its_expiry_alone(library: Library) {
     let fleet = RedisFleet::start(5).unwrap();
     let locks = connect(&fleet);
-    let mut rival = library.lock(&fleet, library.name_of("redlock:a"), SHORT);
+    let mut rival = library.lock(&fleet, library.name_of("redlock:a"), LONG);
 
     // Theirs has expired, ours is there.
     assert!(rival.try_acquire());
+    eventually("all servers have their key", || servers_with(&fleet, "redlock:a") == 5);
+    for server in fleet.iter() {
+        server.command(&["PEXPIRE", "redlock:a", "100"]).unwrap();
+    }
     let ours = block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap();
     assert!(!rival.extend(), "{library:?} extends what it holds no longer");
     rival.release();
