@@ -78,5 +78,7 @@ pub enum Workload {
         connected: usize,
         /// The number of times that a copy exited with an error, apart from injected kills.
         failed_exits: usize,
+        /// Whether the run must show a majority that loses its data during a hold.
+        wipes_majority: bool,
     },
 }

@@ -9,7 +9,7 @@ use humantime::format_duration;
 
 use super::Result;
 use super::session::{Clients, Session};
-use crate::fault::Crew;
+use crate::fault::{Crew, Scope};
 use crate::history::{Event, History, RunEvent, Workload};
 use crate::program::{Copies, Launcher};
 
@@ -148,7 +148,10 @@ impl Clients for Program<'_> {
         let mut events = self.session.recorder.events();
         self.copies.add_events(&mut events);
         let failed_exits = self.copies.exits().iter().map(|exits| exits.failed).sum();
-        Ok(self.session.history(Workload::Program { connected: self.connected(), failed_exits }, events))
+        let plan = &self.session.plan;
+        let wipes_majority = plan.scope == Scope::Majority && plan.kinds.iter().any(|kind| kind.loses_data());
+        let workload = Workload::Program { connected: self.connected(), failed_exits, wipes_majority };
+        Ok(self.session.history(workload, events))
     }
 }
 

@@ -66,7 +66,7 @@ pub struct Options {
     /// Call the run inconclusive with fewer handovers under faults [default: 20]
     #[arg(long, value_name = "N")]
     min_handovers: Option<usize>,
-    /// End the faults after this many handovers under faults
+    /// End the faults once the run is conclusive and has this many handovers under faults
     #[arg(long, value_name = "N")]
     pub until_handovers: Option<usize>,
     /// End the faults at the first violation

@@ -132,7 +132,8 @@ impl<'a> Session<'a> {
         let violations = verdict.violations.iter().filter(|violation| is_final(violation.rule)).count();
         let handovers = verdict.figures.handovers;
         self.progress.evidence(handovers, violations);
-        Ok(fail_fast && violations > 0 || until_handovers.is_some_and(|enough| handovers >= enough))
+        let has_enough = until_handovers.is_some_and(|enough| handovers >= enough);
+        Ok(fail_fast && violations > 0 || has_enough && verdict.missing_evidence.is_none())
     }
 
     pub(super) fn history(&self, workload: Workload, events: Vec<Event>) -> History {

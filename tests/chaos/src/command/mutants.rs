@@ -40,6 +40,6 @@ pub(crate) fn run(options: &Options) -> Good {
         fs::write(document, marks.replace(&fs::read_to_string(document)?, &table)?)?;
     }
     let survivors: Vec<_> = mutants.iter().filter(|mutant| !mutant.is_killed()).collect();
-    survivors.iter().for_each(|mutant| println!("BAD: nothing misses {}", mutant.safeguard));
+    survivors.iter().for_each(|mutant| println!("FAILED: no test fails without {}", mutant.safeguard));
     Ok(survivors.is_empty())
 }

@@ -41,16 +41,16 @@ pub(crate) fn run(options: &Options) -> Good {
             Ok(outcome) => {
                 let seconds = outcome.took.as_secs_f64();
                 match outcome.finding {
-                    Finding::Good => println!("good  {seconds:5.1} s  {}", scenario.name),
+                    Finding::Good => println!("passed {seconds:5.1} s  {}", scenario.name),
                     Finding::Bad(what) => {
                         is_good = false;
-                        println!("BAD   {seconds:5.1} s  {}: {what}", scenario.name);
+                        println!("FAILED {seconds:5.1} s  {}: {what}", scenario.name);
                     }
                 }
             }
             Err(error) => match error.downcast_ref::<FleetError>() {
                 Some(FleetError::Unsupported { .. } | FleetError::NotBuilt { .. }) => {
-                    println!("-              {}: {error}", scenario.name);
+                    println!("skipped         {}: {error}", scenario.name);
                 }
                 _ => return Err(format!("{}: {error}", scenario.name).into()),
             },
@@ -64,9 +64,9 @@ fn chosen(names: &[String]) -> Result<Vec<&'static Scenario>, String> {
         return Ok(scenarios::all().collect());
     }
     let find = |name: &String| {
-        scenarios::all()
-            .find(|scenario| scenario.name == name)
-            .ok_or_else(|| format!("there is no scenario `{name}`; `chaos scenarios --list` names them all"))
+        scenarios::all().find(|scenario| scenario.name == name).ok_or_else(|| {
+            format!("there is no scenario `{name}`; `redlock-chaos scenarios --list` names them all")
+        })
     };
     names.iter().map(find).collect()
 }

@@ -48,10 +48,10 @@ pub(crate) fn run(options: &Options) -> Good {
         Some(_) => summary.bad.first().and_then(simulation::Outcome::complaint),
     };
     match complaint {
-        None if options.plan.is_some() => println!("good: nothing happened that must not"),
-        None => println!("good: nothing happened that must not, and every situation came up"),
+        None if options.plan.is_some() => println!("PASSED: no violation"),
+        None => println!("PASSED: no violation, and every situation came up"),
         Some(complaint) => {
-            println!("BAD: {complaint}");
+            println!("FAILED: {complaint}");
             return Ok(false);
         }
     }

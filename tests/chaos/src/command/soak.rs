@@ -20,7 +20,7 @@ pub(crate) fn run(options: &Options) -> Good {
     println!("{report}");
     println!(
         "{}",
-        if report.is_flat() { "good: nothing grew, and nothing was left" } else { "BAD: see above" }
+        if report.is_flat() { "PASSED: nothing grew, and nothing was left" } else { "FAILED: see above" }
     );
     Ok(report.is_flat())
 }

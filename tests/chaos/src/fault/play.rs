@@ -1,6 +1,7 @@
 //! Playing a schedule on a stage.
 
 use std::collections::VecDeque;
+use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -66,9 +67,9 @@ pub fn play(
         watch.catch_up(at);
         waiting.retain(|strike| strike.after == at || watch.put_off + strike.after <= plan.length);
     }
-    open.heal(record)?;
     let tell = |elapsed| progress(Progress { elapsed, struck: strikes.len(), of: strikes.len() });
     watch.sleep_until(plan.length.saturating_sub(watch.put_off), stop, &tell);
+    open.heal(record)?;
     Ok(injected)
 }
 
@@ -152,12 +153,18 @@ impl<'a> Open<'a> {
         }
     }
 
-    /// Undoes what is to be undone by then.
+    /// Repairs the faults that are due. Nodes restart in parallel, so that they are back before a lock expires.
     fn end(&mut self, by: Duration, record: &dyn Fn(RunEvent)) {
-        while let Some(index) = self.lasting.iter().position(|strike| strike.ends() <= by) {
-            let strike = self.lasting[index].clone();
-            let undone = self.stage.end(&strike);
-            self.lasting.remove(index);
+        let (stage, due): (_, Vec<_>) =
+            (self.stage, self.lasting.extract_if(.., |strike| strike.ends() <= by).collect());
+        let results: Vec<_> = thread::scope(|scope| {
+            let repairs: Vec<_> = due.iter().map(|strike| scope.spawn(|| stage.end(strike))).collect();
+            repairs
+                .into_iter()
+                .map(|repair| repair.join().unwrap_or_else(|panic| resume_unwind(panic)))
+                .collect()
+        });
+        for (strike, undone) in due.into_iter().zip(results) {
             match undone {
                 Ok(()) => record(RunEvent::Healed { id: strike.id }),
                 Err(why) => {

@@ -30,10 +30,9 @@ pub(super) fn handovers<'s, 'h>(run: &Run, story: &'s Story<'h>) -> Vec<[&'s Hol
 /// that long is tested in the next TTL, when the node votes again.
 fn end_of_effect(run: &Run, story: &Story<'_>, fault: &Fault<'_>) -> u64 {
     let kind = fault.kind.parse::<FaultKind>().ok();
-    let unhealed = if kind.is_some_and(FaultKind::lasts) { story.calm.unwrap_or(u64::MAX) } else { fault.at };
     let millis =
         if kind.is_some_and(FaultKind::may_lose_data) { run.max_ttl_millis + run.ttl_millis } else { 0 };
-    fault.healed_at.unwrap_or(unhealed).saturating_add(millis.saturating_mul(1_000_000))
+    repaired_at(story, fault).saturating_add(millis.saturating_mul(1_000_000))
 }
 
 /// Counts the work outside a validity that went on while somebody else held the lock.
@@ -89,7 +88,7 @@ pub(super) fn rules(run: &Run, story: &Story<'_>, figures: &Figures, found: &[Vi
 
 /// Explains why the run cannot pass even without a violation.
 pub(super) fn missing(run: &Run, story: &Story<'_>, figures: &Figures) -> Option<String> {
-    if let Workload::Program { connected, failed_exits } = run.workload {
+    if let Workload::Program { connected, failed_exits, wipes_majority } = run.workload {
         let faults = story.faults.iter().filter(|fault| !fault.failed).count();
         if connected == 0 {
             return Some("the program never connected to the nodes in REDLOCK_NODES".to_owned());
@@ -108,6 +107,11 @@ pub(super) fn missing(run: &Run, story: &Story<'_>, figures: &Figures) -> Option
                 )
             });
         }
+        if wipes_majority && !was_wiped_during_hold(run, story) {
+            let reason =
+                "no majority lost its data during a hold and was back within half a TTL; raise --ttl";
+            return Some(reason.to_owned());
+        }
     }
     (figures.handovers < run.min_handovers).then(|| {
         format!(
@@ -116,6 +120,24 @@ pub(super) fn missing(run: &Run, story: &Story<'_>, figures: &Figures) -> Option
             run.min_handovers
         )
     })
+}
+
+/// A restart that outlasts the lock is harmless for any library. That happens on a busy machine.
+fn was_wiped_during_hold(run: &Run, story: &Story<'_>) -> bool {
+    let is_wipe = |fault: &&Fault<'_>| !fault.failed && fault.kind.parse().is_ok_and(FaultKind::loses_data);
+    let wipes: Vec<_> = story.faults.iter().filter(is_wipe).collect();
+    let held =
+        Intervals::new(story.holds.iter().map(|hold| (hold.acquired_at, hold.certain_until)).collect());
+    wipes.windows(run.nodes.len() / 2 + 1).any(|majority| {
+        let start = majority[0].at;
+        let deadline = start.saturating_add(run.ttl_millis * 1_000_000 / 2);
+        held.overlap(start, start) && majority.iter().all(|fault| repaired_at(story, fault) <= deadline)
+    })
+}
+
+fn repaired_at(story: &Story<'_>, fault: &Fault<'_>) -> u64 {
+    let lasts = fault.kind.parse().is_ok_and(FaultKind::lasts);
+    fault.healed_at.unwrap_or(if lasts { story.calm.unwrap_or(u64::MAX) } else { fault.at })
 }
 
 /// Intervals sorted by their start. Each end is the latest so far, which permits a binary search.

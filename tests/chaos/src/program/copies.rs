@@ -151,11 +151,11 @@ impl Crew for Copies {
     }
 
     fn prolong_next_hold(&self, timeout: Duration) -> Option<Holder> {
-        let (reports, requested) = (&self.server.reports, || Prolong::Requested { ttl: self.ttl });
-        match &mut locked(reports).prolong {
-            Prolong::Unavailable => return None,
-            state => *state = requested(),
+        if self.hold_count() == 0 {
+            return None;
         }
+        let (reports, requested) = (&self.server.reports, || Prolong::Requested { ttl: self.ttl });
+        locked(reports).prolong = requested();
         let started = Instant::now();
         while locked(reports).prolong == requested() && started.elapsed() < timeout {
             thread::sleep(Duration::from_millis(2));

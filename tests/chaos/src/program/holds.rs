@@ -16,6 +16,8 @@ pub struct ReportedHold {
     last_line: u64,
     has_left: bool,
     validity: Validity,
+    /// The end of a delay by the tool. The delay may have pushed the rest of the work beyond the validity.
+    delayed_until: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +43,7 @@ impl ReportedHold {
             last_line: at,
             has_left: false,
             validity: Validity::Unreported,
+            delayed_until: None,
         }
     }
 
@@ -59,6 +62,11 @@ impl ReportedHold {
         };
     }
 
+    /// Records that the program still waits for a reply, which the tool delays until `until`.
+    pub fn delayed(&mut self, at: u64, until: u64) {
+        (self.last_line, self.delayed_until) = (at, Some(until));
+    }
+
     pub const fn leave(&mut self, at: u64) {
         (self.last_line, self.has_left) = (at, true);
     }
@@ -74,8 +82,12 @@ impl ReportedHold {
                 let affects = |pause: &&Pause| {
                     pause.client == self.client && pause.to.saturating_add(nanos(ttl)) >= self.entered
                 };
-                let until =
-                    pauses.iter().filter(affects).map(|pause| pause.from).fold(self.last_line, u64::min);
+                let until = pauses
+                    .iter()
+                    .filter(affects)
+                    .map(|pause| pause.from)
+                    .chain(self.delayed_until)
+                    .fold(self.last_line, u64::min);
                 (until >= self.entered).then_some(until)
             }
         }
@@ -137,6 +149,6 @@ fn pauses(events: &[Event]) -> Vec<Pause> {
     injected.into_values().chain(starved).collect()
 }
 
-fn nanos(duration: Duration) -> u64 {
+pub(super) fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use rustix::io::Errno;
-use rustix::process::{Pid, WaitOptions, getpid, setsid, wait};
+use rustix::process::{Pid, WaitOptions, getpid, wait};
 
 use super::tree;
 
@@ -18,8 +18,6 @@ const NOT_STARTED: u8 = 127;
 
 /// Runs the command until all of its processes have exited. Returns the exit code of the first.
 pub(crate) fn run(command: &[OsString]) -> io::Result<u8> {
-    // Ctrl-C on the terminal is for the tool alone.
-    setsid()?;
     #[cfg(target_os = "linux")]
     rustix::process::set_child_subreaper(Some(getpid()))?;
     let (program, arguments) = command.split_first().ok_or(io::ErrorKind::InvalidInput)?;

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::io::{self, Write};
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
@@ -40,6 +41,9 @@ impl Launcher {
             command.env_remove(name);
         }
         command.args(["keeper", "--"]).args(&self.command).envs(self.variables.iter().cloned());
+        // Ctrl-C on the terminal is for the tool alone. A new session would do that too, but Linux would give
+        // each copy as much CPU time as all nodes and proxies together.
+        command.process_group(0);
         let keeper = command.stdin(Stdio::piped()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
         Ok(Process { keeper, reader, output })
     }

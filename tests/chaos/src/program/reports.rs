@@ -16,6 +16,7 @@ pub(super) struct Reports {
     /// The open holds, by their index in `holds`.
     pub(super) holders: BTreeMap<usize, Holder>,
     pub(super) prolong: Prolong,
+    has_validities: bool,
     /// The first error, which ends the run.
     pub(super) error: Option<String>,
 }
@@ -23,9 +24,7 @@ pub(super) struct Reports {
 /// A request to delay one reply, so that a short hold lasts until a slow fault has taken effect.
 #[derive(Default, PartialEq, Eq)]
 pub(super) enum Prolong {
-    /// The program has reported no validity, so a delay could cause a false alarm.
     #[default]
-    Unavailable,
     Idle,
     Requested {
         ttl: Duration,
@@ -55,10 +54,12 @@ impl Reports {
                         "more than {MAX_HOLDS} holds were reported; shorten --for, or hold for longer"
                     ));
                 }
+                return Ok(self.delay(index, None));
             }
             (Line::Valid(remaining), Some(index)) => {
                 self.holds[index].valid(at, task.last_ok, remaining);
-                return Ok(self.delay(index, remaining));
+                self.has_validities = true;
+                return Ok(self.delay(index, Some(remaining)));
             }
             (Line::Leave, Some(index)) => {
                 self.holds[index].leave(at);
@@ -78,15 +79,14 @@ impl Reports {
         self.error.get_or_insert(error);
     }
 
-    fn delay(&mut self, index: usize, remaining: Duration) -> Duration {
-        match self.prolong {
-            Prolong::Unavailable => self.prolong = Prolong::Idle,
-            Prolong::Requested { ttl } if remaining >= ttl / 4 => {
-                self.prolong = Prolong::Granted(self.holders[&index].clone());
-                return remaining.min(ttl) * 3 / 4;
-            }
-            Prolong::Idle | Prolong::Requested { .. } | Prolong::Granted(_) => {}
-        }
-        Duration::ZERO
+    fn delay(&mut self, index: usize, remaining: Option<Duration>) -> Duration {
+        let Prolong::Requested { ttl } = self.prolong else { return Duration::ZERO };
+        let delay = match remaining {
+            Some(remaining) if remaining >= ttl * 2 / 3 => remaining.min(ttl) * 7 / 8,
+            None if !self.has_validities => ttl * 2 / 3,
+            _ => return Duration::ZERO,
+        };
+        self.prolong = Prolong::Granted(self.holders[&index].clone());
+        delay
     }
 }

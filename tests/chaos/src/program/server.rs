@@ -10,12 +10,15 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
 
+use super::holds::nanos;
 use super::protocol::{self, MAX_LINE, ProtocolError};
 use super::reports::{Reports, Task};
 use super::{locked, now};
 
 /// An error quotes this many bytes of a line.
 const QUOTED: usize = 60;
+/// During a delayed reply, the server checks this often that the holder is still alive.
+const DELAY_STEP: Duration = Duration::from_millis(10);
 
 /// Dropping the server closes all connections.
 pub(super) struct Server {
@@ -72,8 +75,14 @@ async fn serve(stream: TcpStream, client: usize, reports: Arc<Mutex<Reports>>, l
                 break;
             }
             let delay = locked(&reports).record(&mut task, at, parsed)?;
-            if !delay.is_zero() {
-                sleep(delay).await;
+            let until = at + nanos(delay);
+            while let Some(index) = task.hold.filter(|_| now() < until) {
+                sleep(DELAY_STEP).await;
+                let at = now();
+                if !is_waiting(&stream)? {
+                    return Ok(());
+                }
+                locked(&reports).holds[index].delayed(at, until);
             }
             task.last_ok = now();
             stream.write_all(b"ok\n").await?;

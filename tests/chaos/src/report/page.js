@@ -50,7 +50,7 @@
     const width = plot(), scale = width / span;
     const from = scroller.scrollLeft / scale - 5, to = (scroller.scrollLeft + view()) / scale + 5;
     for (const row of holds) {
-      const seen = row.bars.filter((bar) => bar.x < to && bar.x + bar.width > from && bar.width * scale > bar.text.length * 5.8 + 7);
+      const seen = row.bars.filter((bar) => bar.x < to && bar.x + bar.width > from && bar.width * scale > bar.text.length * 6.6 + 8);
       row.texts.replaceChildren(...seen.slice(0, 400).map((bar) => make('text', {
         x: `${Math.max(bar.x, from + 5) / span * 100}%`, dx: 3, y: bar.y + bar.height / 2 + 3.5, class: bar.name,
       }, bar.text)));

@@ -41,7 +41,9 @@ pub(super) fn place<'a, 'b>(
         .into_iter()
         .map(|fault| {
             let room = if is_labelled { scale.room(&fault.label()) } else { 0 };
-            let lane = lanes.put(fault.at, fault.end().max(fault.at.saturating_add(room)));
+            // A label that does not fit into its bar stands beside it.
+            let beside = if fault.end() - fault.at >= room { 0 } else { room };
+            let lane = lanes.put(fault.at, fault.end().saturating_add(beside));
             Drawn { fault, y: top + lane * LANE, height: LANE - 2, is_labelled }
         })
         .collect();

@@ -51,6 +51,7 @@ pub(super) fn violations_row(story: &Story<'_>, verdict: &Verdict) -> Markup {
                     a href={ "#violation-" (index + 1) } id={ "place-" (index + 1) } {
                         title { (index + 1) ": " (one.rule.title()) "\n" (one.detail) }
                         rect x=(scale.percent(one.span.0)) y="2" width=(scale.percent_wide(one.span.0, one.span.1)) height="14" {}
+                        line x1=(scale.percent(one.span.0)) x2=(scale.percent(one.span.0)) y1="2" y2="16" {}
                     }
                 }
             }
