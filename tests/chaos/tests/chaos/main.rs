@@ -4,6 +4,7 @@ mod chaos_command;
 mod fault_schedule;
 mod fleets;
 mod oracle;
+mod programs;
 mod report;
 mod scenarios;
 mod soak;

@@ -1,0 +1,8 @@
+//! Other people's programs under the tool.
+
+mod errors;
+mod libraries;
+mod postgres;
+mod processes;
+mod rules;
+mod run;

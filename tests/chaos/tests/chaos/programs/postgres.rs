@@ -1,0 +1,43 @@
+//! `--check` judges a service that reports nothing.
+
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+use redlock::testing::servers::PostgresServer;
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::run::{Run, built, status};
+
+/// Pauses clients until a former holder has tried to write, and then ends the run.
+fn until_a_late_write(mode: &str, code: i32, outcome: &str) -> Value {
+    let server = PostgresServer::start().unwrap();
+    let url = server.connection_string();
+    let deposits =
+        |action| Command::new(built("deposits")).arg(action).env("DATABASE_URL", &url).output().unwrap();
+    assert!(deposits("init").status.success());
+    let options = "--for 2m --ttl 1s --nodes 1 --clients 2 --faults client-pause --check 'deposits check'";
+    let mut run = Run::start(options, &["deposits", mode], &[("DATABASE_URL", &url)]);
+    while !run.read("stderr").contains("client-pause")
+        || deposits("check").stdout.ends_with(b" 0 refused, 0 lost\n")
+    {
+        assert!(run.is_running(), "no write came late: {}", run.read("stderr"));
+        thread::sleep(Duration::from_millis(500));
+    }
+    run.signal(Signal::INT);
+    run.expect(code, outcome)
+}
+
+#[test]
+fn the_postgresql_recipe_passes_its_check() {
+    let result = until_a_late_write("fenced", 0, "passed");
+    assert_eq!(status(&result, "data_check"), "passed");
+    assert_eq!(status(&result, "mutual_exclusion"), "not_exercised");
+}
+
+#[test]
+fn the_same_service_fails_its_check_without_fencing() {
+    let result = until_a_late_write("unfenced", 1, "failed");
+    assert!(result["violations"][0]["detail"].as_str().unwrap().contains("deposits were lost"));
+}

@@ -1,0 +1,52 @@
+//! Faults and the end of a run reach every process of a program.
+
+use std::fs;
+
+use redlock_testkit::support::eventually;
+use rustix::process::Signal;
+
+use super::run::Run;
+
+/// Starts an orphan in a session of its own, which ignores SIGTERM.
+const DAEMON: &str = r#"
+(setsid sh -c 'trap "" TERM; echo $$ >>daemons; exec sleep 600' &)
+until [ -s daemons ]; do sleep 0.05; done
+trap 'echo yes >terminated; exit' TERM
+use_node
+while report enter job; do sleep 0.1; report leave; done
+"#;
+
+fn start(faults: &str) -> (Run, String) {
+    let run = Run::script(&format!("--clients 1 --ttl 500ms --faults {faults}"), DAEMON);
+    eventually("the daemon has started", || run.read("daemons").contains('\n'));
+    let pid = run.read("daemons").lines().next().unwrap().to_owned();
+    (run, pid)
+}
+
+fn state(pid: &str) -> Option<char> {
+    fs::read_to_string(format!("/proc/{pid}/stat")).ok()?.rsplit_once(") ")?.1.chars().next()
+}
+
+#[test]
+fn a_killed_client_loses_all_its_processes_and_is_restarted() {
+    let (run, daemon) = start("client-kill");
+    eventually("a second daemon has started", || run.read("daemons").lines().count() > 1);
+    assert_eq!(state(&daemon), None);
+}
+
+#[test]
+fn ctrl_c_terminates_the_program_and_leaves_no_process() {
+    let (mut run, daemon) = start("client-pause");
+    eventually("the daemon is paused", || state(&daemon) == Some('T'));
+    run.signal(Signal::INT);
+    run.expect(2, "inconclusive");
+    assert_eq!((state(&daemon), run.read("terminated").as_str()), (None, "yes\n"));
+}
+
+#[test]
+fn a_killed_tool_leaves_no_paused_process() {
+    let (run, daemon) = start("client-pause");
+    eventually("the daemon is paused", || state(&daemon) == Some('T'));
+    run.signal(Signal::KILL);
+    eventually("the daemon is gone", || state(&daemon).is_none());
+}

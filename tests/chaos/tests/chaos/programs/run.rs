@@ -1,0 +1,98 @@
+//! Starts the tool in a temporary directory, and reads its JSON.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use tempfile::TempDir;
+
+const TOOL: &str = env!("CARGO_BIN_EXE_redlock-chaos");
+
+/// Bash that connects to the tool, and defines `report` and `use_node`.
+const PRELUDE: &str = r#"
+exec 3<>"/dev/tcp/${CHAOS_REPORT/://}"
+report() { echo "$*" >&3; read -r _ <&3; }
+use_node() { exec 4<>"/dev/tcp/${CHAOS_NODES/://}"; }
+"#;
+
+/// A program of another package of the workspace.
+pub(super) fn built(name: &str) -> PathBuf {
+    let path = Path::new(TOOL).with_file_name(name);
+    assert!(path.exists(), "{} is missing; run `cargo build --workspace --bin {name}`", path.display());
+    path
+}
+
+pub(super) struct Run {
+    child: Child,
+    folder: TempDir,
+}
+
+impl Run {
+    /// `options` has the syntax of a shell.
+    pub(super) fn start(options: &str, program: &[&str], variables: &[(&str, &str)]) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let file = |name| File::create(folder.path().join(name)).unwrap();
+        let built_first =
+            format!("{}:{}", Path::new(TOOL).parent().unwrap().display(), std::env::var("PATH").unwrap());
+        let child = Command::new(TOOL)
+            .args(["--json", "--seed", "1", "--report", "report.html"])
+            .args(shlex::split(options).unwrap())
+            .arg("--")
+            .args(program)
+            .env("PATH", built_first)
+            .envs(variables.iter().copied())
+            .current_dir(&folder)
+            .stdout(file("stdout"))
+            .stderr(file("stderr"))
+            .spawn()
+            .unwrap();
+        Self { child, folder }
+    }
+
+    /// Runs a script after [`PRELUDE`], with one node.
+    pub(super) fn script(options: &str, script: &str) -> Self {
+        Self::start(&format!("--nodes 1 {options}"), &["bash", "-c", &format!("{PRELUDE}{script}")], &[])
+    }
+
+    /// The content of a file in the run's directory, or nothing if it does not exist yet.
+    pub(super) fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.folder.path().join(name)).unwrap_or_default()
+    }
+
+    pub(super) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
+    }
+
+    pub(super) fn is_running(&mut self) -> bool {
+        self.child.try_wait().unwrap().is_none()
+    }
+
+    #[track_caller]
+    pub(super) fn expect(&mut self, code: i32, outcome: &str) -> Value {
+        let status = self.child.wait().unwrap();
+        println!("{}{}", self.read("stderr"), self.read("stdout"));
+        let result: Value = serde_json::from_str(&self.read("stdout")).unwrap();
+        assert_eq!((status.code(), result["outcome"].as_str()), (Some(code), Some(outcome)));
+        result
+    }
+
+    /// Expects exit code 2, with this text in the reason.
+    #[track_caller]
+    pub(super) fn expect_reason(&mut self, outcome: &str, text: &str) {
+        let result = self.expect(2, outcome);
+        assert!(result["reason"].as_str().unwrap().contains(text), "expected {text:?}");
+    }
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+pub(super) fn status<'a>(result: &'a Value, rule: &str) -> &'a Value {
+    &result["rules"].as_array().unwrap().iter().find(|one| one["rule"] == rule).unwrap()["status"]
+}
