@@ -2,10 +2,9 @@
 local key, _, owner, tells_time = ...
 
 local value = call('GET', key) or ''
-local first_reader = SHARED_HEADER .. owner
--- Fast path for the only reader. It needs no clock.
-if not tells_time and string.sub(value, 1, #first_reader) == first_reader
-    and string.find(value, '\n', #first_reader, true) == #value then
+local find, first = string.find, SHARED_HEADER_LENGTH + 1
+-- Fast path for the only reader. It needs no clock, and creates no string.
+if not tells_time and find(value, owner, first, true) == first and find(value, '\n', first, true) == #value then
     call('DEL', key)
     return CLOCK_IF_READ
 end

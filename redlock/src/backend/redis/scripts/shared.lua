@@ -26,7 +26,8 @@ end
 
 -- Fast path for the first reader, as in acquire.lua.
 if action == ACQUIRE and not queue and (not keep or (counter == token and token <= now + MAX_HINT_SKEW)) then
-    local ends_text = string.format('%.0f', ends)
+    -- Formatting a float is slow, and one integer would overflow on a 32-bit server.
+    local ends_text = string.format('%d%06d', math.floor(ends / 1000000), ends % 1000000)
     local value = SHARED_HEADER .. owner .. ' ' .. ends_text .. ' ' .. (about or '') .. '\n'
     if call('SET', key, value, 'NX', 'PXAT', ends_text) then
         local replaced = keep and redis.pcall('SET', counter_key, token_text, 'PX', keep, 'GET')
