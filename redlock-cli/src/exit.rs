@@ -108,7 +108,9 @@ impl From<AcquireError> for CliError {
             _ if error.readiness().is_some_and(|readiness| readiness.needs_people()) => {
                 Self::Misconfigured(message)
             }
-            AcquireError::Unavailable { .. } => Self::Unavailable(message),
+            AcquireError::LostBeforeStart { .. } | AcquireError::Unavailable { .. } => {
+                Self::Unavailable(message)
+            }
             AcquireError::InvalidName(_) | AcquireError::SharingUnsupported { .. } => Self::Usage(message),
             AcquireError::InvalidTtl(_)
             | AcquireError::TtlAboveMax { .. }

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::exit::{self, CliError};
 use crate::output;
+use crate::periods;
 use crate::permits::readable_name;
 use crate::source::LockSource;
 use crate::status;
@@ -16,7 +17,7 @@ use crate::status::table::{align, readable};
 ///
 /// Each line is a lock with its holder, how long it has held the lock, and how long the nodes keep the lock if it is not renewed. Nothing is
 /// changed, and no lock is taken. A lock that is taken or released meanwhile may be missing, or shown.
-/// A shared lock has one line for each reader.
+/// A shared lock has one line for each reader. A second table shows the jobs of --once-per that are not due.
 ///
 /// On Redis the ACL user needs the permission +scan, which nothing else needs. memcached cannot list its locks. With an empty prefix, Redis and etcd
 /// list only locks with fencing tokens.
@@ -46,15 +47,24 @@ pub(crate) fn run(args: Args) -> ExitCode {
 
 impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
-        let listed = self.source.builder()?.inspector().await?.list().await;
+        let inspector = self.source.builder()?.inspector().await?;
+        let (listed, periods) = tokio::join!(inspector.list(), inspector.periods());
         let found = listed.as_ref().unwrap_or_else(|error| &error.found);
         if self.json {
             let locks: Vec<_> = found.iter().map(status::json::summary).collect();
-            output::line(format_args!("{:#}", json!({ "complete": listed.is_ok(), "locks": locks })));
+            let periods = periods.as_deref().ok().map(periods::json);
+            let document = json!({ "complete": listed.is_ok(), "locks": locks, "periods": periods });
+            output::line(format_args!("{document:#}"));
         } else if !found.is_empty() {
             output::print(table(found));
         } else if listed.is_ok() {
             output::line("No lock is held.");
+        }
+        match periods {
+            Ok(periods) if !self.json => output::print(periods::table(&periods)),
+            // The exit code says only whether all locks are listed.
+            Err(error) if listed.is_ok() => exit::warn(error),
+            _ => {}
         }
         match listed {
             Ok(_) => Ok(ExitCode::SUCCESS),

@@ -19,8 +19,10 @@ mod man;
 mod nodes;
 mod observe;
 mod output;
+mod periods;
 mod permits;
 mod readiness;
+mod reset;
 mod revoke;
 mod run;
 mod source;
@@ -57,6 +59,7 @@ enum Command {
     Status(status::Args),
     List(list::Args),
     Revoke(revoke::Args),
+    Reset(reset::Args),
     Doctor(doctor::Args),
     Nodes(nodes::Args),
     Demo(demo::Args),
@@ -82,6 +85,7 @@ fn main() -> ExitCode {
         Command::Init(args) => init::run(args),
         Command::Status(args) => status::run(args),
         Command::List(args) => list::run(args),
+        Command::Reset(args) => reset::run(args),
         Command::Revoke(args) => revoke::run(args),
         Command::Doctor(args) => doctor::run(args),
         Command::Nodes(args) => nodes::run(args),

@@ -47,10 +47,11 @@ Examples:
   redlock run -n --local cleanup -- find /tmp/scratch -delete
   redlock run -w 30 -E 0 report -c 'make report > report.txt'
   redlock run --at-least 30s nightly -- /usr/local/bin/send-report
+  redlock run --once-per 23h -E 0 nightly -- /usr/local/bin/send-report
   redlock run -s catalog -- ./export-catalog
   redlock run --slots 3 import -c './import --shard $REDLOCK_SLOT'
 
-Exit codes: that of the command, 128 + N if signal N has ended it, 1 (or -E) the lock is held by somebody else, 64 usage, \
+Exit codes: that of the command, 128 + N if signal N has ended it, 1 (or -E) the lock is held by somebody else or the job is not due, 64 usage, \
 69 too few nodes can be reached (with -w, at the end of the wait), 75 the lock was lost while the command ran, whatever its own \
 exit code was, 78 the configuration is wrong or missing, or the key is not a lock, 126 the command cannot be executed, \
 127 the command does not exist")]
@@ -69,8 +70,17 @@ pub(crate) struct Args {
     ///
     /// So a job that several machines start within a few seconds runs once. Unless --wait is given, redlock does not wait for the lock: whoever
     /// waits longer than this runs the job again. The longest time is maxExpiration (30 s by default). ZooKeeper cannot do this.
+    /// For hours or days, use --once-per.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     at_least: Option<Duration>,
+    /// Start the command at most once in this time, on all machines together: 23h, 7d, up to 365d
+    ///
+    /// The period counts from the start, so choose it shorter than the schedule: 23h for a daily job. A skipped
+    /// run ends as with -n, and -v says who ran the job and when it is due. Only --wait waits for the lock, and
+    /// nothing waits for the period. A command that fails has used its period, until `redlock reset`. With
+    /// --local, a reboot usually ends the period.
+    #[arg(long, value_name = "DURATION", value_parser = crate::periods::parse, conflicts_with_all = ["slots", "shared"])]
+    once_per: Option<Duration>,
     /// Let so many commands run at the same time, instead of one: 1 to 64
     ///
     /// The command finds its slot in REDLOCK_SLOT: a number from 0 that no other running command has. All callers must give the same number. A
@@ -166,7 +176,7 @@ impl Args {
         };
         let result = match acquired {
             Ok(Ok(Some(guard))) => self.run_command(guard, margins, keeper).await,
-            Ok(Ok(None)) => Ok(self.not_acquired(&self.describe_holder(&locks, name).await)),
+            Ok(Ok(None)) => Ok(self.not_acquired(&self.explain_skip(&locks, name).await)),
             Ok(Err(error)) if error.is_busy() => Ok(self.not_acquired(&error.to_string())),
             Ok(Err(error)) => Err(error.into()),
             Err(interrupted) => Err(interrupted),
@@ -182,7 +192,7 @@ impl Args {
     }
 
     fn waits_forever(&self) -> bool {
-        !self.no_wait && self.wait.is_none() && self.at_least.is_none()
+        !self.no_wait && self.wait.is_none() && self.at_least.is_none() && self.once_per.is_none()
     }
 
     async fn acquire(
@@ -203,6 +213,7 @@ impl Args {
             return Ok(permit?.map(Permit::into_guard));
         }
         let lock = locks.lock(name.as_bytes()).description(program).hold_at_least(least);
+        let lock = self.once_per.into_iter().fold(lock, Lock::once_per);
         let lock = if self.shared { lock.shared() } else { lock };
         let lock = limit.into_iter().fold(lock, Lock::wait_at_most);
         if waits { lock.acquire().await.map(Some) } else { lock.try_acquire().await }
@@ -261,6 +272,16 @@ impl Args {
             }
             None => self.words.clone(),
         }
+    }
+
+    async fn explain_skip(&self, locks: &Locks, name: &LockName) -> String {
+        if self.verbose
+            && self.once_per.is_some()
+            && let Ok(Some(period)) = locks.period(name).await
+        {
+            return AcquireError::NotDue(Box::new(period)).to_string();
+        }
+        self.describe_holder(locks, name).await
     }
 
     async fn describe_holder(&self, locks: &Locks, name: &LockName) -> String {

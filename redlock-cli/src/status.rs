@@ -11,6 +11,7 @@ use redlock::{LockName, Occupancy};
 
 use crate::exit::{self, CliError};
 use crate::output;
+use crate::periods;
 use crate::permits;
 use crate::source::LockSource;
 use crate::terminal;
@@ -59,9 +60,12 @@ impl Args {
         view.locks.extend(slots.into_iter().filter(permits::is_in_use));
         let width = terminal::width(&std::io::stdout());
         output::print(if self.json { json::render(&view) } else { table::render(&view, width) });
+        if !self.json {
+            output::print(periods::table(view.periods.as_deref().unwrap_or_default()));
+        }
         if view.has_quorum() {
             let Some(lock) = view.locks.iter().find(|lock| lock.occupancy() == Occupancy::Unknown) else {
-                return Ok(ExitCode::SUCCESS);
+                return view.periods.map(|_| ExitCode::SUCCESS).map_err(periods::error);
             };
             let name = permits::readable_name(&lock.name);
             return Err(CliError::Unavailable(format!("the nodes cannot tell whether {name} is held")));

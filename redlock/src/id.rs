@@ -1,6 +1,7 @@
 //! Small value types, each validated when it is created.
 
 mod marker;
+mod period;
 mod readable;
 #[cfg(feature = "serde")]
 mod serialization;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use marker::{Incarnation, Marker, MemoryStatus, NodeSetConfig, Stage};
+pub use period::PeriodRecord;
 pub use readable::Readable;
 pub(crate) use readable::shortened;
 

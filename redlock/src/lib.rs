@@ -226,6 +226,7 @@ pub use engine::error::{ExtendError, ReleaseError};
 pub use engine::holder::Holder;
 pub use engine::lease::LockState;
 pub use engine::look::{FleetView, Holding, ListError, LockView, NodeState, NodeView, Occupancy};
+pub use engine::period::{Period, PeriodError};
 pub use engine::readiness::{Obstacle, ObstacleKind, Readiness};
 pub use engine::report::{NodeReport, NodeVote};
 pub use id::{

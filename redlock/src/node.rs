@@ -17,6 +17,7 @@ pub(crate) mod fence;
 mod finding;
 mod mark;
 mod page;
+mod period;
 mod queue;
 mod reply;
 mod request;
@@ -33,7 +34,7 @@ use crate::id::{Instant, LockName};
 pub use crate::id::MemoryStatus as Standing;
 /// Another name of [`NodeSetConfig`].
 pub use crate::id::NodeSetConfig as Charter;
-pub use crate::id::{Incarnation, Marker, MemoryStatus, NodeSetConfig, Stage};
+pub use crate::id::{Incarnation, Marker, MemoryStatus, NodeSetConfig, PeriodRecord, Stage};
 pub use abilities::{Abilities, Durability, LateRequests};
 pub use clock::ClockReading;
 pub use description::{Description, OwnerId};
@@ -44,6 +45,7 @@ pub use fence::{Fence, Raise};
 pub use finding::{Finding, FindingKind, Persistence, Severity};
 pub use mark::{Mark, MarkRequest};
 pub use page::NamePage;
+pub use period::{PeriodRequest, PeriodWrite};
 pub use queue::{Blocker, QueuePlace, Ticket};
 pub use reply::{Grant, Identity, Inspection, Refusal, RefusalReason, Released, Reply};
 pub use request::{AcquireRequest, ExtendRequest, NodeRequest, RaiseRequest, ReleaseRequest, RevokeRequest};
@@ -207,6 +209,27 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     ///   also refused at [`ReaderEntry::MAX_PER_NAME`] entries. Neither applies to a restore.
     fn can_share(&self) -> bool {
         false
+    }
+
+    /// Whether the node keeps the records of [`Lock::once_per`](crate::Lock::once_per). Optional. Such a node
+    /// implements [`period`](Node::period), and has [fencing counters](Abilities::fencing).
+    fn has_periods(&self) -> bool {
+        false
+    }
+
+    /// Returns the period record of a name. A write first stores its record, atomically, if it
+    /// [replaces](PeriodWrite::replaces) the stored one.
+    ///
+    /// The record is separate from the lock, and outlives the client. A quarantine does not affect it.
+    ///
+    /// Idempotent, and harmless however late it arrives.
+    fn period(self: Arc<Self>, _request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        unsupported(self.address(), "this kind of node keeps no period records")
+    }
+
+    /// Returns the names that have a period record. Optional. Changes nothing.
+    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+        unsupported(self.address(), "this kind of node cannot list its period records")
     }
 
     /// Reads the configuration of the store for [`preflight`](crate::preflight), and changes nothing. A

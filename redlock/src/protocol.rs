@@ -9,6 +9,7 @@ mod failure;
 mod fencing;
 mod lost;
 mod node_set;
+pub(crate) mod period;
 pub(crate) mod restart;
 pub(crate) mod session;
 mod size;

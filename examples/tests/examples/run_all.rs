@@ -124,6 +124,11 @@ fn shared_lock_lets_the_writer_in_after_three_readers() {
 }
 
 #[test]
+fn once_per_period_repeats_only_the_failed_run() {
+    run(env!("CARGO_BIN_EXE_once_per_period")).prints(&["web-1 has failed", "web-2 has sent", "web-3 skips"]);
+}
+
+#[test]
 fn semaphore_lets_three_workers_in_at_a_time() {
     let ran = run(env!("CARGO_BIN_EXE_semaphore"));
     assert_eq!(ran.stdout.matches(" imports shard ").count(), 10, "{}", ran.stdout);

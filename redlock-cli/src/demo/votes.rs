@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use redlock::LockName;
 use redlock::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation,
-    Inspection, MarkRequest, MemoryStatus, Node, NodeFuture, QueuePlace, RaiseRequest, ReleaseRequest,
-    Released, Reply, RevokeRequest, Watch,
+    Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeFuture, PeriodRecord, PeriodRequest,
+    QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 
 /// The answers of a node.
@@ -96,6 +96,18 @@ impl Node for CountedNode {
 
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
         self.inner().list()
+    }
+
+    fn has_periods(&self) -> bool {
+        self.node.has_periods()
+    }
+
+    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        self.inner().period(request)
+    }
+
+    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+        self.inner().list_periods()
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

@@ -8,7 +8,10 @@ fn keys(subcommand: &str) -> Vec<&'static (&'static str, &'static str)> {
         "status" => STATUS,
         // It shows locks as `status` does, but not node by node.
         "list" => {
-            let is_shown = |key: &str| key.starts_with("locks[].") && !key.starts_with("locks[].nodes");
+            let is_shown = |key: &str| {
+                key.starts_with("periods")
+                    || (key.starts_with("locks[].") && !key.starts_with("locks[].nodes"))
+            };
             return STATUS.iter().filter(|(key, _)| is_shown(key)).chain(LIST).collect();
         }
         "doctor" => DOCTOR,
@@ -98,6 +101,15 @@ const STATUS: &[(&str, &str)] = &[
     ("locks[].nodes[].holder.since_ms", "when it acquired the lock"),
     ("locks[].nodes[].holder.text", "its description"),
     ("locks[].nodes[].error", "why the node does not answer"),
+    ("periods[].name", "a job of --once-per that is not due; periods is null if too few nodes reply"),
+    ("periods[].name_hex", "the bytes of its name"),
+    ("periods[].started_by.host", "the machine that started it"),
+    ("periods[].started_by.pid", "the process id"),
+    ("periods[].started_by.since_ms", "the start, in milliseconds since 1970"),
+    ("periods[].started_by.text", "the description; for redlock run, the name of the program"),
+    ("periods[].length_ms", "the length of the period"),
+    ("periods[].elapsed_ms", "the time since the start"),
+    ("periods[].remaining_ms", "the time until the job is due"),
 ];
 
 const LIST: &[(&str, &str)] =

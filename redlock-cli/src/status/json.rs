@@ -16,6 +16,7 @@ pub(super) fn render(view: &FleetView) -> String {
         "node_set": view.node_set,
         "nodes": view.nodes.iter().map(|one| node(one, view.node_set)).collect::<Vec<_>>(),
         "locks": view.locks.iter().map(lock).collect::<Vec<_>>(),
+        "periods": view.periods.as_deref().ok().map(crate::periods::json),
     });
     format!("{document:#}\n")
 }
@@ -115,10 +116,10 @@ fn reader(reader: &Holding) -> Value {
     })
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn holder(holder: &Holder) -> Value {
+pub(crate) fn holder(holder: &Holder) -> Value {
     json!({ "host": holder.host, "pid": holder.pid, "since_ms": holder.since, "text": holder.text })
 }

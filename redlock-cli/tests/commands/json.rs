@@ -47,8 +47,9 @@ fn every_key_is_in_the_manual() {
     let locks = Locks::builder().nodes(fleet.urls()).build_blocking().unwrap();
     let _guard = locks.election("a").campaign().unwrap();
     let _reader = locks.lock("c").shared().acquire().unwrap();
+    let _job = locks.lock("d").once_per(std::time::Duration::from_secs(3_600)).acquire().unwrap();
     for command in [
-        &["status", "--json", "a", "b", "c"][..],
+        &["status", "--json", "a", "b", "c", "d"][..],
         &["list", "--json"],
         &["doctor", "--json", "--try"],
         &["demo", "--json", "--in-process", "--contenders", "4"],

@@ -9,6 +9,7 @@ mod json;
 mod list;
 mod man;
 mod nodes;
+mod periods;
 mod processes;
 mod queries;
 mod revoke;

@@ -24,6 +24,7 @@ use crate::api::preflight::Report;
 use crate::api::revoke::RevokeError;
 use crate::engine::error::{ExtendError, ReleaseError};
 use crate::engine::look::{Holding, ListError, LockView};
+use crate::engine::period::{Period, PeriodError};
 use crate::id::{Instant, InvalidName};
 use crate::protocol::LostReason;
 
@@ -76,6 +77,22 @@ impl Locks {
     /// As [`Locks::list`](crate::Locks::list).
     pub fn list(&self) -> Result<Vec<LockView>, ListError> {
         block_on(self.inner.list())
+    }
+
+    /// As [`Locks::period`](crate::Locks::period).
+    ///
+    /// # Errors
+    /// [`PeriodError`] if the result is unknown.
+    pub fn period(&self, name: impl AsRef<[u8]>) -> Result<Option<Period>, PeriodError> {
+        block_on(self.inner.period(name))
+    }
+
+    /// As [`Locks::periods`](crate::Locks::periods).
+    ///
+    /// # Errors
+    /// [`PeriodError`] if the result is unknown.
+    pub fn periods(&self) -> Result<Vec<Period>, PeriodError> {
+        block_on(self.inner.periods())
     }
 
     /// As [`Locks::revoke`](crate::Locks::revoke); blocks until the lock has ended.
@@ -171,6 +188,19 @@ impl Lock {
     /// As [`Lock::hold_at_least`](crate::Lock::hold_at_least).
     pub fn hold_at_least(self, time: Duration) -> Self {
         Self { inner: self.inner.hold_at_least(time) }
+    }
+
+    /// As [`crate::Lock::once_per`].
+    pub fn once_per(self, period: Duration) -> Self {
+        Self { inner: self.inner.once_per(period) }
+    }
+
+    /// As [`crate::Lock::reset_period`].
+    ///
+    /// # Errors
+    /// As [`acquire`](Lock::acquire).
+    pub fn reset_period(&self) -> Result<Option<Period>, AcquireError> {
+        block_on(self.inner.reset_period())
     }
 
     /// As [`Lock::description`](crate::Lock::description).

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::look::Holding;
+use crate::engine::period::Period;
 use crate::engine::readiness::Readiness;
 use crate::engine::report::{NodeReport, NodeVote, Nodes, readiness_of};
 use crate::env::RandomError;
@@ -131,8 +132,8 @@ pub enum AcquireError {
     /// The time of [`Lock::hold_at_least`](crate::Lock::hold_at_least) is longer than this `Locks` allows. A node that
     /// was restarted would let others in after that.
     #[error(
-        "a minimum hold time of {time:?} (--at-least) exceeds maxExpiration ({max:?}); lower it, or stop \
-         all clients and raise maxExpiration (`redlock init --max-ttl`)"
+        "a minimum hold time of {time:?} (--at-least) exceeds maxExpiration ({max:?}); use --once-per \
+         (Lock::once_per), or stop all clients and raise maxExpiration (`redlock init --max-ttl`)"
     )]
     LeastTimeAboveMax {
         /// What was asked for.
@@ -248,6 +249,35 @@ pub enum AcquireError {
     /// parent.
     #[error("these locks were built in the parent of this forked process: build Locks after the fork")]
     Forked,
+    /// The job has already started in this [period](crate::Lock::once_per).
+    #[error("{} is not due: {}", .0.name, .0)]
+    NotDue(Box<Period>),
+    /// The period of [`Lock::once_per`](crate::Lock::once_per) is out of range.
+    #[error("a period of {period:?} is out of range; it must be between 10ms and 365 days")]
+    InvalidPeriod {
+        /// The requested period.
+        period: Duration,
+    },
+    /// [`Lock::once_per`](crate::Lock::once_per) was combined with [`Lock::shared`](crate::Lock::shared).
+    #[error("only an exclusive holder can start or reset a period; remove shared()")]
+    PeriodNotExclusive,
+    /// A node lacks [period records](crate::node::Node::has_periods) or fencing counters.
+    #[error(
+        "{node} cannot keep the record of a period; Redis, Valkey, memcached, etcd, ZooKeeper, a directory \
+         and memory can"
+    )]
+    PeriodUnsupported {
+        /// The address of the node.
+        node: Arc<str>,
+    },
+    /// The lock was granted, but lost before its [period](crate::Lock::once_per) was started or reset.
+    #[error("{name} was lost before its period was recorded: {reason}; try again, or use a longer TTL")]
+    LostBeforeStart {
+        /// The lock.
+        name: LockName,
+        /// The reason for the loss.
+        reason: LostReason,
+    },
 }
 
 impl AcquireError {

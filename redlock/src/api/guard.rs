@@ -246,6 +246,11 @@ impl LockGuard {
         Err(AcquireError::ShutDown)
     }
 
+    /// The hold in each group of nodes.
+    pub(crate) fn holds(&self) -> impl Iterator<Item = &Hold> {
+        std::iter::once(&self.held.hold).chain(&self.held.second)
+    }
+
     fn leases(&mut self) -> impl Iterator<Item = &mut Box<LeaseGuard>> {
         self.lease.iter_mut().chain(self.second.iter_mut().flat_map(|second| &mut second.lease))
     }

@@ -1,6 +1,6 @@
 //! A client that only reads.
 
-use crate::{InvalidName, Leader, LeaderError, ListError, LockView, Locks, Observer};
+use crate::{InvalidName, Leader, LeaderError, ListError, LockView, Locks, Observer, Period, PeriodError};
 
 /// A client for dashboards and scripts, from [`LocksBuilder::inspector`](crate::LocksBuilder::inspector).
 ///
@@ -24,6 +24,22 @@ impl Inspector {
     /// [`ListError`] if the list may be incomplete.
     pub async fn list(&self) -> Result<Vec<LockView>, ListError> {
         self.0.list().await
+    }
+
+    /// As [`Locks::period`].
+    ///
+    /// # Errors
+    /// [`PeriodError`] if the result is unknown.
+    pub async fn period(&self, name: impl AsRef<[u8]>) -> Result<Option<Period>, PeriodError> {
+        self.0.period(name).await
+    }
+
+    /// As [`Locks::periods`].
+    ///
+    /// # Errors
+    /// [`PeriodError`] if the result is unknown.
+    pub async fn periods(&self) -> Result<Vec<Period>, PeriodError> {
+        self.0.periods().await
     }
 
     /// As [`Election::leader`](crate::Election::leader).

@@ -2,6 +2,7 @@
 
 mod both;
 mod failure;
+mod period;
 mod request;
 mod several;
 mod shared;
@@ -55,6 +56,8 @@ pub struct Lock {
     takeover_delay: Duration,
     /// How long the nodes keep it at least, even if it is released before.
     at_least: Option<Duration>,
+    /// The minimum time between two starts.
+    once_per: Option<Duration>,
     kind: LockKind,
     /// Text that describes the holder to people.
     description: Option<Arc<str>>,
@@ -91,6 +94,7 @@ impl Lock {
             handoff: None,
             takeover_delay: Duration::ZERO,
             at_least: None,
+            once_per: None,
             kind: LockKind::Exclusive,
             description: None,
             second: None,
@@ -193,6 +197,7 @@ impl Lock {
     ///
     /// At most [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl) is possible, since a node that was restarted
     /// keeps others out for that long. ZooKeeper ends a lock together with its holder, and refuses this.
+    /// For hours or days, use [`once_per`](Lock::once_per).
     pub fn hold_at_least(self, time: Duration) -> Self {
         self.with(|lock| lock.at_least = Some(time).filter(|time| !time.is_zero()))
     }
@@ -278,6 +283,9 @@ impl Lock {
             let started = lock.now()?;
             let deadline = lock.wait_limit.map(|limit| started.saturating_add(limit));
             let mut guard = lock.acquire_until(started, deadline).await?;
+            if lock.once_per.is_some() {
+                return Box::pin(lock.start_period(guard)).await;
+            }
             LockGuard::deliver(std::slice::from_mut(&mut guard))?;
             Ok(guard)
         }
@@ -304,6 +312,12 @@ impl Lock {
                 None => lock.try_here().await?,
                 Some(second) => Box::pin(lock.try_both(second)).await?,
             };
+            if let Some(guard) = guard.take_if(|_| lock.once_per.is_some()) {
+                return match Box::pin(lock.start_period(guard)).await {
+                    Err(AcquireError::NotDue(_)) => Ok(None),
+                    started => started.map(Some),
+                };
+            }
             LockGuard::deliver(guard.as_mut_slice())?;
             Ok(guard)
         }

@@ -16,6 +16,7 @@ use crate::api::semaphore::Semaphore;
 use crate::engine::core::Core;
 use crate::engine::driver::Driver;
 use crate::engine::look::{self, Holding, ListError, LockView};
+use crate::engine::period::{self, Period, PeriodError};
 use crate::engine::readiness::{Obstacle, Readiness};
 use crate::engine::settings::Settings;
 use crate::env::Env;
@@ -178,6 +179,29 @@ impl Locks {
     pub fn list(&self) -> impl Future<Output = Result<Vec<LockView>, ListError>> + Send + use<> {
         let core = Arc::clone(&self.core);
         async move { look::list(&core.driver, core.settings.node_timeout(core.settings.ttl)).await }
+    }
+
+    /// The running [period](Lock::once_per) of a name: who started the job, and when it is due. `None` if it is
+    /// due now. Takes no lock, and changes nothing.
+    ///
+    /// # Errors
+    /// [`PeriodError`] for an invalid name, or if no quorum replies.
+    pub fn period<N: AsRef<[u8]>>(
+        &self,
+        name: N,
+    ) -> impl Future<Output = Result<Option<Period>, PeriodError>> + Send + use<N> {
+        let (core, name) = (Arc::clone(&self.core), LockName::new(name));
+        async move { period::look(&core.driver, name?, core.settings.node_timeout(core.settings.ttl)).await }
+    }
+
+    /// All running [periods](Lock::once_per), sorted by name. Needs the same stores and permissions as
+    /// [`list`](Locks::list).
+    ///
+    /// # Errors
+    /// [`PeriodError::Unavailable`] if too few nodes reply.
+    pub fn periods(&self) -> impl Future<Output = Result<Vec<Period>, PeriodError>> + Send + use<> {
+        let core = Arc::clone(&self.core);
+        async move { period::list(&core.driver, core.settings.node_timeout(core.settings.ttl)).await }
     }
 
     /// Tells the holder of a lock to stop, wherever it runs, and waits until the lock has ended. For a holder that

@@ -15,6 +15,7 @@ mod leases;
 mod list;
 mod member;
 mod operations;
+mod period;
 #[cfg(all(test, feature = "testing"))]
 mod tests;
 mod txn;
@@ -33,6 +34,7 @@ use self::core::Core;
 use ensemble::Ensemble;
 use failure::Failure;
 use keys::Keys;
+use list::Listed;
 use member::Member;
 use wake::Wakeups;
 
@@ -43,8 +45,8 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Inspection,
-    LateRequests, NamePage, Node, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
-    Watch,
+    LateRequests, NamePage, Node, NodeFuture, PeriodRecord, PeriodRequest, RaiseRequest, ReleaseRequest,
+    Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 
@@ -234,8 +236,20 @@ impl Node for EtcdNode {
     }
 
     fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
-        let from = keys::listed(&self.core.prefix);
-        self.page(from)
+        self.page(Listed::Locks, None)
+    }
+
+    fn has_periods(&self) -> bool {
+        true
+    }
+
+    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        let until = self.until(None);
+        self.run(None, until, |core, until| core.period(request, until))
+    }
+
+    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+        self.page(Listed::Periods, None)
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

@@ -41,6 +41,7 @@ mod name;
 #[cfg(target_os = "linux")]
 mod notify;
 mod open;
+mod period;
 mod record;
 mod table;
 
@@ -59,8 +60,8 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Inspection,
-    LateRequests, Node, NodeError, NodeErrorKind, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply,
-    RevokeRequest, Watch,
+    LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest,
+    RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 use carry::carried;
@@ -398,6 +399,20 @@ impl Node for FileNode {
             let texts = place.key_texts().map_err(failed)?;
             Ok(texts.iter().filter_map(|text| name::name_of(&self.prefix, text)).collect())
         })
+    }
+
+    fn has_periods(&self) -> bool {
+        true
+    }
+
+    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        Box::pin(async move {
+            self.apply_period(request).await.map_err(|failure| failure.to_error(&self.address))
+        })
+    }
+
+    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+        Box::pin(async move { self.period_names().map_err(|failure| failure.to_error(&self.address)) })
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

@@ -14,6 +14,7 @@ mod keys;
 mod link;
 mod marking;
 mod operations;
+mod period;
 mod shard;
 mod url;
 mod version;
@@ -36,7 +37,7 @@ use crate::id::LockName;
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
     Inspection, LateRequests, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
-    RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
+    PeriodRecord, PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
 };
 use crate::protections::Protections;
 
@@ -224,6 +225,20 @@ impl Node for MemcachedNode {
 
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
         self.run(request.name.clone(), |shard| shard.revoke(request))
+    }
+
+    fn has_periods(&self) -> bool {
+        true
+    }
+
+    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        Box::pin(async move {
+            if let Some(shard) = self.shard(&request.name) {
+                // A new process has its lock before a distant node is connected.
+                shard.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
+            }
+            self.run(request.name.clone(), |shard| shard.period(request)).await
+        })
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

@@ -1,6 +1,7 @@
 //! A node in this process: a table behind a mutex.
 
 mod guard;
+mod period;
 mod queue;
 mod readers;
 #[cfg(test)]
@@ -19,9 +20,9 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Durability, Examination, ExtendRequest, FindingKind,
-    Identity, Incarnation, Inspection, LockMode, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind,
-    NodeFuture, QueuePlace, RaiseRequest, Refusal, RefusalReason, ReleaseRequest, Released, Reply,
-    RevokeRequest, Watch,
+    Identity, Incarnation, Inspection, LockMode, MarkRequest, MemoryStatus, NamePage, Node, NodeError,
+    NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest, Refusal, RefusalReason,
+    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 
@@ -51,6 +52,7 @@ struct Table {
     /// At this number of records, those that are not needed any more are removed.
     sweep_at: usize,
     queues: queue::Queues,
+    periods: period::Periods,
     readers: HashMap<LockName, Vec<readers::Reader>>,
 }
 
@@ -272,6 +274,7 @@ impl Table {
             memory,
             records: HashMap::new(),
             sweep_at: SMALLEST_SWEEP,
+            periods: period::Periods::default(),
             queues: queue::Queues::default(),
             readers: HashMap::new(),
         }
@@ -350,6 +353,18 @@ impl Node for MemoryNode {
             let held = table.records.iter().filter(|(_, record)| record.holder(now).is_some());
             Ok(held.map(|(name, _)| name.clone()).collect())
         })
+    }
+
+    fn has_periods(&self) -> bool {
+        true
+    }
+
+    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        Box::pin(async move { Ok(lock(&self.table).periods.apply(request)) })
+    }
+
+    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+        Box::pin(async move { Ok(lock(&self.table).periods.names()) })
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

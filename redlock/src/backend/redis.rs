@@ -26,6 +26,7 @@ mod log;
 mod login;
 mod marking;
 mod operation;
+mod period;
 mod readers;
 mod reply;
 mod request;
@@ -58,7 +59,8 @@ use crate::node::clock::NodeClock;
 use crate::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Effect, Examination, ExtendRequest, Identity,
     Incarnation, Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind, NodeFuture,
-    NodeRequest, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    NodeRequest, PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply,
+    RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 use crate::telemetry;
@@ -230,7 +232,19 @@ impl Node for RedisNode {
     }
 
     fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
-        list::first_page(self)
+        list::first_page(self, list::Listed::Locks)
+    }
+
+    fn has_periods(&self) -> bool {
+        true
+    }
+
+    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        Box::pin(async move { self.apply_period(request).await })
+    }
+
+    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+        list::first_page(self, list::Listed::Periods)
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

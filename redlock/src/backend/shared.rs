@@ -27,6 +27,7 @@ pub(crate) mod login;
 pub(crate) mod main_key;
 pub(crate) mod marker_change;
 pub(crate) mod marker_text;
+pub(crate) mod period;
 #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
 pub(crate) mod reconnect;
 #[cfg(any(feature = "memory", feature = "file"))]

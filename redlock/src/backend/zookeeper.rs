@@ -13,6 +13,7 @@ mod keeper;
 mod leases;
 mod opening;
 mod paths;
+mod period;
 mod queue;
 mod record;
 mod release;
@@ -35,8 +36,8 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Inspection,
-    LateRequests, Node, NodeError, NodeErrorKind, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply,
-    Watch,
+    LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest,
+    RaiseRequest, ReleaseRequest, Released, Reply, Watch,
 };
 use crate::protections::Protections;
 use change::{LockRequest, RequestKind};
@@ -52,6 +53,7 @@ use shared::Shared;
 /// | `NAME` | until it is swept | the name's fencing counter, and until when it is kept |
 /// | `NAME/lock` | with the session | the owner token, the TTL in milliseconds, the session |
 /// | `NAME/wait-NUMBER` | with the session | nothing: somebody waits |
+/// | `#redlock:periods/NAME` | until it is swept | the record of [`once_per`](crate::Lock::once_per) |
 /// | `#redlock:id` | for ever | a random id that tells ensembles (and prefixes) apart |
 /// | `#redlock:top` | for ever | a bound: no fencing counter is above it |
 /// | `#redlock:swept` | for ever | how high the counters stood that were swept |
@@ -241,6 +243,20 @@ impl Node for ZooKeeperNode {
             };
             Ok(parts.iter().filter_map(|part| shared.tree.listed_name(part)).collect())
         })
+    }
+
+    fn has_periods(&self) -> bool {
+        true
+    }
+
+    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        let deadline = self.shared.patience();
+        self.run(None, deadline, |shared| shared.period(request))
+    }
+
+    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+        let deadline = self.shared.patience();
+        self.run(None, deadline, Shared::list_periods)
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

@@ -56,6 +56,7 @@ mod holding;
 mod looking;
 mod memory;
 mod names;
+mod periods;
 mod queueing;
 mod releasing;
 mod report;
@@ -79,6 +80,7 @@ pub fn suite() -> Vec<Check> {
         releasing::checks(),
         revoking::checks(),
         queueing::checks(),
+        periods::checks(),
         sharing::checks(),
         deadlines::checks(),
         sending::checks(),

@@ -17,8 +17,9 @@ use crate::env::Env;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Effect, Examination, ExtendRequest, Identity,
-    Incarnation, Inspection, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
-    QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    Incarnation, Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind, NodeFuture,
+    PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
+    Watch,
 };
 use fault::Fate;
 use link::{Job, Links};
@@ -425,6 +426,21 @@ impl Node for FaultyNode {
 
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
         Box::pin(self.send(Subject::new(Op::Inspect, None, None), |node| node.list()))
+    }
+
+    fn has_periods(&self) -> bool {
+        self.node.has_periods()
+    }
+
+    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        // A write meets the faults of a release, which ignores the marker too.
+        let op = if request.write.is_some() { Op::Release } else { Op::Inspect };
+        let what = Subject::new(op, Some(&request.name), None);
+        Box::pin(self.send(what, move |node| node.period(request.clone())))
+    }
+
+    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+        Box::pin(self.send(Subject::new(Op::Inspect, None, None), |node| node.list_periods()))
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

@@ -12,6 +12,7 @@ mod majorities;
 mod memory;
 mod messages;
 mod node_sets;
+mod periods;
 mod processes;
 mod scene;
 mod sharing;
@@ -171,6 +172,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         ensembles::SCENARIOS,
         elections::SCENARIOS,
         sharing::SCENARIOS,
+        periods::SCENARIOS,
     ];
     themes.into_iter().flatten()
 }

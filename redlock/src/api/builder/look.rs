@@ -13,6 +13,7 @@ use crate::api::preflight::{self, Criteria, Finding, FindingKind, Report};
 use crate::engine::driver::Driver;
 use crate::engine::health::NodeHealth;
 use crate::engine::look::{self, FleetView, NodeState};
+use crate::engine::period;
 use crate::engine::settings::Settings;
 use crate::env::{Env, random_number};
 use crate::id::LockName;
@@ -135,6 +136,16 @@ impl LocksBuilder {
         let locks =
             futures::stream::iter(names.to_vec()).map(|name| look::look_at_all(&driver, name, timeout));
         let locks = locks.buffered(MAX_LOOKS).collect().await;
+        let has_periods = driver.nodes().iter().all(|node| node.has_periods());
+        let jobs = names.iter().filter(|name| has_periods && name.permit().is_none()).cloned().collect();
+        let reached: Vec<usize> = (0..identities.len()).filter(|&node| identities[node].is_ok()).collect();
+        let periods = if reached.len() < quorum.size() {
+            Err(period::PeriodError::Unavailable {
+                nodes: identities.iter().filter_map(|probe| probe.clone().err()).collect(),
+            })
+        } else {
+            period::look_at_each(&driver, jobs, &reached, timeout).await
+        };
         let criteria = Criteria::new(quorum, &settings);
         let report =
             preflight::run_on_probed(&driver.env, driver.nodes(), identities.clone(), criteria).await;
@@ -143,7 +154,7 @@ impl LocksBuilder {
         let readiness = self.with_start_error(report, &driver.env, driver.nodes()).await.readiness();
         let nodes = driver.nodes().iter().zip(identities);
         let nodes = nodes.map(|(node, identity)| NodeState::of(&**node, identity, &*driver.env)).collect();
-        Ok(FleetView { quorum, node_set: settings.node_set, nodes, locks, readiness })
+        Ok(FleetView { quorum, node_set: settings.node_set, nodes, locks, periods, readiness })
     }
 
     /// The record of the nodes' settings, markers and clocks, if the restart guard is on.

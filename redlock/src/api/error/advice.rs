@@ -11,15 +11,17 @@ use crate::node::RefusalReason;
 impl AcquireError {
     /// Whether the lock was not available in time, although the nodes are well: [`AcquireError::Busy`], or
     /// [`AcquireError::NoPermit`] for a semaphore.
+    /// A job that is [not due](AcquireError::NotDue) counts too.
     pub fn is_busy(&self) -> bool {
-        matches!(self, Self::Busy { .. } | Self::NoPermit { .. })
+        matches!(self, Self::Busy { .. } | Self::NotDue(_) | Self::NoPermit { .. })
     }
 
     /// Whether too few nodes answer or may grant, whoever holds the lock: [`AcquireError::Unavailable`]. An
     /// error that is neither this nor [busy](AcquireError::is_busy) needs a change in the program or its
     /// settings.
+    /// [`AcquireError::LostBeforeStart`] counts as unavailable.
     pub fn is_unavailable(&self) -> bool {
-        matches!(self, Self::Unavailable { .. })
+        matches!(self, Self::Unavailable { .. } | Self::LostBeforeStart { .. })
     }
 
     /// How long to wait before another attempt makes sense: until the nodes free the lock of a holder that no
@@ -27,6 +29,7 @@ impl AcquireError {
     /// renew the lock. `None` if the time is not known, or if waiting does not help.
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
+            Self::NotDue(period) => Some(period.remaining),
             Self::Busy { holder: Some(holder), .. } => holder.remaining,
             Self::Busy { nodes, .. } => free_in(nodes),
             Self::NoPermit { holders, .. } => holders.iter().filter_map(|holder| holder.remaining).min(),
@@ -43,6 +46,11 @@ impl AcquireError {
         match self {
             Self::Busy { .. } | Self::NoPermit { .. } => "the lock is busy",
             Self::Unavailable { .. } => "locks are not available at the moment",
+            Self::NotDue(_) => "the job is not due yet",
+            Self::LostBeforeStart { .. } => "the lock was lost before the job could start",
+            Self::InvalidPeriod { .. } | Self::PeriodNotExclusive | Self::PeriodUnsupported { .. } => {
+                "the lock's period cannot be used"
+            }
             Self::InvalidName(_) => "the lock's name cannot be used",
             Self::DuplicateName { .. } => "the same lock was asked for twice",
             Self::InvalidTtl(_) | Self::TtlAboveMax { .. } => "the lock's TTL cannot be used",
@@ -63,9 +71,11 @@ impl AcquireError {
     /// [`AcquireError::Unavailable`].
     pub fn name(&self) -> Option<&LockName> {
         match self {
-            Self::Busy { name, .. } | Self::NoPermit { name, .. } | Self::Unavailable { name, .. } => {
-                Some(name)
-            }
+            Self::NotDue(period) => Some(&period.name),
+            Self::LostBeforeStart { name, .. }
+            | Self::Busy { name, .. }
+            | Self::NoPermit { name, .. }
+            | Self::Unavailable { name, .. } => Some(name),
             _ => None,
         }
     }

@@ -12,6 +12,7 @@ use crate::engine::core::Core;
 use crate::engine::holder::HolderInfo;
 use crate::engine::lease::HoldOptions;
 use crate::engine::queue::{LockKind, QueueKey};
+use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Instant, LockName, Ttl, slot};
 use crate::node::LockMode;
 use crate::telemetry::Outcome;
@@ -86,11 +87,12 @@ impl Lock {
             takeover_delay: takeover_delay.saturating_add(surplus),
             at_least: self.at_least,
             renew_limit: self.renew_limit,
-            fencing: settings.fencing,
+            // The token is the version of a period record.
+            fencing: settings.fencing.or(self.once_per.and(Some(DEFAULT_FENCING_RETENTION))),
             // A hand-over would let the next holder in before the minimum hold time has passed.
-            handoff: core
-                .handoff(self.handoff)
-                .filter(|_| self.at_least.is_none() && mode == LockMode::Exclusive),
+            handoff: core.handoff(self.handoff).filter(|_| {
+                self.at_least.is_none() && self.once_per.is_none() && mode == LockMode::Exclusive
+            }),
             info: HolderInfo::new(core.by.clone(), self.description.clone()),
         }
     }
@@ -110,6 +112,9 @@ impl Lock {
         let on_nodes = self.ttl.saturating_add(self.takeover_delay);
         if on_nodes > max {
             return Err(AcquireError::TtlAboveMax { ttl: on_nodes, max });
+        }
+        if let Some(period) = self.once_per {
+            self.validate_period(core, period)?;
         }
         if let Some(time) = self.at_least {
             if time > max {

@@ -1,5 +1,6 @@
 //! Acquires several locks together, with one guard for each argument.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::future::{pending, ready};
 
@@ -51,7 +52,9 @@ impl Lock {
         for lock in locks {
             named.push((lock.checked()?.1, lock));
         }
-        named.sort_by_key(|(name, lock)| (name.clone(), lock.kind == LockKind::Shared));
+        named.sort_by_key(|(name, lock)| {
+            (name.clone(), lock.kind == LockKind::Shared, Reverse(lock.once_per))
+        });
         named.dedup_by(|(later, _), (first, _)| later == first);
         let ordered: Vec<&Self> = named.iter().map(|(_, lock)| lock).collect();
         acquire_in_order(&ordered, |lock, now| (now, lock.wait_limit.map(|limit| now.saturating_add(limit))))
@@ -142,6 +145,9 @@ async fn acquire_in_order(
         |guards: Vec<LockGuard>, _| ready(Ok(guards.iter().all(|guard| guard.is_valid()).then_some(guards)));
     // A loss does not abort a wait, so that its limit is reached.
     let mut guards = acquire_sequence(locks.len(), acquire, |_| Box::pin(pending()), if_valid).await?;
+    if locks.iter().any(|lock| lock.once_per.is_some()) {
+        return Box::pin(Lock::start_periods(locks, guards)).await;
+    }
     LockGuard::deliver(&mut guards)?;
     Ok(guards)
 }

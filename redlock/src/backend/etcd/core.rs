@@ -28,7 +28,7 @@ const COUNTERS_SHARE_FOR: Duration = Duration::from_secs(60);
 /// How often a shared lease is used. At each put, current versions of etcd check the user's permission for
 /// every key on the lease, and apply nothing else meanwhile.
 const MAX_SHARED_USES: u32 = 256;
-/// This bit is set only in the ids of leases that keep counters, so that operators can tell them.
+/// This bit is set only in the ids of leases that keep counters or period records, and no lock.
 const COUNTERS_BIT: i64 = 1 << 62;
 /// How many names that were found held are remembered.
 const MOST_HELD: usize = 1_024;
@@ -214,6 +214,11 @@ impl Core {
         let id = self.grant_lease(seconds, COUNTERS_BIT, until).await?;
         *lock(&self.counters) = Some(SharedLease { lease: Lease { id, ends }, uses: 1 });
         Ok(id)
+    }
+
+    /// A lease for one period record.
+    pub(super) async fn record_lease(self: &Arc<Self>, keep: Duration, until: Instant) -> Result<i64> {
+        self.grant_lease(whole_seconds(keep), COUNTERS_BIT, until).await
     }
 
     fn use_shared_lease(&self, keep: Duration) -> Option<i64> {

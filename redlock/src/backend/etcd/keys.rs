@@ -7,6 +7,7 @@ use crate::backend::shared::main_key;
 use crate::id::LockName;
 
 const AUXILIARY: &[u8] = b"#redlock:aux:";
+pub(super) const PERIOD: &[u8] = b"#redlock:period:";
 const SAID: &[u8] = b"#redlock:said:";
 /// The key of the common ceiling, which no fencing counter exceeds.
 pub(super) const TOP: &str = "#redlock:top";
@@ -42,6 +43,15 @@ pub(super) fn listed(prefix: &str) -> Vec<u8> {
 /// The name that such a key belongs to.
 pub(super) fn name_of(prefix: &str, key: &[u8]) -> Option<LockName> {
     main_key::name_of(prefix, if prefix.is_empty() { key.strip_prefix(AUXILIARY)? } else { key })
+}
+
+/// The key of a name's period record.
+pub(super) fn period(prefix: &str, name: &LockName) -> Vec<u8> {
+    [PERIOD, &main_key::main(prefix, name)].concat()
+}
+
+pub(super) fn name_of_period(prefix: &str, key: &[u8]) -> Option<LockName> {
+    main_key::name_of(prefix, key.strip_prefix(PERIOD)?)
 }
 
 #[cfg(test)]

@@ -13,14 +13,20 @@ use crate::node::{NamePage, NodeFuture};
 /// How many keys one answer may have. An answer has a limited size.
 const STEP: i64 = 2_000;
 
+#[derive(Clone, Copy)]
+pub(super) enum Listed {
+    Locks,
+    Periods,
+}
+
 impl EtcdNode {
     /// The page that begins with this key. Its timeout begins when it is requested.
-    pub(super) fn page(self: Arc<Self>, from: Vec<u8>) -> NodeFuture<NamePage> {
+    pub(super) fn page(self: Arc<Self>, listed: Listed, from: Option<Vec<u8>>) -> NodeFuture<NamePage> {
         Box::pin(async move {
             let until = self.core.env.now().saturating_add(LOOK_LIMIT);
             let (names, next) =
-                Arc::clone(&self).run(None, until, |core, until| core.names(from, until)).await?;
-            Ok(NamePage::new(names, next.map(|from| self.page(from))))
+                Arc::clone(&self).run(None, until, |core, until| core.names(listed, from, until)).await?;
+            Ok(NamePage::new(names, next.map(|from| self.page(listed, Some(from)))))
         })
     }
 }
@@ -29,10 +35,19 @@ impl Core {
     /// The names of one page, and the first key of the next one.
     async fn names(
         self: Arc<Self>,
-        from: Vec<u8>,
+        listed: Listed,
+        from: Option<Vec<u8>>,
         until: Instant,
     ) -> Result<(Vec<LockName>, Option<Vec<u8>>)> {
-        let mut end = keys::listed(&self.prefix);
+        let mut end = match listed {
+            Listed::Locks => keys::listed(&self.prefix),
+            Listed::Periods => keys::PERIOD.to_vec(),
+        };
+        let from = from.unwrap_or_else(|| end.clone());
+        let name_of = match listed {
+            Listed::Locks => keys::name_of,
+            Listed::Periods => keys::name_of_period,
+        };
         // The lead ends with a colon, so this is the key behind all that begin with it.
         if let Some(last) = end.last_mut() {
             *last += 1;
@@ -43,7 +58,7 @@ impl Core {
             async move { client.kv_client().get(from, Some(options)).await }
         };
         let answer = self.ensemble.call(until, request).await.map_err(Failure::harmless)?;
-        let names = answer.kvs().iter().filter_map(|key| keys::name_of(&self.prefix, key.key())).collect();
+        let names = answer.kvs().iter().filter_map(|key| name_of(&self.prefix, key.key())).collect();
         Ok((names, answer.kvs().last().filter(|_| answer.more()).map(|last| [last.key(), b"\0"].concat())))
     }
 }

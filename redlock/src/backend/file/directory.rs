@@ -3,6 +3,7 @@
 //! ```text
 //! lock                   held while the directory is set up, and while `mark` is changed
 //! mark                   no fencing counter was ever above this; survives a power failure
+//! periods/               one file for each period record; survives a power failure
 //! clock-BOOT-NAMESPACE/  locks whose times are of this clock; others are thrown out
 //!     alive              locked by every process that uses these locks
 //!     floor              counters that are begun anew begin above this
@@ -11,7 +12,7 @@
 //!     new/               files that will be locks
 //! ```
 //!
-//! Only `mark` must survive a power failure, since no holder does. Each boot has its own folder, so records
+//! No lock must survive a power failure, since no holder does. Each boot has its own folder, so records
 //! that a power failure has damaged are never read.
 
 use std::fs::{self, DirBuilder, File};
@@ -262,7 +263,7 @@ impl OpenDirectory {
 }
 
 /// Locks the whole directory against others who set it up. Waits for them.
-fn lock_whole(root: &Path, mode: Mode) -> Result<File> {
+pub(super) fn lock_whole(root: &Path, mode: Mode) -> Result<File> {
     let path = root.join("lock");
     let file = create(&path, mode)?;
     flock(&file, FlockOperation::LockExclusive).map_err(cannot("lock", &path))?;
@@ -270,7 +271,7 @@ fn lock_whole(root: &Path, mode: Mode) -> Result<File> {
 }
 
 /// Whether it was not there.
-fn make_folder(path: &Path, mode: Mode) -> Result<bool> {
+pub(super) fn make_folder(path: &Path, mode: Mode) -> Result<bool> {
     match rustix::fs::mkdir(path, mode) {
         Ok(()) => {
             let allowed = rustix::fs::chmod(path, mode);
@@ -318,7 +319,7 @@ fn read_number(path: &Path) -> Result<Option<u64>> {
 
 /// Replaces a file. A kill leaves either the old or the new file. With `sync` this also holds for a power
 /// failure.
-fn replace(path: &Path, content: &[u8], mode: Mode, sync: bool) -> Result<()> {
+pub(super) fn replace(path: &Path, content: &[u8], mode: Mode, sync: bool) -> Result<()> {
     let new = path.with_extension("new");
     let mut file = create(&new, mode)?;
     file.set_len(0).map_err(cannot_io("write", &new))?;

@@ -106,7 +106,10 @@ impl LazyDirectory {
         }));
     }
 
-    async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let (done, outcome) = oneshot::channel();
         self.env.spawn_blocking(Box::new(move || {
             // The caller may have gone.

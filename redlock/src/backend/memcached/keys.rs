@@ -46,6 +46,12 @@ pub(super) fn auxiliary(main: &[u8]) -> Vec<u8> {
     if key.len() <= LONGEST { key } else { hashed(AUXILIARY_OF_LONG, main) }
 }
 
+/// The key of the period record.
+pub(super) fn period(main: &[u8]) -> Vec<u8> {
+    let key = [b"#redlock:period:", main].concat();
+    if key.len() <= LONGEST { key } else { hashed(b"#redlock:period#", main) }
+}
+
 /// The key of the canary of a memory.
 pub(super) fn canary(memory: Incarnation) -> Vec<u8> {
     [CANARY, memory.to_string().as_bytes()].concat()

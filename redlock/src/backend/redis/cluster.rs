@@ -24,8 +24,8 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, FindingKind, Identity,
-    Inspection, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, QueuePlace, RaiseRequest,
-    ReleaseRequest, Released, Reply, RevokeRequest, Severity, Watch,
+    Inspection, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest,
+    QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Severity, Watch,
 };
 use crate::protections::Protections;
 use map::{Map, View};
@@ -273,6 +273,24 @@ impl Node for RedisClusterNode {
         Box::pin(async move {
             let masters =
                 self.map()?.masters().iter().map(|master| Arc::clone(master).list_pages()).collect();
+            self.next_page(masters).await
+        })
+    }
+
+    fn has_periods(&self) -> bool {
+        true
+    }
+
+    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        Box::pin(
+            async move { Ok(self.route(&request.name, |master| master.period(request.clone())).await?.0) },
+        )
+    }
+
+    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+        Box::pin(async move {
+            let masters =
+                self.map()?.masters().iter().map(|master| Arc::clone(master).list_periods()).collect();
             self.next_page(masters).await
         })
     }

@@ -11,6 +11,8 @@ pub(super) use crate::backend::shared::main_key::{escaped, main, name_of, write_
 use crate::node::Ticket;
 
 const AUXILIARY: &[u8] = b"#redlock:aux:{";
+/// The start of the key of a period record.
+pub(super) const PERIOD: &str = "#redlock:aux:period:{";
 /// What every auxiliary key begins with.
 pub(super) const AUXILIARY_LEAD: &str = "#redlock:aux:";
 /// The key of a node's marker.
@@ -24,7 +26,15 @@ pub(super) const LOG: &str = "#redlock:aux:log";
 
 /// The main key that an auxiliary key belongs to.
 pub(super) fn main_of(auxiliary: &[u8]) -> Option<&[u8]> {
-    let behind = auxiliary.strip_prefix(AUXILIARY)?;
+    main_behind_brace(auxiliary.strip_prefix(AUXILIARY)?)
+}
+
+/// The main key that a period record belongs to.
+pub(super) fn main_of_period(key: &[u8]) -> Option<&[u8]> {
+    main_behind_brace(key.strip_prefix(PERIOD.as_bytes())?)
+}
+
+fn main_behind_brace(behind: &[u8]) -> Option<&[u8]> {
     let close = behind.iter().position(|&byte| byte == b'}')?;
     let (tag, rest) = (&behind[..close], &behind[close + 1..]);
     Some(if rest.is_empty() { tag } else { rest })
@@ -57,6 +67,10 @@ impl<'a> Siblings<'a> {
 
     pub(super) fn counter(&self) -> [&[u8]; 4] {
         [AUXILIARY, &self.tag, b"}", self.rest]
+    }
+
+    pub(super) fn period(&self) -> Vec<u8> {
+        [PERIOD.as_bytes(), &self.tag, b"}", self.rest].concat()
     }
 
     pub(super) fn queue(&self) -> [&[u8]; 4] {

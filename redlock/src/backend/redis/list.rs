@@ -17,24 +17,30 @@ use crate::node::{NamePage, NodeErrorKind, NodeFuture};
 /// How many keys the server looks at in one step. It does nothing else meanwhile.
 const STEP: i64 = 1_000;
 
-pub(super) fn first_page(node: Arc<RedisNode>) -> NodeFuture<NamePage> {
+#[derive(Clone, Copy)]
+pub(super) enum Listed {
+    Locks,
+    Periods,
+}
+
+pub(super) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<NamePage> {
     Box::pin(async move {
         let session = node.session()?;
-        page(node, session, Value::from("0")).await
+        page(node, session, listed, Value::from("0")).await
     })
 }
 
 /// All pages use one session, because a cursor means nothing to another server process.
-fn page(node: Arc<RedisNode>, session: Arc<Session>, cursor: Value) -> NodeFuture<NamePage> {
+fn page(node: Arc<RedisNode>, session: Arc<Session>, listed: Listed, cursor: Value) -> NodeFuture<NamePage> {
     Box::pin(async move {
-        let scanned = scan(&node.shared.config, &session.connection, cursor).await;
+        let scanned = scan(&node.shared.config, &session.connection, listed, cursor).await;
         let (names, next) = scanned.map_err(|failure| failure.to_error(&node.address))?;
         // SCAN does not show a flush. A probe returns no ceiling if the marker has changed.
         if next.is_none() && session.marker.stored().is_some() && node.look(&session).await?.ceiling.is_none()
         {
             return Err(node.unmarked());
         }
-        Ok(NamePage::new(names, next.map(|cursor| page(node, session, cursor))))
+        Ok(NamePage::new(names, next.map(|cursor| page(node, session, listed, cursor))))
     })
 }
 
@@ -43,12 +49,21 @@ fn page(node: Arc<RedisNode>, session: Arc<Session>, cursor: Value) -> NodeFutur
 async fn scan(
     config: &RedisConfig,
     connection: &Connection,
+    listed: Listed,
     cursor: Value,
 ) -> Result<(Vec<LockName>, Option<Value>), Failure> {
     let has_prefix = !config.prefix.is_empty();
-    let pattern = if has_prefix { acl::main_keys(&config.prefix) } else { acl::auxiliary_keys() };
+    let pattern = match listed {
+        Listed::Periods => format!("{}*", keys::PERIOD),
+        Listed::Locks if has_prefix => acl::main_keys(&config.prefix),
+        Listed::Locks => acl::auxiliary_keys(),
+    };
     let name_of = |key: &[u8]| {
-        let main = if has_prefix { key } else { keys::main_of(key)? };
+        let main = match listed {
+            Listed::Periods => keys::main_of_period(key)?,
+            Listed::Locks if has_prefix => key,
+            Listed::Locks => keys::main_of(key)?,
+        };
         keys::name_of(&config.prefix, main)
     };
     let arguments = vec![

@@ -78,6 +78,11 @@ impl Tree {
         format!("{}/{OWN}swept", self.root)
     }
 
+    /// The parent of the period records.
+    pub(super) fn periods(&self) -> String {
+        format!("{}/{OWN}periods", self.root)
+    }
+
     /// The parent of the sessions' markers.
     pub(super) fn sessions(&self) -> String {
         format!("{}/{OWN}sessions", self.root)

@@ -11,7 +11,7 @@ use super::{Answered, Driver};
 use crate::env::Env;
 use crate::id::LockName;
 use crate::node::{
-    Identity, Inspection, MarkRequest, NodeError, NodeErrorKind, NodeFuture, Reply, RevokeRequest,
+    Identity, Inspection, MarkRequest, NamePage, NodeError, NodeErrorKind, NodeFuture, Reply, RevokeRequest,
 };
 
 /// How often the timeout of one request begins again because the caller was not running.
@@ -43,11 +43,21 @@ impl Driver {
 
     /// Asks a node for the names that somebody may have there. The timeout applies to each page.
     pub(crate) async fn list(&self, node: usize, timeout: Duration) -> Result<BTreeSet<LockName>, NodeError> {
+        self.collect_pages(node, Arc::clone(&self.nodes[node]).list_pages(), timeout).await
+    }
+
+    /// Collects the names of a node's page, and of all that follow.
+    pub(crate) async fn collect_pages(
+        &self,
+        node: usize,
+        mut request: NodeFuture<NamePage>,
+        timeout: Duration,
+    ) -> Result<BTreeSet<LockName>, NodeError> {
         if self.was_left_by_fork() {
             return Err(self.left_with_parent(node));
         }
         let address = &self.addresses[node];
-        let (mut names, mut request) = (BTreeSet::new(), Arc::clone(&self.nodes[node]).list_pages());
+        let mut names = BTreeSet::new();
         for _ in 0..MAX_PAGES {
             let page = reply_within(&*self.env, address, timeout, request).await?;
             names.extend(page.names);
@@ -98,7 +108,7 @@ impl Driver {
         self.ask_until(calls, timeout, |_| false).await
     }
 
-    async fn ask_until<T>(
+    pub(crate) async fn ask_until<T>(
         &self,
         calls: impl Iterator<Item = (usize, NodeFuture<T>)>,
         timeout: Duration,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::LockView;
+use crate::engine::period::{Period, PeriodError};
 use crate::engine::readiness::Readiness;
 use crate::env::Env;
 use crate::id::NodeSetConfig;
@@ -23,6 +24,8 @@ pub struct FleetView {
     pub nodes: Vec<NodeState>,
     /// The locks that were asked about, in the same order.
     pub locks: Vec<LockView>,
+    /// The running [periods](crate::Lock::once_per) of those locks, sorted by name.
+    pub periods: Result<Vec<Period>, PeriodError>,
     /// Whether a quorum of nodes would grant a lock now.
     pub readiness: Readiness,
 }

@@ -130,6 +130,8 @@ pub enum Need {
     WaitQueue,
     /// [`Node::can_share`].
     Sharing,
+    /// [`Node::has_periods`].
+    Periods,
 }
 
 impl Need {
@@ -147,6 +149,7 @@ impl Need {
             Self::Notification => abilities.notification,
             Self::NoNotification => !abilities.notification,
             Self::Revocation => node.can_revoke(),
+            Self::Periods => node.has_periods(),
             Self::WaitQueue => node.has_queue(),
             Self::Sharing => node.can_share(),
             Self::LateRefused => abilities.late_requests == LateRequests::Refused,
@@ -171,6 +174,7 @@ impl fmt::Display for Need {
             Self::Notification => "for nodes that notify (`Abilities::notification`)",
             Self::NoNotification => "for nodes that do not notify (`Abilities::notification`)",
             Self::Revocation => "for nodes that can revoke (`Node::can_revoke`)",
+            Self::Periods => "for nodes that keep period records (`Node::has_periods`)",
             Self::WaitQueue => "for nodes with a wait queue (`Node::has_queue`)",
             Self::Sharing => "for nodes with shared locks (`Node::can_share`)",
             Self::LateRefused => "for nodes that refuse late requests (`Abilities::late_requests`)",

@@ -8,8 +8,8 @@ use crate::id::{Instant, LockName};
 use crate::node::clock::NodeClock;
 use crate::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation,
-    Inspection, MarkRequest, MemoryStatus, Node, NodeError, NodeFuture, QueuePlace, RaiseRequest,
-    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeFuture, PeriodRecord,
+    PeriodRequest, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 
 /// Translates the deadlines of one client into the node's time. It estimates the node's clock from answers,
@@ -128,6 +128,18 @@ impl Node for SkewedNode {
 
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
         Arc::clone(&self.node).list()
+    }
+
+    fn has_periods(&self) -> bool {
+        self.node.has_periods()
+    }
+
+    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        Box::pin(async move { self.ask(Arc::clone(&self.node).period(request)).await })
+    }
+
+    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+        Arc::clone(&self.node).list_periods()
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

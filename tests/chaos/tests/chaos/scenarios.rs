@@ -156,6 +156,8 @@ scenarios! {
     leader_kept;
     phantom_win [campaign_recheck];
     job_runs_twice [at_least];
+    period_forgotten;
+    reset_undone;
     permits_of_the_dead;
     revoked_too_late [revoke_seen];
     revoked_while_working [revoke_keeps_out];

@@ -51,6 +51,8 @@ impl Call {
 pub(crate) enum Action {
     Acquire(Request),
     Look(LockName),
+    /// `period`, or `periods` in search of this name.
+    Period(LockName),
     List,
     Leader(LockName),
     /// The next item of an observer, with the latest epoch that it has reported.
@@ -73,6 +75,7 @@ pub(crate) struct Request {
     pub(crate) retries: Option<u32>,
     pub(crate) renew_limit: Option<Duration>,
     pub(crate) at_least: Duration,
+    pub(crate) once_per: Option<Duration>,
     pub(crate) takeover_delay: Duration,
 }
 
@@ -87,13 +90,19 @@ impl Request {
             retries: None,
             renew_limit: None,
             at_least: Duration::ZERO,
+            once_per: None,
             takeover_delay: Duration::ZERO,
         }
+    }
+
+    pub(crate) fn uses_period(&self) -> bool {
+        self.once_per.is_some() || self.method == Method::Reset
     }
 
     /// The target of a call that needs one lease, and returns it to the caller if it gets it.
     pub(crate) fn single(&self) -> Option<&Target> {
         match (&self.targets[..], self.method) {
+            _ if self.uses_period() => None,
             ([Target { kind: Kind::Election, .. }], Method::Run) => None,
             ([target], _) if target.kind != Kind::Grouped => Some(target),
             _ => None,
@@ -115,6 +124,8 @@ pub(crate) enum Method {
     Run,
     AcquireAll,
     AcquireEach,
+    /// `reset_period`.
+    Reset,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,6 +167,10 @@ pub(crate) enum CallResult {
     Ok,
     /// The lock was reported to be taken.
     Busy,
+    /// A period of this name is running.
+    NotDue(LockName),
+    /// A query has found no running period.
+    Due(LockName),
     /// Too few nodes were usable; contains the message.
     Unavailable(String),
     /// The settings were rejected; contains the message.
@@ -192,6 +207,7 @@ impl fmt::Display for Action {
         let times = [
             ("wait", if request.method == Method::Try { Duration::ZERO } else { request.wait }),
             ("renew limit", request.renew_limit.unwrap_or_default()),
+            ("once per", request.once_per.unwrap_or_default()),
             ("at least", request.at_least),
             ("takeover delay", request.takeover_delay),
         ];

@@ -5,6 +5,7 @@ mod holds;
 mod leaders;
 mod nodes;
 mod order;
+mod periods;
 mod progress;
 mod queries;
 
@@ -34,6 +35,8 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("worth", Box::new(order::worth)),
         ("revoked", Box::new(holds::revoked)),
         ("least time", Box::new(holds::least_time)),
+        ("once per period", Box::new(periods::once_per_period)),
+        ("no false skip", periods::no_false_skip()),
         ("quarantine", Box::new(nodes::quarantine)),
         ("nodes", Box::new(nodes::promises)),
         ("stored tokens", Box::new(nodes::stored_tokens)),

@@ -114,6 +114,8 @@ pub(crate) struct Hold {
     pub(crate) owners: Vec<OwnerToken>,
     /// The number of earlier holds of the same lease.
     pub(crate) handed: usize,
+    /// The number of nodes that the call could reach throughout.
+    pub(crate) good_links: usize,
     pub(crate) acquired: Instant,
     /// The validity that was left when the caller got the lock.
     pub(crate) validity: Duration,
@@ -310,7 +312,9 @@ impl Scene {
             self.leases.entry(*owner).and_modify(|lease| lease.hold = Some(number));
         }
         self.calls[call].holds += 1;
-        let Call { process, client, .. } = self.calls[call];
+        let Call { process, client, began, .. } = self.calls[call];
+        let is_good = |&node: &usize| self.health.link_was(client, node, super::health::Link::Good, began);
+        let good_links = self.nodes().filter(is_good).count();
         self.open.push(number);
         self.holds.push(Hold {
             is_shared: !self.calls[call].writes(&name),
@@ -321,6 +325,7 @@ impl Scene {
             owner,
             owners,
             handed,
+            good_links,
             acquired: self.now,
             validity: held.remaining(),
             let_go: None,

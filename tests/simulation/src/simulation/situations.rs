@@ -41,6 +41,8 @@ const ALL: &[&str] = &[
     "a race lost on healthy nodes",
     "an acquire cancelled",
     "an acquire ended by shutdown",
+    "a job skipped",
+    "a period reset",
     "a holder seen",
     "a query without a result",
     "a revocation completed",
@@ -125,6 +127,10 @@ fn of_result(scene: &Scene, call: usize, result: &CallResult) -> Option<&'static
             let rivals = scene.calls.iter().filter(|other| other.began == call.began).count() - 1;
             let is_healthy = scene.healthy_nodes(call.process, call.began) >= scene.quorum;
             (rivals > 0 && is_healthy).then_some("a race lost on healthy nodes")
+        }
+        (Action::Acquire(_), CallResult::NotDue(_)) => Some("a job skipped"),
+        (Action::Acquire(request), CallResult::Ok) if request.method == Method::Reset => {
+            Some("a period reset")
         }
         (Action::Acquire(_), CallResult::Cancelled) => Some("an acquire cancelled"),
         (Action::Acquire(_), CallResult::Closed) => Some("an acquire ended by shutdown"),

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use redlock::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation,
-    Inspection, MarkRequest, MemoryStatus, Node, NodeFuture, QueuePlace, RaiseRequest, ReleaseRequest,
-    Released, Reply, RevokeRequest, Watch,
+    Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeFuture, PeriodRecord, PeriodRequest,
+    QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use redlock::testing::faulty::Op;
 use redlock::{LockName, OwnerToken};
@@ -125,6 +125,22 @@ impl Node for Spy {
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         let request = self.inner().probe();
+        self.connect(request)
+    }
+
+    fn has_periods(&self) -> bool {
+        self.inner.has_periods()
+    }
+
+    fn period(self: Arc<Self>, mut request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        request.name = self.key(&request.name);
+        let request = self.inner().period(request);
+        self.connect(request)
+    }
+
+    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+        assert_eq!(self.group, Group::Main, "only the main group is listed");
+        let request = self.inner().list_periods();
         self.connect(request)
     }
 

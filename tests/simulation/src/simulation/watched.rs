@@ -5,8 +5,8 @@ use std::sync::Arc;
 use redlock::backend::memory::MemoryNode;
 use redlock::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, ExtendRequest, Identity, Incarnation, Inspection,
-    LockMode, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, QueuePlace,
-    RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    LockMode, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord,
+    PeriodRequest, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use redlock::testing::faulty::Op;
 use redlock::{Instant, LockName, OwnerToken, Ttl};
@@ -108,6 +108,18 @@ impl Node for Watched {
 
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
         Arc::clone(&self.node).list()
+    }
+
+    fn has_periods(&self) -> bool {
+        self.node.has_periods()
+    }
+
+    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        Arc::clone(&self.node).period(request)
+    }
+
+    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+        Arc::clone(&self.node).list_periods()
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

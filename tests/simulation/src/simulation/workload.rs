@@ -4,6 +4,7 @@ mod caller;
 mod elections;
 mod features;
 mod locking;
+mod periods;
 mod process;
 mod queries;
 
@@ -88,6 +89,8 @@ impl Process {
             Operation::Cron => self.cron().await,
             Operation::Elect => self.elect().await,
             Operation::Observe => self.observe().await,
+            Operation::Reset => self.reset_period().await,
+            Operation::Period => self.look_at_period().await,
             Operation::Look => self.look().await,
             Operation::List => self.list().await,
             Operation::Readiness => self.readiness().await,

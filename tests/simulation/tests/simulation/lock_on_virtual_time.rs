@@ -7,6 +7,7 @@ mod handoff;
 mod holding;
 mod interrupted;
 mod least_time;
+mod periods;
 mod races;
 mod revoking;
 mod semaphore;

@@ -11,8 +11,8 @@ use futures::channel::oneshot;
 use futures::future::{Either, select};
 use redlock::node::{
     AcquireRequest, Blocker, Description, Durability, Effect, ExtendRequest, Fence, Grant, LateRequests,
-    LockMode, Mark, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, QueuePlace,
-    RaiseRequest, Refusal, ReleaseRequest, Reply, RevokeRequest, Ticket, Watch,
+    LockMode, Mark, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRequest,
+    QueuePlace, RaiseRequest, Refusal, ReleaseRequest, Reply, RevokeRequest, Ticket, Watch,
 };
 use redlock::testing::conformance::{self, Outcome, Subject};
 use redlock::testing::virtual_env::VirtualEnv;
@@ -295,6 +295,8 @@ fn sharing() -> Vec<Defect> {
 fn telling() -> Vec<Defect> {
     let (wrong, [looks, probes]) = (Wrong::default, [(); 2].map(|()| AtomicU64::new(0)));
     defects! {
+        store "drops period records" finds [the_greatest_period_record_stays period_records_are_listed]
+            wrong().asks::<PeriodRequest>(|it| it.write = None);
         store "does not show for how long" finds [a_look_agrees_with_what_was_done]
             wrong().says::<Look>(|it| it.remaining = None);
         store "takes what is looked at" finds [a_look_changes_nothing]

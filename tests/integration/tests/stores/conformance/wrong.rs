@@ -9,8 +9,8 @@ use redlock::backend::memory::MemoryNode;
 use redlock::env::Env;
 use redlock::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation,
-    Inspection, MarkRequest, MemoryStatus, Node, NodeError, NodeFuture, QueuePlace, RaiseRequest,
-    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeFuture, PeriodRecord,
+    PeriodRequest, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 
 /// What a defect works with.
@@ -96,6 +96,14 @@ macro_rules! requests {
                 self.place.node.can_share()
             }
 
+            fn has_periods(&self) -> bool {
+                self.place.node.has_periods()
+            }
+
+            fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+                Arc::clone(&self.place.node).list_periods()
+            }
+
             fn has_queue(&self) -> bool {
                 self.place.node.has_queue()
             }
@@ -128,6 +136,7 @@ requests! {
     raise(it: RaiseRequest) -> Reply, RaiseRequest: it, |node, it| node.raise(it);
     release(it: ReleaseRequest) -> Released, ReleaseRequest: it, |node, it| node.release(it);
     revoke(it: RevokeRequest) -> Reply, RevokeRequest: it, |node, it| node.revoke(it);
+    period(it: PeriodRequest) -> Option<PeriodRecord>, PeriodRequest: it, |node, it| node.period(it);
     list() -> Vec<LockName>, List: List, |node, _| node.list();
     inspect(name: LockName) -> Inspection, Look: Look(name), |node, look| node.inspect(look.0);
     watch(name: LockName) -> Watch, Wait: Wait(name), |node, wait| node.watch(wait.0);

@@ -73,3 +73,22 @@ fn a_record_that_was_written_in_the_future_is_not_read() {
     let refused = acquire(&directory.node(), "a", 3, 20).unwrap_err();
     assert_eq!(refused.kind, NodeErrorKind::Clock, "{refused}");
 }
+
+#[test]
+fn a_period_survives_a_reboot_and_its_file_is_swept_after_its_end() {
+    let (directory, env) = (Directory::new(), MovedEnv::new());
+    let runs = |boot: &str, name: &str| {
+        let builder =
+            redlock::Locks::builder().node(on_boot(&directory, boot, &env)).node_timeout(millis(2_000));
+        let locks = builder.build_blocking().unwrap();
+        let has_run = locks.lock(name).once_per(millis(600_000)).try_acquire().unwrap().is_some();
+        locks.shutdown(millis(5_000));
+        has_run
+    };
+    assert!(runs("first", "a"));
+    assert!(!runs("second", "a"));
+    env.set_wall(3_600_000_000);
+    assert!(runs("third", "b"));
+    let exists = |name: &str| directory.path().join(format!("periods/redlock:{name}.period")).exists();
+    assert_eq!(["a", "b"].map(exists), [false, true]);
+}

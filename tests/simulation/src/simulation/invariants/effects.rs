@@ -15,6 +15,8 @@ use crate::simulation::scene::{Lease, Phase, Role, Scene};
 const RELEASE_TIME: Duration = MAX_ROUND_TRIP.saturating_mul(3);
 /// The time for a release that has failed before: a timeout, a pause, and another attempt.
 const RETRY_TIME: Duration = Duration::from_millis(1_500);
+/// Three writes of a period record with the longest timeout.
+const ROLLBACK_TIME: Duration = Duration::from_millis(3_200);
 
 /// Every key on a reachable node belongs to a holder or to a call in progress. So a call that failed or was
 /// cancelled leaves nothing, and neither does a release.
@@ -28,6 +30,10 @@ pub(super) fn nothing_left(scene: &Scene, event: &Event<'_>) -> Verdict {
         let can_release =
             scene.had_cpu(client, since) && scene.health.link_was(client, node, Link::Good, since);
         let wants = |call: &Call| {
+            // A cancelled start keeps its locks during the rollback, which faults can delay.
+            let is_rolling_back = call.request().is_some_and(|request| request.once_per.is_some())
+                && !scene.is_undisturbed(call);
+            let recently = if is_rolling_back { recently.saturating_sub(ROLLBACK_TIME) } else { recently };
             call.process == lease.process && call.lasted_until(recently) && call.wants(&lease.name)
         };
         forbid(

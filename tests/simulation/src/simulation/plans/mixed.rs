@@ -41,6 +41,11 @@ fn setting(dice: &Dice<'_>) -> Setting {
         recovery: Duration::from_secs(30),
         ..quiet(dice, dice.one_of(&[1, 2, 3, 3, 3, 3, 4, 5, 5]), max_ttl, Vec::new())
     };
+    if !setting.has(Feature::OncePer) {
+        setting
+            .operations
+            .retain(|(_, operation)| ![Operation::Reset, Operation::Period].contains(operation));
+    }
     if !setting.does(Operation::Acquire) {
         setting.operations.push((1, Operation::Acquire));
     }

@@ -14,6 +14,10 @@ pub(crate) enum Operation {
     Elect,
     /// `leader` or `observe`.
     Observe,
+    /// `reset_period`.
+    Reset,
+    /// `period` or `periods`.
+    Period,
     Look,
     List,
     Readiness,
@@ -30,7 +34,9 @@ pub(crate) enum Operation {
 
 impl Operation {
     /// All operations, with their weights.
-    pub(crate) const ALL: [(u64, Self); 15] = [
+    pub(crate) const ALL: [(u64, Self); 17] = [
+        (3, Self::Reset),
+        (3, Self::Period),
         (10, Self::Acquire),
         (5, Self::Try),
         (4, Self::Run),
@@ -61,6 +67,7 @@ pub(crate) enum Feature {
     /// Readers on the names of the locks.
     Shared,
     HoldAtLeast,
+    OncePer,
     TakeoverDelay,
     /// Callers drop their futures.
     Cancel,
@@ -80,7 +87,8 @@ pub(crate) enum Feature {
 
 impl Feature {
     /// All features, with the percentage of seeds that have them.
-    pub(crate) const ALL: [(u64, Self); 13] = [
+    pub(crate) const ALL: [(u64, Self); 14] = [
+        (30, Self::OncePer),
         (70, Self::WaitQueue),
         (50, Self::Semaphores),
         (50, Self::Shared),

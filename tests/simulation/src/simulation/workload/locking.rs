@@ -34,7 +34,7 @@ impl Process {
         &world.names[self.profile().name.unwrap_or_else(any)]
     }
 
-    fn draw_exclusive(&self) -> Kind {
+    pub(super) fn draw_exclusive(&self) -> Kind {
         if self.world.sometimes(Feature::Groups, 2) { Kind::Grouped } else { Kind::Lock }
     }
 
@@ -92,6 +92,7 @@ impl Process {
 
     /// Makes the call, works under the locks, and releases them.
     pub(super) async fn lock(&self, request: Request) {
+        let request = self.with_period(request);
         let caller = self.begin(Action::Acquire(request.clone()));
         if request.method == Method::Run {
             if let Some(Err(RunError::Acquire(error))) =
@@ -137,6 +138,7 @@ impl Process {
         let locks: Vec<_> = request.targets.iter().map(|target| self.lock_for(target, request)).collect();
         let guards = match request.method {
             Method::Try => locks[0].try_acquire().await?.map(|guard| vec![guard]),
+            Method::Reset => unreachable!("a reset returns no guard"),
             Method::AcquireAll => Some(Lock::acquire_all(locks).await?),
             Method::AcquireEach => Some(Lock::acquire_each(locks).await?),
             Method::Acquire | Method::Run => Some(vec![locks[0].acquire().await?]),
@@ -157,12 +159,13 @@ impl Process {
         }
     }
 
-    fn lock_for(&self, target: &Target, request: &Request) -> Lock {
+    pub(super) fn lock_for(&self, target: &Target, request: &Request) -> Lock {
         let lock = match target.kind {
             Kind::Grouped => self.groups.lock(&target.name),
             _ => self.locks.lock(&target.name),
         };
         let lock = if target.is_shared() { lock.shared() } else { lock };
+        let lock = request.once_per.into_iter().fold(lock, Lock::once_per);
         with_options!(Lock, lock, request)
     }
 
@@ -239,6 +242,8 @@ impl Process {
             }
             AcquireError::Busy { .. } | AcquireError::NoPermit { .. } => CallResult::Busy,
             AcquireError::Unavailable { .. } => CallResult::Unavailable(error.to_string()),
+            AcquireError::NotDue(period) => CallResult::NotDue(period.name.clone()),
+            AcquireError::LostBeforeStart { .. } => CallResult::Busy,
             AcquireError::ShutDown => CallResult::Closed,
             AcquireError::NodeSetChanged { .. } => {
                 self.world.ledger.tell(&Event::ShutOut);

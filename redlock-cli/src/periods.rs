@@ -1,0 +1,54 @@
+//! Parses and shows the periods of `redlock run --once-per`.
+
+use std::time::Duration;
+
+use redlock::{Period, PeriodError, Ttl};
+use serde_json::{Value, json};
+
+use crate::duration::{self, millis};
+use crate::exit::CliError;
+use crate::status::json::{hex, holder};
+use crate::status::table::{align, readable};
+
+pub(crate) fn parse(text: &str) -> Result<Duration, String> {
+    Ttl::new(duration::parse(text)?).map(Ttl::get).map_err(|_| "expected 10ms to 365d".to_owned())
+}
+
+/// A blank line and a table, or nothing if no period is running.
+pub(crate) fn table(periods: &[Period]) -> String {
+    if periods.is_empty() {
+        return String::new();
+    }
+    let row = |period: &Period| {
+        vec![
+            period.name.to_string(),
+            format!("{} ago", readable(period.elapsed)),
+            readable(period.remaining),
+            period.started_by.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string),
+        ]
+    };
+    let heading = ["JOB", "STARTED", "DUE IN", "STARTED BY"].map(str::to_owned).to_vec();
+    format!("\n{}", align(&std::iter::once(heading).chain(periods.iter().map(row)).collect::<Vec<_>>()))
+}
+
+pub(crate) fn json(periods: &[Period]) -> Value {
+    let object = |period: &Period| {
+        let name = period.name.as_bytes();
+        json!({
+            "name": str::from_utf8(name).map_or_else(|_| period.name.to_string(), str::to_owned),
+            "name_hex": hex(name),
+            "started_by": period.started_by.as_ref().map(holder),
+            "length_ms": millis(period.length),
+            "elapsed_ms": millis(period.elapsed),
+            "remaining_ms": millis(period.remaining),
+        })
+    };
+    periods.iter().map(object).collect()
+}
+
+pub(crate) fn error(error: PeriodError) -> CliError {
+    match &error {
+        PeriodError::Unavailable { nodes } => CliError::of_nodes(nodes, error.to_string()),
+        _ => CliError::Usage(error.to_string()),
+    }
+}

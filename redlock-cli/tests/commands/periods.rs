@@ -1,0 +1,80 @@
+//! `redlock run --once-per` and `redlock reset` on every store.
+
+use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, ZooKeeperEnsemble};
+
+use crate::support::{Finished, finish, fleet, on, redlock};
+
+/// Each step is a new process. The period is longer than the 30 days of a relative TTL on memcached.
+fn runs_again_only_after_a_reset(call: impl Fn(&[&str]) -> Finished) {
+    let job = ["run", "--once-per", "40d", "-w", "30", "a/b {c}", "sh", "-c", "exit 7"];
+    call(&job).exits(7);
+    call(&job).exits(1);
+    call(&["run", "--once-per", "40d", "-v", "-E", "9", "a/b {c}", "true"])
+        .exits(9)
+        .reports("a/b {c} is not due: started ")
+        .reports("(sh), due in ");
+    call(&["run", "-w", "30", "a/b {c}", "true"]).exits(0);
+    call(&["status", "a/b {c}"]).exits(0).prints("DUE IN");
+    call(&["reset", "-w", "30", "a/b {c}"]).exits(0).prints("is due now");
+    call(&["reset", "-w", "30", "a/b {c}"]).exits(0).prints("was already due");
+    call(&job).exits(7);
+}
+
+fn at(url: &str) -> impl Fn(&[&str]) -> Finished {
+    move |arguments| finish(redlock(arguments).env("REDLOCK_NODES", url))
+}
+
+#[test]
+fn redis_keeps_a_period_with_the_usual_acl_rule_and_a_node_down() {
+    let fleet = fleet(3);
+    fleet.iter().take(1).for_each(|server| server.kill());
+    runs_again_only_after_a_reset(|arguments| finish(on(&fleet, arguments)));
+}
+
+#[test]
+fn a_directory_keeps_and_lists_a_period() {
+    let directory = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", directory.path().display());
+    runs_again_only_after_a_reset(at(&url));
+    at(&url)(&["list"]).exits(0).prints("No lock is held.").prints("39 d 23 h");
+}
+
+#[test]
+fn memcached_keeps_a_period() {
+    let server = MemcachedServer::start().unwrap();
+    at(&server.url())(&["init", "--yes"]).exits(0);
+    runs_again_only_after_a_reset(at(&server.url()));
+}
+
+#[test]
+fn etcd_keeps_a_period() {
+    let ensemble = EtcdEnsemble::start(1).unwrap();
+    runs_again_only_after_a_reset(at(&ensemble.url()));
+}
+
+#[test]
+fn zookeeper_keeps_a_period() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    runs_again_only_after_a_reset(at(&ensemble.url()));
+}
+
+#[test]
+fn a_damaged_record_is_an_error_that_names_its_key() {
+    let (fleet, key) = (fleet(1), "#redlock:aux:period:{redlock:a}");
+    fleet.iter().for_each(|server| drop(server.command(&["SET", key, "x"]).unwrap()));
+    finish(on(&fleet, &["run", "--once-per", "1h", "a", "true"])).exits(78).reports(key);
+}
+
+#[test]
+fn a_long_minimum_hold_time_is_refused_with_the_alternative() {
+    finish(on(&fleet(1), &["run", "--at-least", "1h", "a", "true"])).exits(78).reports("use --once-per");
+}
+
+#[test]
+fn a_killed_client_has_used_its_period() {
+    let fleet = fleet(3);
+    finish(on(&fleet, &["run", "--ttl", "3", "--once-per", "1h", "a", "sh", "-c", "kill -9 $PPID"]));
+    finish(on(&fleet, &["run", "-v", "-w", "30", "--once-per", "1h", "a", "true"]))
+        .exits(1)
+        .reports("a is not due");
+}

@@ -1,0 +1,155 @@
+//! Jobs that start once per period.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::Lock;
+use crate::api::error::AcquireError;
+use crate::api::guard::LockGuard;
+use crate::api::holding::Seconds;
+use crate::engine::core::Core;
+use crate::engine::holder::HolderInfo;
+use crate::engine::lease::Hold;
+use crate::engine::period::{self, LockedRegister, NoQuorum, Period, PeriodFailure, Register};
+use crate::engine::queue::LockKind;
+use crate::id::{Instant, Ttl};
+
+impl Lock {
+    /// Lets a job start at most once per `period`, which may be hours or days: 10 ms to 365 days, whatever
+    /// [`max_ttl`](crate::LocksBuilder::max_ttl) is.
+    ///
+    /// ```
+    /// # #[cfg(feature = "memory")]
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use std::time::Duration;
+    /// # let locks = redlock::Locks::builder().memory().build().await?;
+    /// # async fn send_report() {}
+    /// let nightly = locks.lock("nightly").once_per(Duration::from_secs(23 * 3600));
+    /// if let Some(guard) = nightly.try_acquire().await? {
+    ///     send_report().await;
+    ///     guard.finish().await;
+    /// }
+    /// assert!(nightly.try_acquire().await?.is_none());
+    /// # Ok(())
+    /// # }
+    /// # #[cfg(not(feature = "memory"))]
+    /// # fn main() {}
+    /// ```
+    ///
+    /// The caller takes the lock as usual, and stores the start on a quorum of nodes before it gets the guard.
+    /// Until the period ends, [`try_acquire`](Lock::try_acquire) returns `None`. The other methods wait for the
+    /// lock but not for the period: they fail with [`AcquireError::NotDue`]. Callers without `once_per` ignore
+    /// the period.
+    ///
+    /// The period counts from the start, so choose it shorter than the schedule: 23 hours for a daily job. A job
+    /// that fails or is killed has used its period, until [`reset_period`](Lock::reset_period). An acquisition
+    /// that fails or is cancelled takes its start back, if it can still reach the nodes.
+    ///
+    /// The promise is weaker than that of the lock: the job can start again if every node that replies has lost
+    /// its data, or if most of their clocks are set forward. Two runs still do not overlap.
+    ///
+    /// The lock must be exclusive. It is not [handed over](Lock::handoff), and always has a fencing token.
+    pub fn once_per(self, period: Duration) -> Self {
+        self.with(|lock| lock.once_per = Some(period))
+    }
+
+    /// Ends the period of [`once_per`](Lock::once_per), so that a failed job can run again. Returns the period,
+    /// or `None` if the job was due anyway. A quorum of nodes is enough.
+    ///
+    /// Takes the lock, and waits for it as [`acquire`](Lock::acquire) does. So release your own guard first.
+    ///
+    /// # Errors
+    /// As [`acquire`](Lock::acquire). After [`AcquireError::Unavailable`] or a dropped future, the reset may
+    /// still take effect.
+    pub fn reset_period(&self) -> impl Future<Output = Result<Option<Period>, AcquireError>> + Send + use<> {
+        // The length is unused. Setting it validates the nodes, and asks for a fencing token.
+        let lock = self.clone().once_per(Ttl::MIN).hold_at_least(Duration::ZERO);
+        async move {
+            let started = lock.now()?;
+            let deadline = lock.wait_limit.map(|limit| started.saturating_add(limit));
+            let guard = lock.acquire_until(started, deadline).await?;
+            let ended = period::reset(lock.registers(&guard)).await;
+            // The release cannot undo the reset.
+            let _ = guard.release().await;
+            ended.map_err(|failure| lock.period_error(failure, started))
+        }
+    }
+
+    pub(super) fn validate_period(&self, core: &Core, period: Duration) -> Result<(), AcquireError> {
+        Ttl::new(period).map_err(|_| AcquireError::InvalidPeriod { period })?;
+        if self.kind != LockKind::Exclusive {
+            return Err(AcquireError::PeriodNotExclusive);
+        }
+        match core.driver.nodes().iter().find(|node| !node.has_periods() || !node.abilities().fencing) {
+            Some(node) => Err(AcquireError::PeriodUnsupported { node: node.address().into() }),
+            None => Ok(()),
+        }
+    }
+
+    /// Starts the period of this lock, and delivers its guard.
+    pub(super) async fn start_period(&self, guard: LockGuard) -> Result<LockGuard, AcquireError> {
+        Ok(Self::start_periods(&[self], vec![guard]).await?.swap_remove(0))
+    }
+
+    /// Starts the periods of those locks that have one, and delivers all guards. `locks` must not be empty.
+    pub(super) async fn start_periods(
+        locks: &[&Self],
+        guards: Vec<LockGuard>,
+    ) -> Result<Vec<LockGuard>, AcquireError> {
+        let started = locks[0].now()?;
+        let periods = locks.iter().zip(&guards).filter_map(|(lock, guard)| {
+            let length = lock.once_per?;
+            Some(lock.registers(guard).into_iter().map(move |register| (register, length)))
+        });
+        let periods: Vec<_> = periods.flatten().collect();
+        let deliver = |guards: &mut Vec<LockGuard>| {
+            guards.iter().flat_map(LockGuard::holds).try_for_each(period::ensure_held)?;
+            LockGuard::deliver(guards).map_err(|_| PeriodFailure::ShutDown)
+        };
+        period::start(periods, guards, deliver)
+            .await
+            .map_err(|failure| locks[0].period_error(failure, started))
+    }
+
+    /// The register of each group in which `guard` holds this lock.
+    fn registers(&self, guard: &LockGuard) -> Vec<LockedRegister> {
+        let register = |(lock, hold): (&Self, &Hold)| {
+            let core = lock.core.as_ref()?;
+            let info = HolderInfo::new(core.by.clone(), lock.description.clone()).now(&*core.driver.env);
+            Some(LockedRegister {
+                register: Register::new(
+                    &core.driver,
+                    guard.name().clone(),
+                    core.settings.node_timeout(hold.ttl()),
+                ),
+                hold: hold.clone(),
+                holder: info.description().map(|text| text.as_str().to_owned()).unwrap_or_default(),
+            })
+        };
+        std::iter::once(self).chain(self.second.as_deref()).zip(guard.holds()).filter_map(register).collect()
+    }
+
+    fn period_error(&self, failure: PeriodFailure, started: Instant) -> AcquireError {
+        match failure {
+            PeriodFailure::NotDue(period) => AcquireError::NotDue(period),
+            PeriodFailure::NoQuorum(NoQuorum { name, attempts, nodes }) => {
+                let waited = self.now().unwrap_or(started).saturating_since(started);
+                AcquireError::Unavailable { name, waited, attempts, nodes }
+            }
+            PeriodFailure::Lost(name, reason) => AcquireError::LostBeforeStart { name, reason },
+            PeriodFailure::ShutDown => AcquireError::ShutDown,
+        }
+    }
+}
+
+impl fmt::Display for Period {
+    /// For example `started 2 h 0 min ago by web-3 pid 812 (backup), due in 21 h 0 min`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "started {} ago", Seconds(self.elapsed))?;
+        if let Some(holder) = &self.started_by {
+            write!(f, " by {holder}")?;
+        }
+        write!(f, ", due in {}", Seconds(self.remaining))
+    }
+}

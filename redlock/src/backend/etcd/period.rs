@@ -1,0 +1,40 @@
+//! Period records: one key for each name. Its lease only removes an obsolete record, because an election
+//! restarts the TTL of every lease.
+
+use std::sync::Arc;
+
+use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp, TxnOpResponse};
+
+use super::core::Core;
+use super::failure::{Failure, Result};
+use super::keys;
+use crate::backend::shared::period::parse;
+use crate::id::Instant;
+use crate::node::{PeriodRecord, PeriodRequest};
+
+impl Core {
+    pub(super) async fn period(
+        self: Arc<Self>,
+        request: PeriodRequest,
+        until: Instant,
+    ) -> Result<Option<PeriodRecord>> {
+        let key = keys::period(&self.prefix, &request.name);
+        let read = || TxnOp::get(key.clone(), None);
+        let txn = match request.write {
+            None => Txn::new().and_then([read()]),
+            Some(write) => {
+                let lease = self.record_lease(write.retention(), until).await?;
+                let text = write.record.to_text();
+                // A record of the same version is longer than the header, and so greater.
+                let is_newer =
+                    Compare::value(key.clone(), CompareOp::Greater, &text[..PeriodRecord::HEADER_BYTES]);
+                let put = TxnOp::put(key.clone(), text, Some(PutOptions::new().with_lease(lease)));
+                Txn::new().when([is_newer]).and_then([read()]).or_else([put, read()])
+            }
+        };
+        let Some(TxnOpResponse::Get(found)) = self.txn(txn, until).await?.op_responses().pop() else {
+            return Err(Failure::unexpected("the period record was not read"));
+        };
+        Ok(found.kvs().first().map(|stored| parse(&key, stored.value())).transpose()?)
+    }
+}

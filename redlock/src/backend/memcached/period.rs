@@ -1,0 +1,44 @@
+//! Period records: one item for each name. Its end is an absolute time, so it may be more than 30 days away.
+
+use std::sync::Arc;
+
+use super::clock::LATEST_END;
+use super::codec::{Answer, Pipeline};
+use super::keys;
+use super::shard::Shard;
+use crate::backend::shared::period::parse;
+use crate::node::{Effect, NodeError, NodeErrorKind, PeriodRecord, PeriodRequest};
+
+/// The attempts of a write that meets concurrent ones.
+const MAX_ATTEMPTS: usize = 8;
+
+impl Shard {
+    pub(super) async fn period(
+        self: Arc<Self>,
+        request: PeriodRequest,
+    ) -> Result<Option<PeriodRecord>, NodeError> {
+        let session = self.session()?;
+        let key = keys::period(&keys::main(&self.config.prefix, &request.name));
+        for _ in 0..MAX_ATTEMPTS {
+            let found = match self.run(&session, Pipeline::default().get(&key)).await?.answers.pop() {
+                Some(found @ (Answer::Item(_) | Answer::Missing)) => found,
+                _ => return Err(self.unexpected(&session)),
+            };
+            let stored = found.stored().map(|text| parse(&key, &text)).transpose();
+            let stored = stored.map_err(|failure| failure.to_error(&self.node))?;
+            let Some(write) = request.write.as_ref().filter(|write| write.replaces(stored.as_ref())) else {
+                return Ok(stored);
+            };
+            let end = self.clock().end(self.env.now(), write.retention()).min(LATEST_END);
+            let pipeline = Pipeline::default().replace(found.item(), &key, &write.record.to_text(), end);
+            match self.run(&session, pipeline).await?.answers.pop() {
+                Some(Answer::Stored) => return Ok(Some(write.record.clone())),
+                Some(Answer::NotStored | Answer::Changed | Answer::Missing) => {}
+                Some(Answer::Refused(_)) => return Err(self.full(Effect::None)),
+                _ => return Err(self.unexpected(&session)),
+            }
+        }
+        let detail = "other clients keep changing the period record";
+        Err(NodeError::without_effect(&self.node, NodeErrorKind::NotReady, detail))
+    }
+}

@@ -1,0 +1,31 @@
+//! The period records of a table.
+
+use std::collections::BTreeMap;
+
+use super::SMALLEST_SWEEP;
+use crate::id::LockName;
+use crate::node::{NamePage, PeriodRecord, PeriodRequest};
+
+#[derive(Debug, Default)]
+pub(super) struct Periods {
+    records: BTreeMap<LockName, PeriodRecord>,
+    /// Obsolete records are removed at this size.
+    sweep_at: usize,
+}
+
+impl Periods {
+    pub(super) fn apply(&mut self, PeriodRequest { name, write }: PeriodRequest) -> Option<PeriodRecord> {
+        if let Some(write) = write.filter(|write| write.replaces(self.records.get(&name))) {
+            if self.records.len() >= self.sweep_at.max(SMALLEST_SWEEP) {
+                self.records.retain(|_, record| !write.may_delete(record));
+                self.sweep_at = self.records.len().saturating_mul(2);
+            }
+            self.records.insert(name.clone(), write.record);
+        }
+        self.records.get(&name).cloned()
+    }
+
+    pub(super) fn names(&self) -> NamePage {
+        NamePage::new(self.records.keys().cloned().collect(), None)
+    }
+}

@@ -1,0 +1,108 @@
+//! Period records: one persistent znode for each name, so that they outlive the session.
+//!
+//! A znode that is deleted and created again restarts its versions. So each deletion advances the version of the
+//! folder, and each change of a record checks it.
+
+use std::sync::Arc;
+
+use futures::future::{join, join3};
+use zookeeper_client::{CreateMode, Error};
+
+use super::failure::is_conflict;
+use super::paths::escape;
+use super::session::{Session, found};
+use super::shared::Shared;
+use crate::backend::shared::failure::Failure;
+use crate::backend::shared::period::{parse, sweep_sample};
+use crate::backend::shared::url::percent_decode;
+use crate::id::LockName;
+use crate::node::{NamePage, NodeError, NodeErrorKind, PeriodRecord, PeriodRequest, PeriodWrite};
+
+/// The attempts of a write that meets concurrent ones.
+const MAX_ATTEMPTS: usize = 8;
+/// A longer list of children may exceed the size limit of a reply.
+const MAX_SWEPT_CHILDREN: i32 = 10_000;
+
+impl Shared {
+    pub(super) async fn period(
+        self: Arc<Self>,
+        request: PeriodRequest,
+    ) -> Result<Option<PeriodRecord>, NodeError> {
+        let session = self.session().await?;
+        self.apply_period(&session, request).await.map_err(|failure| failure.to_error(&self.address))
+    }
+
+    async fn apply_period(
+        self: &Arc<Self>,
+        session: &Arc<Session>,
+        request: PeriodRequest,
+    ) -> Result<Option<PeriodRecord>, Failure> {
+        let (client, folder) = (&session.client, self.tree.periods());
+        let path = format!("{folder}/{}", escape(request.name.as_bytes()));
+        let persistent = session.options(CreateMode::Persistent);
+        for _ in 0..MAX_ATTEMPTS {
+            // A follower must catch up with its leader first.
+            let (synced, parent, data) =
+                join3(client.sync(&path), client.get_data(&folder), client.get_data(&path)).await;
+            let znode = found(synced.and(data))?;
+            let stored = znode.as_ref().map(|(data, _)| parse(&path, data)).transpose()?;
+            let Some(write) = request.write.as_ref().filter(|write| write.replaces(stored.as_ref())) else {
+                return Ok(stored);
+            };
+            let text = write.record.to_text();
+            let written = match znode {
+                Some((_, stat)) => {
+                    let mut writer = client.new_multi_writer();
+                    writer
+                        .add_check_version(&folder, found(parent)?.map_or(0, |(_, parent)| parent.version))?;
+                    writer.add_set_data(&path, text.as_bytes(), Some(stat.version))?;
+                    writer.commit().await.map(drop).map_err(Error::from)
+                }
+                None => client.create(&path, text.as_bytes(), &persistent).await.map(|_| {
+                    let sweep = Arc::clone(self).sweep_periods(Arc::clone(session), write.clone());
+                    // The next new record repeats a sweep that fails.
+                    self.env.spawn(Box::pin(async move { drop(sweep.await) }));
+                }),
+            };
+            match written {
+                Ok(()) => return Ok(Some(write.record.clone())),
+                Err(Error::NoNode) => client.mkdir(&folder, &persistent).await?,
+                Err(error) if is_conflict(&error) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(Failure::new(NodeErrorKind::NotReady, "other clients keep changing the period record"))
+    }
+
+    /// Deletes a few obsolete records.
+    async fn sweep_periods(self: Arc<Self>, session: Arc<Session>, write: PeriodWrite) -> Result<(), Error> {
+        let (client, folder) = (&session.client, self.tree.periods());
+        if client.check_stat(&folder).await?.is_none_or(|stat| stat.num_children > MAX_SWEPT_CHILDREN) {
+            return Ok(());
+        }
+        for child in sweep_sample(&*self.env, client.list_children(&folder).await?) {
+            let path = format!("{folder}/{child}");
+            let (_, parent) = client.get_data(&folder).await?;
+            let (data, stat) = client.get_data(&path).await?;
+            if PeriodRecord::parse(&data).is_some_and(|record| write.may_delete(&record)) {
+                let mut writer = client.new_multi_writer();
+                writer.add_set_data(&folder, b"", Some(parent.version))?;
+                writer.add_delete(&path, Some(stat.version))?;
+                writer.commit().await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn list_periods(self: Arc<Self>) -> Result<NamePage, NodeError> {
+        let (session, folder) = (self.session().await?, self.tree.periods());
+        let (synced, children) =
+            join(session.client.sync(&folder), session.client.list_children(&folder)).await;
+        let children = match synced.and(children) {
+            Err(Error::NoNode) => Vec::new(),
+            listed => listed.map_err(|error| self.failed(error))?,
+        };
+        let names = children.iter().filter_map(|child| LockName::new(percent_decode(child).0).ok());
+        Ok(NamePage::new(names.collect(), None))
+    }
+}

@@ -1,0 +1,179 @@
+//! Starts and resets periods under a lock, by the rules of `protocol::period`.
+
+mod query;
+mod register;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::sync::oneshot;
+
+use crate::engine::driver::Driver;
+use crate::engine::lease::{Hold, LockState};
+use crate::id::{LockName, PeriodRecord};
+use crate::protocol::LostReason;
+use crate::protocol::period::{Reading, cancellation};
+
+pub use query::{Period, PeriodError};
+pub(crate) use query::{list, look, look_at_each};
+pub(crate) use register::{NoQuorum, Register};
+
+/// A held lock in one group of nodes, with access to its record.
+#[derive(Debug, Clone)]
+pub(crate) struct LockedRegister {
+    pub(crate) register: Register,
+    pub(crate) hold: Hold,
+    /// The description of this holder.
+    pub(crate) holder: String,
+}
+
+/// The reason why a period was not started or reset.
+#[derive(Debug)]
+pub(crate) enum PeriodFailure {
+    NotDue(Box<Period>),
+    NoQuorum(NoQuorum),
+    Lost(LockName, LostReason),
+    ShutDown,
+}
+
+impl From<NoQuorum> for PeriodFailure {
+    fn from(error: NoQuorum) -> Self {
+        Self::NoQuorum(error)
+    }
+}
+
+/// Fails unless the lock is still held. No later holder can have read or written a record until then.
+pub(crate) fn ensure_held(hold: &Hold) -> Result<(), PeriodFailure> {
+    match hold.state() {
+        LockState::Held | LockState::Suspect { .. } => Ok(()),
+        LockState::Lost(reason) => Err(PeriodFailure::Lost(hold.lease().name.clone(), reason)),
+        LockState::Released => Err(PeriodFailure::ShutDown),
+    }
+}
+
+impl LockedRegister {
+    async fn read(&self) -> Result<Reading, PeriodFailure> {
+        let reading = self.register.read().await?;
+        ensure_held(&self.hold)?;
+        Ok(reading)
+    }
+}
+
+/// Starts all periods or none. `deliver` is the last step, and must [ensure](ensure_held) that all locks are held.
+///
+/// Cancel safe: records are cancelled in the background, and `guards` is dropped after that.
+pub(crate) async fn start<G: Default + Send + 'static>(
+    periods: Vec<(LockedRegister, Duration)>,
+    guards: G,
+    deliver: impl FnOnce(&mut G) -> Result<(), PeriodFailure>,
+) -> Result<G, PeriodFailure> {
+    let mut rollback = Rollback { guards, written: Vec::new() };
+    match write_starts(&periods, &mut rollback.written).await.and_then(|()| deliver(&mut rollback.guards)) {
+        Ok(()) => {
+            rollback.written.clear();
+            Ok(std::mem::take(&mut rollback.guards))
+        }
+        Err(failure) => {
+            // The caller may exit as soon as it has the error.
+            let _ = rollback.spawn().await;
+            Err(failure)
+        }
+    }
+}
+
+async fn write_starts(
+    periods: &[(LockedRegister, Duration)],
+    written: &mut Vec<PendingStart>,
+) -> Result<(), PeriodFailure> {
+    let mut readings = Vec::new();
+    for (locked, _) in periods {
+        let reading = locked.read().await?;
+        if let Some(record) = reading.current() {
+            locked.register.repair(record, &reading.lacking(record)).await;
+            return Err(PeriodFailure::NotDue(Box::new(Period::new(
+                &locked.register.name,
+                record,
+                reading.now,
+            ))));
+        }
+        readings.push(reading);
+    }
+    for ((locked, length), reading) in periods.iter().zip(readings) {
+        let record = reading.start(locked.hold.token(), *length, locked.holder.clone());
+        let responsive = reading.lacking(&record);
+        written.push(PendingStart::new(&locked.register, &record, &responsive));
+        locked.register.write(&record, &responsive).await?;
+    }
+    Ok(())
+}
+
+/// Ends the period of one name in each of its groups. Returns the period that was running.
+pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>, PeriodFailure> {
+    let mut ended = None;
+    for locked in groups {
+        let reading = locked.read().await?;
+        let record = reading.reset(locked.hold.token(), locked.holder);
+        locked.register.write(&record, &reading.lacking(&record)).await?;
+        ended = ended.or_else(|| Period::of(&locked.register.name, &reading));
+    }
+    Ok(ended)
+}
+
+/// A record that may be on nodes, while its caller has no guard yet. A shutdown waits for it, as for a release.
+struct PendingStart {
+    register: Register,
+    cancellation: PeriodRecord,
+    responsive: Vec<usize>,
+}
+
+impl PendingStart {
+    fn new(register: &Register, record: &PeriodRecord, responsive: &[usize]) -> Self {
+        register.driver.note_release();
+        Self {
+            register: register.clone(),
+            cancellation: cancellation(record),
+            responsive: responsive.to_vec(),
+        }
+    }
+
+    async fn cancel(&self) {
+        // If this fails, the period may be used up, as after a crash.
+        let _ = self.register.write(&self.cancellation, &self.responsive).await;
+    }
+}
+
+impl Drop for PendingStart {
+    fn drop(&mut self) {
+        self.register.driver.note_settled();
+    }
+}
+
+/// Drop guard: cancels the records of a start that failed. The locks are kept meanwhile, or the next holder
+/// would skip a job that never ran.
+struct Rollback<G: Default + Send + 'static> {
+    guards: G,
+    written: Vec<PendingStart>,
+}
+
+impl<G: Default + Send + 'static> Rollback<G> {
+    /// The receiver completes when the rollback has ended.
+    fn spawn(&mut self) -> oneshot::Receiver<()> {
+        let (done, ended) = oneshot::channel();
+        let (written, guards) = (std::mem::take(&mut self.written), std::mem::take(&mut self.guards));
+        let driver: Option<Arc<Driver>> = written.first().map(|start| Arc::clone(&start.register.driver));
+        if let Some(driver) = driver.filter(|driver| !driver.was_left_by_fork()) {
+            driver.env.spawn(Box::pin(async move {
+                join_all(written.iter().map(PendingStart::cancel)).await;
+                drop((written, guards, done));
+            }));
+        }
+        ended
+    }
+}
+
+impl<G: Default + Send + 'static> Drop for Rollback<G> {
+    fn drop(&mut self) {
+        drop(self.spawn());
+    }
+}

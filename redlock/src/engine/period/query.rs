@@ -1,0 +1,135 @@
+//! Shows the periods that are running. Queries take no lock, and write nothing.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt as _, TryStreamExt as _};
+
+use super::{NoQuorum, Register};
+use crate::engine::deadline::before;
+use crate::engine::driver::Driver;
+use crate::engine::holder::Holder;
+use crate::engine::look::in_one_line;
+use crate::engine::report::NodeVote;
+use crate::id::{InvalidName, LockName, PeriodRecord};
+use crate::node::{Description, NodeError};
+use crate::protocol::period::Reading;
+
+/// The timeout for one page of a node's names.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The number of records that are read side by side.
+const MAX_READS: usize = 64;
+
+/// A period of [`Lock::once_per`](crate::Lock::once_per) that has not ended: its job has started, and is not due.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Period {
+    /// The name of the lock.
+    pub name: LockName,
+    /// The holder that started the job, if it has left a description.
+    pub started_by: Option<Holder>,
+    /// The length that this holder asked for.
+    pub length: Duration,
+    /// The time since the start.
+    pub elapsed: Duration,
+    /// The time until the job is due again.
+    pub remaining: Duration,
+}
+
+/// A query for periods has failed.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum PeriodError {
+    /// The name cannot be used.
+    #[error(transparent)]
+    InvalidName(#[from] InvalidName),
+    /// Too few nodes replied.
+    #[error("no quorum of nodes has reported the period records ({})", in_one_line(nodes))]
+    Unavailable {
+        /// The nodes that failed, with the reasons.
+        nodes: Vec<NodeError>,
+    },
+}
+
+impl From<NoQuorum> for PeriodError {
+    fn from(error: NoQuorum) -> Self {
+        let failed = error.nodes.into_iter().filter_map(|node| match node.vote {
+            NodeVote::Failed(error) => Some(error),
+            _ => None,
+        });
+        Self::Unavailable { nodes: failed.collect() }
+    }
+}
+
+impl Period {
+    pub(super) fn new(name: &LockName, record: &PeriodRecord, now: u64) -> Self {
+        let between = |from: u64, to: u64| Duration::from_micros(to.saturating_sub(from));
+        Self {
+            name: name.clone(),
+            started_by: Description::from_stored(record.holder.as_bytes()).as_ref().map(Holder::from),
+            length: between(record.started, record.due),
+            elapsed: between(record.started, now),
+            remaining: between(now, record.due),
+        }
+    }
+
+    pub(super) fn of(name: &LockName, reading: &Reading) -> Option<Self> {
+        reading.current().map(|record| Self::new(name, record, reading.now))
+    }
+}
+
+/// The running period of a name.
+pub(crate) async fn look(
+    driver: &Arc<Driver>,
+    name: LockName,
+    timeout: Duration,
+) -> Result<Option<Period>, PeriodError> {
+    let register = Register::new(driver, name, timeout);
+    Ok(Period::of(&register.name, &register.read().await?))
+}
+
+/// The running periods of these names. Waits only for a quorum and for the `responsive` nodes.
+pub(crate) async fn look_at_each(
+    driver: &Arc<Driver>,
+    names: BTreeSet<LockName>,
+    responsive: &[usize],
+    timeout: Duration,
+) -> Result<Vec<Period>, PeriodError> {
+    let reads = futures::stream::iter(names).map(|name| async move {
+        let register = Register::new(driver, name, timeout);
+        register.read_awaiting(responsive).await.map(|reading| Period::of(&register.name, &reading))
+    });
+    let periods: Vec<Option<Period>> = reads.buffered(MAX_READS).try_collect().await?;
+    Ok(periods.into_iter().flatten().collect())
+}
+
+/// All running periods, sorted by name.
+pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<Period>, PeriodError> {
+    let ask = |node: usize| async move {
+        let first = Arc::clone(&driver.nodes()[node]).list_periods();
+        (node, driver.collect_pages(node, first, PAGE_TIMEOUT).await)
+    };
+    let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
+    let (mut names, mut listed, mut nodes) = (BTreeSet::new(), Vec::new(), Vec::new());
+    let mut deadline = None;
+    while let Some(Some((node, reply))) = before(&*driver.env, deadline, lists.next()).await {
+        match reply {
+            Ok(found) => {
+                names.extend(found);
+                listed.push(node);
+            }
+            Err(error) => nodes.push(error),
+        }
+        // Each record is on one of so many nodes, unless they have lost it. The others get one more timeout.
+        if listed.len() == driver.quorum.blocking() {
+            deadline.get_or_insert(driver.env.now().saturating_add(timeout));
+        }
+    }
+    drop(lists);
+    match deadline {
+        Some(_) => look_at_each(driver, names, &listed, timeout).await,
+        None => Err(PeriodError::Unavailable { nodes }),
+    }
+}

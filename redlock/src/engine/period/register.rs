@@ -1,0 +1,122 @@
+//! Reads and writes the record of one name on a quorum of nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::engine::driver::{Answered, Driver};
+use crate::engine::report::{NodeReport, NodeVote};
+use crate::id::{LockName, PeriodRecord};
+use crate::node::{NodeError, NodeErrorKind, PeriodRequest, PeriodWrite};
+use crate::protocol::period::Reading;
+
+/// The pauses before a round without a quorum is repeated.
+const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
+
+type Replies = Vec<Answered<Option<PeriodRecord>>>;
+
+/// The record of one name on all nodes.
+#[derive(Debug, Clone)]
+pub(crate) struct Register {
+    pub(super) driver: Arc<Driver>,
+    pub(super) name: LockName,
+    timeout: Duration,
+}
+
+/// Too few nodes have read or stored a record.
+#[derive(Debug)]
+pub(crate) struct NoQuorum {
+    pub(crate) name: LockName,
+    pub(crate) attempts: u32,
+    pub(crate) nodes: Vec<NodeReport>,
+}
+
+impl Register {
+    pub(crate) fn new(driver: &Arc<Driver>, name: LockName, node_timeout: Duration) -> Self {
+        // A write takes two round trips on Redis, where a vote takes one.
+        Self { driver: Arc::clone(driver), name, timeout: node_timeout.saturating_mul(2) }
+    }
+
+    /// The median time of the nodes in microseconds. etcd has no clock, so the client's stands in.
+    fn now(&self) -> u64 {
+        match self.driver.hint() {
+            0 => self.driver.env.wall_micros(),
+            median => median,
+        }
+    }
+
+    fn all_nodes(&self) -> Vec<usize> {
+        (0..self.driver.nodes().len()).collect()
+    }
+
+    /// Waits for every node, because the slowest may be the only one that still has the record.
+    pub(super) async fn read(&self) -> Result<Reading, NoQuorum> {
+        self.read_awaiting(&self.all_nodes()).await
+    }
+
+    /// Waits for a quorum, and for the `awaited` nodes.
+    pub(super) async fn read_awaiting(&self, awaited: &[usize]) -> Result<Reading, NoQuorum> {
+        let replies = self.ask_quorum(None, awaited).await;
+        let records = replies.iter().filter_map(|(node, reply)| Some((*node, reply.clone().ok()?)));
+        Reading::new(records.collect(), self.driver.quorum, self.now()).ok_or_else(|| self.no_quorum(replies))
+    }
+
+    /// Sends a record to all nodes. Waits for a quorum, and for the `responsive` ones.
+    pub(super) async fn write(&self, record: &PeriodRecord, responsive: &[usize]) -> Result<(), NoQuorum> {
+        let mut replies = self.ask_quorum(Some(record), responsive).await;
+        for (node, reply) in &mut replies {
+            if reply.as_ref().is_ok_and(|stored| stored.as_ref() != Some(record)) {
+                let address = self.driver.nodes()[*node].address().into();
+                let detail = "a later holder of the lock has written the period record";
+                *reply = Err(NodeError::without_effect(&address, NodeErrorKind::NotReady, detail));
+            }
+        }
+        if self.has_quorum(&replies) { Ok(()) } else { Err(self.no_quorum(replies)) }
+    }
+
+    /// Copies a record to nodes that lack it. Failures are left to the next attempt.
+    pub(super) async fn repair(&self, record: &PeriodRecord, nodes: &[usize]) {
+        self.ask(nodes, Some(record), |_| false).await;
+    }
+
+    async fn ask_quorum(&self, record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
+        let (env, all) = (&self.driver.env, self.all_nodes());
+        let is_enough = |replies: &[Answered<Option<PeriodRecord>>]| {
+            self.has_quorum(replies)
+                && awaited.iter().all(|node| replies.iter().any(|(from, _)| from == node))
+        };
+        for pause in RETRY_PAUSES {
+            let replies = self.ask(&all, record, is_enough).await;
+            if self.has_quorum(&replies) || self.driver.was_left_by_fork() {
+                return replies;
+            }
+            env.sleep_until(env.now().saturating_add(pause)).await;
+        }
+        self.ask(&all, record, is_enough).await
+    }
+
+    async fn ask(
+        &self,
+        nodes: &[usize],
+        record: Option<&PeriodRecord>,
+        is_enough: impl Fn(&[Answered<Option<PeriodRecord>>]) -> bool,
+    ) -> Replies {
+        let write = record.map(|record| PeriodWrite { record: record.clone(), now: self.now() });
+        let request = PeriodRequest { name: self.name.clone(), write };
+        let call = |&node: &usize| (node, Arc::clone(&self.driver.nodes()[node]).period(request.clone()));
+        let calls: Vec<_> = nodes.iter().map(call).collect();
+        self.driver.ask_until(calls.into_iter(), self.timeout, is_enough).await
+    }
+
+    fn has_quorum(&self, replies: &[Answered<Option<PeriodRecord>>]) -> bool {
+        replies.iter().filter(|(_, reply)| reply.is_ok()).count() >= self.driver.quorum.size()
+    }
+
+    fn no_quorum(&self, replies: Replies) -> NoQuorum {
+        let mut votes = vec![NodeVote::Pending; self.driver.nodes().len()];
+        for (node, reply) in replies {
+            votes[node] = reply.map_or_else(NodeVote::Failed, |_| NodeVote::Granted);
+        }
+        let attempts = RETRY_PAUSES.len() as u32 + 1;
+        NoQuorum { name: self.name.clone(), attempts, nodes: self.driver.report(votes) }
+    }
+}

@@ -1,0 +1,52 @@
+//! Requests for the record of a period.
+
+use std::time::Duration;
+
+use crate::id::{LockName, PeriodRecord, Ttl};
+
+/// A store keeps a record this much longer than needed, because its clock may differ from the median.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
+
+/// Reads or writes the record of a period: see [`Node::period`](super::Node::period).
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct PeriodRequest {
+    /// The name of the lock.
+    pub name: LockName,
+    /// `None` to only read.
+    pub write: Option<PeriodWrite>,
+}
+
+/// A record to store.
+#[derive(Debug, Clone)]
+pub struct PeriodWrite {
+    /// The record.
+    pub record: PeriodRecord,
+    /// The median time of the nodes, in microseconds.
+    pub(crate) now: u64,
+}
+
+impl PeriodRequest {
+    /// A request that changes nothing.
+    pub fn read(name: LockName) -> Self {
+        Self { name, write: None }
+    }
+}
+
+impl PeriodWrite {
+    /// Whether the record replaces the stored one.
+    pub fn replaces(&self, stored: Option<&PeriodRecord>) -> bool {
+        stored.is_none_or(|stored| stored.version < self.record.version)
+    }
+
+    /// How long the node must keep the record at least. Keeping it longer does no harm.
+    pub fn retention(&self) -> Duration {
+        Duration::from_micros(self.record.expires.saturating_sub(self.now)).min(Ttl::MAX) + EXPIRY_MARGIN
+    }
+
+    /// Whether a record of any name was obsolete when this write was sent. A store without expiry may then
+    /// delete it.
+    pub fn may_delete(&self, other: &PeriodRecord) -> bool {
+        Duration::from_micros(self.now.saturating_sub(other.expires)) > EXPIRY_MARGIN
+    }
+}

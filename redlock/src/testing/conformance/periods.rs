@@ -1,0 +1,50 @@
+//! Period records.
+
+use super::bench::Bench;
+use super::check::{Verdict, checks, demand};
+use super::client::{Claim, Client};
+use crate::node::{NodeErrorKind, PeriodRecord, PeriodRequest, PeriodWrite};
+
+checks! {
+    the_greatest_period_record_stays [Periods]:
+        "A node keeps the period record with the greatest version, apart from the lock.";
+    period_records_are_listed [Periods]: "A node that can list period records includes each name that has one.";
+}
+
+fn record(version: u64) -> PeriodRecord {
+    const MINUTE: u64 = 60_000_000;
+    PeriodRecord { version, started: 0, due: MINUTE, expires: MINUTE, holder: "two\r\nlines \u{e9}".into() }
+}
+
+async fn ask(client: &Client, claim: &Claim, version: Option<u64>) -> Verdict<Option<PeriodRecord>> {
+    let write = version.map(|version| PeriodWrite { record: record(version), now: 0 });
+    let request = PeriodRequest { name: claim.name.clone(), write };
+    Ok(client.answer("a period request", client.node.clone().period(request)).await?.value)
+}
+
+async fn the_greatest_period_record_stays(bench: Bench) -> Verdict {
+    let claim = bench.claim()?;
+    demand!(ask(bench.one(), &claim, None).await?.is_none(), "a new name has no record"; "a record");
+    for (written, expected) in [(8, 8), (8, 8), (11, 11), (10, 11), (9, 11)] {
+        for (client, write) in [(bench.one(), Some(written)), (bench.other(), None)] {
+            let stored = ask(client, &claim, write).await?;
+            demand!(stored == Some(record(expected)), "the greatest version so far"; "{stored:?}");
+        }
+    }
+    bench.stays_free(&claim, "beside a period record").await
+}
+
+async fn period_records_are_listed(bench: Bench) -> Verdict {
+    let claim = bench.claim()?;
+    ask(bench.one(), &claim, Some(2)).await?;
+    let first = bench.other().node.clone().list_periods();
+    let list = Box::pin(async move {
+        match first.await {
+            Err(error) if error.kind == NodeErrorKind::Unsupported => Ok(None),
+            page => page?.into_all().await.map(Some),
+        }
+    });
+    let names = bench.other().answer("a list of periods", list).await?.value;
+    demand!(names.is_none_or(|names| names.contains(&claim.name)), "the name is listed"; "a list without it");
+    Ok(())
+}

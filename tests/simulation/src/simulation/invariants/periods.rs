@@ -1,0 +1,102 @@
+//! A job starts at most once per period, and is skipped only for a start that may have happened.
+
+use std::time::Duration;
+
+use redlock::LockName;
+
+use super::{Rule, Verdict, forbid};
+use crate::simulation::call::{Call, CallResult, Kind, Method};
+use crate::simulation::event::Event;
+use crate::simulation::health::MAX_ROUND_TRIP;
+use crate::simulation::scene::{Hold, Phase, Scene};
+use crate::simulation::workload::Operation;
+
+/// The error of two readings of the nodes' clocks.
+fn tolerance(scene: &Scene, calls: [&Call; 2]) -> Duration {
+    if calls.iter().all(|call| scene.is_undisturbed(call)) { 2 * MAX_ROUND_TRIP } else { 10 * MAX_ROUND_TRIP }
+}
+
+fn is_reset(call: &Call, name: &LockName) -> bool {
+    call.wants(name) && call.request().is_some_and(|request| request.method == Method::Reset)
+}
+
+fn is_grouped(call: &Call) -> bool {
+    call.request().is_some_and(|request| request.targets[0].kind == Kind::Grouped)
+}
+
+/// No job starts, and no query says "due", within the period of an earlier start.
+pub(super) fn once_per_period(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let (number, name) = match event {
+        Event::Acquired { hold } if scene.request_of(&scene.holds[*hold]).once_per.is_some() => {
+            (scene.holds[*hold].call, &scene.holds[*hold].name)
+        }
+        Event::Ended { call, result: CallResult::Due(name) } => (*call, name),
+        _ => return Ok(()),
+    };
+    let call = &scene.calls[number];
+    let forbids = |start: &&Hold| {
+        let Some(period) = scene.request_of(start).once_per else { return false };
+        let (starter, since) = (&scene.calls[start.call], scene.leases[&start.owner].sent);
+        let lacks = |&node: &usize| scene.forgot[node] >= Some(since);
+        let lost = scene.nodes().filter(lacks).count();
+        start.name == *name
+            && start.call != number
+            && (call.request().is_some() || start.acquired < call.began)
+            && scene.now + tolerance(scene, [call, starter]) < since + period
+            && !scene.calls.iter().any(|other| is_reset(other, name) && other.lasted_until(start.acquired))
+            // Every quorum includes a node that has kept the record.
+            && (lost == 0 || lost + scene.nodes().len() < scene.quorum + start.good_links)
+    };
+    match scene.holds.iter().find(forbids) {
+        Some(start) => Err(format!("{name:?} is due for call {number} in the period of call {}", start.call)),
+        None => Ok(()),
+    }
+}
+
+/// "Not due" needs a start whose period has neither ended nor been reset. A call that failed or was cancelled
+/// counts as a start only if a fault may have prevented its rollback.
+pub(super) fn no_false_skip() -> Rule {
+    let mut successes = Vec::new();
+    Box::new(move |scene, event| {
+        let (number, name) = match event {
+            Event::Ended { call, result: CallResult::NotDue(name) } => (*call, name),
+            Event::Ended { call, result: CallResult::Ok } => {
+                successes.push(*call);
+                return Ok(());
+            }
+            _ => return Ok(()),
+        };
+        let call = &scene.calls[number];
+        let was_reset = |starter: &Call| {
+            successes.iter().map(|&reset| &scene.calls[reset]).any(|reset| {
+                is_reset(reset, name)
+                    && !starter.lasted_until(reset.began)
+                    && !reset.lasted_until(call.began)
+                    && (is_grouped(reset) || !is_grouped(call))
+                    && scene.forgot.iter().all(|&forgot| forgot < Some(starter.began))
+            })
+        };
+        let explains = |(other, starter): (usize, &Call)| {
+            let Some(period) = starter.request().and_then(|request| request.once_per) else { return false };
+            other != number
+                && starter.wants(name)
+                && starter.lasted_until(call.began.saturating_sub(period + tolerance(scene, [call, starter])))
+                && (starter.holds > 0
+                    || !scene.is_undisturbed(starter)
+                    || may_see_rollback(scene, call, starter))
+                && !was_reset(starter)
+        };
+        forbid(!scene.calls.iter().enumerate().any(explains), || {
+            format!("{name:?} is not due for call {number}, and no start explains that")
+        })
+    })
+}
+
+/// Whether `call` may have read a record just before its rollback. The starter's lock usually prevents that.
+fn may_see_rollback(scene: &Scene, call: &Call, starter: &Call) -> bool {
+    let is_unprotected = call.request().is_none()
+        || scene.processes[starter.process].phase != Phase::Running
+        || scene.setting.does(Operation::Revoke)
+        || scene.setting.clients[starter.client].renew_limit.is_some();
+    is_unprotected && starter.lasted_until(call.began.saturating_sub(MAX_ROUND_TRIP))
+}

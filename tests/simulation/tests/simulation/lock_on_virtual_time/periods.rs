@@ -1,0 +1,121 @@
+//! Jobs that start once per period.
+
+use futures::future::join_all;
+use redlock::testing::faulty::{Fault, Op};
+use redlock::{AcquireError, Lock};
+
+use crate::lock_on_virtual_time::world::{Client, HOUR, MS, SECOND, World};
+
+fn job(client: &Client) -> Lock {
+    client.locks.lock("a").once_per(23 * HOUR)
+}
+
+/// Tries the job in a new process that cannot reach the nodes `down`.
+fn runs(world: &World, down: &[usize]) -> bool {
+    let client = world.client();
+    down.iter().for_each(|&node| client.ways[node].set(Fault::refuse()));
+    let has_run = world.within(SECOND, job(&client).try_acquire()).unwrap().is_some();
+    world.sim.advance(SECOND);
+    has_run
+}
+
+#[test]
+fn three_hosts_in_three_zones_with_one_node_down_run_the_job_once_in_each_of_1000_nights() {
+    let world = &World::new(3);
+    let below = |bound: u64| (world.sim.random() % bound) as u32;
+    for night in 0..1_000 {
+        let (midnight, down) = (world.sim.now(), below(3) as usize);
+        let hosts = [0, 1, 2].map(|zone| {
+            let host = world.client();
+            for (node, way) in host.ways.iter().enumerate() {
+                let distance = if node == zone { MS / 10 } else { MS * (1 + below(30)) };
+                way.set(Fault::delay(distance, distance));
+            }
+            host.ways[down].set(if night % 2 == 0 { Fault::refuse() } else { Fault::drop_request() });
+            host
+        });
+        let attempts = hosts.iter().map(|host| async move {
+            world.sim.sleep(MS * below([1, 50, 3_000][night % 3])).await;
+            let guard = job(host).try_acquire().await.unwrap();
+            world.sim.sleep(MS * below(100)).await;
+            usize::from(guard.is_some())
+        });
+        assert_eq!(world.within(HOUR, join_all(attempts)).iter().sum::<usize>(), 1, "night {night}");
+        drop(hosts);
+        world.sim.advance(24 * HOUR - world.since(midnight));
+    }
+}
+
+#[test]
+fn copies_carry_a_period_through_a_rolling_restart_without_prolonging_it() {
+    let world = World::new(3);
+    let started = world.sim.now();
+    assert!(runs(&world, &[]));
+    for node in &world.nodes {
+        world.sim.advance(HOUR);
+        node.crash_losing_memory();
+        assert!(!runs(&world, &[]));
+    }
+    world.sim.advance(23 * HOUR - world.since(started) - 10 * MS);
+    assert!(!runs(&world, &[]));
+    assert!(runs(&world, &[]));
+}
+
+#[test]
+fn a_node_that_missed_a_reset_does_not_bring_the_period_back() {
+    let world = World::new(3);
+    assert!(runs(&world, &[]));
+    let client = world.client();
+    client.ways[0].set(Fault::refuse());
+    assert_eq!(world.within(SECOND, job(&client).reset_period()).unwrap().unwrap().length, 23 * HOUR);
+    assert!(runs(&world, &[1]));
+}
+
+#[test]
+fn a_cancelled_start_is_rolled_back_even_if_its_write_arrives_again_later() {
+    let world = World::new(3);
+    let client = world.client();
+    for way in &client.ways {
+        way.next(Op::Release, Fault::duplicate(SECOND).with_delay(MS, 20 * MS));
+    }
+    let lock = job(&client);
+    let pending =
+        world.sim.block_on(futures::future::select(Box::pin(lock.try_acquire()), world.sim.sleep(10 * MS)));
+    assert!(world.within(SECOND, world.client().locks.period("a")).unwrap().is_some());
+    drop(pending);
+    world.sim.advance(2 * SECOND);
+    assert!(runs(&world, &[]));
+}
+
+#[test]
+fn a_record_on_a_minority_is_an_error_and_uses_no_period() {
+    let world = World::new(3);
+    let client = world.client();
+    client.ways[1..].iter().for_each(|way| way.set_for(Op::Release, Fault::refuse()));
+    assert!(world.within(SECOND, job(&client).try_acquire()).unwrap_err().is_unavailable());
+    world.sim.advance(60 * SECOND);
+    assert!(runs(&world, &[]));
+}
+
+#[test]
+fn several_locks_start_no_period_if_one_is_not_due() {
+    let world = World::new(3);
+    assert!(runs(&world, &[]));
+    let client = world.client();
+    let all = [client.locks.lock("0").once_per(HOUR), client.locks.lock("a"), job(&client)];
+    let error = world.within(SECOND, Lock::acquire_all(all)).unwrap_err();
+    assert!(error.is_busy() && error.retry_after() > Some(22 * HOUR), "{error}");
+    assert_eq!(world.within(SECOND, client.locks.period("0")).unwrap(), None);
+}
+
+#[test]
+fn a_reader_and_an_empty_period_are_refused() {
+    let world = World::new(1);
+    let client = world.client();
+    let refusal = |lock: Lock| world.within(MS, lock.acquire()).unwrap_err();
+    assert!(matches!(refusal(job(&client).shared()), AcquireError::PeriodNotExclusive));
+    assert!(matches!(
+        refusal(job(&client).once_per(std::time::Duration::ZERO)),
+        AcquireError::InvalidPeriod { .. }
+    ));
+}
