@@ -31,7 +31,7 @@ use tokio::sync::{Notify, oneshot};
 use super::config::RedisConfig;
 use super::failure::{closed_early, is_for, refused_command};
 use super::reply::{self, ScriptReply};
-use super::scripts::Hashes;
+use super::scripts::{Hashes, Script};
 use crate::backend::shared::dial::{Dialer, Stream, WriteHalf};
 use crate::backend::shared::failure::Failure;
 use crate::backend::shared::lock;
@@ -200,7 +200,9 @@ impl Connection {
         let now = output.queue.collecting_since().unwrap_or_else(|| self.env.now());
         let give_up_at = waiting.give_up_at;
         let waiting = waiting.since(now);
-        let flush_needed = if output.queue.is_free(now) {
+        // A leave follows a release, and wakes the next waiter.
+        let is_urgent = operation.script() == Script::Leave && output.queue.can_pipeline(now);
+        let flush_needed = if is_urgent || output.queue.is_free(now) {
             let Output { queue, unsent, .. } = &mut *output;
             queue.encode_alone(hashes, operation, unsent);
             queue.sent(now, Awaited::Alone(waiting));

@@ -138,6 +138,11 @@ impl SendQueue {
         self.collected.is_empty() && (!self.has_batches || (self.alone == 0 && !self.is_busy(now)))
     }
 
+    /// Whether an operation that another client waits for may go out by itself, behind unanswered ones.
+    pub(super) fn can_pipeline(&self, now: Instant) -> bool {
+        self.collected.is_empty() && self.has_room() && !self.is_busy(now)
+    }
+
     /// Whether an operation is likely to get company.
     pub(super) fn is_busy(&self, now: Instant) -> bool {
         self.usual > 1 && now.saturating_since(self.last_batch) < BUSY_FOR

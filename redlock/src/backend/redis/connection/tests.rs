@@ -8,7 +8,6 @@ use futures::executor::block_on;
 use super::*;
 use crate::backend::redis::callback::Callback;
 use crate::backend::redis::operation::Operation;
-use crate::backend::redis::scripts::Script;
 use crate::env::RealEnv;
 use crate::id::LockName;
 
