@@ -143,6 +143,35 @@ async fn a_permit_has_a_slot() -> Result<()> {
 }
 
 #[tokio::test]
+async fn readers_exclude_a_writer() -> Result<()> {
+    let (_servers, locks) = fresh_redis().await?;
+    let reader = locks.lock("catalog").shared().acquire().await?;
+    assert!(locks.lock("catalog").try_acquire().await?.is_none()); // A writer must wait.
+    let second = locks.lock("catalog").shared().acquire().await?;
+    assert!(reader.is_valid() && second.is_valid());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_job_runs_once_per_period() -> Result<()> {
+    let (_servers, locks) = fresh_redis().await?;
+    let sent = Cell::new(0);
+    let send_report = async || {
+        sent.set(sent.get() + 1);
+        anyhow::Ok(())
+    };
+    for _ in 0..3 {
+        let nightly = locks.lock("nightly").once_per(Duration::from_secs(23 * 3600));
+        if let Some(guard) = nightly.try_acquire().await? {
+            send_report().await?;
+            guard.finish().await;
+        }
+    }
+    assert_eq!(sent.get(), 1);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_leader_works_until_the_shutdown() -> Result<()> {
     let (_servers, locks) = fresh_redis().await?;
     let started = &Notify::new();
