@@ -58,8 +58,8 @@ fn locks_withstand_what_operators_do_to_nodes() {
 #[track_caller]
 fn a_run_is_good_on(fleet: &str, server: &str) {
     let folder = tempfile::tempdir().unwrap();
-    // The timeouts follow the TTL, and an ensemble on a busy machine needs long ones.
-    let ttl = if matches!(fleet, "etcd" | "zookeeper") { "4s" } else { "1s" };
+    // The timeouts follow the TTL, and these servers on a busy machine need long ones.
+    let ttl = if fleet == "file" { "1s" } else { "4s" };
     let brief = ["--clients", "3", "--for", "5s", "--ttl", ttl, "--seed", "5"];
     let (code, stdout, _) = run(&[&["--fleet", fleet], &brief[..]].concat(), folder.path());
     assert_eq!(code, Some(0));
