@@ -137,8 +137,8 @@ impl Rule {
 
     pub const fn description(self) -> &'static str {
         match self {
-            Self::MutualExclusion => "No two clients hold a lock at the same time, unless both are readers.",
-            Self::TokenOrder => "A later holder has a greater fencing token, unless both are readers.",
+            Self::MutualExclusion => "An exclusive hold overlaps no other hold of its lock.",
+            Self::TokenOrder => "Fencing tokens rise with each exclusive hold.",
             Self::FencedUpdates => "A resource that checks fencing tokens loses no update.",
             Self::LostInTime => "A running holder is notified of a loss before its validity ends.",
             Self::WorkInTerm => "A running leader stops its work before its term ends.",
