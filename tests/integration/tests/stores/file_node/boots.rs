@@ -89,6 +89,6 @@ fn a_period_survives_a_reboot_and_its_file_is_swept_after_its_end() {
     assert!(!runs("second", "a"));
     env.set_wall(3_600_000_000);
     assert!(runs("third", "b"));
-    let exists = |name: &str| directory.path().join(format!("periods/redlock:{name}.period")).exists();
+    let exists = |name: &str| directory.path().join(format!("periods/{name}.period")).exists();
     assert_eq!(["a", "b"].map(exists), [false, true]);
 }
