@@ -22,6 +22,7 @@ The program locks on the Redis URLs in REDLOCK_NODES, with the TTL in CHAOS_TTL_
 It sends lines to the TCP address in CHAOS_REPORT, and waits for `ok` after each:
   enter NAME [TOKEN]  after it has acquired a lock
   valid MS            the remaining validity (optional, repeatable)
+  alive               a heartbeat in a long hold without `valid` (optional)
   leave               before it releases the lock
 
 Examples:

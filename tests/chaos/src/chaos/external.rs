@@ -116,16 +116,17 @@ impl Program<'_> {
         }
     }
 
-    /// Waits for one more hold. An interrupted wait leaves liveness untested.
+    /// Waits for one more hold. Liveness stays untested after a signal, or if a holder keeps its lock.
     fn wait_for_recovery(&self) -> Result<()> {
         let session = self.session;
-        session.progress.phase("faults repaired; waiting for one more hold");
+        session.progress.phase("faults repaired; waiting for the clients to recover");
         let calm = redlock::Instant::now();
         let (started, before) = (Instant::now(), self.copies.hold_count());
         let timeout = session.options.timeout + 3 * session.plan.max_ttl;
         while before > 0 && self.copies.hold_count() == before && started.elapsed() < timeout {
             self.check_health()?;
-            if session.is_interrupted() {
+            let is_kept = started.elapsed() > 2 * session.plan.ttl && !self.copies.holders().is_empty();
+            if session.is_interrupted() || is_kept && self.copies.hold_count() == before {
                 return Ok(());
             }
             thread::sleep(POLL_INTERVAL);

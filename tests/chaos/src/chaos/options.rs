@@ -230,6 +230,7 @@ impl Options {
             ("seed", Some(plan.seed.to_string())),
             ("for", Some(time(self.length))),
             ("ttl", Some(time(self.ttl))),
+            ("timeout", self.has_program().then(|| time(self.timeout))),
             ("max-ttl", self.max_ttl.map(time)),
             ("fleet", (fleet != "process").then(|| fleet.to_owned())),
             ("nodes", self.nodes.map(|nodes| nodes.to_string())),

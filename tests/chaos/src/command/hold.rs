@@ -2,11 +2,16 @@
 
 use std::ffi::OsString;
 use std::process::Command;
-use std::{env, io};
+use std::sync::mpsc;
+use std::time::Duration;
+use std::{env, io, thread};
 
 use clap::Args;
 
 use crate::program::{Reporter, keeper};
+
+/// A hold that is killed, or never ends, counts until its last heartbeat.
+const HEARTBEAT: Duration = Duration::from_millis(50);
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -32,9 +37,21 @@ pub(crate) fn run(options: &Options) -> io::Result<u8> {
         options.token.map(|token| token.to_string()).or_else(|| env::var("REDLOCK_FENCING_TOKEN").ok());
     let mut reporter = Reporter::from_env()?;
     reporter.report(&format!("enter {} {}", options.name, token.unwrap_or_default()))?;
-    let status = Command::new(program).args(arguments).status();
-    let status =
-        status.map_err(|error| io::Error::other(format!("cannot start {}: {error}", program.display())))?;
+    let mut child = match Command::new(program).args(arguments).spawn() {
+        Ok(child) => child,
+        Err(error) => {
+            reporter.report(&format!("error cannot start {}: {error}", program.display()))?;
+            return Err(error);
+        }
+    };
+    let (sender, exited) = mpsc::channel();
+    thread::Builder::new().spawn(move || sender.send(child.wait()))?;
+    let status = loop {
+        match exited.recv_timeout(HEARTBEAT) {
+            Ok(status) => break status?,
+            Err(_) => reporter.report("alive")?,
+        }
+    };
     reporter.report("leave")?;
     Ok(keeper::exit_code(status))
 }

@@ -115,7 +115,7 @@ pub(super) fn missing(run: &Run, story: &Story<'_>, figures: &Figures) -> Option
     }
     (figures.handovers < run.min_handovers).then(|| {
         format!(
-            "{} under faults, expected at least {}; run for longer, or let the clients compete for fewer locks",
+            "{} under faults, expected at least {}; run for longer, with clients that share a lock",
             count(figures.handovers, "handover", "handovers"),
             run.min_handovers
         )

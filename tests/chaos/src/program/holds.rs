@@ -67,6 +67,10 @@ impl ReportedHold {
         (self.last_line, self.delayed_until) = (at, Some(until));
     }
 
+    pub const fn alive(&mut self, at: u64) {
+        self.last_line = at;
+    }
+
     pub const fn leave(&mut self, at: u64) {
         (self.last_line, self.has_left) = (at, true);
     }

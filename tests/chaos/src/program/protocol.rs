@@ -9,12 +9,13 @@ pub(super) const MAX_LINE: usize = 1024;
 pub(super) enum Line {
     Enter { name: String, token: Option<u64> },
     Valid(Duration),
+    Alive,
     Leave,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ProtocolError {
-    #[error("expected `enter NAME [TOKEN]`, `valid MS` or `leave`")]
+    #[error("expected `enter NAME [TOKEN]`, `valid MS`, `alive` or `leave`")]
     Syntax,
     #[error("expected UTF-8 without control characters")]
     Encoding,
@@ -32,6 +33,8 @@ pub(super) enum ProtocolError {
     AlreadyInside,
     #[error("expected `enter` first, on the same connection")]
     NotInside,
+    #[error("the program cannot do its work")]
+    Aborted,
 }
 
 pub(super) fn parse(line: &[u8]) -> Result<Line, ProtocolError> {
@@ -51,6 +54,8 @@ pub(super) fn parse(line: &[u8]) -> Result<Line, ProtocolError> {
             // The cast rounds down, and turns the negative rest of an expired lock into zero.
             Ok(Line::Valid(Duration::from_millis(millis.ok_or(ProtocolError::Millis)? as u64)))
         }
+        ["alive"] => Ok(Line::Alive),
+        ["error", ..] => Err(ProtocolError::Aborted),
         ["leave"] => Ok(Line::Leave),
         _ => Err(ProtocolError::Syntax),
     }

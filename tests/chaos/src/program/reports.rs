@@ -44,7 +44,7 @@ impl Reports {
     pub(super) fn record(&mut self, task: &mut Task, at: u64, line: Line) -> Result<Duration, ProtocolError> {
         match (line, task.hold) {
             (Line::Enter { .. }, Some(_)) => return Err(ProtocolError::AlreadyInside),
-            (Line::Valid(_) | Line::Leave, None) => return Err(ProtocolError::NotInside),
+            (Line::Valid(_) | Line::Alive | Line::Leave, None) => return Err(ProtocolError::NotInside),
             (Line::Enter { name, token }, None) => {
                 let index = *task.hold.insert(self.holds.len());
                 self.holders.insert(index, Holder { client: task.client, name: name.clone(), since: at });
@@ -61,6 +61,7 @@ impl Reports {
                 self.has_validities = true;
                 return Ok(self.delay(index, Some(remaining)));
             }
+            (Line::Alive, Some(index)) => self.holds[index].alive(at),
             (Line::Leave, Some(index)) => {
                 self.holds[index].leave(at);
                 self.close(task);

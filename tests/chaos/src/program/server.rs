@@ -16,7 +16,7 @@ use super::reports::{Reports, Task};
 use super::{locked, now};
 
 /// An error quotes this many bytes of a line.
-const QUOTED: usize = 60;
+const QUOTED: usize = 120;
 /// During a delayed reply, the server checks this often that the holder is still alive.
 const DELAY_STEP: Duration = Duration::from_millis(10);
 

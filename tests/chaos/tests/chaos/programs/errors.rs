@@ -45,3 +45,15 @@ fn a_check_that_cannot_run_is_no_violation() {
     Run::script("--for 0s --check 'sleep 600' --check-timeout 100ms", &script)
         .expect_reason("error", "did not finish");
 }
+
+#[test]
+fn a_hold_whose_command_is_missing_is_an_error() {
+    let program = ["redlock-chaos", "hold", "job", "--", "./missing"];
+    Run::start("--nodes 1", &program, &[]).expect_reason("error", "cannot start ./missing");
+}
+
+#[test]
+fn a_leader_that_keeps_its_lock_violates_no_liveness() {
+    let options = "--clients 1 --for 1s --ttl 500ms --faults reset";
+    Run::script(options, "use_node; report enter job; sleep 600").expect(2, "inconclusive");
+}

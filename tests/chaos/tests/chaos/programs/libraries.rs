@@ -32,6 +32,13 @@ fn a_program_without_a_lock_fails_and_its_lock_name_stays_text() {
 }
 
 #[test]
+fn two_leaders_that_never_leave_fail() {
+    let program = ["redlock-chaos", "hold", "job", "--", "sleep", "600"];
+    let result = Run::start("--nodes 1 --faults reset --fail-fast", &program, &[]).expect(1, "failed");
+    assert_eq!(status(&result, "mutual_exclusion"), "failed");
+}
+
+#[test]
 fn redlock_py_passes_with_a_killed_minority() {
     let result = redlock_py(KILLED_MINORITY).expect(0, "passed");
     assert_eq!(status(&result, "token_order"), "not_exercised");
