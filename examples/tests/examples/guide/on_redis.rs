@@ -63,7 +63,10 @@ async fn work_stops_when_renewals_fail() -> Result<()> {
     let guard = locks.lock("import").ttl(Duration::from_secs(4)).acquire().await?;
     let is_saved = Cell::new(false);
     let import_rows = pending::<Result<()>>;
-    let save_checkpoint = async || anyhow::Ok(is_saved.replace(true)).map(drop);
+    let save_checkpoint = async || {
+        is_saved.set(true);
+        anyhow::Ok(())
+    };
     servers.iter().for_each(RedisServer::kill);
     tokio::select! {
         result = import_rows() => result?,
