@@ -1,6 +1,7 @@
 //! Runs copies of the user's program as the clients, and turns their reports into a history.
 
 mod copies;
+mod excerpt;
 pub mod holds;
 pub(crate) mod keeper;
 mod process;

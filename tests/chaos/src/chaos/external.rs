@@ -112,7 +112,7 @@ impl Program<'_> {
         };
         match output.as_str() {
             "" => format!("{problem}\nClient 0 {state}, and printed nothing."),
-            _ => format!("{problem}\nClient 0 {state}. Its last output:\n  {}", output.replace('\n', "\n  ")),
+            _ => format!("{problem}\nClient 0 {state}. Its output:\n  {}", output.replace('\n', "\n  ")),
         }
     }
 

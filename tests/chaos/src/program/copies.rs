@@ -97,7 +97,7 @@ impl Copies {
         self.members.iter().map(|member| locked(member).exits.clone()).collect()
     }
 
-    /// The last output of the current process of a client.
+    /// The output of the current process of a client.
     pub(crate) fn output(&self, client: usize) -> String {
         locked(&self.members[client]).process.output()
     }

@@ -1,4 +1,4 @@
-//! Starts a command under a keeper, and collects the end of its output.
+//! Starts a command under a keeper, and collects an excerpt of its output.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -11,14 +11,13 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
 
+use super::excerpt::Excerpt;
 use super::{keeper, locked};
 
 /// The user's own settings must not lead a program to other nodes than those of the run.
 const HIDDEN_VARIABLES: [&str; 4] =
     ["REDLOCK_CONFIG", "REDLOCK_NODES", "REDLOCK_NODE_SET", "REDLOCK_PASSWORD"];
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
-const TAIL_BYTES: usize = 2048;
-const TAIL_LINES: usize = 12;
 
 pub(crate) struct Launcher {
     /// The path of this tool.
@@ -31,7 +30,7 @@ pub(crate) struct Launcher {
 impl Launcher {
     pub(crate) fn start(&self) -> io::Result<Process> {
         let (mut reader, writer) = io::pipe()?;
-        let output = Output { tail: Arc::default(), is_shown: self.shows_output };
+        let output = Output { excerpt: Arc::default(), is_shown: self.shows_output };
         let mut sink = output.clone();
         let reader = thread::Builder::new()
             .name("output".to_owned())
@@ -84,12 +83,9 @@ impl Process {
         self.wait(KILL_TIMEOUT)?.map(drop).ok_or_else(survives)
     }
 
-    /// The last lines of stdout and stderr, without control characters.
+    /// The first and last lines of stdout and stderr.
     pub(crate) fn output(&self) -> String {
-        let text = String::from_utf8_lossy(&locked(&self.output.tail)).into_owned();
-        let text = console::strip_ansi_codes(&text);
-        let lines: Vec<_> = text.lines().map(|line| line.replace(char::is_control, " ")).collect();
-        lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
+        locked(&self.output.excerpt).text()
     }
 }
 
@@ -103,7 +99,7 @@ impl Drop for Process {
 
 #[derive(Clone)]
 struct Output {
-    tail: Arc<Mutex<Vec<u8>>>,
+    excerpt: Arc<Mutex<Excerpt>>,
     is_shown: bool,
 }
 
@@ -113,10 +109,7 @@ impl Write for Output {
             // A closed stderr must not break the program's pipe.
             let _ = io::stderr().write_all(bytes);
         }
-        let mut tail = locked(&self.tail);
-        tail.extend_from_slice(bytes);
-        let excess = tail.len().saturating_sub(TAIL_BYTES);
-        tail.drain(..excess);
+        locked(&self.excerpt).push(bytes);
         Ok(bytes.len())
     }
 

@@ -7,8 +7,7 @@ const HOLDS: &str = "while report enter job-$CHAOS_CLIENT; do sleep 0.1; report 
 #[test]
 fn a_program_that_does_not_run_is_an_error_with_its_output() {
     Run::start("--nodes 1", &["./missing"], &[]).expect_reason("error", "cannot start ./missing");
-    Run::script("", "echo no database; exit 3")
-        .expect_reason("error", "code 3. Its last output:\n  no database");
+    Run::script("", "echo no database; exit 3").expect_reason("error", "code 3. Its output:\n  no database");
     Run::script("--check true", "exit 0").expect_reason("error", "keeps exiting");
     Run::script("--timeout 200ms", "sleep 600").expect_reason("error", "no hold within 200ms");
 }
