@@ -218,8 +218,8 @@ fn hold(many: Many, effort: &Effort) -> Result<Found> {
         stop.store(true, std::sync::atomic::Ordering::Relaxed);
         let (mut times, unconfirmed, others_cpu) = other.join().map_err(|_| "the other user panicked")??;
         times.sort_by(f64::total_cmp);
-        let quantile =
-            |q: f64| times.get(((times.len() - 1) as f64 * q) as usize).copied().unwrap_or(f64::NAN);
+        let last = times.len().saturating_sub(1) as f64;
+        let quantile = |q: f64| times.get((last * q) as usize).copied().unwrap_or(f64::NAN);
         Ok(Found {
             acquired_in,
             cpu: cpu.saturating_sub(looking).saturating_sub(others_cpu).as_secs_f64() / elapsed,

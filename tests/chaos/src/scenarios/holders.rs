@@ -11,7 +11,6 @@ use redlock_testkit::network::Direction;
 
 use super::scene::{KEY, NAME};
 use super::{Result, Scenario, Scene, Unplayed, bad, bad_if, both_hold, scenario};
-use crate::fleet::Action;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("deleted-and-taken", deleted_and_taken)
@@ -91,20 +90,22 @@ fn shortened(scene: &Scene) -> Result {
 }
 
 /// On a busy machine some are told late for want of the CPU, and not all of them.
-const LOCKS: usize = 30;
+const LOCKS: u32 = 30;
 
 fn told_late(scene: &Scene) -> Result {
     let locks = scene.locks(0)?;
     let mut guards = Vec::new();
     for number in 0..LOCKS {
-        guards.push(block_on(locks.lock(format!("a-{number}")).acquire())?);
+        // Different ends give each loss its own chance of getting the CPU.
+        let ttl = scene.ttl() - Duration::from_millis(10) * number;
+        guards.push(block_on(locks.lock(format!("a-{number}")).ttl(ttl).acquire())?);
     }
-    scene.act_on(0..scene.nodes(), Action::Pause)?;
+    // A cut is immediate. Pausing containers can take longer than the locks last.
+    scene.cut(0, Direction::Requests);
     let told = block_on(join_all(guards.iter().map(|guard| async move {
         guard.lost().await;
         Instant::now() < guard.valid_until()
     })));
-    scene.act_on(0..scene.nodes(), Action::Resume)?;
     let in_time = told.into_iter().filter(|&in_time| in_time).count();
     bad_if(in_time == 0, format!("none of {LOCKS} losses was told before its time was over"))
 }
