@@ -14,7 +14,11 @@ const SOURCES: &str = concat!(
 fn every_rust_block_is_code_under_test() {
     let unindented = |code: &str| code.lines().map(str::trim).collect::<Vec<_>>().join("\n");
     let sources = unindented(SOURCES);
-    for page in [include_str!("../../../docs/guide.md"), include_str!("../../../README.md")] {
+    for page in [
+        include_str!("../../../docs/guide.md"),
+        include_str!("../../../docs/choosing.md"),
+        include_str!("../../../README.md"),
+    ] {
         let blocks: Vec<&str> = page.split("```").filter(|block| block.starts_with("rust")).collect();
         assert!(!blocks.is_empty());
         for block in blocks {

@@ -27,7 +27,7 @@ async fn a_test_can_cause_a_loss_and_an_outage() -> Result<()> {
     store.evict(guard.name()); // The next renewal notices.
     assert_eq!(guard.lost().await, Some(LostReason::Missing));
 
-    node.set(Fault::refuse()); // Or `Fault::hang()`. `Fault::none()` ends the outage.
+    node.set(Fault::refuse()); // `Fault::none()` ends the outage.
     assert!(locks.lock("import").try_acquire().await.is_err_and(|error| error.is_unavailable()));
     Ok(())
 }
