@@ -35,6 +35,8 @@ struct Readings {
     refusal: Option<String>,
     /// What the ACL forbids of what the scripts do.
     missing: Result<Vec<String>, Unread>,
+    /// Whether the ACL certainly forbids `CLIENT TRACKING`.
+    must_poll: bool,
     /// Whether the default user gets in without a password; `None`: it was not asked for.
     open: Option<Result<bool, Unread>>,
 }
@@ -94,10 +96,11 @@ async fn time(shared: &Shared, connection: &Arc<Connection>) -> Result<Time, Fai
 async fn read(shared: &Shared, session: &Session) -> Result<Readings, Failure> {
     let connection = &session.connection;
     let needed = rights::needed(&shared.config);
-    // The last two commands show whether the remaining facts may be read.
+    // Two further commands show whether the remaining facts may be read, and one whether waiters are notified.
     let commands = needed.iter().map(|need| need.words.clone()).chain([
         vec!["CONFIG".into(), "GET".into(), SETTINGS[0].into()],
         vec!["ACL".into(), "GETUSER".into(), "default".into()],
+        vec!["CLIENT".into(), "TRACKING".into(), "ON".into()],
     ]);
     let checked = check::check(session, rights::main_key(&shared.config), commands.collect());
     let (info, checked) = join(connection.command("INFO", vec![]), checked).await;
@@ -132,11 +135,12 @@ async fn read(shared: &Shared, session: &Session) -> Result<Readings, Failure> {
     }
     let settings = settings.try_into().map_err(|_| not_redis("a reply is missing"))?;
     let missing = rights::missing(&needed, &checked);
+    let must_poll = checked.may().and_then(|may| may.get(needed.len() + 2)) == Some(&check::May::No);
     let refusal = match checked {
         CheckResult::ScriptReply(checked) => checked.refusal,
         CheckResult::Lacks(_) | CheckResult::Unread(_) => None,
     };
-    Ok(Readings { info, settings, refusal, missing, open })
+    Ok(Readings { info, settings, refusal, missing, must_poll, open })
 }
 
 async fn setting(

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{Readings, SETTINGS};
 use crate::backend::redis::failure::{NEEDED_REPLICAS, is_for, refusing_setting, server_error};
 use crate::backend::redis::identity::{field, version};
+use crate::id::Readable;
 use crate::node::{FindingKind, NodeErrorKind, Persistence, Severity, is_this_machine};
 
 /// Why something could not be read, in the server's words.
@@ -213,6 +214,12 @@ impl Judgement<'_> {
 
     fn access(&mut self, readings: &Readings, client: &Client<'_>) {
         match &readings.missing {
+            Ok(missing) if missing.is_empty() && readings.must_poll => self.found.push(FindingKind::Other {
+                severity: Severity::Note,
+                what: "does not allow CLIENT TRACKING, so waiters poll and are not served in order"
+                    .to_owned(),
+                advice: Some(format!("ACL SETUSER {} +client|tracking", Readable(client.user))),
+            }),
             Ok(missing) if missing.is_empty() => self.found.push(FindingKind::Permitted),
             Ok(missing) => {
                 let (user, missing) = (client.user.to_owned(), missing.clone());

@@ -181,3 +181,13 @@ fn a_default_user_without_a_password_is_found_by_another_user_that_may_ask_and_u
     server.command(&["ACL", "SETUSER", "default", ">pw"]).unwrap();
     none(&look_at_url(as_if_remote(&may_ask)), open);
 }
+
+#[test]
+fn a_user_without_tracking_gets_a_note_about_the_order_of_waiters() {
+    let server = RedisServer::start().unwrap();
+    let locks =
+        block_on(builder(vec![user(&server, "locker", "pw", &["-client|tracking"])]).build()).unwrap();
+    let report = block_on(locks.preflight());
+    assert!(report.to_string().contains("waiters poll and are not served in order"), "{report}");
+    none(&report, |kind| matches!(kind, FindingKind::Permitted | FindingKind::NotPermitted { .. }));
+}

@@ -31,7 +31,7 @@ fn info(changed: &[(&str, &str)]) -> String {
 
 fn readings(info: String) -> Readings {
     let settings = ["always", "", "0", "10000", "yes"].map(|value| Ok(value.to_owned()));
-    Readings { info, settings, refusal: None, missing: Ok(Vec::new()), open: None }
+    Readings { info, settings, refusal: None, missing: Ok(Vec::new()), must_poll: false, open: None }
 }
 
 const HERE: Client<'_> =
@@ -68,6 +68,7 @@ fn an_empty_info_is_unknown_and_nothing_else_is_made_of_it() {
         settings: [(); 5].map(|()| Err(denied())),
         refusal: None,
         missing: Err(Unread::new("ERR unknown subcommand")),
+        must_poll: false,
         open: None,
     };
     let kinds = judge(&readings, &HERE);
@@ -230,7 +231,7 @@ proptest! {
         let info = lines.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect();
         let read: Vec<_> = settings.iter().map(|value| value.clone().ok_or_else(denied)).collect();
         let may = missing.clone().ok_or_else(denied);
-        let readings = Readings { info, settings: read.try_into().unwrap(), refusal: None, missing: may, open: None };
+        let readings = Readings { info, settings: read.try_into().unwrap(), refusal: None, missing: may, must_poll: false, open: None };
         let kinds = judge(&readings, &HERE);
         let has = |wanted: fn(&FindingKind) -> bool| kinds.iter().any(wanted);
         let is_always = settings[0].as_deref() == Some("always");
