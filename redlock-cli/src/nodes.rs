@@ -95,8 +95,9 @@ impl From<NodeSetError> for CliError {
     fn from(error: NodeSetError) -> Self {
         match error {
             NodeSetError::Build(error) => BuildError::into(error),
-            NodeSetError::StillServing { .. } => Self::Unavailable(format!("{error} (--gone HOST:PORT)")),
-            NodeSetError::TooFew { .. } => Self::Unavailable(error.to_string()),
+            NodeSetError::StillServing { .. } | NodeSetError::TooFew { .. } => {
+                Self::Unavailable(error.to_string())
+            }
             error => Self::Misconfigured(error.to_string()),
         }
     }

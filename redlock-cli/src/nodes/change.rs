@@ -164,21 +164,30 @@ impl Options {
                      expired ...",
                     whole_seconds(change.wait())
                 ));
-                change.finish().await?;
-                output::line(format_args!("Node set {number} is in force."));
-                Ok(Achieved::Finished)
+                finish(&change).await
             }
-            Progress::Done => {
-                // This updates nodes that were away before.
-                change.finish().await?;
-                output::line(format_args!("Node set {number} is in force."));
-                Ok(Achieved::Finished)
-            }
+            // This updates nodes that were away before.
+            Progress::Done => finish(&change).await,
             _ => Err(CliError::Other(
                 "the nodes are in a state that this version does not know; upgrade redlock".to_owned(),
             )),
         }
     }
+}
+
+async fn finish(change: &NodeSetChange) -> Result<Achieved, CliError> {
+    change.finish().await?;
+    output::line(format_args!("Node set {} is in force.", change.number()));
+    match change.copy_periods().await {
+        Ok(0) => {}
+        Ok(1) => output::line("Its nodes have the record of 1 job of --once-per."),
+        Ok(jobs) => output::line(format_args!("Its nodes have the records of {jobs} jobs of --once-per.")),
+        Err(error) => output::line(format_args!(
+            "If you use --once-per, start each job once before the next change: a skipped run copies its \
+             record. This command could not: {error}"
+        )),
+    }
+    Ok(Achieved::Finished)
 }
 
 /// The node that is removed, if it cannot be told so.

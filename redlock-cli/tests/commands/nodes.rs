@@ -107,6 +107,27 @@ fn one_node_becomes_two_and_clients_with_the_new_list_get_locks_at_once() {
 }
 
 #[test]
+fn a_period_outlives_every_node_that_stored_it() {
+    let fleet = start(1, 1);
+    let job = |locks: LocksBuilder| {
+        let locks = locks.build_blocking().unwrap();
+        locks.lock("job").once_per(Duration::from_secs(3_600)).wait_at_most(LIMIT).acquire()?.finish();
+        Ok(())
+    };
+    job(client(&fleet, [0], 0)).unwrap();
+    let add = ["add", &fleet.server(1).url(), "--yes"];
+    run(&fleet, &[0], 0, &add).exits(75);
+    run(&fleet, &[0], 0, &add).exits(0).prints("If you use --once-per").prints("+scan");
+    fleet.iter().for_each(|server| drop(server.command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap()));
+    run(&fleet, &[0], 0, &add).exits(0).prints("the record of 1 job");
+    let remove = ["remove", &fleet.server(0).address(), "--yes"];
+    run(&fleet, &[0, 1], 1, &remove).exits(75);
+    fleet.server(0).kill();
+    run(&fleet, &[0, 1], 1, &remove).exits(0);
+    assert!(matches!(job(client(&fleet, [1], 2)), Err(AcquireError::NotDue(_))));
+}
+
+#[test]
 fn a_dead_node_of_two_is_replaced() {
     let fleet = start(2, 1);
     fleet.server(0).kill();
@@ -156,7 +177,8 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
         ),
         (&[0, 1, 2], 3, &["remove", &first, "--yes"], 78, "the nodes have node set 0"),
         (&[3, 4], 0, &["remove", &spare, "--yes"], 78, "no client has used these nodes yet"),
-        (&[0, 1, 2], 0, &["add", &unguarded, "--yes"], 78, "cannot have a restart guard"),
+        (&[0, 1, 2], 0, &["add", &unguarded, "--yes"], 78, "has no restart guard"),
+        (&[0], 0, &["replace", &first, &spare, "--yes"], 78, "is the only node"),
     ] {
         run(&fleet, nodes, number, words).exits(code).reports(message);
     }

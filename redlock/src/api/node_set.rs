@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use crate::api::builder::LocksBuilder;
 use crate::engine::driver::Driver;
+use crate::engine::period::{self, PeriodError};
 use crate::env::random_number;
 use crate::id::{Incarnation, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::{Mark, MarkRequest, Node};
@@ -106,6 +107,7 @@ fn size(quorum: Quorum) -> (u32, u32) {
 /// 3. [`finish`](NodeSetChange::finish): clients of the old set are refused for good, and cannot renew
 ///    either. Once everything that they were granted has ended, the new set is in force, and may be changed
 ///    again.
+/// 4. [`copy_periods`](NodeSetChange::copy_periods), if you use [`once_per`](crate::Lock::once_per).
 ///
 /// All state is in the markers of the nodes. So after an interruption anybody can check the
 /// [`progress`](NodeSetChange::progress) and continue, from any machine. Every call can be repeated, and two
@@ -333,6 +335,19 @@ impl NodeSetChange {
             self.write_stage(&view, fleet, Stage::Settled, floor).await;
             return self.admit_enough(quarantines).await;
         }
+    }
+
+    /// Copies the records of [`once_per`](crate::Lock::once_per) to every node that replies, and returns the
+    /// number of running periods. Without this, several changes can remove all nodes that have a record, and
+    /// its job runs again. Call it after [`finish`](NodeSetChange::finish), while a removed node is still up.
+    ///
+    /// Idempotent and cancel safe.
+    ///
+    /// # Errors
+    /// [`PeriodError`] if too few nodes reply, or if they cannot list the records. Redis needs the permission
+    /// `+scan`, and memcached cannot list. Then let each job make one attempt, which copies its own record.
+    pub async fn copy_periods(&self) -> Result<usize, PeriodError> {
+        period::copy_all(&self.driver, PATIENCE).await
     }
 
     /// Fails if an unreachable node would serve clients of the old set again when it comes back.

@@ -1,5 +1,6 @@
 //! Starts and resets periods under a lock, by the rules of `protocol::period`.
 
+mod copy;
 mod query;
 mod register;
 
@@ -15,6 +16,7 @@ use crate::id::{LockName, PeriodRecord};
 use crate::protocol::LostReason;
 use crate::protocol::period::{Reading, cancellation};
 
+pub(crate) use copy::copy_all;
 pub use query::{Period, PeriodError};
 pub(crate) use query::{list, look, look_at_each};
 pub(crate) use register::{NoQuorum, Register};
@@ -90,6 +92,7 @@ async fn write_starts(
     for (locked, _) in periods {
         let reading = locked.read().await?;
         if let Some(record) = reading.current() {
+            // Failures are left to the next attempt.
             locked.register.repair(record, &reading.lacking(record)).await;
             return Err(PeriodFailure::NotDue(Box::new(Period::new(
                 &locked.register.name,

@@ -30,7 +30,8 @@ impl Reading {
         self.replies.iter().filter_map(|(_, record)| record.as_ref())
     }
 
-    fn latest(&self) -> Option<&PeriodRecord> {
+    /// The record that counts: a start, or its cancellation.
+    pub(crate) fn latest(&self) -> Option<&PeriodRecord> {
         self.records().max_by_key(|record| record.version)
     }
 

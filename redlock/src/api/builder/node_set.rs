@@ -59,6 +59,11 @@ impl LocksBuilder {
             let node = nodes.get(changing).map_or(text.as_str(), |node| node.address()).to_owned();
             return Err(if adds { NodeSetError::AlreadyIn { node } } else { NodeSetError::NotIn { node } });
         };
+        if let [only] = nodes.as_slice()
+            && !adds
+        {
+            return Err(NodeSetError::OnlyNode { node: only.address().to_owned() });
+        }
         let (all, others) = (Quorum::majority(nodes.len()), Quorum::majority(nodes.len() - 1));
         let (all, others) = (all.map_err(super::BuildError::from)?, others.map_err(super::BuildError::from)?);
         if !adds {

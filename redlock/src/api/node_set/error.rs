@@ -28,6 +28,12 @@ pub enum NodeSetError {
         /// The node.
         node: String,
     },
+    /// The node to be removed is the only one.
+    #[error("{node} is the only node; add another one first (`redlock nodes add`), and then remove it")]
+    OnlyNode {
+        /// The node.
+        node: String,
+    },
     /// A node keeps no marker, so it cannot refuse clients of another set.
     #[error("{node} has no restart guard; stop all clients to change the node set")]
     Unguarded {
@@ -85,7 +91,7 @@ pub enum NodeSetError {
     /// Unreachable nodes would continue to serve clients of the old set.
     #[error(
         "clients of node set {number} must be refused by each of its nodes, and {} cannot be reached: \
-         start each and try again, or declare it gone for good (--gone)", nodes.join(", ")
+         start each and try again, or declare it gone for good (--gone HOST:PORT)", nodes.join(", ")
     )]
     StillServing {
         /// The nodes.

@@ -20,7 +20,7 @@ use crate::protocol::period::Reading;
 /// The timeout for one page of a node's names.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of records that are read side by side.
-const MAX_READS: usize = 64;
+pub(super) const MAX_READS: usize = 64;
 
 /// A period of [`Lock::once_per`](crate::Lock::once_per) that has not ended: its job has started, and is not due.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub enum PeriodError {
     #[error(transparent)]
     InvalidName(#[from] InvalidName),
     /// Too few nodes replied.
-    #[error("no quorum of nodes has reported the period records ({})", in_one_line(nodes))]
+    #[error("too few nodes have replied about the period records ({})", in_one_line(nodes))]
     Unavailable {
         /// The nodes that failed, with the reasons.
         nodes: Vec<NodeError>,
@@ -107,6 +107,15 @@ pub(crate) async fn look_at_each(
 
 /// All running periods, sorted by name.
 pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<Period>, PeriodError> {
+    let (names, responsive) = names(driver, timeout).await?;
+    look_at_each(driver, names, &responsive, timeout).await
+}
+
+/// The names of all records, and the nodes that have listed theirs.
+pub(super) async fn names(
+    driver: &Arc<Driver>,
+    timeout: Duration,
+) -> Result<(BTreeSet<LockName>, Vec<usize>), PeriodError> {
     let ask = |node: usize| async move {
         let first = Arc::clone(&driver.nodes()[node]).list_periods();
         (node, driver.collect_pages(node, first, PAGE_TIMEOUT).await)
@@ -127,9 +136,8 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
             deadline.get_or_insert(driver.env.now().saturating_add(timeout));
         }
     }
-    drop(lists);
     match deadline {
-        Some(_) => look_at_each(driver, names, &listed, timeout).await,
+        Some(_) => Ok((names, listed)),
         None => Err(PeriodError::Unavailable { nodes }),
     }
 }

@@ -73,9 +73,10 @@ impl Register {
         if self.has_quorum(&replies) { Ok(()) } else { Err(self.no_quorum(replies)) }
     }
 
-    /// Copies a record to nodes that lack it. Failures are left to the next attempt.
-    pub(super) async fn repair(&self, record: &PeriodRecord, nodes: &[usize]) {
-        self.ask(nodes, Some(record), |_| false).await;
+    /// Copies a record to nodes that lack it. Returns the errors of those that have failed.
+    pub(super) async fn repair(&self, record: &PeriodRecord, nodes: &[usize]) -> Vec<NodeError> {
+        let replies = self.ask(nodes, Some(record), |_| false).await;
+        replies.into_iter().filter_map(|(_, reply)| reply.err()).collect()
     }
 
     async fn ask_quorum(&self, record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
