@@ -1,6 +1,7 @@
 //! Whether locks can be acquired now, in the words that `status` and `doctor` share.
 
-use redlock::{ObstacleKind, Readiness};
+use redlock::node::NodeErrorKind;
+use redlock::{Obstacle, ObstacleKind, Readiness};
 use serde_json::{Value, json};
 
 use crate::duration::millis;
@@ -10,12 +11,14 @@ pub(crate) fn sentence(readiness: &Readiness) -> String {
     if readiness.is_ready() {
         return format!("Locks can be acquired: {readiness}.");
     }
+    let is_foreign = |obstacle: &Obstacle| matches!(&obstacle.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign);
     let advice = match readiness.ready_in() {
         _ if readiness.is_new() => "",
         Some(_) => " This ends by itself.",
         None if readiness.needs_people() => {
             " Waiting does not help: correct the settings of the nodes or of the client."
         }
+        None if readiness.obstacles.iter().any(is_foreign) => " Check the nodes and settings of this client.",
         None if readiness.obstacles.iter().all(|one| !matches!(one.kind, ObstacleKind::Failed(_))) => "",
         None => " Waiting clients continue when this is fixed.",
     };

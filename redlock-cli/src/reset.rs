@@ -5,11 +5,11 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use redlock::LockName;
+use redlock::{AcquireError, LockName};
 
 use crate::exit::{self, CliError};
 use crate::source::LockSource;
-use crate::{duration, output};
+use crate::{duration, output, run};
 
 /// Let a job of `run --once-per` run again before its period ends
 ///
@@ -45,11 +45,21 @@ impl Args {
         let locks = self.source.builder()?.build().await?;
         let lock = locks.lock(&name).description("redlock reset");
         let lock = if self.wait.is_zero() { lock.retries(0) } else { lock.wait_at_most(self.wait) };
+        run::warn_of_self_deadlock(&locks, &name, false, "reset it after that run has ended").await;
         let ended = lock.reset_period().await;
         locks.shutdown(Duration::from_secs(1)).await;
-        match ended? {
-            Some(period) => output::line(format_args!("{name} is due now (was: {period})")),
-            None => output::line(format_args!("{name} was already due")),
+        match ended {
+            Ok(Some(period)) => output::line(format_args!("{name} is due now (was: {period})")),
+            Ok(None) => output::line(format_args!(
+                "{name} was already due, or has never run; `redlock list` shows the jobs that are not due"
+            )),
+            Err(AcquireError::Busy { holder: Some(holding), .. }) => {
+                return Err(CliError::Other(format!(
+                    "{name} was not reset, because it is {holding}; wait for the job with --wait, or stop it \
+                     with `redlock revoke`"
+                )));
+            }
+            Err(error) => return Err(error.into()),
         }
         Ok(ExitCode::SUCCESS)
     }

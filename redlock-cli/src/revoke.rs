@@ -61,11 +61,15 @@ impl Args {
             Err(BuildError::NoQuorum { .. }) => builder.start_without_quorum().build().await?,
             built => built?,
         };
-        if let Some(holding) = locks.look(&name).await.ok().and_then(|view| view.holder()) {
+        let holding = locks.look(&name).await.ok().and_then(|view| view.holder());
+        if let Some(holding) = &holding {
             let whom = if holding.readers > 1 { "them" } else { "it" };
             exit::say(format_args!("{} is {holding}; telling {whom} to stop", permits::readable_name(&name)));
         }
         match locks.revoke(&name).await {
+            Ok(Some(_)) if holding.is_some_and(|holding| holding.readers > 0) => {
+                output::line("revoked: these readers have ended, and new ones may have joined");
+            }
             Ok(Some(_)) => output::line("revoked: the lock has ended"),
             Ok(None) if self.slot.is_some() => output::line(format_args!(
                 "nobody holds the lock {}; `redlock list` shows what is held",

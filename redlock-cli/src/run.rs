@@ -70,7 +70,7 @@ pub(crate) struct Args {
     ///
     /// So a job that several machines start within a few seconds runs once. Unless --wait is given, redlock does not wait for the lock: whoever
     /// waits longer than this runs the job again. The longest time is maxExpiration (30 s by default). ZooKeeper cannot do this.
-    /// For hours or days, use --once-per.
+    /// With -s, only writers are kept out. For hours or days, use --once-per.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     at_least: Option<Duration>,
     /// Start the command at most once in this time, on all machines together: 23h, 7d, up to 365d
@@ -228,7 +228,7 @@ impl Args {
         limit: Option<Duration>,
     ) -> Result<Option<LockGuard>, AcquireError> {
         if (limit.is_some() || self.waits_forever()) && self.slots.is_none() {
-            warn_of_self_deadlock(locks, name, self.shared).await;
+            warn_of_self_deadlock(locks, name, self.shared, "give one of the two another name").await;
         }
         let mut acquired = Box::pin(self.acquire(locks, name, limit));
         let mut pause = Duration::from_secs(if self.verbose { 1 } else { 3 });
@@ -285,16 +285,20 @@ impl Args {
     }
 
     async fn describe_holder(&self, locks: &Locks, name: &LockName) -> String {
-        if let Some(slots) = self.slots {
-            return format!("all {slots} slots of {name} are taken");
+        match self.slots {
+            Some(1) => return format!("the only slot of {name} is taken"),
+            Some(slots) => return format!("all {slots} slots of {name} are taken"),
+            None => {}
         }
         // The nodes are asked only if somebody reads the answer.
         let view = if self.explains() { locks.look(name.as_bytes()).await.ok() } else { None };
+        let is_reserved = view.as_ref().is_some_and(|view| view.is_free() && view.waiters() > Some(0));
         match view.and_then(|view| view.holder()) {
             Some(holding) if self.shared && (1..ReaderEntry::MAX_PER_NAME).contains(&holding.readers) => {
                 format!("{name} is {holding}, and a writer is waiting")
             }
             Some(holding) => format!("{name} is {holding}"),
+            None if is_reserved => format!("{name} is free, but an earlier waiter is first in the queue"),
             None => format!("{name} is held by somebody else"),
         }
     }
@@ -328,8 +332,9 @@ impl Args {
         let outcome = job.run(&guard.held(), margins, keeper).await?;
         let released = guard.release().await;
         if self.verbose {
+            let whom = if self.shared { "writers" } else { "others" };
             let kept =
-                self.at_least.map(|time| format!("; others are kept out until {time:?} after the start"));
+                self.at_least.map(|time| format!("; {whom} are kept out until {time:?} after the start"));
             let kept = kept.unwrap_or_default();
             keeper.say(released.as_ref().map_or_else(ToString::to_string, |()| format!("released{kept}")));
         }
@@ -359,19 +364,21 @@ fn is_quarantined(locks: &Locks) -> bool {
 }
 
 /// Says so if this process runs under the very lock that it waits for: the wait would never end.
-async fn warn_of_self_deadlock(locks: &Locks, name: &LockName, is_reader: bool) {
+pub(crate) async fn warn_of_self_deadlock(locks: &Locks, name: &LockName, is_reader: bool, advice: &str) {
     if env::var_os(supervise::LOCK_NAME).is_none_or(|outer| outer.as_bytes() != name.as_bytes()) {
         return;
     }
     let Ok(view) = locks.look(name).await else { return };
+    // A reader yields to a waiting writer, which waits for the outer reader.
+    let can_join = is_reader && view.waiters().unwrap_or(0) == 0;
     let blockers =
-        view.holder().into_iter().chain(view.readers()).filter(|holding| !is_reader || holding.readers == 0);
+        view.holder().into_iter().chain(view.readers()).filter(|holding| !can_join || holding.readers == 0);
     if let Some(pid) =
         blockers.filter_map(|holding| holding.holder?.pid).find(|&pid| supervise::is_ancestor(pid))
     {
         exit::say(format_args!(
             "waits for itself: it runs under {name} already, which `redlock run` (pid {pid}) holds until this ends; \
-             give one of the two another name"
+             {advice}"
         ));
     }
 }

@@ -38,7 +38,7 @@ pub(super) fn render(view: &FleetView, width: Option<usize>) -> String {
     }
     for lock in &view.locks {
         text += "\n";
-        text += &lock_section(lock, &view.locks);
+        text += &lock_section(lock, view);
     }
     text
 }
@@ -101,14 +101,21 @@ fn clock_difference(ahead: i64) -> String {
     }
 }
 
-fn lock_section(lock: &LockView, all: &[LockView]) -> String {
-    let mut text = verdict(lock, all);
+fn lock_section(lock: &LockView, view: &FleetView) -> String {
+    let mut text = verdict(lock, &view.locks);
+    if let Some(period) = view.periods.iter().flatten().find(|period| period.name == lock.name) {
+        text += &format!("  its job is due in {}\n", readable(period.remaining));
+    }
+    // The queue of a semaphore is stored with its highest slot.
+    let goal = if lock.name.permit().is_some() { " for any slot" } else { "" };
     match lock.waiters().unwrap_or(0) {
         0 => {}
-        1 => text += "  1 client is waiting\n",
+        1 => text += &format!("  1 client is waiting{goal}\n"),
         // The holder may have one of the entries.
-        count if count + 1 < QueuePlace::MAX_ENTRIES => text += &format!("  {count} clients are waiting\n"),
-        count => text += &format!("  {count} or more clients are waiting\n"),
+        count if count + 1 < QueuePlace::MAX_ENTRIES => {
+            text += &format!("  {count} clients are waiting{goal}\n")
+        }
+        count => text += &format!("  {count} or more clients are waiting{goal}\n"),
     }
     let winner = winner(lock);
     let mut rows = vec![["NODE", "VOTE", "LEFT", "TOKEN", "HOLDER"].map(str::to_owned).to_vec()];
@@ -141,11 +148,7 @@ fn verdict(lock: &LockView, all: &[LockView]) -> String {
         let left = holding
             .remaining
             .map_or_else(|| "without expiry".to_owned(), |left| format!("{} left", readable(left)));
-        let nodes = if nodes == 1 {
-            "on the only node".to_owned()
-        } else {
-            format!("on {} of {nodes} nodes", holding.votes)
-        };
+        let nodes = on_nodes(holding.votes, nodes);
         let token = holding.token.map(|token| format!("next fencing token above {token}"));
         let figures: Vec<String> = held_for.into_iter().chain([left, nodes]).chain(token).collect();
         return format!("{name}: held by {holder}\n  {}\n", figures.join(", "));
@@ -168,7 +171,8 @@ fn verdict(lock: &LockView, all: &[LockView]) -> String {
     match held {
         0 => format!("{name}: held by nobody, and too few nodes may grant it now\n"),
         _ => format!(
-            "{name}: held by nobody: {held} of {nodes} nodes have an owner, and no owner has {}\n",
+            "{name}: held by nobody: {held} of {nodes} nodes {} an owner, and no owner has {}\n",
+            if held == 1 { "has" } else { "have" },
             lock.quorum.size()
         ),
     }
@@ -185,7 +189,11 @@ fn reader_line(reader: &Holding, nodes: usize) -> String {
         return format!("  a reader revoked by {who}: {left} left\n");
     }
     let held_for = reader.held_for.map(|time| format!("for {}, ", readable(time))).unwrap_or_default();
-    format!("  {who}: {held_for}{left} left, on {} of {nodes} nodes\n", reader.votes)
+    format!("  {who}: {held_for}{left} left, {}\n", on_nodes(reader.votes, nodes))
+}
+
+fn on_nodes(votes: usize, nodes: usize) -> String {
+    if nodes == 1 { "on the only node".to_owned() } else { format!("on {votes} of {nodes} nodes") }
 }
 
 /// The owner that has a quorum.

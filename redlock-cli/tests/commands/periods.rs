@@ -14,7 +14,7 @@ fn runs_again_only_after_a_reset(call: impl Fn(&[&str]) -> Finished) {
         .reports("a/b {c} is not due: started ")
         .reports("(sh), due in ");
     call(&["run", "-w", "30", "a/b {c}", "true"]).exits(0);
-    call(&["status", "a/b {c}"]).exits(0).prints("DUE IN");
+    call(&["status", "a/b {c}"]).exits(0).prints("its job is due in 39 d").prints("DUE IN");
     call(&["reset", "-w", "30", "a/b {c}"]).exits(0).prints("is due now");
     call(&["reset", "-w", "30", "a/b {c}"]).exits(0).prints("was already due");
     call(&job).exits(7);
@@ -77,4 +77,13 @@ fn a_killed_client_has_used_its_period() {
     finish(on(&fleet, &["run", "-v", "-w", "30", "--once-per", "1h", "a", "true"]))
         .exits(1)
         .reports("a is not due");
+}
+
+#[test]
+fn a_reset_within_the_job_is_refused_with_advice() {
+    let job = ["run", "--once-per", "1h", "a", env!("CARGO_BIN_EXE_redlock"), "reset", "-w", "1", "a"];
+    finish(on(&fleet(1), &job))
+        .exits(1)
+        .reports("waits for itself")
+        .reports("a was not reset, because it is held");
 }

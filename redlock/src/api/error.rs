@@ -85,9 +85,21 @@ impl fmt::Display for Meanwhile<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self([], Some(holding)) if holding.is_own => {
-                f.write_str("this process has held it all the time, and a lock is not reentrant")
+                f.write_str("this process held it throughout: another task, or the caller, since locks are not re-entrant")
             }
             Self(nodes, _) => Nodes(nodes).fmt(f),
+        }
+    }
+}
+
+/// Says that a semaphore with so many permits is full.
+struct Taken(u32);
+
+impl fmt::Display for Taken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            1 => f.write_str("the only permit is taken"),
+            permits => write!(f, "all {permits} permits are taken"),
         }
     }
 }
@@ -133,7 +145,7 @@ pub enum AcquireError {
     /// was restarted would let others in after that.
     #[error(
         "a minimum hold time of {time:?} (--at-least) exceeds maxExpiration ({max:?}); use --once-per \
-         (Lock::once_per), or stop all clients and raise maxExpiration (`redlock init --max-ttl`)"
+         (Lock::once_per) on an exclusive lock, or stop all clients and raise maxExpiration (`redlock init --max-ttl`)"
     )]
     LeastTimeAboveMax {
         /// What was asked for.
@@ -188,7 +200,7 @@ pub enum AcquireError {
         nodes: Vec<NodeReport>,
     },
     /// All permits of a semaphore were taken until the wait limit or the last retry.
-    #[error("{name} was not acquired in {waited:.1?} and {}: all {permits} permits are taken{}", Attempts(*attempts), Holders(holders))]
+    #[error("{name} was not acquired in {waited:.1?} and {}: {}{}", Attempts(*attempts), Taken(*permits), Holders(holders))]
     NoPermit {
         /// The semaphore.
         name: LockName,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::api::election::describe_candidate;
 use crate::engine::holder::Holder;
 use crate::engine::look::Holding;
+use crate::node::ReaderEntry;
 
 impl Holding {
     /// The holder in words, such as `web-3 pid 812 (nightly run)`. A leader is shown with its epoch and value.
@@ -30,11 +31,12 @@ impl fmt::Display for Holding {
             }
             return write!(f, ", free in {}", Seconds(self.remaining.unwrap_or_default()));
         }
+        let limit = if self.readers >= ReaderEntry::MAX_PER_NAME { " (the limit)" } else { "" };
         match (self.readers, self.who()) {
-            (1, Some(reader)) => write!(f, "shared by {reader}")?,
+            (1, Some(reader)) => write!(f, "shared by 1 reader, {reader}")?,
             (1, None) => f.write_str("shared by 1 reader")?,
-            (count @ 2.., Some(first)) => write!(f, "shared by {count} readers, the oldest {first}")?,
-            (count @ 2.., None) => write!(f, "shared by {count} readers")?,
+            (count @ 2.., Some(first)) => write!(f, "shared by {count} readers{limit}, the oldest {first}")?,
+            (count @ 2.., None) => write!(f, "shared by {count} readers{limit}")?,
             (0, Some(holder)) => write!(f, "held by {holder}")?,
             (0, None) if self.is_own => f.write_str("held by this process")?,
             (0, None) => f.write_str("held by an unidentified client")?,

@@ -65,3 +65,16 @@ fn an_upgrade_is_reported_as_a_wait_for_itself() {
     let nested = ["run", "-s", "a", env!("CARGO_BIN_EXE_redlock"), "run", "-w", "2", "a", "true"];
     finish(on(&fleet(1), &nested)).exits(1).reports("for itself");
 }
+
+#[test]
+fn a_nested_reader_behind_a_writer_is_reported_as_a_wait_for_itself() {
+    let fleet = fleet(1);
+    let nested = format!("echo reading; cat; {} run -s -w 2 a true", env!("CARGO_BIN_EXE_redlock"));
+    let mut reader = start(on(&fleet, &["run", "-s", "a", "sh", "-c", &nested]).stdin(Stdio::piped()));
+    assert_eq!(reader.line(), "reading");
+    let writer = start(on(&fleet, &["run", "a", "true"]));
+    until("the writer waits", || finish(on(&fleet, &["status", "a"])).stdout.contains("1 client is waiting"));
+    reader.close_stdin();
+    reader.finish().exits(1).reports("for itself");
+    writer.finish().exits(0);
+}

@@ -28,7 +28,8 @@ fn it_says_how_many_nodes_are_needed_and_which_stand_in_the_way() {
     assert_eq!(quarantined(2, 12).to_string(), "10.0.0.2 is in quarantine for another 12 s");
     assert_eq!(
         shown(of(1, [quarantined(2, 12)])),
-        "10.0.0.2 is in quarantine for another 12 s; if this server is new, `redlock init` ends the wait"
+        "10.0.0.2 is in quarantine for another 12 s; if this server is new and no client holds a lock, \
+         `redlock init` ends the wait"
     );
     assert_eq!(
         shown(of(5, [refuses(3), refuses(4), refuses(5)])),

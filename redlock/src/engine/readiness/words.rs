@@ -59,7 +59,7 @@ impl fmt::Display for Readiness {
         };
         if granting == 0 && self.obstacles.iter().all(is_fresh) {
             let servers = if nodes == 1 { "this server is" } else { "these servers are" };
-            write!(f, "; if {servers} new, `redlock init` ends the wait")?;
+            write!(f, "; if {servers} new and no client holds a lock, `redlock init` ends the wait")?;
         }
         Ok(())
     }

@@ -74,7 +74,7 @@ fn a_reader_beyond_the_limit_waits_for_room() {
     let mut guards: Vec<_> =
         (0..ReaderEntry::MAX_PER_NAME).map(|_| read(&world, &client, 20 * SECOND)).collect();
     let error = world.within(SECOND, reader(&client).wait_at_most(100 * MS).acquire()).unwrap_err();
-    assert!(error.to_string().contains("shared by 128 readers"), "{error}");
+    assert!(error.to_string().contains("shared by 128 readers (the limit)"), "{error}");
     let before = client.requests();
     let make_room = async {
         world.sim.sleep(SECOND).await;
