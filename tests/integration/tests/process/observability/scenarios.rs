@@ -562,7 +562,7 @@ fn a_lock_is_acquired_again_by_who_holds_it(stage: &Stage) {
     let lock = locks.lock(stage.name("again")).ttl(Duration::from_secs(1));
     let _guard = block_on(lock.acquire()).unwrap();
     let error = block_on(lock.wait_at_most(Duration::from_millis(2_500)).acquire()).unwrap_err();
-    assert!(error.to_string().contains("this process has held it all the time"), "{error}");
+    assert!(error.to_string().contains("this process held it throughout"), "{error}");
     let said = "acquisition waits for a lock that this process holds itself";
     assert_eq!(stage.only(said, "lock", &stage.name("again")).level, "WARN");
 }
