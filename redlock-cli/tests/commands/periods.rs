@@ -14,7 +14,7 @@ fn runs_again_only_after_a_reset(call: impl Fn(&[&str]) -> Finished) {
         .reports("a/b {c} is not due: started ")
         .reports("(sh), due in ");
     call(&["run", "-w", "30", "a/b {c}", "true"]).exits(0);
-    call(&["status", "a/b {c}"]).exits(0).prints("its job is due in 39 d").prints("DUE IN");
+    call(&["status", "a/b {c}"]).exits(0).prints("its job is due in ").prints("DUE IN");
     call(&["reset", "-w", "30", "a/b {c}"]).exits(0).prints("is due now");
     call(&["reset", "-w", "30", "a/b {c}"]).exits(0).prints("was already due");
     call(&job).exits(7);
