@@ -1,7 +1,6 @@
 //! How a holder describes itself on the nodes, and how others read it.
 
 use std::fmt;
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use crate::env::Env;
@@ -105,23 +104,14 @@ impl HolderInfo {
 
     /// The text to store; `None` if there is nothing to describe.
     pub(crate) fn description(&self) -> Option<Description> {
-        let said = match (&self.by, &self.text) {
+        let mut digits = itoa::Buffer::new();
+        let since = digits.format(self.since);
+        let said = match (self.by.as_deref(), self.text.as_deref()) {
             (None, None) => return None,
             // A leading space marks a description that has only a text.
             (None, Some(text)) => format!(" {text}"),
-            (Some(by), text) => {
-                let mut said =
-                    String::with_capacity(by.len() + 15 + text.as_ref().map_or(0, |text| text.len()));
-                said.push_str(by);
-                said.push(' ');
-                // Writing to a string cannot fail.
-                let _ = write!(said, "{}", self.since);
-                if let Some(text) = text {
-                    said.push(' ');
-                    said.push_str(text);
-                }
-                said
-            }
+            (Some(by), None) => [by, " ", since].concat(),
+            (Some(by), Some(text)) => [by, " ", since, " ", text].concat(),
         };
         Some(Description::new(said))
     }

@@ -50,11 +50,10 @@ impl Ticket {
 }
 
 /// Writes the last `N` decimal digits of a number.
-fn write_digits<const N: usize>(text: &mut [u8], mut number: u64) {
-    for digit in text[..N].iter_mut().rev() {
-        *digit = b'0' + (number % 10) as u8;
-        number /= 10;
-    }
+fn write_digits<const N: usize>(text: &mut [u8], number: u64) {
+    // The leading 1 keeps the zeros.
+    let limit = 10_u64.pow(N as u32);
+    text[..N].copy_from_slice(&itoa::Buffer::new().format(limit + number % limit).as_bytes()[1..]);
 }
 
 impl fmt::Debug for Ticket {

@@ -14,61 +14,22 @@ const MARK: usize = 8;
 
 /// A counter with its owner's description, in parts.
 pub(super) struct Described<'a> {
-    counter: Digits,
+    counter: &'a str,
     /// Between two spaces.
     mark: [u8; MARK + 2],
     description: &'a Description,
 }
 
 impl<'a> Described<'a> {
-    pub(super) fn new(counter: u64, owner: &OwnerToken, description: &'a Description) -> Self {
+    pub(super) fn new(counter: &'a str, owner: &OwnerToken, description: &'a Description) -> Self {
         let mut mark = [b' '; MARK + 2];
         mark[1..=MARK].copy_from_slice(&owner.hex()[..MARK]);
-        Self { counter: Digits::new(counter), mark, description }
+        Self { counter, mark, description }
     }
 
     /// One behind the other.
     pub(super) fn parts(&self) -> [&[u8]; 3] {
         [self.counter.as_bytes(), &self.mark, self.description.as_bytes()]
-    }
-}
-
-/// A number in decimal digits.
-pub(super) struct Digits {
-    digits: [u8; 20],
-    first: usize,
-}
-
-/// "00" to "99".
-static DIGIT_PAIRS: [[u8; 2]; 100] = {
-    let mut pairs = [[0; 2]; 100];
-    let mut value = 0;
-    while value < 100 {
-        pairs[value as usize] = [b'0' + value / 10, b'0' + value % 10];
-        value += 1;
-    }
-    pairs
-};
-
-impl Digits {
-    pub(super) fn new(mut value: u64) -> Self {
-        let mut digits = [0; 20];
-        let mut first = digits.len();
-        // Two digits a step halve the divisions: a counter has sixteen.
-        for pair in digits.as_chunks_mut().0.iter_mut().rev() {
-            *pair = DIGIT_PAIRS[(value % 100) as usize];
-            if value < 100 {
-                first -= if value < 10 { 1 } else { 2 };
-                break;
-            }
-            value /= 100;
-            first -= 2;
-        }
-        Self { digits, first }
-    }
-
-    pub(super) fn as_bytes(&self) -> &[u8] {
-        self.digits.get(self.first..).unwrap_or_default()
     }
 }
 
@@ -95,18 +56,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digits_are_right_at_every_length() {
-        let powers = (0..20).map(|exponent| 10_u64.pow(exponent));
-        for value in powers.flat_map(|power| [power - 1, power, u64::MAX / power]) {
-            assert_eq!(Digits::new(value).as_bytes(), value.to_string().as_bytes());
-        }
-    }
-
-    #[test]
     fn a_description_is_that_of_the_owner_it_was_written_for() {
         let owner = |byte| OwnerToken::from_bytes([byte; OwnerToken::BYTES]);
         let said = Description::new("web-3 1 2");
-        let stored = Described::new(7, &owner(1), &said).parts().concat();
+        let stored = Described::new("7", &owner(1), &said).parts().concat();
         let stored = String::from_utf8(stored).unwrap();
         let (counter, rest) = stored.split_once(' ').unwrap();
         assert_eq!(counter, "7");

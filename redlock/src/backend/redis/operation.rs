@@ -3,7 +3,7 @@
 use fred::bytes_utils::Str;
 use fred::types::Value;
 
-use super::auxiliary::{Described, Digits};
+use super::auxiliary::Described;
 use super::keys::Siblings;
 use super::readers::{Action, stored_description};
 use super::scripts::Script;
@@ -309,7 +309,7 @@ impl Packed {
 
     /// In decimal digits.
     fn text(&mut self, value: u64) {
-        self.short_text(Digits::new(value).as_bytes());
+        self.short_text(itoa::Buffer::new().format(value).as_bytes());
     }
 
     /// A text of fewer than 32 bytes.
@@ -352,7 +352,9 @@ impl Packed {
     fn counter(&mut self, keep: u64, counter: u64, terms: &Terms, description: Option<&Description>) {
         self.text(keep);
         match description {
-            Some(said) => self.described(Described::new(counter, &terms.owner, said)),
+            Some(said) => {
+                self.described(Described::new(itoa::Buffer::new().format(counter), &terms.owner, said))
+            }
             None => self.text(counter),
         }
         self.number(counter);

@@ -38,7 +38,10 @@ impl Encoded {
         // A thread that is ending has no storage.
         let mut latest = LATEST.try_with(Cell::take).ok().flatten().unwrap_or_else(Self::empty);
         let deadline = operation.take_deadline();
-        if latest.operation != operation || latest.name.as_ref() != Some(name) || latest.prefix != prefix {
+        // Clones of a name share their address.
+        let has_name =
+            latest.name.as_ref().is_some_and(|known| std::ptr::eq(known.as_bytes(), name.as_bytes()));
+        if !has_name || latest.operation != operation || latest.prefix != prefix {
             latest.encode(prefix, name, operation);
         }
         if let Some(deadline) = deadline {

@@ -3,8 +3,6 @@
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 
-use crate::backend::redis::auxiliary::Digits;
-
 /// The longest reply that is read, in bytes. A full batch of inspections with descriptions stays far below.
 pub(super) const LARGEST: usize = 4 * 1_024 * 1_024;
 /// The deepest nesting of arrays.
@@ -16,7 +14,7 @@ pub(super) fn encode(out: &mut Vec<u8>, command: &str, arguments: &[Value]) {
     bulk(out, command.as_bytes());
     for argument in arguments {
         match argument {
-            Value::Integer(number @ 0..) => bulk(out, Digits::new(number.unsigned_abs()).as_bytes()),
+            Value::Integer(number) => bulk(out, itoa::Buffer::new().format(*number).as_bytes()),
             argument => match argument.as_bytes() {
                 Some(bytes) => bulk(out, bytes),
                 None => bulk(out, argument.as_string().unwrap_or_default().as_bytes()),
@@ -64,7 +62,7 @@ pub(super) fn encode_script(out: &mut Vec<u8>, hash: &str, keys: &Arguments, oth
     length_line(out, b'*', 3 + keys.count + others.count);
     bulk(out, b"EVALSHA");
     bulk(out, hash.as_bytes());
-    bulk(out, Digits::new(keys.count as u64).as_bytes());
+    bulk(out, itoa::Buffer::new().format(keys.count).as_bytes());
     out.extend_from_slice(&keys.encoded);
     out.extend_from_slice(&others.encoded);
 }
@@ -81,7 +79,7 @@ fn length_line(out: &mut Vec<u8>, kind: u8, length: usize) {
         return out.extend_from_slice(&[kind, hundreds, tens, ones, b'\r', b'\n']);
     }
     out.push(kind);
-    out.extend_from_slice(Digits::new(length as u64).as_bytes());
+    out.extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
     out.extend_from_slice(b"\r\n");
 }
 
