@@ -1,6 +1,7 @@
 //! One run: starts nodes and clients, injects faults, checks the history, and writes the results.
 
 mod built_in;
+mod commands;
 mod external;
 mod json;
 mod options;

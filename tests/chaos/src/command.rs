@@ -20,7 +20,7 @@ use crate::{chaos, worker};
 const AFTER_HELP: &str = "\
 The program locks on the Redis URLs in REDLOCK_NODES, with the TTL in CHAOS_TTL_MS.
 It sends lines to the TCP address in CHAOS_REPORT, and waits for `ok` after each:
-  enter NAME [TOKEN]  after it has acquired a lock
+  enter NAME [TOKEN]  after it has acquired a lock; a reader sends enter-shared
   valid MS            the remaining validity (optional, repeatable)
   alive               a heartbeat in a long hold without `valid` (optional)
   leave               before it releases the lock

@@ -63,6 +63,9 @@ pub struct Run {
     /// A run with fewer handovers under faults is inconclusive.
     #[serde(default)]
     pub min_handovers: usize,
+    /// The time from the start to the signal that ended the run early, in milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interrupted_after_millis: Option<u64>,
 }
 
 /// The kind of clients in a run.
@@ -73,12 +76,22 @@ pub enum Workload {
     #[default]
     BuiltIn,
     /// Copies of the user's program.
-    Program {
-        /// The number of clients that connected to a node.
-        connected: usize,
-        /// The number of times that a copy exited with an error, apart from injected kills.
-        failed_exits: usize,
-        /// Whether the run must show a majority that loses its data during a hold.
-        wipes_majority: bool,
-    },
+    Program(ProgramRun),
+}
+
+/// The observations of a program that are no events.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub struct ProgramRun {
+    /// The number of clients that connected to a node.
+    pub connected: usize,
+    /// The number of times that a copy exited with an error, apart from injected kills.
+    pub failed_exits: usize,
+    pub successful_exits: usize,
+    /// Whether the run must show a majority that loses its data during a hold.
+    pub wipes_majority: bool,
+    /// The number of Redis commands since the first fault that may concern a lock, if they were counted.
+    pub commands: Option<usize>,
+    /// Whether a signal ended `--check`.
+    pub is_check_interrupted: bool,
 }

@@ -15,6 +15,8 @@ mod exclusion;
 mod fencing;
 mod figures;
 mod form;
+mod inconclusive;
+mod late_work;
 mod left;
 mod liveness;
 mod loss;
@@ -27,6 +29,8 @@ mod verdict;
 pub use verdict::{
     Figures, Outcome, OwnLocks, Percentiles, Rule, RuleResult, Status, Terms, Updates, Verdict, Violation,
 };
+
+use std::time::Duration;
 
 use crate::history::History;
 use story::Story;
@@ -47,6 +51,7 @@ pub fn judge(history: &History) -> Verdict {
     violations.extend(check::violations(history));
     let figures = figures::figures(history, &story);
     let rules = evidence::rules(&history.run, &story, &figures, &violations);
-    let missing_evidence = evidence::missing(&history.run, &story, &figures);
-    Verdict { violations, rules, missing_evidence, figures }
+    let missing_evidence = inconclusive::reason(&history.run, &story, &figures);
+    let interrupted_after = history.run.interrupted_after_millis.map(Duration::from_millis);
+    Verdict { violations, rules, missing_evidence, interrupted_after, figures }
 }

@@ -4,6 +4,7 @@ mod copies;
 mod excerpt;
 pub mod holds;
 pub(crate) mod keeper;
+mod pauses;
 mod process;
 mod protocol;
 mod reporter;
@@ -12,6 +13,7 @@ mod server;
 mod tree;
 
 pub(crate) use copies::Copies;
+pub(crate) use pauses::time_to_stop;
 pub(crate) use process::Launcher;
 pub use reporter::Reporter;
 

@@ -1,4 +1,4 @@
-//! Formats numbers and durations for the terminal and the report.
+//! Formats numbers, durations and reasons for the terminal and the report.
 
 use std::time::Duration;
 
@@ -35,4 +35,25 @@ pub(crate) fn grouped(number: usize) -> String {
         text.push(digit);
     }
     text
+}
+
+/// A `LostReason` in words. The history has the name of the variant.
+pub(crate) fn loss_reason(variant: &str) -> &str {
+    match variant {
+        "Expired" => "expired",
+        "RenewLimit" => "expired at the renewal limit",
+        "Superseded" => "taken by another client",
+        "Missing" => "missing on the nodes",
+        "ClockMoved" => "invalidated by a clock jump",
+        "Revoked" => "revoked",
+        "Forked" => "invalidated by a fork",
+        "MaxTtlLowered" => "invalidated by a smaller maxExpiration",
+        other => other,
+    }
+}
+
+/// Includes the bidirectional controls, which reorder the text around them.
+pub(crate) fn is_control(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

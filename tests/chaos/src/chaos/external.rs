@@ -6,12 +6,14 @@ use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use humantime::format_duration;
+use redlock_testkit::network::Protocol;
 
 use super::Result;
+use super::commands::CommandCounter;
 use super::session::{Clients, Session};
 use crate::fault::{Crew, Scope};
-use crate::history::{Event, History, RunEvent, Workload};
-use crate::program::{Copies, Launcher};
+use crate::history::{Event, History, ProgramRun, RunEvent, Workload};
+use crate::program::{Copies, Launcher, time_to_stop};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The faults begin this long after the first sign of life, even if some clients have shown none.
@@ -22,6 +24,7 @@ const MAX_FALSE_STARTS: usize = 2;
 struct Program<'a> {
     session: &'a Session<'a>,
     copies: Copies,
+    commands: CommandCounter,
 }
 
 pub(super) fn run(session: &Session<'_>) -> Result<History> {
@@ -31,24 +34,34 @@ pub(super) fn run(session: &Session<'_>) -> Result<History> {
         launcher(session, &format!("client-{client}"), &session.network.reached_at(client), command)
     });
     let copies = Copies::start(launchers.collect::<Result<_>>()?, session.plan.ttl)?;
-    let program = Program { session, copies };
+    let program = Program { session, copies, commands: CommandCounter::default() };
     thread::scope(|scope| {
         let (_running, finished) = mpsc::channel();
         let program = &program;
         scope.spawn(move || program.supervise(&finished));
         program.wait_until_started()?;
+        if program.connected() == 0 {
+            session.progress.warn(
+                "the program reports holds, but has not connected to the nodes in REDLOCK_NODES; \
+                 the run cannot pass until it does",
+            );
+        }
         session.inject_faults(program)?;
-        program.wait_for_recovery()
+        program.wait_for_recovery()?;
+        program.wait_for_stale_holders()
     })?;
     // The shutdown is not judged: SIGTERM reaches the holder and its work in no certain order.
-    let mut history = program.history()?;
+    let mut observed = program.observed();
+    let mut events = program.events();
     session.progress.phase("stopping the program");
     program.copies.terminate()?;
     if let Some(command) = &session.options.check {
-        let what = check(session, command)?;
-        history.events.push(Event::Run { at: redlock::Instant::now().as_nanos(), what });
+        match check(session, command)? {
+            Some(what) => events.push(Event::Run { at: redlock::Instant::now().as_nanos(), what }),
+            None => observed.is_check_interrupted = true,
+        }
     }
-    Ok(history)
+    Ok(session.history(Workload::Program(observed), events))
 }
 
 impl Program<'_> {
@@ -134,6 +147,36 @@ impl Program<'_> {
         session.recorder.run_at(calm, RunEvent::Calm);
         self.check_health()
     }
+
+    /// Waits until overlapping holds have ended, or until the last pause no longer excuses them.
+    fn wait_for_stale_holders(&self) -> Result<()> {
+        let ttl = self.session.plan.ttl;
+        let deadline = Instant::now() + time_to_stop(ttl) + ttl;
+        while self.copies.has_overlap() && Instant::now() < deadline && !self.session.is_interrupted() {
+            self.check_health()?;
+            thread::sleep(POLL_INTERVAL);
+        }
+        Ok(())
+    }
+
+    fn events(&self) -> Vec<Event> {
+        let mut events = self.session.recorder.events();
+        self.copies.add_events(&mut events);
+        events
+    }
+
+    fn observed(&self) -> ProgramRun {
+        let plan = &self.session.plan;
+        let exits = self.copies.exits();
+        ProgramRun {
+            connected: self.connected(),
+            failed_exits: exits.iter().map(|exits| exits.failed).sum(),
+            successful_exits: exits.iter().map(|exits| exits.successful).sum(),
+            wipes_majority: plan.scope == Scope::Majority && plan.kinds.iter().any(|kind| kind.loses_data()),
+            commands: self.commands.count(),
+            is_check_interrupted: false,
+        }
+    }
 }
 
 impl Clients for Program<'_> {
@@ -145,30 +188,39 @@ impl Clients for Program<'_> {
         self.copies.error().map_or(Ok(()), |error| Err(error.into()))
     }
 
+    fn before_fault(&self) {
+        let Session { options, fleet, network, .. } = self.session;
+        if options.check.is_some() && fleet.protocol() == Some(Protocol::Resp) {
+            self.commands.start(network);
+        }
+    }
+
     fn history(&self) -> Result<History> {
-        let mut events = self.session.recorder.events();
-        self.copies.add_events(&mut events);
-        let failed_exits = self.copies.exits().iter().map(|exits| exits.failed).sum();
-        let plan = &self.session.plan;
-        let wipes_majority = plan.scope == Scope::Majority && plan.kinds.iter().any(|kind| kind.loses_data());
-        let workload = Workload::Program { connected: self.connected(), failed_exits, wipes_majority };
-        Ok(self.session.history(workload, events))
+        Ok(self.session.history(Workload::Program(self.observed()), self.events()))
     }
 }
 
-fn check(session: &Session<'_>, command: &str) -> Result<RunEvent> {
+/// Returns `None` if a signal ends the check. After an earlier signal, the check is part of finishing the run.
+fn check(session: &Session<'_>, command: &str) -> Result<Option<RunEvent>> {
+    let was_interrupted = session.is_interrupted();
     session.progress.phase("running --check");
     let command = ["sh", "-c", command].map(OsString::from).to_vec();
     let mut process = launcher(session, "check", &session.fleet.addresses(), command)?.start()?;
-    let timeout = session.options.check_timeout;
-    match process.wait(timeout)? {
-        None => {
-            Err(format!("--check did not finish within {}; see --check-timeout", format_duration(timeout))
-                .into())
+    let (started, timeout) = (Instant::now(), session.options.check_timeout);
+    loop {
+        match process.wait(POLL_INTERVAL)? {
+            // The shell could not find or execute the command, which says nothing about the data.
+            Some(126 | 127) => {
+                return Err(format!("--check could not be started: {}", process.output()).into());
+            }
+            Some(code) => return Ok(Some(RunEvent::Checked { code: code.into(), output: process.output() })),
+            None if session.is_interrupted() && !was_interrupted => return Ok(None),
+            None if started.elapsed() >= timeout => {
+                let timeout = format_duration(timeout);
+                return Err(format!("--check did not finish within {timeout}; see --check-timeout").into());
+            }
+            None => {}
         }
-        // The shell could not find or execute the command, which says nothing about the data.
-        Some(126 | 127) => Err(format!("--check could not be started: {}", process.output()).into()),
-        Some(code) => Ok(RunEvent::Checked { code: code.into(), output: process.output() }),
     }
 }
 

@@ -61,6 +61,12 @@ impl Progress {
         }
     }
 
+    /// Prints a line that stays above the bar.
+    pub(super) fn warn(&self, text: &str) {
+        // A closed stderr must not end the run.
+        let _ = self.bar.suspend(|| writeln!(io::stderr(), "warning: {text}"));
+    }
+
     fn show(&self, text: &str) {
         self.bar.set_message(text.to_owned());
         if !self.has_bar() {

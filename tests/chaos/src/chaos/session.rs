@@ -3,8 +3,8 @@
 use std::cell::{Cell, OnceCell};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::executor::block_on;
@@ -16,7 +16,7 @@ use super::progress::Progress;
 use super::{Options, Result, stop};
 use crate::fault::{self, Crew, Plan, Stage, Store, Strike};
 use crate::fleet::{self, Fleet, Servers};
-use crate::history::{Event, History, Recorder, Run, Workload};
+use crate::history::{Event, History, Recorder, Run, RunEvent, Workload};
 use crate::oracle::{self, Rule};
 
 const EVALUATION_INTERVAL: Duration = Duration::from_millis(500);
@@ -27,6 +27,9 @@ pub(super) trait Clients {
 
     /// Returns an error if the run cannot continue.
     fn check_health(&self) -> Result<()>;
+
+    /// Runs just before each fault is injected.
+    fn before_fault(&self) {}
 
     /// The history so far.
     fn history(&self) -> Result<History>;
@@ -41,12 +44,13 @@ pub(super) struct Session<'a> {
     pub(super) folder: TempDir,
     pub(super) recorder: Recorder,
     pub(super) progress: Progress,
-    interrupted: Arc<AtomicBool>,
+    interrupted: Arc<OnceLock<Duration>>,
 }
 
 impl<'a> Session<'a> {
     pub(super) fn start(options: &'a Options, tool: &'a Path) -> Result<Self> {
-        let interrupted = stop::on_signals()?;
+        let folder = tempfile::tempdir()?;
+        let interrupted = stop::on_signals(folder.path().to_owned())?;
         let progress = Progress::start(options.show_output);
         progress.phase("starting the nodes");
         let fleet = fleet::open(&options.fleet, options.nodes())?;
@@ -65,7 +69,7 @@ impl<'a> Session<'a> {
             max_ttl: options.longest_ttl(),
             interval: options.fault_interval(),
         };
-        let (folder, recorder) = (tempfile::tempdir()?, Recorder::default());
+        let recorder = Recorder::default();
         let mut session =
             Self { options, tool, plan, network, fleet, folder, recorder, progress, interrupted };
         if !options.uses_existing_servers() {
@@ -91,7 +95,7 @@ impl<'a> Session<'a> {
     }
 
     pub(super) fn is_interrupted(&self) -> bool {
-        self.interrupted.load(Ordering::SeqCst)
+        self.interrupted.get().is_some()
     }
 
     /// Injects the faults, repairs them all, and returns them.
@@ -100,6 +104,9 @@ impl<'a> Session<'a> {
         let strikes = fault::schedule(&self.plan);
         let (stop, failure, due) = (AtomicBool::new(false), OnceCell::new(), Cell::new(Instant::now()));
         let record = |event| {
+            if matches!(event, RunEvent::Fault { .. }) {
+                clients.before_fault();
+            }
             self.progress.event(&event);
             self.recorder.run(event);
         };
@@ -153,6 +160,7 @@ impl<'a> Session<'a> {
             without: options.without.iter().cloned().collect(),
             workload,
             min_handovers: options.min_handovers(),
+            interrupted_after_millis: self.interrupted.get().copied().map(millis),
         };
         History::new(run, events)
     }

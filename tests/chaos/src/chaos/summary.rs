@@ -5,7 +5,7 @@ use std::path::Path;
 
 use console::style;
 
-use crate::history::{Event, History, Workload};
+use crate::history::{Event, History, ProgramRun, Workload};
 use crate::oracle::{Outcome, Percentiles, Status, Terms, Updates, Verdict};
 use crate::text::{count, grouped, readable};
 
@@ -97,8 +97,8 @@ impl Summary<'_> {
         }
         match run.workload {
             Workload::BuiltIn => self.built_in_statistics(f),
-            Workload::Program { failed_exits: 0, .. } => Ok(()),
-            Workload::Program { failed_exits, .. } => {
+            Workload::Program(ProgramRun { failed_exits: 0, .. }) => Ok(()),
+            Workload::Program(ProgramRun { failed_exits, .. }) => {
                 line(f, "failed exits", format!("{failed_exits}; see --show-output"))
             }
         }

@@ -18,6 +18,9 @@ pub(crate) struct Options {
     /// The name of the lock that the caller holds
     #[arg(value_parser = name)]
     name: String,
+    /// Report a reader, which may overlap other readers
+    #[arg(short, long)]
+    shared: bool,
     /// The fencing token of the hold [default: REDLOCK_FENCING_TOKEN, if set]
     #[arg(long)]
     token: Option<u64>,
@@ -36,7 +39,8 @@ pub(crate) fn run(options: &Options) -> io::Result<u8> {
     let token =
         options.token.map(|token| token.to_string()).or_else(|| env::var("REDLOCK_FENCING_TOKEN").ok());
     let mut reporter = Reporter::from_env()?;
-    reporter.report(&format!("enter {} {}", options.name, token.unwrap_or_default()))?;
+    let verb = if options.shared { "enter-shared" } else { "enter" };
+    reporter.report(&format!("{verb} {} {}", options.name, token.unwrap_or_default()))?;
     let mut child = match Command::new(program).args(arguments).spawn() {
         Ok(child) => child,
         Err(error) => {

@@ -137,7 +137,7 @@ impl Stage<'_> {
             (FaultKind::Reset, _) => self.ways(strike, Way::reset),
             (FaultKind::ClientKill, _) => self.client(strike, |client| self.crew.kill_and_replace(client)),
             (FaultKind::ClientPause, _) => self.client(strike, |client| self.crew.pause(client)),
-            (kind, figures) => Err(format!("the fault `{kind}` cannot strike with {figures:?}")),
+            (kind, figures) => Err(format!("the fault `{kind}` cannot be injected with {figures:?}")),
         }
     }
 
@@ -193,7 +193,7 @@ impl Stage<'_> {
 }
 
 fn misses(strike: &Strike, expected: &str) -> String {
-    format!("the fault `{}` cannot strike {:?}: it strikes {expected}", strike.kind, strike.target)
+    format!("the fault `{}` cannot be injected into {:?}; expected {expected}", strike.kind, strike.target)
 }
 
 /// The ways that belong to a target: client and node.

@@ -20,6 +20,9 @@ pub enum FleetError {
     /// This program was built without the backend that such nodes need.
     #[error("this command was built without {feature}: build it with `--features {feature}`{hint}")]
     NotBuilt { feature: &'static str, hint: &'static str },
+    /// There is no Redis server program here.
+    #[error("redis-server or valkey-server is not on PATH; install one, or use --fleet docker")]
+    NoRedis,
     /// There is no Docker engine here.
     #[error(
         "no Docker engine answers: {detail}; install docker.io and start dockerd, or use --fleet process"

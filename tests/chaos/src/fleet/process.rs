@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use fred::types::Value;
 use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{ClockStep, RedisFleet, RedisOptions, RedisServer};
+use redlock::testing::servers::{ClockStep, RedisFleet, RedisOptions, RedisServer, redis_is_installed};
 
 use self::sampler::Sampler;
 use self::written::Written;
@@ -55,6 +55,9 @@ impl ProcessFleet {
 
     /// The same for another prefix: the clients' user may use no other keys.
     pub fn start_for_prefix(nodes: usize, prefix: &str) -> Result<Self, FleetError> {
+        if !redis_is_installed() {
+            return Err(FleetError::NoRedis);
+        }
         let shim = redlock_testkit::try_clock_shim();
         let options = shim.into_iter().fold(options(prefix), RedisOptions::clock_shim);
         let fleet = RedisFleet::start_with(nodes, &options).map_err(|error| failed("the nodes", error))?;

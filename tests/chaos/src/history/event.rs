@@ -81,6 +81,16 @@ pub enum ClientEvent {
         hold: HoldId,
         from: u64,
     },
+    /// A program reported its hold from then until the event's time, too long after a pause to be excused.
+    StillHolds {
+        hold: HoldId,
+        from: u64,
+    },
+    /// The tool withheld an `ok` from then until the event's time, which extended the hold.
+    Delayed {
+        hold: HoldId,
+        from: u64,
+    },
     /// It begins to let go: from here on it holds nothing.
     Releases {
         hold: HoldId,

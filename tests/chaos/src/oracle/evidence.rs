@@ -1,7 +1,5 @@
 //! Counts how often each rule was put to the test. A rule without evidence has not passed.
 
-use std::collections::BTreeMap;
-
 use super::story::{Fault, Hold, Story};
 use super::{Figures, Rule, RuleResult, Status, Violation};
 use crate::fault::FaultKind;
@@ -35,17 +33,6 @@ fn end_of_effect(run: &Run, story: &Story<'_>, fault: &Fault<'_>) -> u64 {
     repaired_at(story, fault).saturating_add(millis.saturating_mul(1_000_000))
 }
 
-/// Counts the work outside a validity that went on while somebody else held the lock.
-pub(super) fn late_overlaps(story: &Story<'_>) -> usize {
-    let intervals = |holds: Vec<&Hold<'_>>| {
-        Intervals::new(holds.iter().map(|hold| (hold.acquired_at, hold.certain_until)).collect())
-    };
-    let held: BTreeMap<_, _> =
-        story.by_name().into_iter().map(|(name, all)| (name, intervals(all))).collect();
-    let late = story.late_work.iter();
-    late.filter(|work| held.get(work.name).is_some_and(|held| held.overlap(work.from, work.to))).count()
-}
-
 /// The result of each rule that applies to the workload.
 pub(super) fn rules(run: &Run, story: &Story<'_>, figures: &Figures, found: &[Violation]) -> Vec<RuleResult> {
     let has_tokens = |pair: &&[&Hold<'_>; 2]| pair.iter().all(|hold| hold.token.is_some());
@@ -68,7 +55,7 @@ pub(super) fn rules(run: &Run, story: &Story<'_>, figures: &Figures, found: &[Vi
             ),
             (Rule::NothingLeft, story.calm.map_or(0, |_| run.nodes.len()), "node", "inspected"),
         ]),
-        Workload::Program { .. } => rules.push((Rule::DataCheck, story.checks, "run", "of --check")),
+        Workload::Program(_) => rules.push((Rule::DataCheck, story.checks, "run", "of --check")),
     }
     if found.iter().any(|violation| violation.rule == Rule::WellFormed) {
         rules.push((Rule::WellFormed, figures.acquired, "hold", "recorded"));
@@ -86,44 +73,8 @@ pub(super) fn rules(run: &Run, story: &Story<'_>, figures: &Figures, found: &[Vi
     rules.into_iter().map(result).collect()
 }
 
-/// Explains why the run cannot pass even without a violation.
-pub(super) fn missing(run: &Run, story: &Story<'_>, figures: &Figures) -> Option<String> {
-    if let Workload::Program { connected, failed_exits, wipes_majority } = run.workload {
-        let faults = story.faults.iter().filter(|fault| !fault.failed).count();
-        if connected == 0 {
-            return Some("the program never connected to the nodes in REDLOCK_NODES".to_owned());
-        }
-        if faults == 0 {
-            return Some("no fault was injected; run for longer with --for".to_owned());
-        }
-        // A program that reports nothing is judged by the check alone.
-        if story.names.is_empty() && story.checks > 0 {
-            if connected < 2 {
-                return Some("only one client used the nodes, so it had no rival".to_owned());
-            }
-            return (failed_exits > faults * run.clients).then(|| {
-                format!(
-                    "the program failed {failed_exits} times, more than the faults explain; see --show-output"
-                )
-            });
-        }
-        if wipes_majority && !was_wiped_during_hold(run, story) {
-            let reason =
-                "no majority lost its data during a hold and was back within half a TTL; raise --ttl";
-            return Some(reason.to_owned());
-        }
-    }
-    (figures.handovers < run.min_handovers).then(|| {
-        format!(
-            "{} under faults, expected at least {}; run for longer, with clients that share a lock",
-            count(figures.handovers, "handover", "handovers"),
-            run.min_handovers
-        )
-    })
-}
-
 /// A restart that outlasts the lock is harmless for any library. That happens on a busy machine.
-fn was_wiped_during_hold(run: &Run, story: &Story<'_>) -> bool {
+pub(super) fn was_wiped_during_hold(run: &Run, story: &Story<'_>) -> bool {
     let is_wipe = |fault: &&Fault<'_>| !fault.failed && fault.kind.parse().is_ok_and(FaultKind::loses_data);
     let wipes: Vec<_> = story.faults.iter().filter(is_wipe).collect();
     let held =

@@ -16,12 +16,16 @@
 //! What is left: a process that is killed between hearing of a loss other than expiry and writing that down, which takes
 //! one thread waking another, looks like one that was killed while it held the lock.
 
-use super::story::{Hold, LEAD, Story, duration, holder};
+use super::story::{Hold, LEAD, Story, holder};
 use super::{Rule, Violation};
+use crate::text::between;
 
 pub(super) fn violations(story: &Story<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
-    for (name, holds) in story.by_name() {
+    let mut names = story.by_name();
+    story.continued.iter().for_each(|hold| names.entry(hold.name).or_default().push(hold));
+    for (name, mut holds) in names {
+        holds.sort_by_key(|hold| hold.acquired_at);
         // Of those before, the one that lasts longest.
         let mut latest: Option<Lasting<'_, '_>> = None;
         let mut latest_writer = latest;
@@ -62,13 +66,16 @@ fn violation(name: &str, earlier: Lasting<'_, '_>, later: Lasting<'_, '_>) -> Vi
     let from = second.acquired_at;
     let detail = if from < first.certain_until {
         let both = match first.certain_until.min(second.certain_until) {
-            until if until > from => format!(", and both held it for {} at least", duration(from, until)),
+            until if until > from => format!(", and both held it for at least {}", between(from, until)),
             _ => String::new(),
         };
+        let still_held = "still held it long after a pause";
+        let began = if second.is_continued { still_held } else { "acquired it" };
+        let held = if first.is_continued { still_held } else { "held it" };
         let (first, second) = (holder(first), holder(second));
-        format!("two holders of {name}: {second} acquired it while {first} held it{both}")
+        format!("two holders of {name}: {second} {began} while {first} {held}{both}")
     } else {
-        let early = duration(from, earlier.end);
+        let early = between(from, earlier.end);
         let (first, second) = (holder(first), holder(second));
         format!("two holders of {name}: {second} acquired it {early} before the validity of {first} ended")
     };

@@ -4,22 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::story::{Added, Sets, Story};
-use super::{Figures, OwnLocks, Percentiles, Terms, Updates, evidence, liveness, majority};
+use super::{Figures, OwnLocks, Percentiles, Terms, Updates, evidence, late_work, liveness, majority};
 use crate::history::{ELECTION, Event, History, Write, is_own_lock};
+use crate::text::loss_reason;
 
 pub(super) fn figures(history: &History, story: &Story<'_>) -> Figures {
     let added = || story.holds.iter().flat_map(|hold| &hold.added);
     let shared = || story.holds.iter().filter(|hold| !is_own_lock(hold.name));
+    let lengths =
+        shared().map(|hold| between(hold.acquired_at, hold.late_until.unwrap_or(hold.certain_until)));
+    let uncovered = story.late_work.iter().filter(|work| work.is_whole_hold);
     Figures {
-        acquired: story.holds.len(),
+        acquired: story.entries().count(),
         handovers: evidence::handovers(&history.run, story).len(),
-        late_overlaps: evidence::late_overlaps(story),
+        late_overlaps: late_work::overlapping(story).len(),
         given_up: story.given_up,
-        lost: count(story.holds.iter().filter_map(|hold| hold.lost.map(|loss| loss.why))),
+        lost: count(story.holds.iter().filter_map(|hold| hold.lost.map(|loss| loss_reason(loss.why)))),
         faults: count(story.faults.iter().map(|fault| fault.kind)),
         faults_failed: story.faults_failed,
         waits: percentiles(shared().map(|hold| between(hold.wanted_at, hold.acquired_at))),
-        holds: percentiles(shared().map(|hold| between(hold.acquired_at, hold.certain_until))),
+        holds: percentiles(lengths.chain(uncovered.map(|work| between(work.from, work.to)))),
         own: own_locks(history, story),
         fenced: updates(story, added(), |added| added.fenced, |sets, added| sets.miss_fenced(added)),
         unfenced: updates(story, added(), |added| added.unfenced, |sets, added| sets.miss_unfenced(added)),

@@ -91,6 +91,8 @@ impl<'h> Form<'h> {
             | ClientEvent::Lost { hold, .. }
             | ClientEvent::Works { hold }
             | ClientEvent::LateWork { hold, .. }
+            | ClientEvent::StillHolds { hold, .. }
+            | ClientEvent::Delayed { hold, .. }
             | ClientEvent::Releases { hold }
             | ClientEvent::Released { hold, .. } => {
                 process.step(at, *hold, what).map(|what| (Some(*hold), what))
@@ -168,7 +170,10 @@ impl Process {
                 (stage, (!self.lost.insert(hold)).then_some("lost it twice"))
             }
             (ClientEvent::Added { .. } | ClientEvent::Works { .. }, Some(Held)) => (Held, None),
-            (ClientEvent::LateWork { .. }, Some(stage @ (Wanted | Held))) => (stage, None),
+            (
+                ClientEvent::LateWork { .. } | ClientEvent::StillHolds { .. } | ClientEvent::Delayed { .. },
+                Some(stage @ (Wanted | Held)),
+            ) => (stage, None),
             (ClientEvent::Releases { .. }, Some(Held)) => (Releasing, None),
             (ClientEvent::Released { .. }, Some(Releasing)) => (Released, None),
             (ClientEvent::Released { .. }, stage) => {

@@ -7,12 +7,14 @@
 //! The second part is judged only where the run says that there are no faults any more. The locks are all that anybody has wanted, but
 //! for those that others have for themselves.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::majority::{self, nanos};
-use super::story::{Process, Story, duration};
+use super::story::{Process, Story};
 use super::{Rule, Violation};
 use crate::history::{ClientEvent, Event, History, HoldId, Workload, is_own_lock, own_lock};
+use crate::text::between;
 
 /// How long it may take a client to get a lock that nobody else wants. Half of the longest TTL where that is more.
 const PROMPT: Duration = Duration::from_secs(1);
@@ -26,9 +28,17 @@ pub(super) fn violations(history: &History, story: &Story<'_>) -> Vec<Violation>
     violations
 }
 
+/// The end of the faults, if a program reported holds before it and none after it.
+pub(super) fn idle_since(story: &Story<'_>) -> Option<u64> {
+    story.calm.filter(|&calm| !story.names.is_empty() && story.entries_since(calm) == 0)
+}
+
 /// A program does not report its waits, so one hold after the faults is enough.
 fn nobody_enters(story: &Story<'_>) -> Option<Violation> {
-    let calm = story.calm.filter(|&calm| !story.names.is_empty() && story.entries_since(calm) == 0)?;
+    // A program that never locks twice may be a job with a long period.
+    let mut clients = BTreeSet::new();
+    let repeats = story.entries().any(|(client, _)| !clients.insert(client));
+    let calm = idle_since(story).filter(|_| repeats)?;
     let detail = "no client acquired a lock after the faults had ended".to_owned();
     Some(Violation { rule: Rule::Liveness, detail, span: (calm, calm), holds: Vec::new() })
 }
@@ -81,8 +91,8 @@ fn in_vain(history: &History, story: &Story<'_>) -> Vec<Violation> {
                     "client {} has waited for {} for {} although a majority of nodes was up, and had been for {}",
                     wait.client,
                     own_lock(wait.client),
-                    duration(from, to),
-                    duration(0, majority::recovery(&history.run)),
+                    between(from, to),
+                    between(0, majority::recovery(&history.run)),
                 ),
                 span: (from, to),
                 holds: vec![(wait.client, wait.hold)],

@@ -1,12 +1,13 @@
-//! A holder is told of its loss before the validity ends.
+//! A holder is notified of its loss before the validity ends.
 //!
 //! The time of the event is when the thread that waited for it ran. It can run late for two reasons that are no fault of the
 //! library: the whole process did not get the CPU (it noted that as `Starved`, or the run noted that it stopped it), or that one
 //! thread was not its turn yet. For the first, the time counts from when the process ran again; for the second,
 //! [`ALLOWANCE`] is granted, which also covers starvation too short to be noted.
 
-use super::story::{ALLOWANCE, Hold, LEAD, Loss, Story, duration, holder};
+use super::story::{ALLOWANCE, Hold, LEAD, Loss, Story, holder};
 use super::{Rule, Violation};
+use crate::text::{between, loss_reason};
 
 pub(super) fn violations(story: &Story<'_>) -> Vec<Violation> {
     let late = story.holds.iter().filter_map(|hold| {
@@ -20,14 +21,14 @@ pub(super) fn violations(story: &Story<'_>) -> Vec<Violation> {
 }
 
 fn violation(hold: &Hold<'_>, loss: &Loss<'_>) -> Violation {
-    let late = duration(loss.valid_until, loss.at);
+    let late = between(loss.valid_until, loss.at);
     Violation {
         rule: Rule::LostInTime,
         detail: format!(
-            "{} was told of the loss of {} ({}) {late} after its validity had ended",
+            "{} was notified of the loss of {} ({}) {late} after its validity had ended",
             holder(hold),
             hold.name,
-            loss.why
+            loss_reason(loss.why)
         ),
         span: (loss.valid_until, loss.at),
         holds: vec![(hold.client, hold.id)],

@@ -14,6 +14,8 @@ pub(super) const LEAD: Duration = Duration::from_millis(1);
 pub(super) struct Story<'h> {
     /// Every acquisition that succeeded, by the time of that.
     pub(super) holds: Vec<Hold<'h>>,
+    /// The parts of holds that went on too long after a pause. Only mutual exclusion applies to them.
+    pub(super) continued: Vec<Hold<'h>>,
     pub(super) given_up: usize,
     pub(super) processes: Vec<Process<'h>>,
     /// Of every client, when it did not get the CPU.
@@ -29,11 +31,17 @@ pub(super) struct Story<'h> {
 
 /// Work of a program that its lock did not cover.
 pub(super) struct LateWork<'h> {
+    pub(super) client: usize,
     pub(super) name: &'h str,
+    pub(super) shared: bool,
+    /// The start of its hold.
+    pub(super) entered: u64,
     pub(super) from: u64,
     pub(super) to: u64,
     /// Whether no part of the hold was covered.
     pub(super) is_whole_hold: bool,
+    /// Whether the tool delayed an `ok` of the hold.
+    pub(super) was_delayed: bool,
 }
 
 /// A lock that was held.
@@ -51,6 +59,10 @@ pub(super) struct Hold<'h> {
     pub(super) certain_until: u64,
     /// As it was last written down.
     pub(super) valid_until: u64,
+    /// The end of its late work.
+    pub(super) late_until: Option<u64>,
+    /// Whether this is a part of a hold after a pause, which begins at `acquired_at`.
+    pub(super) is_continued: bool,
     /// When the work of a leader went on last beyond its term.
     pub(super) worked_at: Option<u64>,
     pub(super) lost: Option<Loss<'h>>,
@@ -152,10 +164,15 @@ impl<'h> Story<'h> {
         last.into_values()
     }
 
-    /// Counts the holds that began at or after this time, including those that no validity covered.
+    /// The client and the start of every hold, including those that no validity covered.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (usize, u64)> {
+        let late =
+            self.late_work.iter().filter(|work| work.is_whole_hold).map(|work| (work.client, work.from));
+        self.holds.iter().map(|hold| (hold.client, hold.acquired_at)).chain(late)
+    }
+
     pub(super) fn entries_since(&self, time: u64) -> usize {
-        let late = self.late_work.iter().filter(|work| work.is_whole_hold).map(|work| work.from);
-        self.holds.iter().map(|hold| hold.acquired_at).chain(late).filter(|&at| at >= time).count()
+        self.entries().filter(|&(_, at)| at >= time).count()
     }
 
     /// The holds of each name, in order.
@@ -177,6 +194,7 @@ struct Reader<'h> {
     wants: BTreeMap<(usize, HoldId), (&'h str, u64)>,
     /// The acquisitions that ask for a shared lock.
     readers: BTreeSet<(usize, HoldId)>,
+    delayed: BTreeSet<(usize, HoldId)>,
     holds: BTreeMap<(usize, HoldId), usize>,
 }
 
@@ -207,25 +225,17 @@ impl<'h> Reader<'h> {
                 }
             }
             ClientEvent::Acquired { hold, token, valid_until } => {
-                let Some(&(name, wanted_at)) = self.wants.get(&(process, *hold)) else { return };
-                self.story.processes[process].acquired.push((name, at));
+                let Some(new) = self.new_hold(process, *hold, at) else { return };
+                self.story.processes[process].acquired.push((new.name, at));
                 self.holds.insert((process, *hold), self.story.holds.len());
-                self.story.holds.push(Hold {
-                    client,
-                    process,
-                    id: *hold,
-                    name,
-                    shared: self.readers.contains(&(process, *hold)),
-                    wanted_at,
-                    acquired_at: at,
-                    token: *token,
-                    certain_until: at,
-                    valid_until: *valid_until,
-                    worked_at: None,
-                    lost: None,
-                    released_at: None,
-                    added: Vec::new(),
-                });
+                self.story.holds.push(Hold { token: *token, valid_until: *valid_until, ..new });
+            }
+            ClientEvent::StillHolds { hold, from } => {
+                let Some(new) = self.new_hold(process, *hold, *from) else { return };
+                self.story.continued.push(Hold { certain_until: at, is_continued: true, ..new });
+            }
+            ClientEvent::Delayed { hold, .. } => {
+                self.delayed.insert((process, *hold));
             }
             ClientEvent::Holds { hold, valid_until } => self.with(process, *hold, |hold| {
                 hold.certain_until = hold.certain_until.max(at);
@@ -238,9 +248,19 @@ impl<'h> Reader<'h> {
             ClientEvent::Releases { hold } => self.with(process, *hold, |hold| hold.released_at = Some(at)),
             ClientEvent::Released { .. } => {}
             ClientEvent::LateWork { hold, from } => {
-                let Some(&(name, _)) = self.wants.get(&(process, *hold)) else { return };
-                let is_whole_hold = !self.holds.contains_key(&(process, *hold));
-                self.story.late_work.push(LateWork { name, from: *from, to: at, is_whole_hold });
+                let key = (process, *hold);
+                let Some(&(name, entered)) = self.wants.get(&key) else { return };
+                self.with(process, *hold, |hold| hold.late_until = Some(at));
+                self.story.late_work.push(LateWork {
+                    client,
+                    name,
+                    shared: self.readers.contains(&key),
+                    entered,
+                    from: *from,
+                    to: at,
+                    is_whole_hold: !self.holds.contains_key(&key),
+                    was_delayed: self.delayed.contains(&key),
+                });
             }
             ClientEvent::Added { hold, element, fenced, unfenced } => self.with(process, *hold, |hold| {
                 hold.added.push(Added { at, element, fenced: *fenced, unfenced: *unfenced });
@@ -250,6 +270,28 @@ impl<'h> Reader<'h> {
             }
             ClientEvent::Ended => self.story.processes[process].ended_at = Some(at),
         }
+    }
+
+    fn new_hold(&self, process: usize, id: HoldId, at: u64) -> Option<Hold<'h>> {
+        let &(name, wanted_at) = self.wants.get(&(process, id))?;
+        Some(Hold {
+            client: self.story.processes[process].client,
+            process,
+            id,
+            name,
+            shared: self.readers.contains(&(process, id)),
+            wanted_at,
+            acquired_at: at,
+            token: None,
+            certain_until: at,
+            valid_until: at,
+            late_until: None,
+            is_continued: false,
+            worked_at: None,
+            lost: None,
+            released_at: None,
+            added: Vec::new(),
+        })
     }
 
     fn with(&mut self, process: usize, hold: HoldId, change: impl FnOnce(&mut Hold<'h>)) {
@@ -290,10 +332,6 @@ impl<'h> Reader<'h> {
 
 /// How late one thread of a process may run that gets the CPU otherwise: also covers starvation too short to be noted.
 pub(super) const ALLOWANCE: u64 = 100_000_000;
-
-pub(super) fn duration(from: u64, to: u64) -> String {
-    format!("{:.1?}", Duration::from_nanos(to.saturating_sub(from)))
-}
 
 /// For people: a client's number and its token.
 pub(super) fn holder(hold: &Hold<'_>) -> String {

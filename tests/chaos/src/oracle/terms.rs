@@ -4,8 +4,9 @@
 //! whether it was told to stop, waited for, and dropped where it did not listen. A process that did not get the CPU does what it was about
 //! to do when it gets it again, as everywhere; [`Story::could_run_at`] and [`ALLOWANCE`] are all that is granted.
 
-use super::story::{ALLOWANCE, Hold, Story, duration, holder};
+use super::story::{ALLOWANCE, Hold, Story, holder};
 use super::{Rule, Violation};
+use crate::text::between;
 
 pub(super) fn violations(story: &Story<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
@@ -26,7 +27,7 @@ pub(super) fn violations(story: &Story<'_>) -> Vec<Violation> {
 }
 
 fn violation(term: &Hold<'_>, next: Option<&Hold<'_>>, due: u64, worked_at: u64) -> Violation {
-    let late = duration(due, worked_at);
+    let late = between(due, worked_at);
     let detail = match next {
         Some(next) => format!("{} worked for {late} beside the next leader, {}", holder(term), holder(next)),
         None => format!("{} worked for {late} beyond the end of its term", holder(term)),

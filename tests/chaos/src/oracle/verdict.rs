@@ -13,6 +13,8 @@ pub struct Verdict {
     pub rules: Vec<RuleResult>,
     /// The reason why the run tested too little to pass.
     pub missing_evidence: Option<String>,
+    /// The time from the start to the signal that ended the run early.
+    pub interrupted_after: Option<Duration>,
     pub figures: Figures,
 }
 
@@ -35,13 +37,18 @@ impl Verdict {
         let handovers = count(self.figures.handovers, "handover", "handovers");
         let is_checked =
             self.rules.iter().any(|result| result.rule == Rule::DataCheck && result.exercised > 0);
-        match &self.missing_evidence {
+        let reason = match &self.missing_evidence {
             _ if !self.is_good() => count(self.violations.len(), "violation", "violations"),
             Some(reason) => reason.clone(),
             None if is_checked && self.figures.acquired == 0 => {
-                "--check succeeded; the program reported no holds, so nothing else was tested".to_owned()
+                "the data check succeeded; the program reported no holds, so nothing else was tested"
+                    .to_owned()
             }
             None => format!("no violation in {handovers} under faults"),
+        };
+        match self.interrupted_after {
+            Some(time) => format!("{reason} (interrupted after {:.0} s)", time.as_secs_f64()),
+            None => reason,
         }
     }
 }
@@ -156,7 +163,7 @@ pub struct Figures {
     pub acquired: usize,
     /// The number of times that a lock passed to a rival while a fault was in effect.
     pub handovers: usize,
-    /// The number of times that a program worked outside its validity while another client held the lock.
+    /// The number of times that a program worked outside its validity while another holder was working.
     pub late_overlaps: usize,
     pub given_up: usize,
     /// Locks that were lost, with the reasons and how often each.

@@ -93,6 +93,10 @@ impl Copies {
         locked(&self.server.reports).holds.len()
     }
 
+    pub(crate) fn has_overlap(&self) -> bool {
+        locked(&self.server.reports).has_overlap()
+    }
+
     pub(crate) fn exits(&self) -> Vec<Exits> {
         self.members.iter().map(|member| locked(member).exits.clone()).collect()
     }

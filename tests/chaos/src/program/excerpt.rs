@@ -1,5 +1,7 @@
 //! Keeps the start and the end of an output. Some languages print the cause before a backtrace, others after it.
 
+use crate::text::is_control;
+
 const HEAD_BYTES: usize = 512;
 const TAIL_BYTES: usize = 2048;
 const HEAD_LINES: usize = 4;
@@ -41,7 +43,7 @@ impl Excerpt {
 
 fn lines(bytes: &[u8]) -> Vec<String> {
     let text = String::from_utf8_lossy(bytes);
-    console::strip_ansi_codes(&text).lines().map(|line| line.replace(char::is_control, " ")).collect()
+    console::strip_ansi_codes(&text).lines().map(|line| line.replace(is_control, " ")).collect()
 }
 
 #[cfg(test)]

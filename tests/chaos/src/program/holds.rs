@@ -1,10 +1,10 @@
 //! Turns reported holds into events. Only the part of a hold that its lock covered for certain is judged.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::fault::FaultKind;
-use crate::history::{ClientEvent, Event, HoldId, RunEvent, Target};
+use super::pauses::{Pause, pauses, time_to_stop};
+use crate::history::{ClientEvent, Event, HoldId};
 
 /// A hold from `enter` to its last line. Times are on the clock of the history.
 #[derive(Debug, Clone)]
@@ -12,12 +12,14 @@ pub struct ReportedHold {
     client: usize,
     name: String,
     token: Option<u64>,
+    pub(super) is_shared: bool,
     entered: u64,
     last_line: u64,
+    last_alive: Option<u64>,
     has_left: bool,
     validity: Validity,
-    /// The end of a delay by the tool. The delay may have pushed the rest of the work beyond the validity.
-    delayed_until: Option<u64>,
+    /// The start and end of a delay by the tool. The delay may have pushed the rest of the work beyond the validity.
+    delay: Option<(u64, u64)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,12 +41,21 @@ impl ReportedHold {
             client,
             name,
             token,
+            is_shared: false,
             entered: at,
             last_line: at,
+            last_alive: None,
             has_left: false,
             validity: Validity::Unreported,
-            delayed_until: None,
+            delay: None,
         }
+    }
+
+    /// Marks the hold as that of a reader, or as exclusive.
+    #[must_use]
+    pub const fn shared(mut self, is_shared: bool) -> Self {
+        self.is_shared = is_shared;
+        self
     }
 
     /// Records `valid`. The program has read `remaining` between the reply at `last_ok` and `at`.
@@ -64,11 +75,14 @@ impl ReportedHold {
 
     /// Records that the program still waits for a reply, which the tool delays until `until`.
     pub fn delayed(&mut self, at: u64, until: u64) {
-        (self.last_line, self.delayed_until) = (at, Some(until));
+        let is_same_delay = |&(_, end): &(u64, u64)| end == until;
+        self.delay = self.delay.filter(is_same_delay).or(Some((self.last_line, until)));
+        self.last_line = at;
     }
 
     pub const fn alive(&mut self, at: u64) {
         self.last_line = at;
+        self.last_alive = Some(at);
     }
 
     pub const fn leave(&mut self, at: u64) {
@@ -82,24 +96,54 @@ impl ReportedHold {
             Validity::Never => None,
             Validity::Unreported if expects_valid && !self.has_left => None,
             Validity::Unreported => {
-                // A pause shortly before `enter` may have begun after the acquire.
-                let affects = |pause: &&Pause| {
-                    pause.client == self.client && pause.to.saturating_add(nanos(ttl)) >= self.entered
-                };
-                let until = pauses
-                    .iter()
-                    .filter(affects)
-                    .map(|pause| pause.from)
-                    .chain(self.delayed_until)
-                    .fold(self.last_line, u64::min);
+                let until = self.excuses(pauses, ttl).map(|(from, _)| from).fold(self.last_line, u64::min);
                 (until >= self.entered).then_some(until)
             }
         }
     }
 
-    fn add_events(&self, hold: HoldId, covered_until: Option<u64>, events: &mut Vec<Event>) {
+    /// The intervals in which a hold without `valid` may have lost its lock and not have noticed yet.
+    fn excuses(&self, pauses: &[Pause], ttl: Duration) -> impl Iterator<Item = (u64, u64)> {
+        // A pause shortly before `enter` may have begun after the acquire.
+        let affects = move |pause: &&Pause| {
+            pause.client == self.client && pause.to.saturating_add(nanos(ttl)) >= self.entered
+        };
+        let paused = pauses.iter().filter(affects).map(|pause| (pause.from, pause.to));
+        let delayed = self.delay.map(|(_, until)| (until, until));
+        paused.chain(delayed).map(move |(from, to)| (from, to.saturating_add(nanos(time_to_stop(ttl)))))
+    }
+
+    /// The intervals after an excuse in which the hold went on, as a later `alive` shows.
+    fn after_excuses(&self, pauses: &[Pause], ttl: Duration) -> Vec<(u64, u64)> {
+        let Some(alive) = self.last_alive.filter(|_| self.validity == Validity::Unreported) else {
+            return Vec::new();
+        };
+        let mut excuses: Vec<_> = self.excuses(pauses, ttl).filter(|&(from, _)| from < alive).collect();
+        excuses.sort_unstable();
+        let next_starts = excuses.iter().skip(1).map(|&(from, _)| from).chain([alive]);
+        let mut excused_until = 0;
+        let gaps = excuses.iter().zip(next_starts).map(|(&(_, to), next)| {
+            excused_until = to.max(excused_until);
+            (excused_until, next)
+        });
+        gaps.filter(|(from, to)| from < to).collect()
+    }
+
+    fn add_events(
+        &self,
+        hold: HoldId,
+        covered_until: Option<u64>,
+        unexcused: &[(u64, u64)],
+        events: &mut Vec<Event>,
+    ) {
         let mut add = |at, what| events.push(Event::Client { at, client: self.client, what });
-        add(self.entered, ClientEvent::Wants { hold, name: self.name.clone(), shared: false });
+        add(self.entered, ClientEvent::Wants { hold, name: self.name.clone(), shared: self.is_shared });
+        if let Some((from, until)) = self.delay {
+            add(until.min(self.last_line), ClientEvent::Delayed { hold, from });
+        }
+        for &(from, to) in unexcused {
+            add(to, ClientEvent::StillHolds { hold, from });
+        }
         let Some(valid_until) = covered_until else {
             add(self.last_line, ClientEvent::LateWork { hold, from: self.entered });
             let why = "the lock may have expired before `enter`".to_owned();
@@ -122,35 +166,9 @@ pub fn add_events(holds: &[ReportedHold], ttl: Duration, events: &mut Vec<Event>
     let with_validity = holds.iter().filter(|hold| hold.validity != Validity::Unreported);
     let with_validity: BTreeSet<_> = with_validity.map(|hold| &hold.name).collect();
     for (id, hold) in (0..).zip(holds) {
-        hold.add_events(id, hold.covered_until(&pauses, ttl, with_validity.contains(&hold.name)), events);
+        let covered_until = hold.covered_until(&pauses, ttl, with_validity.contains(&hold.name));
+        hold.add_events(id, covered_until, &hold.after_excuses(&pauses, ttl), events);
     }
-}
-
-struct Pause {
-    client: usize,
-    from: u64,
-    to: u64,
-}
-
-fn pauses(events: &[Event]) -> Vec<Pause> {
-    let (mut injected, mut starved) = (BTreeMap::new(), Vec::new());
-    for event in events {
-        match event {
-            Event::Run { at, what: RunEvent::Fault { id, kind, target: Target::Client(client), .. } }
-                if kind == FaultKind::ClientPause.name() =>
-            {
-                injected.insert(id, Pause { client: *client, from: *at, to: u64::MAX });
-            }
-            Event::Run { at, what: RunEvent::Healed { id } } => {
-                injected.entry(id).and_modify(|pause| pause.to = *at);
-            }
-            Event::Client { at, client, what: ClientEvent::Starved { from } } => {
-                starved.push(Pause { client: *client, from: *from, to: *at });
-            }
-            _ => {}
-        }
-    }
-    injected.into_values().chain(starved).collect()
 }
 
 pub(super) fn nanos(duration: Duration) -> u64 {

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use crate::text::is_control;
+
 /// The longest line in bytes, with its line break.
 pub(super) const MAX_LINE: usize = 1024;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Line {
-    Enter { name: String, token: Option<u64> },
+    Enter { name: String, token: Option<u64>, is_shared: bool },
     Valid(Duration),
     Alive,
     Leave,
@@ -15,7 +17,7 @@ pub(super) enum Line {
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ProtocolError {
-    #[error("expected `enter NAME [TOKEN]`, `valid MS`, `alive` or `leave`")]
+    #[error("expected `enter NAME [TOKEN]`, `enter-shared NAME [TOKEN]`, `valid MS`, `alive` or `leave`")]
     Syntax,
     #[error("expected UTF-8 without control characters")]
     Encoding,
@@ -40,14 +42,14 @@ pub(super) enum ProtocolError {
 pub(super) fn parse(line: &[u8]) -> Result<Line, ProtocolError> {
     let text = str::from_utf8(line).map_err(|_| ProtocolError::Encoding)?;
     let words: Vec<_> = text.split_ascii_whitespace().collect();
-    if words.iter().any(|word| word.contains(char::is_control)) {
+    if words.iter().any(|word| word.contains(is_control)) {
         return Err(ProtocolError::Encoding);
     }
     match words[..] {
-        ["enter", name] => Ok(Line::Enter { name: name.to_owned(), token: None }),
-        ["enter", name, token] => {
-            let token = token.parse().map_err(|_| ProtocolError::Token)?;
-            Ok(Line::Enter { name: name.to_owned(), token: Some(token) })
+        [verb @ ("enter" | "enter-shared"), name, ref token @ ..] if token.len() <= 1 => {
+            let token =
+                token.first().map(|token| token.parse()).transpose().map_err(|_| ProtocolError::Token)?;
+            Ok(Line::Enter { name: name.to_owned(), token, is_shared: verb == "enter-shared" })
         }
         ["valid", millis] => {
             let millis = millis.parse::<f64>().ok().filter(|millis| millis.is_finite());
@@ -82,6 +84,8 @@ mod tests {
             (b"enter job -1", ProtocolError::Token),
             (b"enter \xff", ProtocolError::Encoding),
             (b"enter \x1b[2J", ProtocolError::Encoding),
+            ("enter a\u{202e}b".as_bytes(), ProtocolError::Encoding),
+            (b"enter-shared job 1 2", ProtocolError::Syntax),
             (b"valid NaN", ProtocolError::Millis),
             (b"valid 2s", ProtocolError::Millis),
         ] {

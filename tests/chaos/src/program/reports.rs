@@ -45,10 +45,10 @@ impl Reports {
         match (line, task.hold) {
             (Line::Enter { .. }, Some(_)) => return Err(ProtocolError::AlreadyInside),
             (Line::Valid(_) | Line::Alive | Line::Leave, None) => return Err(ProtocolError::NotInside),
-            (Line::Enter { name, token }, None) => {
+            (Line::Enter { name, token, is_shared }, None) => {
                 let index = *task.hold.insert(self.holds.len());
                 self.holders.insert(index, Holder { client: task.client, name: name.clone(), since: at });
-                self.holds.push(ReportedHold::enter(at, task.client, name, token));
+                self.holds.push(ReportedHold::enter(at, task.client, name, token).shared(is_shared));
                 if index == MAX_HOLDS {
                     self.fail(format!(
                         "more than {MAX_HOLDS} holds were reported; shorten --for, or hold for longer"
@@ -74,6 +74,15 @@ impl Reports {
         if let Some(index) = task.hold.take() {
             self.holders.remove(&index);
         }
+    }
+
+    /// Whether an exclusive hold and another hold of its lock are open.
+    pub(super) fn has_overlap(&self) -> bool {
+        let mut names = BTreeMap::new();
+        self.holders.iter().any(|(&index, holder)| {
+            let is_shared = self.holds[index].is_shared;
+            names.insert(&holder.name, is_shared).is_some_and(|was_shared| !(was_shared && is_shared))
+        })
     }
 
     pub(super) fn fail(&mut self, error: String) {

@@ -61,8 +61,10 @@
     const ticks = [];
     for (let tick = Math.max(0, Math.floor(from / step)); tick * step <= Math.min(to, span); tick += 1) ticks.push(tick * step);
     const place = (tick) => `${tick / span * 100}%`;
+    const label = (tick) => (tick / 1e3).toFixed(digits);
+    const labelled = ticks.filter((tick) => (span - tick) * scale > label(tick).length * 6.6 + 8);
     for (const axis of all('.ticks', chart)) {
-      axis.replaceChildren(...ticks.map((tick) => make('text', { x: place(tick), dx: 3, y: 14 }, (tick / 1e3).toFixed(digits))));
+      axis.replaceChildren(...labelled.map((tick) => make('text', { x: place(tick), dx: 3, y: 14 }, label(tick))));
     }
     one('.grid', chart).replaceChildren(...ticks.map((tick) => make('line', { x1: place(tick), x2: place(tick), y1: 0, y2: '100%' })));
   };

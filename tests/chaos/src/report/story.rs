@@ -146,6 +146,8 @@ impl<'a> Teller<'a> {
             | ClientEvent::Lost { hold, .. }
             | ClientEvent::Works { hold }
             | ClientEvent::LateWork { hold, .. }
+            | ClientEvent::StillHolds { hold, .. }
+            | ClientEvent::Delayed { hold, .. }
             | ClientEvent::Releases { hold }
             | ClientEvent::Released { hold, .. }
             | ClientEvent::Added { hold, .. } => self.acquisition(at, client, *hold).takes(at, what),

@@ -61,7 +61,8 @@ pub(super) fn run(story: &Story<'_>) -> Markup {
                 dt { "server" } dd { (run.server) }
                 dt { "nodes" } dd { (run.nodes.join(", ")) }
                 dt { "clients" } dd { (run.clients) }
-                dt { "TTL" } dd { (millis(run.ttl_millis)) ", at most " (millis(run.max_ttl_millis)) }
+                dt { "TTL" } dd { (millis(run.ttl_millis)) }
+                dt { "max TTL" } dd { (millis(run.max_ttl_millis)) }
                 dt { "faults" } dd { (if run.faults.is_empty() { "none".to_owned() } else { run.faults.join(", ") }) }
             }
         }

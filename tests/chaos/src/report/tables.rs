@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use maud::{Markup, html};
 
 use super::story::{Acquisition, Fate, Story};
-use crate::text::{between, count};
+use crate::text::{between, count, loss_reason};
 
 /// So many of the longest waits are shown.
 const WAITS: usize = 30;
@@ -69,7 +69,7 @@ fn losses(story: &Story<'_>) -> Markup {
                             @if at <= one.valid_until { (between(at, one.valid_until)) " later" }
                             @else { (between(one.valid_until, at)) " before" }
                         }
-                        td { (why) }
+                        td { (loss_reason(why)) }
                     }
                 }
             } }

@@ -88,8 +88,8 @@ pub(super) fn timeline(story: &Story<'_>, verdict: &Verdict) -> Markup {
             }
             @if !scene.describes_all {
                 p.hint {
-                    "So many holds are drawn as one shape a row; those that were lost, refused, cut off or are part of a "
-                    "violation are described one by one."
+                    "This run has too many holds for a tooltip on each. A hold has one only if it was lost, had a "
+                    "write refused, ended with its process, or is part of a violation."
                 }
             }
         }

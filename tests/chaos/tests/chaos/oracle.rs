@@ -24,7 +24,7 @@ fn two_holders_at_a_time_are_found() {
     forge.holds(50, 0, 0, 110);
     assert_eq!(
         forge.assert_breaks(Rule::MutualExclusion),
-        "two holders of a: client 1 (token 2) acquired it while client 0 (token 1) held it, and both held it for 5.0ms at least"
+        "two holders of a: client 1 (token 2) acquired it while client 0 (token 1) held it, and both held it for at least 5.0 ms"
     );
 }
 

@@ -1,6 +1,7 @@
 //! Other people's programs under the tool.
 
 mod errors;
+mod evidence;
 mod libraries;
 mod postgres;
 mod processes;

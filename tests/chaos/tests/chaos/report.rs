@@ -12,7 +12,7 @@ use redlock_chaos::oracle::judge;
 use redlock_chaos::report;
 
 /// The page of a forged history.
-fn page(forge: &Forge) -> String {
+pub(crate) fn page(forge: &Forge) -> String {
     let history = History::new(forge.run.clone(), forge.events.clone());
     let mut page = Vec::new();
     report::write(&history, &judge(&history), &mut page).expect("memory takes everything");
@@ -91,7 +91,7 @@ fn a_run_with_more_holds_than_can_be_described_still_opens() {
         forge.releases(hold * 20 + 11, 0, hold);
     }
     let page = page(&forge);
-    assert!(page.contains("<h1>Passed</h1>") && page.contains("So many holds are drawn as one shape a row"));
+    assert!(page.contains("<h1>Passed</h1>") && page.contains("too many holds for a tooltip on each"));
     assert!(page.len() < 5_000_000, "{} bytes", page.len());
     elements(&page);
 }

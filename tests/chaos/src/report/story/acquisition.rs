@@ -24,6 +24,10 @@ pub(in crate::report) struct Acquisition<'a> {
     /// Writes under it that were refused for its token.
     pub(in crate::report) refused: usize,
     pub(in crate::report) late_work: Option<(u64, u64)>,
+    /// The time in which the tool withheld an `ok`.
+    pub(in crate::report) delay: Option<(u64, u64)>,
+    /// The start of the late work that no pause excuses.
+    pub(in crate::report) unexcused_from: Option<u64>,
     releases: Option<u64>,
     died: Option<u64>,
 }
@@ -55,6 +59,8 @@ impl<'a> Acquisition<'a> {
             end: at,
             refused: 0,
             late_work: None,
+            delay: None,
+            unexcused_from: None,
             releases: None,
             died: None,
         }
@@ -77,6 +83,8 @@ impl<'a> Acquisition<'a> {
                 self.valid_until = *valid_until;
             }
             ClientEvent::LateWork { from, .. } => self.late_work = Some((*from, at)),
+            ClientEvent::Delayed { from, .. } => self.delay = Some((*from, at)),
+            ClientEvent::StillHolds { from, .. } => self.unexcused_from = self.unexcused_from.or(Some(*from)),
             ClientEvent::Releases { .. } => self.releases = Some(at),
             // A lost lock is let go of as well, and remains a lost one.
             ClientEvent::Released { outcome, .. } if !matches!(self.fate, Fate::Lost(..)) => {

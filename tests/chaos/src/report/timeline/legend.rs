@@ -42,7 +42,7 @@ pub(super) fn legend(scene: &Scene<'_, '_>) -> Markup {
             }
             li { (bar("calm")) "after the faults" }
             li { (bar("violation")) "violation" }
-            @if !common.is_empty() { li { "… stands for " (common) " in fencing tokens" } }
+            @if !common.is_empty() { li { "fencing tokens begin with " (common) ", shown as …" } }
         }
     }
 }

@@ -32,7 +32,8 @@ pub(super) fn axis(story: &Story<'_>) -> Markup {
             svg.lane height="20" {
                 g.ticks {
                     @for at in ticks(story) {
-                        text x=(scale.percent(at)) dx="3" y="14" { (format!("{:.digits$}", (at - scale.from) as f64 / 1e9)) }
+                        @let label = format!("{:.digits$}", (at - scale.from) as f64 / 1e9);
+                        @if scale.to - at >= scale.room(&label) { text x=(scale.percent(at)) dx="3" y="14" { (label) } }
                     }
                 }
             }

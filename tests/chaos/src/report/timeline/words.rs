@@ -1,7 +1,7 @@
 //! What is said about a hold.
 
 use crate::report::story::{Acquisition, Fate, Story};
-use crate::text::between;
+use crate::text::{between, loss_reason};
 
 /// How fencing tokens are written where there is little room: without the digits that all of them begin with.
 pub(super) struct Tokens {
@@ -56,11 +56,18 @@ pub(super) fn describe(story: &Story<'_>, one: &Acquisition<'_>) -> String {
     if let Some((from, to)) = one.late_work {
         line(format!("late work for {} from {}", between(from, to), scale.moment(from)));
     }
+    if let Some(from) = one.unexcused_from {
+        line(format!("no longer excused by the pause from {}", scale.moment(from)));
+    }
+    if let Some((from, to)) = one.delay {
+        line(format!("extended by redlock-chaos: `ok` was delayed for {}", between(from, to)));
+    }
     match one.fate {
         Fate::Open if one.died() => line("the process exited during the hold".to_owned()),
         Fate::Open => {}
+        Fate::GaveUp(why) if one.late_work.is_some() => line(format!("the whole hold is late work: {why}")),
         Fate::GaveUp(why) => line(format!("not held: {why}")),
-        Fate::Lost(at, why) => line(format!("lost at {}: {why}", scale.moment(at))),
+        Fate::Lost(at, why) => line(format!("lost at {}: {}", scale.moment(at), loss_reason(why))),
         Fate::Released(outcome) => line(format!("end: {outcome}")),
     }
     if one.refused > 0 {

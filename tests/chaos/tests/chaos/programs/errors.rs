@@ -1,5 +1,8 @@
 //! A run that shows nothing exits with 2, and says why.
 
+use redlock_testkit::support::eventually;
+use rustix::process::Signal;
+
 use super::run::Run;
 
 const HOLDS: &str = "while report enter job-$CHAOS_CLIENT; do sleep 0.1; report leave; done";
@@ -55,4 +58,34 @@ fn a_hold_whose_command_is_missing_is_an_error() {
 fn a_leader_that_keeps_its_lock_violates_no_liveness() {
     let options = "--clients 1 --for 1s --ttl 500ms --faults reset";
     Run::script(options, "use_node; report enter job; sleep 600").expect(2, "inconclusive");
+}
+
+#[test]
+fn a_program_that_ignores_the_nodes_gets_a_warning_before_the_faults() {
+    let mut run = Run::script("--for 10m", HOLDS);
+    eventually("the faults begin", || run.read("stderr").contains("injecting faults"));
+    assert!(run.read("stderr").contains("warning: the program reports holds, but has not connected"));
+    run.signal(Signal::INT);
+    run.expect_reason("inconclusive", "interrupted after");
+}
+
+#[test]
+fn a_program_that_only_pings_does_not_pass_its_check() {
+    let script = r"while sleep 0.1; do use_node; printf '*1\r\n$4\r\nPING\r\n' >&4; done";
+    let mut run = Run::script("--for 10m --ttl 200ms --faults client-pause --check true", script);
+    run.wait_for_faults("client-pause", 3);
+    run.signal(Signal::INT);
+    let result = run.expect(2, "inconclusive");
+    let reason = result["reason"].as_str().unwrap();
+    // On a very busy machine, only one client may have started.
+    assert!(reason.contains("0 lock commands") || reason.contains("only one client"), "{reason}");
+}
+
+#[test]
+fn a_signal_ends_the_check() {
+    let options = "--for 0s --check 'echo yes >checking; sleep 600'";
+    let mut run = Run::script(options, &format!("use_node; {HOLDS}"));
+    eventually("the check runs", || !run.read("checking").is_empty());
+    run.signal(Signal::TERM);
+    run.expect_reason("inconclusive", "the data check did not finish");
 }

@@ -39,6 +39,13 @@ fn two_leaders_that_never_leave_fail() {
 }
 
 #[test]
+fn readers_that_overlap_are_no_violation() {
+    let program = ["redlock-chaos", "hold", "--shared", "job", "--", "sleep", "600"];
+    let result = Run::start("--nodes 1 --for 0s --ttl 200ms", &program, &[]).expect(2, "inconclusive");
+    assert!(result["holds"].as_u64() > Some(0));
+}
+
+#[test]
 fn redlock_py_passes_with_a_killed_minority() {
     let result = redlock_py(KILLED_MINORITY).expect(0, "passed");
     assert_eq!(status(&result, "token_order"), "not_exercised");

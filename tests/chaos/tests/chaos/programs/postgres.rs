@@ -17,11 +17,15 @@ fn until_a_late_write(mode: &str, code: i32, outcome: &str) -> Value {
     let deposits =
         |action| Command::new(built("deposits")).arg(action).env("DATABASE_URL", &url).output().unwrap();
     assert!(deposits("init").status.success());
-    let options = "--for 2m --ttl 1s --nodes 1 --clients 2 --faults client-pause --check 'deposits check'";
+    let options = "--for 5m --ttl 1s --nodes 1 --clients 2 --faults client-pause --check 'deposits check'";
     let mut run = Run::start(options, &["deposits", mode], &[("DATABASE_URL", &url)]);
-    while !run.read("stderr").contains("client-pause")
-        || deposits("check").stdout.ends_with(b" 0 refused, 0 lost\n")
-    {
+    let counts = || String::from_utf8(deposits("check").stdout).unwrap();
+    let accepted = || counts().split(' ').next().unwrap().parse::<usize>().unwrap();
+    // A verdict needs three faults, and ten commands after the first. Each client may have a deposit under way.
+    run.wait_for_faults("client-pause", 1);
+    let enough = accepted() + 12;
+    run.wait_for_faults("client-pause", 3);
+    while accepted() < enough || counts().ends_with(" 0 refused, 0 lost\n") {
         assert!(run.is_running(), "no write came late: {}", run.read("stderr"));
         thread::sleep(Duration::from_millis(500));
     }

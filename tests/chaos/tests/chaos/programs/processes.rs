@@ -50,3 +50,19 @@ fn a_killed_tool_leaves_no_paused_process() {
     run.signal(Signal::KILL);
     eventually("the daemon is gone", || state(&daemon).is_none());
 }
+
+#[test]
+fn a_second_signal_leaves_no_temporary_folder() {
+    let temporary = tempfile::tempdir().unwrap();
+    let options = "--nodes 1 --for 10m --faults reset --check 'sleep 600'";
+    let program = ["redlock-chaos", "hold", "--shared", "job", "--", "sleep", "600"];
+    let mut run = Run::start(options, &program, &[("TMPDIR", temporary.path().to_str().unwrap())]);
+    eventually("the faults begin", || run.read("stderr").contains("injecting faults"));
+    run.signal(Signal::INT);
+    eventually("the run is finishing", || run.read("stderr").contains("Finishing the run"));
+    run.signal(Signal::INT);
+    eventually("the tool has exited", || !run.is_running());
+    // All runs share the folder in which test servers reserve their ports.
+    let names = || fs::read_dir(&temporary).unwrap().map(|entry| entry.unwrap().file_name());
+    eventually("no folder is left", || names().all(|name| name == "redlock-test-ports"));
+}

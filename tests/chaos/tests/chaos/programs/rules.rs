@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use redlock_chaos::fault::FaultKind;
-use redlock_chaos::history::{RunEvent, Target, Workload};
+use redlock_chaos::history::{ProgramRun, RunEvent, Target, Workload};
 use redlock_chaos::oracle::{Outcome, Rule, Status};
 use redlock_chaos::program::holds::{ReportedHold, add_events};
 
 use crate::oracle::forge::{Forge, MILLI};
+use crate::report::page;
 
 /// A hold with `valid` lines, each a time and a remaining validity. Its token is the time of `enter`.
-fn hold(client: usize, enter: u64, valid: &[(u64, u64)], leave: Option<u64>) -> ReportedHold {
+pub(super) fn hold(client: usize, enter: u64, valid: &[(u64, u64)], leave: Option<u64>) -> ReportedHold {
     let mut hold = ReportedHold::enter(enter * MILLI, client, "job".to_owned(), Some(enter));
     let mut last_ok = enter;
     for &(at, remaining) in valid {
@@ -23,17 +24,30 @@ fn hold(client: usize, enter: u64, valid: &[(u64, u64)], leave: Option<u64>) -> 
 
 /// Client 0 has this hold and these pauses, and client 1 holds from 500 to 510. The TTL is 100.
 fn with_rival(first: ReportedHold, pauses: &[(u64, u64)]) -> Forge {
+    reported(&[first, hold(1, 500, &[(501, 99)], Some(510))], |forge| pause(forge, 0, pauses))
+}
+
+/// A run of two clients with a TTL of 100.
+pub(super) fn reported(holds: &[ReportedHold], add_faults: impl FnOnce(&mut Forge)) -> Forge {
     let mut forge = Forge::new(2);
-    forge.run.workload = Workload::Program { connected: 2, failed_exits: 0, wipes_majority: false };
-    for &(from, to) in pauses {
-        forge.fault(from, FaultKind::ClientPause, Target::Client(0), Some(to));
-    }
-    add_events(
-        &[first, hold(1, 500, &[(501, 99)], Some(510))],
-        Duration::from_millis(100),
-        &mut forge.events,
-    );
+    forge.run.ttl_millis = 100;
+    forge.run.workload = Workload::Program(ProgramRun { connected: 2, ..ProgramRun::default() });
+    add_faults(&mut forge);
+    add_events(holds, Duration::from_millis(100), &mut forge.events);
     forge
+}
+
+pub(super) fn pause(forge: &mut Forge, client: usize, pauses: &[(u64, u64)]) {
+    for &(from, to) in pauses {
+        forge.fault(from, FaultKind::ClientPause, Target::Client(client), Some(to));
+    }
+}
+
+/// A hold without `valid` and `leave`, which sends `alive` until this time.
+fn leader(client: usize, enter: u64, alive: u64) -> ReportedHold {
+    let mut hold = hold(client, enter, &[], None);
+    hold.alive(alive * MILLI);
+    hold
 }
 
 #[track_caller]
@@ -90,7 +104,7 @@ fn an_old_token_is_a_violation_only_within_the_validity() {
 #[test]
 fn somebody_must_enter_after_the_faults() {
     let calm_at = |at| {
-        let mut forge = with_rival(hold(0, 400, &[], Some(410)), &[]);
+        let mut forge = with_rival(hold(1, 400, &[], Some(410)), &[]);
         forge.run(at, RunEvent::Calm);
         forge
     };
@@ -135,11 +149,76 @@ fn work_after_a_delayed_reply_is_late_work() {
 fn an_empty_restart_that_is_slow_or_misses_the_holds_is_inconclusive() {
     let outcome = |down, back| {
         let mut forge = with_rival(hold(0, 400, &[], Some(470)), &[]);
-        forge.run.ttl_millis = 100;
-        forge.run.workload = Workload::Program { connected: 2, failed_exits: 0, wipes_majority: true };
+        forge.run.workload =
+            Workload::Program(ProgramRun { connected: 2, wipes_majority: true, ..ProgramRun::default() });
         (0..2).for_each(|node| forge.fault(down, FaultKind::Amnesia, Target::Node(node), Some(back)));
         forge.verdict().outcome()
     };
     assert_eq!(outcome(405, 440), Outcome::Passed);
     assert_eq!([outcome(405, 490), outcome(300, 310)], [Outcome::Inconclusive; 2]);
+}
+
+#[test]
+fn a_pause_excuses_a_leader_only_until_it_has_had_time_to_stop() {
+    let alive_until = |alive| {
+        reported(&[leader(0, 100, alive), leader(1, 400, 9_000)], |forge| pause(forge, 0, &[(200, 500)]))
+    };
+    assert_late_work(&alive_until(2_500));
+    let detail = alive_until(2_600).assert_breaks(Rule::MutualExclusion);
+    assert!(detail.contains("client 0 still held it long after a pause"), "{detail}");
+    assert_eq!(alive_until(2_600).verdict().figures.acquired, 2);
+}
+
+#[test]
+fn a_stall_or_another_pause_renews_the_excuse() {
+    let holds = [leader(0, 100, 4_000), leader(1, 400, 9_000)];
+    reported(&holds, |forge| pause(forge, 0, &[(200, 500), (2_000, 2_100)])).assert_good();
+    let stalled = |forge: &mut Forge| {
+        pause(forge, 0, &[(200, 500)]);
+        forge.is_starved(2_000, 2_100, 0);
+    };
+    reported(&holds, stalled).assert_good();
+    reported(&holds, |forge| pause(forge, 0, &[(200, 500), (3_000, 3_100)]))
+        .assert_breaks(Rule::MutualExclusion);
+}
+
+#[test]
+fn a_hold_without_heartbeats_stays_excused() {
+    let holds = [hold(0, 100, &[], Some(8_000)), leader(1, 400, 9_000)];
+    assert_late_work(&reported(&holds, |forge| pause(forge, 0, &[(200, 500)])));
+}
+
+#[test]
+fn late_work_that_overlaps_only_late_work_is_counted() {
+    let holds = [hold(0, 100, &[(101, 0)], Some(400)), hold(1, 200, &[(201, 0)], Some(300))];
+    assert_eq!(reported(&holds, |_| {}).verdict().figures.late_overlaps, 2);
+    assert_eq!(reported(&holds.map(|hold| hold.shared(true)), |_| {}).verdict().figures.late_overlaps, 0);
+}
+
+#[test]
+fn the_hold_statistics_include_late_work() {
+    let holds = [hold(0, 100, &[(101, 50)], Some(400)), hold(1, 500, &[(501, 0)], Some(900))];
+    let forge = reported(&holds, |_| {});
+    let figures = forge.verdict().figures;
+    assert_eq!((figures.acquired, figures.late_overlaps), (2, 0));
+    assert_eq!([figures.holds.p50, figures.holds.max], [300, 400].map(Duration::from_millis));
+    assert!(!page(&forge).contains("not held"));
+}
+
+#[test]
+fn a_reader_may_overlap_only_readers() {
+    let beside = |is_shared| {
+        reported(&[leader(0, 100, 300).shared(true), leader(1, 200, 400).shared(is_shared)], |_| {})
+    };
+    beside(true).assert_good();
+    beside(false).assert_breaks(Rule::MutualExclusion);
+}
+
+#[test]
+fn the_tooltip_explains_a_delayed_reply() {
+    let mut hold = hold(0, 400, &[], None);
+    [410, 466].into_iter().for_each(|at| hold.delayed(at * MILLI, 466 * MILLI));
+    assert!(
+        page(&reported(&[hold], |_| {})).contains("extended by redlock-chaos: `ok` was delayed for 66 ms")
+    );
 }

@@ -3,6 +3,8 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
+use std::thread;
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -67,6 +69,13 @@ impl Run {
 
     pub(super) fn is_running(&mut self) -> bool {
         self.child.try_wait().unwrap().is_none()
+    }
+
+    pub(super) fn wait_for_faults(&mut self, kind: &str, count: usize) {
+        while self.read("stderr").matches(&format!("  {kind}: ")).count() < count {
+            assert!(self.is_running(), "too few faults: {}", self.read("stderr"));
+            thread::sleep(Duration::from_millis(100));
+        }
     }
 
     #[track_caller]

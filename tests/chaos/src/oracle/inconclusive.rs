@@ -1,0 +1,92 @@
+//! Explains why a run cannot pass even without a violation, and says what to change.
+
+use super::story::Story;
+use super::{Figures, evidence, late_work, liveness};
+use crate::history::{ProgramRun, Run, Workload};
+use crate::text::count;
+
+/// A run that only `--check` evaluates needs this many faults, and this many commands after the first of them.
+const MIN_FAULTS: usize = 3;
+const MIN_COMMANDS: usize = 10;
+/// Fewer unexplained late overlaps can come from scheduling delays that are too short to be recorded.
+const MIN_LATE_OVERLAPS: usize = 5;
+
+pub(super) fn reason(run: &Run, story: &Story<'_>, figures: &Figures) -> Option<String> {
+    let Workload::Program(program) = &run.workload else { return few_handovers(run, story, figures) };
+    let faults = story.faults.iter().filter(|fault| !fault.failed).count();
+    if program.connected == 0 {
+        Some("the program never connected to the nodes in REDLOCK_NODES".to_owned())
+    } else if program.is_check_interrupted {
+        Some("the data check did not finish".to_owned())
+    } else if faults == 0 {
+        Some("no fault was injected; run for longer with --for".to_owned())
+    } else if story.names.is_empty() && story.checks > 0 {
+        without_reports(run, program, faults)
+    } else {
+        with_reports(run, program, story, figures).or_else(|| few_handovers(run, story, figures))
+    }
+}
+
+fn without_reports(run: &Run, program: &ProgramRun, faults: usize) -> Option<String> {
+    // A fault can fail every client, but a program that never succeeds gets less credit.
+    let explained_exits = if program.successful_exits == 0 { faults } else { faults * run.clients };
+    if program.connected < 2 {
+        Some("only one client used the nodes, so it had no competing client".to_owned())
+    } else if program.failed_exits > explained_exits {
+        let times = count(program.failed_exits, "time", "times");
+        Some(format!("the program failed {times}, more than the faults explain; see --show-output"))
+    } else if faults < MIN_FAULTS {
+        let faults = count(faults, "fault was", "faults were");
+        Some(format!("only {faults} injected, expected at least {MIN_FAULTS}; run for longer with --for"))
+    } else {
+        let commands = program.commands.filter(|&commands| commands < MIN_COMMANDS)?;
+        Some(format!(
+            "the program sent {} after the first fault, expected at least {MIN_COMMANDS}; keep it busy during the run",
+            count(commands, "lock command", "lock commands")
+        ))
+    }
+}
+
+fn with_reports(run: &Run, program: &ProgramRun, story: &Story<'_>, figures: &Figures) -> Option<String> {
+    let late = late_work::unexplained(run, story);
+    if late >= MIN_LATE_OVERLAPS && late * 3 >= figures.acquired {
+        Some(format!(
+            "{late} of {} holds overlapped another one without a pause: the work outlasts the lock's validity; \
+             renew the lock or raise the TTL",
+            figures.acquired
+        ))
+    } else if liveness::idle_since(story).is_some() {
+        Some(
+            "no client acquired a lock after the faults; a periodic job needs a period below --timeout"
+                .to_owned(),
+        )
+    } else if program.wipes_majority && !evidence::was_wiped_during_hold(run, story) {
+        Some("no majority lost its data during a hold and was back within half a TTL; raise --ttl".to_owned())
+    } else {
+        None
+    }
+}
+
+fn few_handovers(run: &Run, story: &Story<'_>, figures: &Figures) -> Option<String> {
+    let (found, expected) = (figures.handovers, run.min_handovers);
+    (found < expected).then(|| {
+        let advice = match found {
+            0 => "run for longer, with clients that compete for an exclusive lock".to_owned(),
+            _ => {
+                format!("at this rate, use --for {}s", seconds_needed(story, expected as f64 / found as f64))
+            }
+        };
+        format!(
+            "{} under faults, expected at least {expected}; {advice}",
+            count(found, "handover", "handovers")
+        )
+    })
+}
+
+/// Scales the duration of the faults, adds half for chance, and rounds up to 10 s.
+fn seconds_needed(story: &Story<'_>, factor: f64) -> f64 {
+    let start = story.faults.first().map_or(0, |fault| fault.at);
+    let end = story.faults.iter().map(|fault| fault.healed_at.unwrap_or(fault.at)).fold(start, u64::max);
+    let seconds = (end - start) as f64 / 1e9 * factor * 1.5;
+    (seconds / 10.0).ceil().max(1.0) * 10.0
+}

@@ -1,0 +1,41 @@
+//! Finds the times in which a client could not run: injected pauses, and stalls of this machine.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::fault::FaultKind;
+use crate::history::{ClientEvent, Event, RunEvent, Target};
+
+/// The time that a client gets after a pause to notice the loss of its lock and to stop its work.
+///
+/// The minimum covers the scheduling delays of a busy machine, which do not shrink with the TTL.
+pub(crate) fn time_to_stop(ttl: Duration) -> Duration {
+    (3 * ttl).max(Duration::from_secs(2))
+}
+
+pub(super) struct Pause {
+    pub(super) client: usize,
+    pub(super) from: u64,
+    pub(super) to: u64,
+}
+
+pub(super) fn pauses(events: &[Event]) -> Vec<Pause> {
+    let (mut injected, mut starved) = (BTreeMap::new(), Vec::new());
+    for event in events {
+        match event {
+            Event::Run { at, what: RunEvent::Fault { id, kind, target: Target::Client(client), .. } }
+                if kind == FaultKind::ClientPause.name() =>
+            {
+                injected.insert(id, Pause { client: *client, from: *at, to: u64::MAX });
+            }
+            Event::Run { at, what: RunEvent::Healed { id } } => {
+                injected.entry(id).and_modify(|pause| pause.to = *at);
+            }
+            Event::Client { at, client, what: ClientEvent::Starved { from } } => {
+                starved.push(Pause { client: *client, from: *from, to: *at });
+            }
+            _ => {}
+        }
+    }
+    injected.into_values().chain(starved).collect()
+}
