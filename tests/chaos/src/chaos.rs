@@ -41,7 +41,7 @@ fn record(options: &Options, tool: &Path) -> Result<History> {
 }
 
 fn conclude(options: &Options, history: &History) -> Result<Outcome> {
-    let verdict = oracle::judge(history);
+    let verdict = oracle::evaluate(history);
     let report = options.report.clone().unwrap_or_else(|| format!("chaos-{}.html", history.run.seed).into());
     if let Some(path) = &options.history {
         write(path, |file| history.write(file))?;

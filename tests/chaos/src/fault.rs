@@ -1,19 +1,19 @@
-//! What goes wrong in a run: kinds that a user names, and when each strikes what.
+//! The kinds of faults, their schedule and their injection.
 
 mod aim;
 mod draw;
+mod injection;
 mod limits;
 mod play;
 mod possible;
 mod schedule;
 mod span;
-mod strike;
 
 pub use aim::Holder;
+pub use injection::{ClientControl, Figures, Injection, Injector};
 pub use play::{Progress, play};
 pub use possible::{check, possible};
 pub use schedule::{Plan, Scope, Store, left_out, schedule};
-pub use strike::{Crew, Figures, Stage, Strike};
 
 use std::fmt;
 use std::str::FromStr;

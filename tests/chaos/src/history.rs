@@ -1,4 +1,4 @@
-//! What happened in a run: who wanted, held and lost which lock, and what was done to the nodes, the ways to them and
+//! The events of a run: the acquires, holds and losses of locks, and the faults of the nodes, the network and
 //! the clients.
 //!
 //! All times are of the machine's suspend-aware clock ([`redlock::Instant`]), which all processes of one machine share.
@@ -13,7 +13,7 @@ pub use journal::{HistoryFile, Journal, Recorder, Sink};
 /// The election that clients stand for besides: a term is a hold of this name.
 pub const ELECTION: &str = "chaos-leader";
 
-/// What the locks begin with that one client alone wants.
+/// The prefix of the uncontested locks.
 const OWN: &str = "chaos-own-";
 
 /// The lock that this client alone wants: it gets it whenever the nodes give any.
@@ -30,11 +30,11 @@ pub fn is_own_lock(name: &str) -> bool {
 #[derive(Debug, Clone, PartialEq)]
 pub struct History {
     pub run: Run,
-    /// What happened, in the order of its times.
+    /// The events, in the order of their times.
     pub events: Vec<Event>,
 }
 
-/// What was run, and how.
+/// The configuration of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Run {
     pub command: String,
@@ -43,7 +43,7 @@ pub struct Run {
     pub fleet: String,
     /// The server's program and version, as far as known.
     pub server: String,
-    /// What the nodes are called, in their order.
+    /// The names of the nodes, in their order.
     pub nodes: Vec<String>,
     /// Whether a node that was down has forgotten its locks, or counts as one that has, and grants nothing new for a while.
     pub restarts_forget: bool,

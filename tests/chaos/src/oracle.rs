@@ -16,12 +16,12 @@ mod fencing;
 mod figures;
 mod form;
 mod inconclusive;
+mod indexed;
 mod late_work;
 mod left;
 mod liveness;
 mod loss;
 mod majority;
-mod story;
 mod terms;
 mod updates;
 mod verdict;
@@ -33,25 +33,25 @@ pub use verdict::{
 use std::time::Duration;
 
 use crate::history::History;
-use story::Story;
+use indexed::IndexedHistory;
 
 /// Checks all rules. The violations are in the order of the rules, and of time within a rule.
 ///
-/// The history of a run that still goes on can be judged as well: what is not known yet, breaks no rule.
-pub fn judge(history: &History) -> Verdict {
-    let story = Story::of(history);
-    let mut violations = exclusion::violations(&story);
-    violations.extend(fencing::violations(&story));
-    violations.extend(updates::violations(&story));
-    violations.extend(loss::violations(&story));
-    violations.extend(terms::violations(&story));
-    violations.extend(liveness::violations(history, &story));
+/// The history of a run that still goes on can be evaluated as well: what is not known yet, breaks no rule.
+pub fn evaluate(history: &History) -> Verdict {
+    let indexed = IndexedHistory::of(history);
+    let mut violations = exclusion::violations(&indexed);
+    violations.extend(fencing::violations(&indexed));
+    violations.extend(updates::violations(&indexed));
+    violations.extend(loss::violations(&indexed));
+    violations.extend(terms::violations(&indexed));
+    violations.extend(liveness::violations(history, &indexed));
     violations.extend(left::violations(history));
     violations.extend(form::violations(history));
     violations.extend(check::violations(history));
-    let figures = figures::figures(history, &story);
-    let rules = evidence::rules(&history.run, &story, &figures, &violations);
-    let missing_evidence = inconclusive::reason(&history.run, &story, &figures);
+    let figures = figures::figures(history, &indexed);
+    let rules = evidence::rules(&history.run, &indexed, &figures, &violations);
+    let missing_evidence = inconclusive::reason(&history.run, &indexed, &figures);
     let interrupted_after = history.run.interrupted_after_millis.map(Duration::from_millis);
     Verdict { violations, rules, missing_evidence, interrupted_after, figures }
 }

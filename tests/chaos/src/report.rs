@@ -1,11 +1,11 @@
 //! One HTML file that shows a history: the verdict, what was run, the figures, and a timeline of locks, clients and
 //! nodes.
 //!
-//! It needs nothing else: style, picture and script are in the file. The picture is complete without the script, which
+//! The file contains its style, picture and script. The picture is complete without the script, which
 //! adds zooming, descriptions under the pointer and filters.
 
+mod model;
 mod page;
-mod story;
 mod summary;
 mod tables;
 mod timeline;
@@ -16,10 +16,10 @@ use std::io;
 
 use crate::history::History;
 use crate::oracle::Verdict;
-use story::Story;
+use model::Timeline;
 
 pub fn write(history: &History, verdict: &Verdict, to: &mut impl io::Write) -> io::Result<()> {
-    let story = Story::of(history);
-    to.write_all(page::page(&story, verdict).into_string().as_bytes())?;
+    let timeline = Timeline::of(history);
+    to.write_all(page::page(&timeline, verdict).into_string().as_bytes())?;
     to.flush()
 }

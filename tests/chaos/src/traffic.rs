@@ -14,7 +14,7 @@ use redlock::{Lock, LockGuard, Locks};
 use redlock_testkit::support::LIMIT;
 
 use crate::history::{ClientEvent, History, HoldId, Journal, Recorder, Run, RunEvent};
-use crate::oracle::{Verdict, judge};
+use crate::oracle::{Verdict, evaluate};
 
 /// What a client does with its lock.
 #[derive(Clone, Copy)]
@@ -64,7 +64,7 @@ impl Traffic {
     /// What has come of it up to now.
     pub fn verdict(&self) -> Verdict {
         let run = Run { seed: self.seed, restarts_forget: true, clients: CLIENTS.len(), ..Run::default() };
-        judge(&History::new(run, self.recorder.events()))
+        evaluate(&History::new(run, self.recorder.events()))
     }
 
     /// Ends it; then everybody acquires every name once. What has come of it all.
@@ -75,7 +75,7 @@ impl Traffic {
         self.stop.store(true, Ordering::SeqCst);
         let clients = self.clients.drain(..).map(|client| client.join().unwrap());
         let clients: Vec<Client> = clients.collect();
-        self.recorder.run(RunEvent::Calm);
+        self.recorder.run(RunEvent::FaultsRepaired);
         for mut client in clients {
             client.end().unwrap();
         }

@@ -4,11 +4,11 @@
 //! every lock once more, and ends. Besides, it may stand for an election, and want a lock that nobody else wants. Tasks of one process may hand a lock to each other. If its stdin ends first, so has the process that started it: it ends at once.
 
 mod control;
-mod crew;
 mod hold;
 mod leads;
 mod log;
 mod options;
+mod pool;
 mod stands;
 mod starvation;
 mod turns;
@@ -27,9 +27,9 @@ use redlock::{BuildError, Locks, LocksBuilder, Protections};
 use crate::history::{ClientEvent, HistoryFile, Journal};
 use crate::resource::ResourceClient;
 use control::Control;
-pub use crew::Crew;
 pub(crate) use leads::DELAY;
 pub use options::{Habit, Options, name_of};
+pub use pool::WorkerPool;
 use stands::Candidate;
 use turns::Turns;
 

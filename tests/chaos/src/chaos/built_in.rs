@@ -5,18 +5,18 @@ use std::time::{Duration, Instant};
 
 use super::session::{Clients, Session};
 use super::{Options, Result};
-use crate::fault::{self, Figures, Strike};
+use crate::fault::{self, Figures, Injection};
 use crate::fleet::{Action, Fleet};
 use crate::history::{History, RunEvent, Target, Workload};
 use crate::resource::Resource;
-use crate::worker::{self, Crew, Habit};
+use crate::worker::{self, Habit, WorkerPool};
 
 /// The time for the clients to acquire every lock once more and exit, apart from quarantines.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 struct Workers<'a> {
     session: &'a Session<'a>,
-    crew: Crew,
+    pool: WorkerPool,
 }
 
 pub(super) fn run(session: &Session<'_>) -> Result<History> {
@@ -24,15 +24,16 @@ pub(super) fn run(session: &Session<'_>) -> Result<History> {
     let resource = Resource::start(session.folder.path())?;
     progress.phase("starting the clients");
     let clients = (0..plan.clients).map(|client| worker_options(session, client, &resource));
-    let workers = Workers { session, crew: Crew::start(session.tool, clients.collect::<Result<_>>()?)? };
+    let workers =
+        Workers { session, pool: WorkerPool::start(session.tool, clients.collect::<Result<_>>()?)? };
     let injected = session.inject_faults(&workers)?;
 
     progress.phase("faults repaired; every client acquires every lock once more");
-    recorder.run(RunEvent::Calm);
-    workers.crew.calm()?;
+    recorder.run(RunEvent::FaultsRepaired);
+    workers.pool.notify_repaired()?;
     // The liveness rule reports a client that does not exit.
-    workers.crew.wait(EXIT_TIMEOUT + 3 * plan.max_ttl)?;
-    let mut events = workers.crew.events()?;
+    workers.pool.wait(EXIT_TIMEOUT + 3 * plan.max_ttl)?;
+    let mut events = workers.pool.events()?;
     drop(workers);
 
     progress.phase("checking for leftover keys");
@@ -63,28 +64,28 @@ fn worker_options(session: &Session<'_>, client: usize, resource: &Resource) -> 
 }
 
 impl Clients for Workers<'_> {
-    fn crew(&self) -> &dyn fault::Crew {
-        &self.crew
+    fn control(&self) -> &dyn fault::ClientControl {
+        &self.pool
     }
 
     fn check_health(&self) -> Result<()> {
-        match self.crew.failed()?.first() {
+        match self.pool.failed()?.first() {
             Some(client) => Err(format!("client {client} exited with the error above").into()),
             None => Ok(()),
         }
     }
 
     fn history(&self) -> Result<History> {
-        let mut events = self.crew.events()?;
+        let mut events = self.pool.events()?;
         events.extend(self.session.recorder.events());
         Ok(self.session.history(Workload::BuiltIn, events))
     }
 }
 
 /// Lets time pass on nodes whose clocks have jumped: a lock from before or meanwhile may last as much longer there.
-fn outlast_wrong_clocks(fleet: &dyn Fleet, strikes: &[Strike]) -> Result<()> {
-    for strike in strikes {
-        if let (Target::Node(node), Figures::Jump { by, .. }) = (strike.target, &strike.figures) {
+fn outlast_wrong_clocks(fleet: &dyn Fleet, injections: &[Injection]) -> Result<()> {
+    for injection in injections {
+        if let (Target::Node(node), Figures::Jump { by, .. }) = (injection.target, &injection.figures) {
             fleet.act(node, Action::ClockForward(*by))?;
         }
     }

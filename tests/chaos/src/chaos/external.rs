@@ -11,7 +11,7 @@ use redlock_testkit::network::Protocol;
 use super::Result;
 use super::commands::CommandCounter;
 use super::session::{Clients, Session};
-use crate::fault::{Crew, Scope};
+use crate::fault::{ClientControl, Scope};
 use crate::history::{Event, History, ProgramRun, RunEvent, Workload};
 use crate::program::{Copies, Launcher, time_to_stop};
 
@@ -50,7 +50,7 @@ pub(super) fn run(session: &Session<'_>) -> Result<History> {
         program.wait_for_recovery()?;
         program.wait_for_stale_holders()
     })?;
-    // The shutdown is not judged: SIGTERM reaches the holder and its work in no certain order.
+    // The shutdown is not evaluated: SIGTERM reaches the holder and its work in no certain order.
     let mut observed = program.observed();
     let mut events = program.events();
     session.progress.phase("stopping the program");
@@ -133,7 +133,7 @@ impl Program<'_> {
     fn wait_for_recovery(&self) -> Result<()> {
         let session = self.session;
         session.progress.phase("faults repaired; waiting for the clients to recover");
-        let calm = redlock::Instant::now();
+        let faults_repaired = redlock::Instant::now();
         let (started, before) = (Instant::now(), self.copies.hold_count());
         let timeout = session.options.timeout + 3 * session.plan.max_ttl;
         while before > 0 && self.copies.hold_count() == before && started.elapsed() < timeout {
@@ -144,7 +144,7 @@ impl Program<'_> {
             }
             thread::sleep(POLL_INTERVAL);
         }
-        session.recorder.run_at(calm, RunEvent::Calm);
+        session.recorder.run_at(faults_repaired, RunEvent::FaultsRepaired);
         self.check_health()
     }
 
@@ -180,7 +180,7 @@ impl Program<'_> {
 }
 
 impl Clients for Program<'_> {
-    fn crew(&self) -> &dyn Crew {
+    fn control(&self) -> &dyn ClientControl {
         &self.copies
     }
 

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::progress::Progress;
 use super::{Options, Result, stop};
-use crate::fault::{self, Crew, Plan, Stage, Store, Strike};
+use crate::fault::{self, ClientControl, Injection, Injector, Plan, Store};
 use crate::fleet::{self, Fleet, Servers};
 use crate::history::{Event, History, Recorder, Run, RunEvent, Workload};
 use crate::oracle::{self, Rule};
@@ -23,7 +23,7 @@ const EVALUATION_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The clients of a run.
 pub(super) trait Clients {
-    fn crew(&self) -> &dyn Crew;
+    fn control(&self) -> &dyn ClientControl;
 
     /// Returns an error if the run cannot continue.
     fn check_health(&self) -> Result<()>;
@@ -99,9 +99,9 @@ impl<'a> Session<'a> {
     }
 
     /// Injects the faults, repairs them all, and returns them.
-    pub(super) fn inject_faults(&self, clients: &dyn Clients) -> Result<Vec<Strike>> {
-        let stage = Stage { fleet: &*self.fleet, network: &self.network, crew: clients.crew() };
-        let strikes = fault::schedule(&self.plan);
+    pub(super) fn inject_faults(&self, clients: &dyn Clients) -> Result<Vec<Injection>> {
+        let injector = Injector { fleet: &*self.fleet, network: &self.network, clients: clients.control() };
+        let injections = fault::schedule(&self.plan);
         let (stop, failure, due) = (AtomicBool::new(false), OnceCell::new(), Cell::new(Instant::now()));
         let record = |event| {
             if matches!(event, RunEvent::Fault { .. }) {
@@ -120,7 +120,7 @@ impl<'a> Session<'a> {
             stop.fetch_or(is_done || self.is_interrupted(), Ordering::SeqCst);
         };
         self.progress.start_faults(self.plan.length);
-        let injected = fault::play(&stage, &self.plan, &strikes, &record, &stop, &on_tick)?;
+        let injected = fault::play(&injector, &self.plan, &injections, &record, &stop, &on_tick)?;
         failure.into_inner().map_or(Ok(injected), Err)
     }
 
@@ -131,7 +131,7 @@ impl<'a> Session<'a> {
         if started < due.get() || !(fail_fast || until_handovers.is_some() || self.progress.has_bar()) {
             return Ok(false);
         }
-        let verdict = oracle::judge(&clients.history()?);
+        let verdict = oracle::evaluate(&clients.history()?);
         // A long history takes long to check, and the next fault must wait for that.
         due.set(Instant::now() + EVALUATION_INTERVAL.max(started.elapsed() * 30));
         // Events that are not written yet may still excuse a violation of the other rules.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use redlock_testkit::network::Protocol;
 
 use super::limits::{Limits, Place};
-use super::{Figures, Plan, Scope, Stage, Strike};
+use super::{Figures, Injection, Injector, Plan, Scope};
 use crate::fleet::Action;
 use crate::history::Target;
 
@@ -25,7 +25,7 @@ pub struct Holder {
 }
 
 pub(super) struct Aim<'a> {
-    stage: &'a Stage<'a>,
+    injector: &'a Injector<'a>,
     plan: &'a Plan,
     nodes: Targets,
     processes: Targets,
@@ -36,13 +36,13 @@ pub(super) struct Aim<'a> {
 }
 
 impl<'a> Aim<'a> {
-    pub(super) fn new(stage: &'a Stage<'a>, plan: &'a Plan) -> Self {
+    pub(super) fn new(injector: &'a Injector<'a>, plan: &'a Plan) -> Self {
         let [nodes, processes, links] = [plan.nodes, plan.clients, plan.clients].map(Targets::new);
-        Self { stage, plan, nodes, processes, links, last: None }
+        Self { injector, plan, nodes, processes, links, last: None }
     }
 
     /// Returns the fault with its real target, and a note if that target holds or granted a lock.
-    pub(super) fn redirect(&mut self, planned: &Strike) -> (Strike, Option<String>) {
+    pub(super) fn redirect(&mut self, planned: &Injection) -> (Injection, Option<String>) {
         let holder = match self.last.take() {
             Some((at, holder)) if at == planned.after => holder,
             _ => self.find_holder(planned),
@@ -61,16 +61,16 @@ impl<'a> Aim<'a> {
                 (Target::Way { client, node: self.node(node, planned, holder.as_ref()).0 }, is_hit, "holds")
             }
         };
-        let mut strike = Strike { target, ..planned.clone() };
-        if let Figures::While(down) = &mut strike.figures {
+        let mut injection = Injection { target, ..planned.clone() };
+        if let Figures::While(down) = &mut injection.figures {
             down.iter_mut().for_each(|node| *node = self.nodes.real[*node]);
         }
         let note = holder.as_ref().filter(|_| is_hit).map(|holder| format!("{verb} {}", holder.name));
         self.last = Some((planned.after, holder));
-        (strike, note)
+        (injection, note)
     }
 
-    fn find_holder(&self, planned: &Strike) -> Option<Holder> {
+    fn find_holder(&self, planned: &Injection) -> Option<Holder> {
         let is_wipe = self.plan.scope == Scope::Majority && planned.kind.loses_data();
         // Waiting postpones the whole schedule, so only faults that are pointless without a holder wait.
         let timeout = match Place::of(planned.kind) {
@@ -79,11 +79,11 @@ impl<'a> Aim<'a> {
             Place::Node | Place::Ways => Duration::ZERO,
         };
         let started = Instant::now();
-        if is_wipe && let Some(holder) = self.stage.crew.prolong_next_hold(timeout) {
+        if is_wipe && let Some(holder) = self.injector.clients.prolong_next_hold(timeout) {
             return Some(holder);
         }
         loop {
-            let holders = self.stage.crew.holders().into_iter();
+            let holders = self.injector.clients.holders().into_iter();
             let running = holders.filter(|holder| self.processes.is_idle(holder.client, planned.after));
             let newest = running.max_by_key(|holder| holder.since);
             if newest.is_some() || started.elapsed() >= timeout {
@@ -93,15 +93,15 @@ impl<'a> Aim<'a> {
         }
     }
 
-    fn client(&mut self, placeholder: usize, planned: &Strike, holder: Option<&Holder>) -> (usize, bool) {
+    fn client(&mut self, placeholder: usize, planned: &Injection, holder: Option<&Holder>) -> (usize, bool) {
         let is_process = Place::of(planned.kind) == Place::Client;
         let targets = if is_process { &mut self.processes } else { &mut self.links };
         let holds = |client| holder.is_some_and(|holder| holder.client == client);
         targets.choose(placeholder, planned.after, planned.ends(), holds)
     }
 
-    fn node(&mut self, placeholder: usize, planned: &Strike, holder: Option<&Holder>) -> (usize, bool) {
-        let fleet = self.stage.fleet;
+    fn node(&mut self, placeholder: usize, planned: &Injection, holder: Option<&Holder>) -> (usize, bool) {
+        let fleet = self.injector.fleet;
         // Listing keys is quick only on Redis servers of our own.
         let holder = holder.filter(|_| fleet.protocol() == Some(Protocol::Resp) && fleet.can(Action::Kill));
         let granted = |node| {

@@ -1,4 +1,4 @@
-//! What a fault looks like: everything random about it.
+//! Draws the random parameters of a fault.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use rand::{RngExt as _, SeedableRng as _};
 use redlock_testkit::network::{Direction, Protocol};
 
 use super::FaultKind;
+use super::injection::{Figures, Injection};
 use super::limits::Limits;
 use super::schedule::{Plan, Scope};
-use super::strike::{Figures, Strike};
 use crate::history::Target;
 
 /// One in so many faults may take a majority away.
@@ -40,19 +40,19 @@ impl<'a> Draw<'a> {
         self.random.random_ratio(1, BOLD) && self.plan.scope != Scope::Minority
     }
 
-    /// A fault of this kind, anywhere. The kind has something to strike.
-    pub(super) fn strike(&mut self, kind: FaultKind, limits: &Limits<'_>) -> Strike {
+    /// A fault of this kind at any time. The kind must have a target.
+    pub(super) fn injection(&mut self, kind: FaultKind, limits: &Limits<'_>) -> Injection {
         let room = limits.last().saturating_sub(limits.first());
         let lasts = self.lasts(kind, limits).map(|lasts| lasts.min(room * 4 / 5));
         let after =
             limits.first() + self.between(Duration::ZERO, room.saturating_sub(lasts.unwrap_or_default()));
         let (target, figures) = (self.target(kind), self.figures(kind));
-        Strike { id: 0, after, lasts, kind, target, figures }
+        Injection { id: 0, after, lasts, kind, target, figures }
     }
 
     /// All that comes with a fault of this kind: mostly it is alone.
-    pub(super) fn strikes(&mut self, kind: FaultKind, limits: &Limits<'_>) -> Vec<Strike> {
-        let first = self.strike(kind, limits);
+    pub(super) fn injections(&mut self, kind: FaultKind, limits: &Limits<'_>) -> Vec<Injection> {
+        let first = self.injection(kind, limits);
         match kind {
             FaultKind::Outage => self.outage(&first, limits),
             FaultKind::Backup => self.backups(&first),
@@ -61,28 +61,28 @@ impl<'a> Draw<'a> {
     }
 
     /// Some nodes are down as long as the first one, and in the middle of it another one is restarted.
-    fn outage(&mut self, first: &Strike, limits: &Limits<'_>) -> Vec<Strike> {
+    fn outage(&mut self, first: &Injection, limits: &Limits<'_>) -> Vec<Injection> {
         let mut nodes: Vec<_> = (0..self.plan.nodes).collect();
         nodes.shuffle(&mut self.random);
         let down = nodes.split_off(nodes.len() - limits.most_down());
         let long = first.lasts.unwrap_or_default();
-        let restart = Strike {
+        let restart = Injection {
             after: first.after + long / 20,
             lasts: Some(self.between(long / 100, long / 10)),
             target: Target::Node(nodes[0]),
             figures: Figures::While(down.clone()),
             ..first.clone()
         };
-        let down = down.into_iter().map(|node| Strike { target: Target::Node(node), ..first.clone() });
+        let down = down.into_iter().map(|node| Injection { target: Target::Node(node), ..first.clone() });
         down.chain([restart]).collect()
     }
 
-    /// Whoever backs up one node does so with all, one after the other.
-    fn backups(&self, first: &Strike) -> Vec<Strike> {
+    /// A backup covers all nodes, one after the other.
+    fn backups(&self, first: &Injection) -> Vec<Injection> {
         let apart = self.plan.ttl / 20;
         let nodes = (0..self.plan.nodes).zip(0..);
         nodes
-            .map(|(node, turn)| Strike {
+            .map(|(node, turn)| Injection {
                 after: first.after + apart * turn,
                 target: Target::Node(node),
                 ..first.clone()
@@ -90,13 +90,13 @@ impl<'a> Draw<'a> {
             .collect()
     }
 
-    /// The same for so many nodes, nearly at once, that the rest is no quorum; what comes as ever, if its kind does not strike nodes, or
+    /// The same for so many nodes, nearly at once, that the rest is no quorum; what comes as ever, if its kind does not affect nodes, or
     /// several anyway.
-    pub(super) fn burst(&mut self, kind: FaultKind, limits: &Limits<'_>) -> Vec<Strike> {
+    pub(super) fn burst(&mut self, kind: FaultKind, limits: &Limits<'_>) -> Vec<Injection> {
         if matches!(kind, FaultKind::Outage | FaultKind::Backup) {
-            return self.strikes(kind, limits);
+            return self.injections(kind, limits);
         }
-        let first = self.strike(kind, limits);
+        let first = self.injection(kind, limits);
         let Target::Node(_) = first.target else { return vec![first] };
         let enough = self.plan.nodes - limits.quorum() + 1;
         let count = self.random.random_range(enough..=self.plan.nodes);
@@ -105,14 +105,19 @@ impl<'a> Draw<'a> {
         let apart = self.plan.ttl / 10;
         let others = nodes.into_iter().take(count).map(|node| {
             let after = first.after.saturating_sub(self.between(Duration::ZERO, apart)).max(limits.first());
-            Strike { after, target: Target::Node(node), ..first.clone() }
+            Injection { after, target: Target::Node(node), ..first.clone() }
         });
         others.collect()
     }
 
     /// The same fault on a quorum of nodes at the same time.
-    pub(super) fn majority(&mut self, kind: FaultKind, after: Duration, limits: &Limits<'_>) -> Vec<Strike> {
-        let mut first = Strike { after, ..self.strike(kind, limits) };
+    pub(super) fn majority(
+        &mut self,
+        kind: FaultKind,
+        after: Duration,
+        limits: &Limits<'_>,
+    ) -> Vec<Injection> {
+        let mut first = Injection { after, ..self.injection(kind, limits) };
         if kind == FaultKind::Amnesia {
             // Empty nodes do harm only if they are back before the lock expires.
             first.lasts = Some(self.plan.ttl / 50);
@@ -120,7 +125,7 @@ impl<'a> Draw<'a> {
         let mut nodes: Vec<_> = (0..self.plan.nodes).collect();
         nodes.shuffle(&mut self.random);
         nodes.truncate(limits.quorum());
-        nodes.into_iter().map(|node| Strike { target: Target::Node(node), ..first.clone() }).collect()
+        nodes.into_iter().map(|node| Injection { target: Target::Node(node), ..first.clone() }).collect()
     }
 
     fn between(&mut self, from: Duration, to: Duration) -> Duration {

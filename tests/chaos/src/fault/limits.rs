@@ -1,11 +1,11 @@
-//! What must not come together in a schedule.
+//! The combinations of faults that a schedule must avoid.
 
 use std::time::Duration;
 
 use super::FaultKind;
+use super::injection::{Injection, ways_of};
 use super::schedule::{Plan, Scope};
 use super::span::{Span, most_at_once, sweep};
-use super::strike::{Strike, ways_of};
 use crate::fleet::Servers;
 use crate::history::Target;
 
@@ -41,7 +41,7 @@ impl<'a> Limits<'a> {
         self.plan.length - (self.plan.length / 10).min(Duration::from_secs(1))
     }
 
-    /// Whether there is anything that this kind may strike.
+    /// Whether this kind has a possible target.
     pub(super) fn allow(&self, kind: FaultKind) -> bool {
         let has_nodes = self.plan.nodes > 0;
         match kind {
@@ -105,12 +105,12 @@ impl<'a> Limits<'a> {
     }
 
     /// The node that does not vote because of a fault, and when.
-    pub(super) fn away(&self, strike: &Strike) -> Option<(usize, Span)> {
-        let Target::Node(node) = strike.target else { return None };
-        let after = match strike.kind {
+    pub(super) fn away(&self, injection: &Injection) -> Option<(usize, Span)> {
+        let Target::Node(node) = injection.target else { return None };
+        let after = match injection.kind {
             kind if kind.is_harmless() => return None,
             // Without enough others it is admitted later.
-            FaultKind::Outage if self.forgets(strike.kind) && !self.moves_clocks => {
+            FaultKind::Outage if self.forgets(injection.kind) && !self.moves_clocks => {
                 2 * (self.plan.max_ttl + self.margin())
             }
             kind if self.forgets(kind) => self.plan.max_ttl + self.margin(),
@@ -119,17 +119,18 @@ impl<'a> Limits<'a> {
             kind if Place::of(kind) == Place::Node && self.plan.store.servers == Servers::Members => SETTLED,
             _ => Duration::ZERO,
         };
-        Some((node, Span::new(strike.after, strike.ends() + after)))
+        Some((node, Span::new(injection.after, injection.ends() + after)))
     }
 
     /// Whether these may be added. Only bold ones may take a majority away.
-    pub(super) fn admit(&self, new: &[Strike], placed: &[Strike], is_bold: bool) -> bool {
-        let is_in_time = |strike: &Strike| self.first() <= strike.after && strike.ends() <= self.last();
+    pub(super) fn admit(&self, new: &[Injection], placed: &[Injection], is_bold: bool) -> bool {
+        let is_in_time =
+            |injection: &Injection| self.first() <= injection.after && injection.ends() <= self.last();
         let all = || placed.iter().chain(new);
         new.iter().all(is_in_time)
-            && new.iter().enumerate().all(|(index, strike)| {
+            && new.iter().enumerate().all(|(index, injection)| {
                 let others = placed.iter().chain(&new[..index]);
-                others.into_iter().all(|other| !self.collide(strike, other))
+                others.into_iter().all(|other| !self.collide(injection, other))
             })
             && self.clocks_are_in_bounds(new, all())
             && self.clients_are_left(new, all())
@@ -137,14 +138,15 @@ impl<'a> Limits<'a> {
     }
 
     /// Whether two faults get into each other's way.
-    pub(super) fn collide(&self, one: &Strike, other: &Strike) -> bool {
-        let span = |strike: &Strike| Span::new(strike.after, strike.ends() + APART);
+    pub(super) fn collide(&self, one: &Injection, other: &Injection) -> bool {
+        let span = |injection: &Injection| Span::new(injection.after, injection.ends() + APART);
         if !span(one).meets(span(other)) {
             return false;
         }
         match (Place::of(one.kind), Place::of(other.kind)) {
             (Place::Ways, Place::Ways) => {
-                let ways = |strike: &Strike| ways_of(strike.target, self.plan.clients, self.plan.nodes);
+                let ways =
+                    |injection: &Injection| ways_of(injection.target, self.plan.clients, self.plan.nodes);
                 let taken = ways(other);
                 ways(one).iter().any(|way| taken.contains(way))
             }
@@ -155,32 +157,37 @@ impl<'a> Limits<'a> {
     }
 
     /// Fewer than a quorum in any window. A window touches a fault if it ends while that lasts, or less than its length later.
-    fn clocks_are_in_bounds<'s>(&self, new: &[Strike], all: impl Iterator<Item = &'s Strike>) -> bool {
-        let moved = all.filter(|strike| strike.kind.moves_clock()).filter_map(|strike| match strike.target {
-            Target::Node(node) => Some((node, Span::new(strike.after, strike.ends() + self.clock_window()))),
-            _ => None,
+    fn clocks_are_in_bounds<'s>(&self, new: &[Injection], all: impl Iterator<Item = &'s Injection>) -> bool {
+        let moved = all.filter(|injection| injection.kind.moves_clock()).filter_map(|injection| {
+            match injection.target {
+                Target::Node(node) => {
+                    Some((node, Span::new(injection.after, injection.ends() + self.clock_window())))
+                }
+                _ => None,
+            }
         });
-        !new.iter().any(|strike| strike.kind.moves_clock())
+        !new.iter().any(|injection| injection.kind.moves_clock())
             || most_at_once(&moved.collect::<Vec<_>>()) < self.quorum()
     }
 
-    fn clients_are_left<'s>(&self, new: &[Strike], all: impl Iterator<Item = &'s Strike>) -> bool {
-        let is_away = |strike: &&Strike| {
-            matches!(strike.target, Target::Client(_))
-                && matches!(strike.kind, FaultKind::ClientPause | FaultKind::Partition | FaultKind::Delay)
+    fn clients_are_left<'s>(&self, new: &[Injection], all: impl Iterator<Item = &'s Injection>) -> bool {
+        let is_away = |injection: &&Injection| {
+            matches!(injection.target, Target::Client(_))
+                && matches!(injection.kind, FaultKind::ClientPause | FaultKind::Partition | FaultKind::Delay)
         };
-        if self.plan.clients < 2 || !new.iter().any(|strike| is_away(&strike)) {
+        if self.plan.clients < 2 || !new.iter().any(|injection| is_away(&injection)) {
             return true;
         }
-        let away = all.filter(is_away).filter_map(|strike| match strike.target {
-            Target::Client(client) => Some((client, Span::new(strike.after, strike.ends()))),
+        let away = all.filter(is_away).filter_map(|injection| match injection.target {
+            Target::Client(client) => Some((client, Span::new(injection.after, injection.ends()))),
             _ => None,
         });
         most_at_once(&away.collect::<Vec<_>>()) < self.plan.clients
     }
 
-    fn nodes_are_left(&self, new: &[Strike], placed: &[Strike], is_bold: bool) -> bool {
-        let spans: Vec<_> = new.iter().filter_map(|strike| self.away(strike)).map(|(_, span)| span).collect();
+    fn nodes_are_left(&self, new: &[Injection], placed: &[Injection], is_bold: bool) -> bool {
+        let spans: Vec<_> =
+            new.iter().filter_map(|injection| self.away(injection)).map(|(_, span)| span).collect();
         let (Some(from), Some(to)) =
             (spans.iter().map(|span| span.from).min(), spans.iter().map(|span| span.to).max())
         else {
@@ -192,13 +199,13 @@ impl<'a> Limits<'a> {
         let away: Vec<_> = placed
             .iter()
             .chain(new)
-            .filter_map(|strike| {
-                self.away(strike).map(|(node, span)| (node, span, self.forgets(strike.kind)))
+            .filter_map(|injection| {
+                self.away(injection).map(|(node, span)| (node, span, self.forgets(injection.kind)))
             })
             .filter(|(_, span, _)| span.meets(near))
             .collect();
         let dark = self.dark(&away);
-        let is_outage = new.iter().any(|strike| strike.kind == FaultKind::Outage);
+        let is_outage = new.iter().any(|injection| injection.kind == FaultKind::Outage);
         let may_be_dark =
             self.plan.scope != Scope::Minority && (is_bold || is_outage || self.plan.nodes == self.quorum());
         let is_dark = |span: &Span| dark.iter().any(|dark| dark.meets(*span));
@@ -229,7 +236,7 @@ impl<'a> Limits<'a> {
     }
 }
 
-/// What a kind strikes.
+/// The type of target of a kind of fault.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
     Node,
@@ -247,8 +254,8 @@ impl Place {
     }
 }
 
-/// Whether a fault of ways has nothing to strike, because the node at their end is down or stopped.
-fn leads_nowhere(ways: &Strike, node: &Strike) -> bool {
+/// Whether a network fault has no effect, because its node is down or paused.
+fn leads_nowhere(ways: &Injection, node: &Injection) -> bool {
     let is_down =
         matches!(node.kind, FaultKind::Kill | FaultKind::Amnesia | FaultKind::Pause | FaultKind::Outage);
     let is_there = match ways.target {

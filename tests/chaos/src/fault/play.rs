@@ -1,4 +1,4 @@
-//! Playing a schedule on a stage.
+//! Executes a schedule of faults.
 
 use std::collections::VecDeque;
 use std::panic::resume_unwind;
@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use redlock_testkit::network::Network;
 
 use super::aim::Aim;
+use super::injection::{Injection, Injector};
 use super::schedule::Plan;
-use super::strike::{Stage, Strike};
 use crate::history::RunEvent;
 
 /// How often `stop` is looked at, and progress told.
@@ -25,7 +25,7 @@ const APART: Duration = Duration::from_millis(200);
 pub struct Progress {
     pub elapsed: Duration,
     /// Faults that have begun, or could not, or were left out.
-    pub struck: usize,
+    pub started: usize,
     pub of: usize,
 }
 
@@ -35,39 +35,39 @@ pub struct Progress {
 /// the rest is put off by as much, so that the distances that the schedule keeps are kept; faults that would then begin
 /// after the end of the run are left out. Returns the faults that were injected, with their real targets.
 pub fn play(
-    stage: &Stage<'_>,
+    injector: &Injector<'_>,
     plan: &Plan,
-    strikes: &[Strike],
+    injections: &[Injection],
     record: &dyn Fn(RunEvent),
     stop: &AtomicBool,
     progress: &dyn Fn(Progress),
-) -> Result<Vec<Strike>, String> {
-    let mut open = Open::new(stage);
+) -> Result<Vec<Injection>, String> {
+    let mut open = Open::new(injector);
     let mut watch = Watch { started: Instant::now(), put_off: Duration::ZERO };
-    let (mut aim, mut injected) = (Aim::new(stage, plan), Vec::new());
-    let mut waiting: VecDeque<&Strike> = strikes.iter().collect();
-    waiting.make_contiguous().sort_by_key(|strike| strike.after);
+    let (mut aim, mut injected) = (Aim::new(injector, plan), Vec::new());
+    let mut waiting: VecDeque<&Injection> = injections.iter().collect();
+    waiting.make_contiguous().sort_by_key(|injection| injection.after);
     while let Some(at) =
-        [open.next_end(), waiting.front().map(|strike| strike.after)].into_iter().flatten().min()
+        [open.next_end(), waiting.front().map(|injection| injection.after)].into_iter().flatten().min()
     {
         let tell = |elapsed| {
-            progress(Progress { elapsed, struck: strikes.len() - waiting.len(), of: strikes.len() });
+            progress(Progress { elapsed, started: injections.len() - waiting.len(), of: injections.len() });
         };
         if !watch.sleep_until(at, stop, &tell) {
             break;
         }
-        // What ends makes room for what begins at the same time.
+        // A repair precedes an injection at the same time.
         if open.next_end() == Some(at) {
             open.end(at, record);
-        } else if let Some(strike) = waiting.pop_front() {
-            let (strike, note) = aim.redirect(strike);
-            open.begin(&strike, note, record);
-            injected.push(strike);
+        } else if let Some(injection) = waiting.pop_front() {
+            let (injection, note) = aim.redirect(injection);
+            open.begin(&injection, note, record);
+            injected.push(injection);
         }
         watch.catch_up(at);
-        waiting.retain(|strike| strike.after == at || watch.put_off + strike.after <= plan.length);
+        waiting.retain(|injection| injection.after == at || watch.put_off + injection.after <= plan.length);
     }
-    let tell = |elapsed| progress(Progress { elapsed, struck: strikes.len(), of: strikes.len() });
+    let tell = |elapsed| progress(Progress { elapsed, started: injections.len(), of: injections.len() });
     watch.sleep_until(plan.length.saturating_sub(watch.put_off), stop, &tell);
     open.heal(record)?;
     Ok(injected)
@@ -96,7 +96,7 @@ impl Watch {
         }
     }
 
-    /// What was to be done at this time has been done.
+    /// Postpones the schedule if the step at this time ended late.
     fn catch_up(&mut self, at: Duration) {
         let late = self.started.elapsed().saturating_sub(at + self.put_off);
         if late > LOOK {
@@ -107,69 +107,70 @@ impl Watch {
 
 /// Faults that are not undone yet. They are when this is dropped.
 struct Open<'a> {
-    stage: &'a Stage<'a>,
+    injector: &'a Injector<'a>,
     /// To be undone at their times.
-    lasting: Vec<Strike>,
+    lasting: Vec<Injection>,
     /// Those that could not be done or undone.
-    broken: Vec<Strike>,
+    broken: Vec<Injection>,
 }
 
 impl<'a> Open<'a> {
-    const fn new(stage: &'a Stage<'a>) -> Self {
-        Self { stage, lasting: Vec::new(), broken: Vec::new() }
+    const fn new(injector: &'a Injector<'a>) -> Self {
+        Self { injector, lasting: Vec::new(), broken: Vec::new() }
     }
 
     /// When the first of them is to be undone.
     fn next_end(&self) -> Option<Duration> {
-        self.lasting.iter().map(Strike::ends).min()
+        self.lasting.iter().map(Injection::ends).min()
     }
 
     /// Does nothing to what an earlier fault has left broken.
-    fn begin(&mut self, strike: &Strike, note: Option<String>, record: &dyn Fn(RunEvent)) {
+    fn begin(&mut self, injection: &Injection, note: Option<String>, record: &dyn Fn(RunEvent)) {
         self.revive(record);
-        if self.broken.iter().any(|broken| broken.target == strike.target) {
+        if self.broken.iter().any(|broken| broken.target == injection.target) {
             return;
         }
         // Whatever happens from here on, it will be undone.
-        self.broken.push(strike.clone());
+        self.broken.push(injection.clone());
         let details: Vec<_> =
-            [strike.detail()].into_iter().chain(note).filter(|text| !text.is_empty()).collect();
+            [injection.detail()].into_iter().chain(note).filter(|text| !text.is_empty()).collect();
         record(RunEvent::Fault {
-            id: strike.id,
-            kind: strike.kind.name().to_owned(),
-            target: strike.target,
+            id: injection.id,
+            kind: injection.kind.name().to_owned(),
+            target: injection.target,
             detail: details.join(", "),
         });
-        let begun = self.stage.begin(strike);
+        let begun = self.injector.begin(injection);
         if begun.is_ok() {
             self.broken.pop();
-            self.lasting.extend(strike.lasts.map(|_| strike.clone()));
+            self.lasting.extend(injection.lasts.map(|_| injection.clone()));
         } else if let Err(why) = begun {
-            record(RunEvent::Failed { id: strike.id, why });
-            if self.stage.revive(strike).is_ok() {
+            record(RunEvent::Failed { id: injection.id, why });
+            if self.injector.revive(injection).is_ok() {
                 self.broken.pop();
-                record(RunEvent::Healed { id: strike.id });
+                record(RunEvent::Healed { id: injection.id });
             }
         }
     }
 
     /// Repairs the faults that are due. Nodes restart in parallel, so that they are back before a lock expires.
     fn end(&mut self, by: Duration, record: &dyn Fn(RunEvent)) {
-        let (stage, due): (_, Vec<_>) =
-            (self.stage, self.lasting.extract_if(.., |strike| strike.ends() <= by).collect());
+        let (injector, due): (_, Vec<_>) =
+            (self.injector, self.lasting.extract_if(.., |injection| injection.ends() <= by).collect());
         let results: Vec<_> = thread::scope(|scope| {
-            let repairs: Vec<_> = due.iter().map(|strike| scope.spawn(|| stage.end(strike))).collect();
+            let repairs: Vec<_> =
+                due.iter().map(|injection| scope.spawn(|| injector.end(injection))).collect();
             repairs
                 .into_iter()
                 .map(|repair| repair.join().unwrap_or_else(|panic| resume_unwind(panic)))
                 .collect()
         });
-        for (strike, undone) in due.into_iter().zip(results) {
+        for (injection, undone) in due.into_iter().zip(results) {
             match undone {
-                Ok(()) => record(RunEvent::Healed { id: strike.id }),
+                Ok(()) => record(RunEvent::Healed { id: injection.id }),
                 Err(why) => {
-                    self.broken.push(strike.clone());
-                    record(RunEvent::Failed { id: strike.id, why });
+                    self.broken.push(injection.clone());
+                    record(RunEvent::Failed { id: injection.id, why });
                 }
             }
         }
@@ -177,7 +178,7 @@ impl<'a> Open<'a> {
 
     fn heal(&mut self, record: &dyn Fn(RunEvent)) -> Result<(), String> {
         self.end(Duration::MAX, record);
-        mend(self.stage.network);
+        mend(self.injector.network);
         for _ in 1..TRIES {
             if self.revive(record).is_empty() {
                 return Ok(());
@@ -193,13 +194,13 @@ impl<'a> Open<'a> {
     /// Tries to undo what could not be undone before; returns what still cannot.
     fn revive(&mut self, record: &dyn Fn(RunEvent)) -> Vec<String> {
         let mut still = Vec::new();
-        while let Some(strike) = self.broken.get(still.len()).cloned() {
-            match self.stage.revive(&strike) {
+        while let Some(injection) = self.broken.get(still.len()).cloned() {
+            match self.injector.revive(&injection) {
                 Ok(()) => {
                     self.broken.remove(still.len());
-                    record(RunEvent::Healed { id: strike.id });
+                    record(RunEvent::Healed { id: injection.id });
                 }
-                Err(why) => still.push(format!("{} of {:?}: {why}", strike.kind, strike.target)),
+                Err(why) => still.push(format!("{} of {:?}: {why}", injection.kind, injection.target)),
             }
         }
         still
@@ -209,10 +210,10 @@ impl<'a> Open<'a> {
 impl Drop for Open<'_> {
     fn drop(&mut self) {
         // Nothing is left here, unless `record` or `progress` panicked.
-        for strike in self.lasting.drain(..).chain(self.broken.drain(..)) {
-            let _ = self.stage.revive(&strike);
+        for injection in self.lasting.drain(..).chain(self.broken.drain(..)) {
+            let _ = self.injector.revive(&injection);
         }
-        mend(self.stage.network);
+        mend(self.injector.network);
     }
 }
 

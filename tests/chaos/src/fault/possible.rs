@@ -28,12 +28,12 @@ pub fn check(fleet: &dyn Fleet, kinds: &[FaultKind]) -> Result<(), String> {
     }
 }
 
-/// Whether it strikes what is between clients and nodes.
+/// Whether this is a network fault.
 const fn is_of_ways(kind: FaultKind) -> bool {
     matches!(kind, FaultKind::Partition | FaultKind::ReplyLost | FaultKind::Delay | FaultKind::Reset)
 }
 
-/// What is done to a node for a fault; clients and ways are the run's own.
+/// The node actions that a fault needs. Faults of clients and proxies need none.
 const fn needs(kind: FaultKind) -> &'static [Action] {
     match kind {
         FaultKind::Kill | FaultKind::Outage => &[Action::Kill, Action::Start],

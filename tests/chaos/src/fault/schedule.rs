@@ -1,4 +1,4 @@
-//! When each fault strikes what: drawn from a seed, within what the library promises to withstand.
+//! Draws the times and targets of faults from a seed, within the limits that the library promises to survive.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use redlock_testkit::network::Protocol;
 
 use super::FaultKind;
 use super::draw::Draw;
+use super::injection::Injection;
 use super::limits::{Limits, Place};
-use super::strike::Strike;
 use crate::fleet::Servers;
 
 /// More faults than that are not drawn, however long the run is.
@@ -19,7 +19,7 @@ const TRIES: usize = 8;
 /// How many places are tried for the first of a kind.
 const PLACES: u32 = 400;
 
-/// What a schedule is to keep to.
+/// The constraints of a schedule.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The same seed makes the same schedule.
@@ -49,11 +49,11 @@ pub enum Scope {
     Majority,
 }
 
-/// What nodes are, as far as faults depend on it.
+/// The properties of the store that faults depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Store {
     pub servers: Servers,
-    /// What clients and nodes speak, as far as it is understood.
+    /// The wire protocol, as far as the proxies parse it.
     pub protocol: Protocol,
     /// In what they count TTLs, if not exactly: what is meant to outlast a lock takes a little longer then.
     pub granularity: Duration,
@@ -64,10 +64,10 @@ impl Store {
         Self { servers: Servers::Nodes, protocol: Protocol::Resp, granularity: Duration::ZERO };
 }
 
-/// When each fault strikes what, in the order of their beginnings.
+/// Returns the faults in the order of their start.
 ///
-/// - Each kind strikes at least once, if there is room for it: [`left_out`] tells.
-/// - Nothing strikes what another fault has in its hands: no dead node is killed, no way cut twice.
+/// - Each kind is injected at least once if it fits. [`left_out`] lists the others.
+/// - No target has two conflicting faults: no dead node is killed, and no proxy is cut twice.
 /// - A majority of nodes is there to vote, but for short spans now and then with longer ones between them. A node is not there
 ///   while it is down, stopped or cut off, in quarantine since it has forgotten, or until its clock is trusted again; a member of a
 ///   store, until the others have taken it in again.
@@ -78,13 +78,13 @@ impl Store {
 /// - Now and then as many nodes as may be are down for long, and another one is restarted meanwhile: a majority is up, and after a
 ///   while there, too.
 /// - One client at least is neither stopped nor cut off, if there are several.
-pub fn schedule(plan: &Plan) -> Vec<Strike> {
+pub fn schedule(plan: &Plan) -> Vec<Injection> {
     if plan.length.is_zero() {
         return Vec::new();
     }
     let limits = Limits::new(plan);
     let mut draw = Draw::new(plan);
-    let mut strikes = Vec::new();
+    let mut injections = Vec::new();
     let mut kinds = plan.kinds.clone();
     kinds.sort_unstable();
     kinds.dedup();
@@ -98,32 +98,32 @@ pub fn schedule(plan: &Plan) -> Vec<Strike> {
                 && *kind != FaultKind::Outage
         };
         let of_nodes: Vec<_> = kinds.extract_if(.., hits_majority).collect();
-        strikes = majorities(&of_nodes, plan, &limits, &mut draw);
+        injections = majorities(&of_nodes, plan, &limits, &mut draw);
     }
     for &kind in &kinds {
-        place_first(kind, &limits, &mut draw, &mut strikes);
+        place_first(kind, &limits, &mut draw, &mut injections);
     }
     // Paused holders cause the late writes that test fencing, so they keep their share among many kinds.
     let extra_pauses = if kinds.contains(&FaultKind::ClientPause) { kinds.len() / 6 } else { 0 };
     let wanted = wanted(plan);
-    let mut drawn = strikes.len();
+    let mut drawn = injections.len();
     while drawn < wanted && !kinds.is_empty() {
         draw.shuffle(&mut kinds);
         for &kind in &kinds {
-            place(kind, &limits, &mut draw, &mut strikes);
+            place(kind, &limits, &mut draw, &mut injections);
         }
         for _ in 0..extra_pauses {
-            place(FaultKind::ClientPause, &limits, &mut draw, &mut strikes);
+            place(FaultKind::ClientPause, &limits, &mut draw, &mut injections);
         }
         drawn += kinds.len();
     }
-    strikes.sort_by_key(|strike| strike.after);
-    strikes.into_iter().zip(0..).map(|(strike, id)| Strike { id, ..strike }).collect()
+    injections.sort_by_key(|injection| injection.after);
+    injections.into_iter().zip(0..).map(|(injection, id)| Injection { id, ..injection }).collect()
 }
 
 /// The kinds of a plan that its schedule has no room for: there are too few nodes or clients, or it is too short.
-pub fn left_out(plan: &Plan, strikes: &[Strike]) -> Vec<FaultKind> {
-    let is_missing = |kind: &&FaultKind| strikes.iter().all(|strike| strike.kind != **kind);
+pub fn left_out(plan: &Plan, injections: &[Injection]) -> Vec<FaultKind> {
+    let is_missing = |kind: &&FaultKind| injections.iter().all(|injection| injection.kind != **kind);
     plan.kinds.iter().filter(is_missing).copied().collect()
 }
 
@@ -134,60 +134,61 @@ fn wanted(plan: &Plan) -> usize {
 }
 
 /// Faults of a majority, of each kind in turn, as close together as the limits allow.
-fn majorities(kinds: &[FaultKind], plan: &Plan, limits: &Limits<'_>, draw: &mut Draw<'_>) -> Vec<Strike> {
-    let (mut strikes, mut after) = (Vec::new(), limits.first());
+fn majorities(kinds: &[FaultKind], plan: &Plan, limits: &Limits<'_>, draw: &mut Draw<'_>) -> Vec<Injection> {
+    let (mut injections, mut after) = (Vec::new(), limits.first());
     let mut kinds = kinds.iter().cycle().peekable();
     while let Some(&&kind) = kinds.peek()
         && after < limits.last()
-        && strikes.len() < MOST
+        && injections.len() < MOST
     {
         let drawn = draw.majority(kind, after, limits);
-        if limits.admit(&drawn, &strikes, true) {
-            let recovered = drawn.iter().filter_map(|strike| limits.away(strike)).map(|(_, span)| span.to);
+        if limits.admit(&drawn, &injections, true) {
+            let recovered =
+                drawn.iter().filter_map(|injection| limits.away(injection)).map(|(_, span)| span.to);
             after = recovered.max().unwrap_or(after);
-            strikes.extend(drawn);
+            injections.extend(drawn);
             kinds.next();
         }
         after += (plan.ttl / 4).max(Duration::from_millis(50));
     }
-    strikes
+    injections
 }
 
 /// Anywhere; if that fails, wherever there is room.
-fn place_first(kind: FaultKind, limits: &Limits<'_>, draw: &mut Draw<'_>, strikes: &mut Vec<Strike>) {
+fn place_first(kind: FaultKind, limits: &Limits<'_>, draw: &mut Draw<'_>, injections: &mut Vec<Injection>) {
     for _ in 0..TRIES {
-        let drawn = draw.strikes(kind, limits);
-        if limits.admit(&drawn, strikes, false) {
-            return strikes.extend(drawn);
+        let drawn = draw.injections(kind, limits);
+        if limits.admit(&drawn, injections, false) {
+            return injections.extend(drawn);
         }
     }
     for place in 0..PLACES {
-        let mut drawn = draw.strikes(kind, limits);
-        let begins = drawn.iter().map(|strike| strike.after).min().unwrap_or_default();
-        let ends = drawn.iter().map(Strike::ends).max().unwrap_or_default();
+        let mut drawn = draw.injections(kind, limits);
+        let begins = drawn.iter().map(|injection| injection.after).min().unwrap_or_default();
+        let ends = drawn.iter().map(Injection::ends).max().unwrap_or_default();
         let room = limits.last().saturating_sub(limits.first()).saturating_sub(ends - begins);
-        for strike in &mut drawn {
-            strike.after = limits.first() + room * place / PLACES + (strike.after - begins);
+        for injection in &mut drawn {
+            injection.after = limits.first() + room * place / PLACES + (injection.after - begins);
         }
-        if limits.admit(&drawn, strikes, true) {
-            return strikes.extend(drawn);
+        if limits.admit(&drawn, injections, true) {
+            return injections.extend(drawn);
         }
     }
 }
 
-fn place(kind: FaultKind, limits: &Limits<'_>, draw: &mut Draw<'_>, strikes: &mut Vec<Strike>) {
+fn place(kind: FaultKind, limits: &Limits<'_>, draw: &mut Draw<'_>, injections: &mut Vec<Injection>) {
     let is_bold = draw.is_bold();
-    // It takes nodes for so long that little else would have room.
+    // An outage occupies nodes for so long that few other faults would fit.
     if kind == FaultKind::Outage && !is_bold {
         return;
     }
     for _ in 0..TRIES {
         let drawn = match is_bold {
             true => draw.burst(kind, limits),
-            false => draw.strikes(kind, limits),
+            false => draw.injections(kind, limits),
         };
-        if limits.admit(&drawn, strikes, is_bold) {
-            return strikes.extend(drawn);
+        if limits.admit(&drawn, injections, is_bold) {
+            return injections.extend(drawn);
         }
     }
 }

@@ -8,7 +8,7 @@ pub enum Event {
     Client {
         /// Nanoseconds of the machine's suspend-aware clock.
         at: u64,
-        /// Its number, from 0.
+        /// The number of the client, from 0.
         client: usize,
         what: ClientEvent,
     },
@@ -32,7 +32,7 @@ pub type HoldId = u64;
 
 pub type FaultId = u64;
 
-/// What a client did or noticed. A client that was killed and started again is the same client with another process.
+/// An event of a client. A client that was killed and started again is the same client with another process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClientEvent {
@@ -46,20 +46,20 @@ pub enum ClientEvent {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         shared: bool,
     },
-    /// It did not get what it wanted.
+    /// The acquire failed.
     GaveUp {
         hold: HoldId,
-        /// The error, or `dropped` if it lost patience.
+        /// The error, or `dropped` after a timeout.
         why: String,
     },
-    /// It has the lock: at the event's time for certain.
+    /// The client certainly holds the lock at the event's time.
     Acquired {
         hold: HoldId,
         token: Option<u64>,
         /// Until when the library promises it, in the clock of `at`.
         valid_until: u64,
     },
-    /// It still has it: at the event's time for certain.
+    /// The client certainly still holds the lock at the event's time.
     Holds {
         hold: HoldId,
         /// Until when the library promises it now.
@@ -91,7 +91,7 @@ pub enum ClientEvent {
         hold: HoldId,
         from: u64,
     },
-    /// It begins to let go: from here on it holds nothing.
+    /// The release begins, which ends the hold.
     Releases {
         hold: HoldId,
     },
@@ -99,7 +99,7 @@ pub enum ClientEvent {
         hold: HoldId,
         outcome: String,
     },
-    /// It added an element to the shared sets: read, sleep, write.
+    /// The client added an element to the shared sets: read, sleep, write.
     Added {
         hold: HoldId,
         /// The element, unique in the run.
@@ -109,20 +109,20 @@ pub enum ClientEvent {
         /// How the write to the set that checks nothing ended.
         unfenced: Write,
     },
-    /// Its threads did not get the CPU from then to the event's time.
+    /// The client got no CPU time from then to the event's time.
     Starved {
         from: u64,
     },
-    /// Its process ends well: nothing is held any more.
+    /// The process exits normally, and holds nothing.
     Ended,
 }
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Write {
     Done,
-    /// It was refused for its fencing token.
+    /// Refused for its fencing token.
     Refused,
     NotTried,
 }
@@ -139,24 +139,25 @@ pub enum Target {
     Way { client: usize, node: usize },
 }
 
-/// What the run did.
+/// An event of the tool itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RunEvent {
     Fault {
         id: FaultId,
-        /// Its kind, as `--faults` names it.
+        /// The kind, as `--faults` names it.
         kind: String,
         target: Target,
         /// For people: `clock 3 s forward`.
         detail: String,
     },
-    /// What a fault did has been undone; one without this event lasted a moment.
+    /// The fault was repaired. An instant fault has no such event.
     Healed { id: FaultId },
     /// A fault could not be done, or undone.
     Failed { id: FaultId, why: String },
     /// From now on there are no faults any more: everybody must get every lock.
-    Calm,
+    #[serde(rename = "calm")]
+    FaultsRepaired,
     /// The elements that the shared sets have in the end.
     Sets {
         /// Of the set that checks fencing tokens.

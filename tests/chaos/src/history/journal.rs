@@ -13,7 +13,7 @@ pub trait Sink: Send + Sync {
     fn put(&self, event: &Event) -> io::Result<()>;
 }
 
-/// What one client does, written down as it happens. Cheap to clone; its threads share it.
+/// Records the events of one client as they happen. Cheap to clone; the client's threads share it.
 #[derive(Clone)]
 pub struct Journal {
     client: usize,
@@ -35,7 +35,7 @@ impl Journal {
 
     /// A lock was acquired. `false`: it is held no longer, and counts as given up.
     pub fn acquired(&self, hold: HoldId, held: &Held) -> io::Result<bool> {
-        // What is valid now has been valid ever since it was acquired.
+        // A lock that is valid now has been valid since its acquire.
         if !held.is_valid() {
             self.note(ClientEvent::GaveUp { hold, why: "lost as soon as it was acquired".to_owned() })?;
             return Ok(false);

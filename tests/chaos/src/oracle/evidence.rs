@@ -1,43 +1,49 @@
 //! Counts how often each rule was put to the test. A rule without evidence has not passed.
 
-use super::story::{Fault, Hold, Story};
+use super::indexed::{Fault, Hold, IndexedHistory};
 use super::{Figures, Rule, RuleResult, Status, Violation};
 use crate::fault::FaultKind;
 use crate::history::{Run, Workload};
 use crate::text::count;
 
-/// The pairs of successive holds in which a lock passed to a rival while a fault was in effect.
-pub(super) fn handovers<'s, 'h>(run: &Run, story: &'s Story<'h>) -> Vec<[&'s Hold<'h>; 2]> {
-    let faults = story.faults.iter().filter(|fault| !fault.failed);
-    let faults = Intervals::new(faults.map(|fault| (fault.at, end_of_effect(run, story, fault))).collect());
+/// The pairs of successive holds in which a lock passed to a competing client while a fault was in effect.
+pub(super) fn handovers<'s, 'h>(run: &Run, indexed: &'s IndexedHistory<'h>) -> Vec<[&'s Hold<'h>; 2]> {
+    let faults = indexed.faults.iter().filter(|fault| !fault.failed);
+    let faults = Intervals::new(faults.map(|fault| (fault.at, end_of_effect(run, indexed, fault))).collect());
     let is_evidence = |[first, next]: &[&Hold<'_>; 2]| {
         let is_contested = first.client != next.client || next.wanted_at < first.certain_until;
         // A hold without a duration cannot overlap another one, so it proves nothing.
         is_contested
             && !(first.shared && next.shared)
             && first.acquired_at < first.certain_until
-            && story.calm.is_none_or(|calm| next.acquired_at < calm)
+            && indexed.faults_repaired.is_none_or(|faults_repaired| next.acquired_at < faults_repaired)
             && faults.overlap(first.acquired_at, next.acquired_at)
     };
-    let names = story.by_name();
+    let names = indexed.by_name();
     let pairs = names.values().flat_map(|holds| holds.windows(2).map(|pair| [pair[0], pair[1]]));
     pairs.filter(is_evidence).collect()
 }
 
 /// A node that was restarted or emptied may lack locks for one TTL. A library that avoids the node for
 /// that long is tested in the next TTL, when the node votes again.
-fn end_of_effect(run: &Run, story: &Story<'_>, fault: &Fault<'_>) -> u64 {
+fn end_of_effect(run: &Run, indexed: &IndexedHistory<'_>, fault: &Fault<'_>) -> u64 {
     let kind = fault.kind.parse::<FaultKind>().ok();
     let millis =
         if kind.is_some_and(FaultKind::may_lose_data) { run.max_ttl_millis + run.ttl_millis } else { 0 };
-    repaired_at(story, fault).saturating_add(millis.saturating_mul(1_000_000))
+    repaired_at(indexed, fault).saturating_add(millis.saturating_mul(1_000_000))
 }
 
 /// The result of each rule that applies to the workload.
-pub(super) fn rules(run: &Run, story: &Story<'_>, figures: &Figures, found: &[Violation]) -> Vec<RuleResult> {
+pub(super) fn rules(
+    run: &Run,
+    indexed: &IndexedHistory<'_>,
+    figures: &Figures,
+    found: &[Violation],
+) -> Vec<RuleResult> {
     let has_tokens = |pair: &&[&Hold<'_>; 2]| pair.iter().all(|hold| hold.token.is_some());
-    let with_tokens = handovers(run, story).iter().filter(has_tokens).count();
-    let recovered = story.calm.map_or(0, |calm| story.entries_since(calm));
+    let with_tokens = handovers(run, indexed).iter().filter(has_tokens).count();
+    let recovered =
+        indexed.faults_repaired.map_or(0, |faults_repaired| indexed.entries_since(faults_repaired));
     let mut rules = vec![
         (Rule::MutualExclusion, figures.handovers, "handover", "under faults"),
         (Rule::TokenOrder, with_tokens, "handover", "with tokens"),
@@ -53,9 +59,9 @@ pub(super) fn rules(run: &Run, story: &Story<'_>, figures: &Figures, found: &[Vi
                 "change",
                 "of term",
             ),
-            (Rule::NothingLeft, story.calm.map_or(0, |_| run.nodes.len()), "node", "inspected"),
+            (Rule::NothingLeft, indexed.faults_repaired.map_or(0, |_| run.nodes.len()), "node", "inspected"),
         ]),
-        Workload::Program(_) => rules.push((Rule::DataCheck, story.checks, "run", "of --check")),
+        Workload::Program(_) => rules.push((Rule::DataCheck, indexed.checks, "run", "of --check")),
     }
     if found.iter().any(|violation| violation.rule == Rule::WellFormed) {
         rules.push((Rule::WellFormed, figures.acquired, "hold", "recorded"));
@@ -74,21 +80,21 @@ pub(super) fn rules(run: &Run, story: &Story<'_>, figures: &Figures, found: &[Vi
 }
 
 /// A restart that outlasts the lock is harmless for any library. That happens on a busy machine.
-pub(super) fn was_wiped_during_hold(run: &Run, story: &Story<'_>) -> bool {
+pub(super) fn was_wiped_during_hold(run: &Run, indexed: &IndexedHistory<'_>) -> bool {
     let is_wipe = |fault: &&Fault<'_>| !fault.failed && fault.kind.parse().is_ok_and(FaultKind::loses_data);
-    let wipes: Vec<_> = story.faults.iter().filter(is_wipe).collect();
+    let wipes: Vec<_> = indexed.faults.iter().filter(is_wipe).collect();
     let held =
-        Intervals::new(story.holds.iter().map(|hold| (hold.acquired_at, hold.certain_until)).collect());
+        Intervals::new(indexed.holds.iter().map(|hold| (hold.acquired_at, hold.certain_until)).collect());
     wipes.windows(run.nodes.len() / 2 + 1).any(|majority| {
         let start = majority[0].at;
         let deadline = start.saturating_add(run.ttl_millis * 1_000_000 / 2);
-        held.overlap(start, start) && majority.iter().all(|fault| repaired_at(story, fault) <= deadline)
+        held.overlap(start, start) && majority.iter().all(|fault| repaired_at(indexed, fault) <= deadline)
     })
 }
 
-fn repaired_at(story: &Story<'_>, fault: &Fault<'_>) -> u64 {
+fn repaired_at(indexed: &IndexedHistory<'_>, fault: &Fault<'_>) -> u64 {
     let lasts = fault.kind.parse().is_ok_and(FaultKind::lasts);
-    fault.healed_at.unwrap_or(if lasts { story.calm.unwrap_or(u64::MAX) } else { fault.at })
+    fault.healed_at.unwrap_or(if lasts { indexed.faults_repaired.unwrap_or(u64::MAX) } else { fault.at })
 }
 
 /// Intervals sorted by their start. Each end is the latest so far, which permits a binary search.

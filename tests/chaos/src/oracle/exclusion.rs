@@ -13,25 +13,25 @@
 //! Every hold begins at a time when it was held for certain. So if one begins before an earlier one has ended, both were held then, or
 //! the later one was let in although the earlier one's validity had not ended.
 //!
-//! What is left: a process that is killed between hearing of a loss other than expiry and writing that down, which takes
+//! One false alarm remains: a process that is killed between a loss other than expiry and its record, which takes
 //! one thread waking another, looks like one that was killed while it held the lock.
 
-use super::story::{Hold, LEAD, Story, holder};
+use super::indexed::{Hold, IndexedHistory, LEAD, holder};
 use super::{Rule, Violation};
 use crate::text::between;
 
-pub(super) fn violations(story: &Story<'_>) -> Vec<Violation> {
+pub(super) fn violations(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
-    let mut names = story.by_name();
-    story.continued.iter().for_each(|hold| names.entry(hold.name).or_default().push(hold));
+    let mut names = indexed.by_name();
+    indexed.continued.iter().for_each(|hold| names.entry(hold.name).or_default().push(hold));
     for (name, mut holds) in names {
         holds.sort_by_key(|hold| hold.acquired_at);
         // Of those before, the one that lasts longest.
         let mut latest: Option<Lasting<'_, '_>> = None;
         let mut latest_writer = latest;
-        for hold in holds.into_iter().map(|hold| Lasting { hold, end: end(story, hold) }) {
-            let rival = if hold.hold.shared { latest_writer } else { latest };
-            if let Some(earlier) = rival.filter(|earlier| hold.hold.acquired_at < earlier.end) {
+        for hold in holds.into_iter().map(|hold| Lasting { hold, end: end(indexed, hold) }) {
+            let conflicting = if hold.hold.shared { latest_writer } else { latest };
+            if let Some(earlier) = conflicting.filter(|earlier| hold.hold.acquired_at < earlier.end) {
                 violations.push(violation(name, earlier, hold));
             }
             latest = latest.filter(|latest| latest.end >= hold.end).or(Some(hold));
@@ -51,11 +51,11 @@ struct Lasting<'a, 'h> {
     end: u64,
 }
 
-fn end(story: &Story<'_>, hold: &Hold<'_>) -> u64 {
+fn end(indexed: &IndexedHistory<'_>, hold: &Hold<'_>) -> u64 {
     let lead = u64::try_from(LEAD.as_nanos()).unwrap_or(u64::MAX);
     let promised = match (hold.lost, hold.released_at) {
         (Some(loss), _) if loss.is_expiry() => loss.valid_until,
-        (None, None) if story.processes[hold.process].is_replaced => hold.valid_until,
+        (None, None) if indexed.processes[hold.process].is_replaced => hold.valid_until,
         _ => 0,
     };
     hold.certain_until.max(promised.saturating_sub(lead))

@@ -4,17 +4,17 @@
 //! one been acquired first, it would have been held from then on until its event, and so while the other one was held. Holds
 //! without a token (fencing is off) are passed over.
 
-use super::story::{Hold, Story, holder};
+use super::indexed::{Hold, IndexedHistory, holder};
 use super::{Rule, Violation};
 
-pub(super) fn violations(story: &Story<'_>) -> Vec<Violation> {
+pub(super) fn violations(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
-    for (name, holds) in story.by_name() {
+    for (name, holds) in indexed.by_name() {
         let mut highest: Option<&Hold<'_>> = None;
         let mut highest_writer = highest;
         for hold in holds.into_iter().filter(|hold| hold.token.is_some()) {
-            let rival = if hold.shared { highest_writer } else { highest };
-            if let Some(earlier) = rival.filter(|rival| hold.token <= rival.token) {
+            let conflicting = if hold.shared { highest_writer } else { highest };
+            if let Some(earlier) = conflicting.filter(|conflicting| hold.token <= conflicting.token) {
                 violations.push(Violation {
                     rule: Rule::TokenOrder,
                     detail: format!("{name} was held by {} after {}", holder(hold), holder(earlier)),

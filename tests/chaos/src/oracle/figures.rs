@@ -1,54 +1,54 @@
-//! What happened, in numbers.
+//! Computes the statistics of a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::story::{Added, Sets, Story};
+use super::indexed::{Added, IndexedHistory, Sets};
 use super::{Figures, OwnLocks, Percentiles, Terms, Updates, evidence, late_work, liveness, majority};
 use crate::history::{ELECTION, Event, History, Write, is_own_lock};
 use crate::text::loss_reason;
 
-pub(super) fn figures(history: &History, story: &Story<'_>) -> Figures {
-    let added = || story.holds.iter().flat_map(|hold| &hold.added);
-    let shared = || story.holds.iter().filter(|hold| !is_own_lock(hold.name));
+pub(super) fn figures(history: &History, indexed: &IndexedHistory<'_>) -> Figures {
+    let added = || indexed.holds.iter().flat_map(|hold| &hold.added);
+    let shared = || indexed.holds.iter().filter(|hold| !is_own_lock(hold.name));
     let lengths =
         shared().map(|hold| between(hold.acquired_at, hold.late_until.unwrap_or(hold.certain_until)));
-    let uncovered = story.late_work.iter().filter(|work| work.is_whole_hold);
+    let uncovered = indexed.late_work.iter().filter(|work| work.is_whole_hold);
     Figures {
-        acquired: story.entries().count(),
-        handovers: evidence::handovers(&history.run, story).len(),
-        late_overlaps: late_work::overlapping(story).len(),
-        given_up: story.given_up,
-        lost: count(story.holds.iter().filter_map(|hold| hold.lost.map(|loss| loss_reason(loss.why)))),
-        faults: count(story.faults.iter().map(|fault| fault.kind)),
-        faults_failed: story.faults_failed,
+        acquired: indexed.entries().count(),
+        handovers: evidence::handovers(&history.run, indexed).len(),
+        late_overlaps: late_work::overlapping(indexed).len(),
+        given_up: indexed.given_up,
+        lost: count(indexed.holds.iter().filter_map(|hold| hold.lost.map(|loss| loss_reason(loss.why)))),
+        faults: count(indexed.faults.iter().map(|fault| fault.kind)),
+        faults_failed: indexed.faults_failed,
         waits: percentiles(shared().map(|hold| between(hold.wanted_at, hold.acquired_at))),
         holds: percentiles(lengths.chain(uncovered.map(|work| between(work.from, work.to)))),
-        own: own_locks(history, story),
-        fenced: updates(story, added(), |added| added.fenced, |sets, added| sets.miss_fenced(added)),
-        unfenced: updates(story, added(), |added| added.unfenced, |sets, added| sets.miss_unfenced(added)),
-        recovery: recovery(story),
-        terms: terms(story),
+        own: own_locks(history, indexed),
+        fenced: updates(indexed, added(), |added| added.fenced, |sets, added| sets.miss_fenced(added)),
+        unfenced: updates(indexed, added(), |added| added.unfenced, |sets, added| sets.miss_unfenced(added)),
+        recovery: recovery(indexed),
+        terms: terms(indexed),
     }
 }
 
-fn own_locks(history: &History, story: &Story<'_>) -> Option<OwnLocks> {
+fn own_locks(history: &History, indexed: &IndexedHistory<'_>) -> Option<OwnLocks> {
     let waits = liveness::waits(history);
     let (first, last) =
         (waits.iter().map(|wait| wait.from).min()?, history.events.last().map_or(0, Event::at));
-    let owed = |client| {
-        let spans = majority::is_up(history, story, client).into_iter();
+    let healthy_time = |client| {
+        let spans = majority::is_up(history, indexed, client).into_iter();
         spans.map(|(from, to)| to.min(last).saturating_sub(from.max(first))).sum::<u64>()
     };
     let whole = last.saturating_sub(first).max(1) as f64 * history.run.clients as f64;
     Some(OwnLocks {
         waits: percentiles(waits.iter().map(|wait| between(wait.from, wait.to))),
-        owed: (0..history.run.clients).map(owed).sum::<u64>() as f64 / whole,
+        healthy_share: (0..history.run.clients).map(healthy_time).sum::<u64>() as f64 / whole,
     })
 }
 
-fn terms(story: &Story<'_>) -> Option<Terms> {
-    let names = story.by_name();
+fn terms(indexed: &IndexedHistory<'_>) -> Option<Terms> {
+    let names = indexed.by_name();
     let terms = names.get(ELECTION)?;
     let clients: BTreeSet<usize> = terms.iter().map(|term| term.client).collect();
     let lasted = terms.iter().map(|term| between(term.acquired_at, term.certain_until));
@@ -86,7 +86,7 @@ fn percentiles(durations: impl Iterator<Item = Duration>) -> Percentiles {
 }
 
 fn updates<'a>(
-    story: &Story<'_>,
+    indexed: &IndexedHistory<'_>,
     added: impl Iterator<Item = &'a Added<'a>>,
     write: fn(&Added<'_>) -> Write,
     miss: fn(&Sets<'_>, &Added<'_>) -> bool,
@@ -99,17 +99,17 @@ fn updates<'a>(
             Write::NotTried => {}
         }
         // Before the run has ended nothing is known to be lost.
-        updates.lost += usize::from(story.sets.as_ref().is_some_and(|sets| miss(sets, added)));
+        updates.lost += usize::from(indexed.sets.as_ref().is_some_and(|sets| miss(sets, added)));
     }
     updates
 }
 
 /// From the last fault's end until every client had acquired.
-fn recovery(story: &Story<'_>) -> Option<Duration> {
-    let end = story.faults.iter().map(|fault| fault.healed_at.unwrap_or(fault.at)).max()?;
+fn recovery(indexed: &IndexedHistory<'_>) -> Option<Duration> {
+    let end = indexed.faults.iter().map(|fault| fault.healed_at.unwrap_or(fault.at)).max()?;
     let first_after = |acquired: &[(&str, u64)]| acquired.iter().map(|(_, at)| *at).find(|at| *at >= end);
     let mut last = end;
-    for process in story.last_processes() {
+    for process in indexed.last_processes() {
         last = last.max(first_after(&process.acquired)?);
     }
     Some(Duration::from_nanos(last - end))

@@ -23,13 +23,13 @@ pub(super) fn violations(history: &History) -> Vec<Violation> {
     form.finish(history.events.last().map_or(0, Event::at))
 }
 
-/// What was read up to some event.
+/// The state after the events so far.
 #[derive(Default)]
 struct Form<'h> {
     processes: BTreeMap<usize, Process>,
     elements: BTreeSet<&'h str>,
     faults: BTreeSet<u64>,
-    calm: bool,
+    faults_repaired: bool,
     sets: bool,
     accepted: bool,
     violations: Vec<Violation>,
@@ -38,12 +38,12 @@ struct Form<'h> {
 #[derive(Default)]
 struct Process {
     ended: bool,
-    holds: BTreeMap<HoldId, Stage>,
+    holds: BTreeMap<HoldId, HoldState>,
     lost: BTreeSet<HoldId>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum HoldState {
     Wanted,
     GivenUp,
     Held,
@@ -70,8 +70,10 @@ impl<'h> Form<'h> {
             }
             ClientEvent::Ended => {
                 process.ended = true;
-                let open = |stage: &Stage| matches!(stage, Stage::Wanted | Stage::Held | Stage::Releasing);
-                let left = process.holds.iter().find(|(_, stage)| open(stage));
+                let open = |state: &HoldState| {
+                    matches!(state, HoldState::Wanted | HoldState::Held | HoldState::Releasing)
+                };
+                let left = process.holds.iter().find(|(_, state)| open(state));
                 left.map(|(hold, _)| (Some(*hold), "ended with a hold that has no end"))
             }
             ClientEvent::Added { hold, element, fenced, unfenced } => {
@@ -111,7 +113,7 @@ impl<'h> Form<'h> {
             RunEvent::Healed { id } if !self.faults.contains(id) => {
                 self.say(at, format!("fault {id} was healed and had not begun"), Vec::new());
             }
-            RunEvent::Calm => self.calm = true,
+            RunEvent::FaultsRepaired => self.faults_repaired = true,
             RunEvent::Sets { .. } => self.sets = true,
             RunEvent::Fault { .. }
             | RunEvent::Healed { .. }
@@ -122,7 +124,7 @@ impl<'h> Form<'h> {
     }
 
     fn finish(mut self, at: u64) -> Vec<Violation> {
-        if self.calm && !self.sets && self.accepted {
+        if self.faults_repaired && !self.sets && self.accepted {
             self.say(
                 at,
                 "the resource was updated, and what it had in the end is missing".to_owned(),
@@ -146,12 +148,12 @@ impl<'h> Form<'h> {
 impl Process {
     /// Takes a hold one step on; says what is wrong with that.
     fn step(&mut self, at: u64, hold: HoldId, what: &ClientEvent) -> Option<&'static str> {
-        use Stage::{GivenUp, Held, Released, Releasing, Wanted};
-        let stage = self.holds.get(&hold).copied();
-        let (next, problem) = match (what, stage) {
+        use HoldState::{GivenUp, Held, Released, Releasing, Wanted};
+        let state = self.holds.get(&hold).copied();
+        let (next, problem) = match (what, state) {
             (ClientEvent::Wants { .. }, None) => (Wanted, None),
-            (ClientEvent::Wants { .. }, Some(stage)) => {
-                (stage, Some("wants under a number that it has used"))
+            (ClientEvent::Wants { .. }, Some(state)) => {
+                (state, Some("wants under a number that it has used"))
             }
             (ClientEvent::GaveUp { .. }, Some(Wanted)) => (GivenUp, None),
             (ClientEvent::Acquired { valid_until, .. }, Some(Wanted)) => {
@@ -165,25 +167,25 @@ impl Process {
                 };
                 (Held, problem)
             }
-            // It may hear of a loss while it lets go, and may write after its time.
-            (ClientEvent::Lost { .. }, Some(stage @ (Held | Releasing | Released))) => {
-                (stage, (!self.lost.insert(hold)).then_some("lost it twice"))
+            // A client may be notified of a loss during its release, and may write late.
+            (ClientEvent::Lost { .. }, Some(state @ (Held | Releasing | Released))) => {
+                (state, (!self.lost.insert(hold)).then_some("lost it twice"))
             }
             (ClientEvent::Added { .. } | ClientEvent::Works { .. }, Some(Held)) => (Held, None),
             (
                 ClientEvent::LateWork { .. } | ClientEvent::StillHolds { .. } | ClientEvent::Delayed { .. },
-                Some(stage @ (Wanted | Held)),
-            ) => (stage, None),
+                Some(state @ (Wanted | Held)),
+            ) => (state, None),
             (ClientEvent::Releases { .. }, Some(Held)) => (Releasing, None),
             (ClientEvent::Released { .. }, Some(Releasing)) => (Released, None),
-            (ClientEvent::Released { .. }, stage) => {
-                (stage.unwrap_or(Released), Some("has released what it did not begin to release"))
+            (ClientEvent::Released { .. }, state) => {
+                (state.unwrap_or(Released), Some("has released what it did not begin to release"))
             }
-            (ClientEvent::GaveUp { .. } | ClientEvent::Acquired { .. }, stage) => {
-                (stage.unwrap_or(GivenUp), Some("got, or gave up, what it did not want"))
+            (ClientEvent::GaveUp { .. } | ClientEvent::Acquired { .. }, state) => {
+                (state.unwrap_or(GivenUp), Some("got, or gave up, what it did not want"))
             }
-            (_, stage) => {
-                (stage.unwrap_or(GivenUp), Some("does something with a lock that it does not have"))
+            (_, state) => {
+                (state.unwrap_or(GivenUp), Some("does something with a lock that it does not have"))
             }
         };
         self.holds.insert(hold, next);

@@ -1,6 +1,6 @@
 //! Explains why a run cannot pass even without a violation, and says what to change.
 
-use super::story::Story;
+use super::indexed::IndexedHistory;
 use super::{Figures, evidence, late_work, liveness};
 use crate::history::{ProgramRun, Run, Workload};
 use crate::text::count;
@@ -11,19 +11,19 @@ const MIN_COMMANDS: usize = 10;
 /// Fewer unexplained late overlaps can come from scheduling delays that are too short to be recorded.
 const MIN_LATE_OVERLAPS: usize = 5;
 
-pub(super) fn reason(run: &Run, story: &Story<'_>, figures: &Figures) -> Option<String> {
-    let Workload::Program(program) = &run.workload else { return few_handovers(run, story, figures) };
-    let faults = story.faults.iter().filter(|fault| !fault.failed).count();
+pub(super) fn reason(run: &Run, indexed: &IndexedHistory<'_>, figures: &Figures) -> Option<String> {
+    let Workload::Program(program) = &run.workload else { return few_handovers(run, indexed, figures) };
+    let faults = indexed.faults.iter().filter(|fault| !fault.failed).count();
     if program.connected == 0 {
         Some("the program never connected to the nodes in REDLOCK_NODES".to_owned())
     } else if program.is_check_interrupted {
         Some("the data check did not finish".to_owned())
     } else if faults == 0 {
         Some("no fault was injected; run for longer with --for".to_owned())
-    } else if story.names.is_empty() && story.checks > 0 {
+    } else if indexed.names.is_empty() && indexed.checks > 0 {
         without_reports(run, program, faults)
     } else {
-        with_reports(run, program, story, figures).or_else(|| few_handovers(run, story, figures))
+        with_reports(run, program, indexed, figures).or_else(|| few_handovers(run, indexed, figures))
     }
 }
 
@@ -47,33 +47,41 @@ fn without_reports(run: &Run, program: &ProgramRun, faults: usize) -> Option<Str
     }
 }
 
-fn with_reports(run: &Run, program: &ProgramRun, story: &Story<'_>, figures: &Figures) -> Option<String> {
-    let late = late_work::unexplained(run, story);
+fn with_reports(
+    run: &Run,
+    program: &ProgramRun,
+    indexed: &IndexedHistory<'_>,
+    figures: &Figures,
+) -> Option<String> {
+    let late = late_work::unexplained(run, indexed);
     if late >= MIN_LATE_OVERLAPS && late * 3 >= figures.acquired {
         Some(format!(
             "{late} of {} holds overlapped another one without a pause: the work outlasts the lock's validity; \
              renew the lock or raise the TTL",
             figures.acquired
         ))
-    } else if liveness::idle_since(story).is_some() {
+    } else if liveness::idle_since(indexed).is_some() {
         Some(
             "no client acquired a lock after the faults; a periodic job needs a period below --timeout"
                 .to_owned(),
         )
-    } else if program.wipes_majority && !evidence::was_wiped_during_hold(run, story) {
+    } else if program.wipes_majority && !evidence::was_wiped_during_hold(run, indexed) {
         Some("no majority lost its data during a hold and was back within half a TTL; raise --ttl".to_owned())
     } else {
         None
     }
 }
 
-fn few_handovers(run: &Run, story: &Story<'_>, figures: &Figures) -> Option<String> {
+fn few_handovers(run: &Run, indexed: &IndexedHistory<'_>, figures: &Figures) -> Option<String> {
     let (found, expected) = (figures.handovers, run.min_handovers);
     (found < expected).then(|| {
         let advice = match found {
             0 => "run for longer, with clients that compete for an exclusive lock".to_owned(),
             _ => {
-                format!("at this rate, use --for {}s", seconds_needed(story, expected as f64 / found as f64))
+                format!(
+                    "at this rate, use --for {}s",
+                    seconds_needed(indexed, expected as f64 / found as f64)
+                )
             }
         };
         format!(
@@ -84,9 +92,9 @@ fn few_handovers(run: &Run, story: &Story<'_>, figures: &Figures) -> Option<Stri
 }
 
 /// Scales the duration of the faults, adds half for chance, and rounds up to 10 s.
-fn seconds_needed(story: &Story<'_>, factor: f64) -> f64 {
-    let start = story.faults.first().map_or(0, |fault| fault.at);
-    let end = story.faults.iter().map(|fault| fault.healed_at.unwrap_or(fault.at)).fold(start, u64::max);
+fn seconds_needed(indexed: &IndexedHistory<'_>, factor: f64) -> f64 {
+    let start = indexed.faults.first().map_or(0, |fault| fault.at);
+    let end = indexed.faults.iter().map(|fault| fault.healed_at.unwrap_or(fault.at)).fold(start, u64::max);
     let seconds = (end - start) as f64 / 1e9 * factor * 1.5;
     (seconds / 10.0).ceil().max(1.0) * 10.0
 }

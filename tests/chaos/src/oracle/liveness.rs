@@ -4,14 +4,14 @@
 //! a majority has been up for that long ([`majority`]) it gets the lock at once: [`PROMPT`] is for a machine that is busy. So it is found
 //! too if the nodes stop to give locks although nothing has happened to them.
 //!
-//! The second part is judged only where the run says that there are no faults any more. The locks are all that anybody has wanted, but
+//! The second part is evaluated only where the run says that there are no faults any more. The locks are all that anybody has wanted, but
 //! for those that others have for themselves.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::indexed::{IndexedHistory, Process};
 use super::majority::{self, nanos};
-use super::story::{Process, Story};
 use super::{Rule, Violation};
 use crate::history::{ClientEvent, Event, History, HoldId, Workload, is_own_lock, own_lock};
 use crate::text::between;
@@ -19,28 +19,35 @@ use crate::text::between;
 /// How long it may take a client to get a lock that nobody else wants. Half of the longest TTL where that is more.
 const PROMPT: Duration = Duration::from_secs(1);
 
-pub(super) fn violations(history: &History, story: &Story<'_>) -> Vec<Violation> {
+pub(super) fn violations(history: &History, indexed: &IndexedHistory<'_>) -> Vec<Violation> {
     if history.run.workload != Workload::BuiltIn {
-        return nobody_enters(story).into_iter().collect();
+        return nobody_enters(indexed).into_iter().collect();
     }
-    let mut violations = in_vain(history, story);
-    violations.extend(in_the_end(story));
+    let mut violations = slow_waits(history, indexed);
+    violations.extend(in_the_end(indexed));
     violations
 }
 
 /// The end of the faults, if a program reported holds before it and none after it.
-pub(super) fn idle_since(story: &Story<'_>) -> Option<u64> {
-    story.calm.filter(|&calm| !story.names.is_empty() && story.entries_since(calm) == 0)
+pub(super) fn idle_since(indexed: &IndexedHistory<'_>) -> Option<u64> {
+    indexed
+        .faults_repaired
+        .filter(|&faults_repaired| !indexed.names.is_empty() && indexed.entries_since(faults_repaired) == 0)
 }
 
 /// A program does not report its waits, so one hold after the faults is enough.
-fn nobody_enters(story: &Story<'_>) -> Option<Violation> {
+fn nobody_enters(indexed: &IndexedHistory<'_>) -> Option<Violation> {
     // A program that never locks twice may be a job with a long period.
     let mut clients = BTreeSet::new();
-    let repeats = story.entries().any(|(client, _)| !clients.insert(client));
-    let calm = idle_since(story).filter(|_| repeats)?;
+    let repeats = indexed.entries().any(|(client, _)| !clients.insert(client));
+    let faults_repaired = idle_since(indexed).filter(|_| repeats)?;
     let detail = "no client acquired a lock after the faults had ended".to_owned();
-    Some(Violation { rule: Rule::Liveness, detail, span: (calm, calm), holds: Vec::new() })
+    Some(Violation {
+        rule: Rule::Liveness,
+        detail,
+        span: (faults_repaired, faults_repaired),
+        holds: Vec::new(),
+    })
 }
 
 /// A client's wait for its own lock.
@@ -76,14 +83,15 @@ pub(super) fn waits(history: &History) -> Vec<Wait> {
 }
 
 /// Clients that wait for their own lock although a majority is up.
-fn in_vain(history: &History, story: &Story<'_>) -> Vec<Violation> {
+fn slow_waits(history: &History, indexed: &IndexedHistory<'_>) -> Vec<Violation> {
     let prompt = nanos(PROMPT.max(Duration::from_millis(history.run.max_ttl_millis) / 2));
-    let up: Vec<_> = (0..history.run.clients).map(|client| majority::is_up(history, story, client)).collect();
+    let up: Vec<_> =
+        (0..history.run.clients).map(|client| majority::is_up(history, indexed, client)).collect();
     let mut violations = Vec::new();
     for wait in waits(history) {
         let spans = up.get(wait.client).into_iter().flatten();
-        let in_vain = spans.map(|&(from, to)| (from.max(wait.from), to.min(wait.to)));
-        let longest = in_vain.max_by_key(|(from, to)| to.saturating_sub(*from));
+        let with_majority = spans.map(|&(from, to)| (from.max(wait.from), to.min(wait.to)));
+        let longest = with_majority.max_by_key(|(from, to)| to.saturating_sub(*from));
         if let Some((from, to)) = longest.filter(|(from, to)| to.saturating_sub(*from) > prompt) {
             violations.push(Violation {
                 rule: Rule::Liveness,
@@ -103,29 +111,29 @@ fn in_vain(history: &History, story: &Story<'_>) -> Vec<Violation> {
 }
 
 /// Clients that do not get every lock, or do not end, when there are no faults any more.
-fn in_the_end(story: &Story<'_>) -> Vec<Violation> {
-    let Some(calm) = story.calm else { return Vec::new() };
+fn in_the_end(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
+    let Some(faults_repaired) = indexed.faults_repaired else { return Vec::new() };
     let mut violations = Vec::new();
-    for process in story.last_processes() {
+    for process in indexed.last_processes() {
         let own = own_lock(process.client);
-        for name in story.names.iter().filter(|name| !is_own_lock(name) || **name == own) {
-            if !process.acquired.iter().any(|(acquired, at)| acquired == name && *at >= calm) {
+        for name in indexed.names.iter().filter(|name| !is_own_lock(name) || **name == own) {
+            if !process.acquired.iter().any(|(acquired, at)| acquired == name && *at >= faults_repaired) {
                 let why = process.given_up.get(name).map_or(String::new(), |why| format!(": {why}"));
-                violations.push(violation(process, calm, &format!("did not acquire {name}{why}")));
+                violations.push(violation(process, faults_repaired, &format!("did not acquire {name}{why}")));
             }
         }
         if process.ended_at.is_none() {
-            violations.push(violation(process, calm, "did not end"));
+            violations.push(violation(process, faults_repaired, "did not end"));
         }
     }
     violations
 }
 
-fn violation(process: &Process<'_>, calm: u64, what: &str) -> Violation {
+fn violation(process: &Process<'_>, faults_repaired: u64, what: &str) -> Violation {
     Violation {
         rule: Rule::Liveness,
         detail: format!("client {} {what} although there were no faults any more", process.client),
-        span: (calm, process.ended_at.unwrap_or(calm).max(calm)),
+        span: (faults_repaired, process.ended_at.unwrap_or(faults_repaired).max(faults_repaired)),
         holds: Vec::new(),
     }
 }

@@ -5,15 +5,15 @@
 //! thread was not its turn yet. For the first, the time counts from when the process ran again; for the second,
 //! [`ALLOWANCE`] is granted, which also covers starvation too short to be noted.
 
-use super::story::{ALLOWANCE, Hold, LEAD, Loss, Story, holder};
+use super::indexed::{ALLOWANCE, Hold, IndexedHistory, LEAD, Loss, holder};
 use super::{Rule, Violation};
 use crate::text::{between, loss_reason};
 
-pub(super) fn violations(story: &Story<'_>) -> Vec<Violation> {
-    let late = story.holds.iter().filter_map(|hold| {
+pub(super) fn violations(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
+    let late = indexed.holds.iter().filter_map(|hold| {
         let loss = hold.lost?;
         let due = loss.valid_until.saturating_sub(u64::try_from(LEAD.as_nanos()).unwrap_or(u64::MAX));
-        let could = story.could_run_at(hold.client, due, loss.at).max(loss.valid_until);
+        let could = indexed.could_run_at(hold.client, due, loss.at).max(loss.valid_until);
         let allowed = could.saturating_add(ALLOWANCE);
         (loss.at > allowed).then(|| violation(hold, &loss))
     });

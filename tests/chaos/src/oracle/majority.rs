@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use super::story::Story;
+use super::indexed::IndexedHistory;
 use crate::fault::FaultKind;
 use crate::history::{ClientEvent, Event, History, Run, Target};
 
@@ -25,11 +25,11 @@ pub(super) fn recovery(run: &Run) -> u64 {
 }
 
 /// When this client must get what nobody else wants, in order.
-pub(super) fn is_up(history: &History, story: &Story<'_>, client: usize) -> Vec<Span> {
+pub(super) fn is_up(history: &History, indexed: &IndexedHistory<'_>, client: usize) -> Vec<Span> {
     let mut away = Away { nodes: history.run.nodes.len(), changes: Vec::new() };
     let recovery = recovery(&history.run);
     let until_well = |from: u64, to: u64| (from, to.saturating_add(recovery));
-    for fault in &story.faults {
+    for fault in &indexed.faults {
         let kind = fault.kind.parse::<FaultKind>().ok();
         if kind.is_some_and(FaultKind::is_harmless) {
             continue;
@@ -52,7 +52,7 @@ pub(super) fn is_up(history: &History, story: &Story<'_>, client: usize) -> Vec<
     }
     let starts = history.events.iter().filter(|event| is_start(event, client)).map(Event::at);
     starts.for_each(|at| away.all(until_well(at, at)));
-    story.starved.get(&client).into_iter().flatten().for_each(|&span| away.all(span));
+    indexed.starved.get(&client).into_iter().flatten().for_each(|&span| away.all(span));
     away.majority()
 }
 

@@ -2,12 +2,12 @@
 //!
 //! That the resource which checks nothing loses some is what fencing tokens are for, and no violation.
 
-use super::story::{Added, Hold, Story};
+use super::indexed::{Added, Hold, IndexedHistory};
 use super::{Rule, Violation};
 
-pub(super) fn violations(story: &Story<'_>) -> Vec<Violation> {
-    let Some(sets) = &story.sets else { return Vec::new() };
-    let updates = story.holds.iter().flat_map(|hold| hold.added.iter().map(move |added| (hold, added)));
+pub(super) fn violations(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
+    let Some(sets) = &indexed.sets else { return Vec::new() };
+    let updates = indexed.holds.iter().flat_map(|hold| hold.added.iter().map(move |added| (hold, added)));
     let lost = updates.filter(|(_, added)| sets.miss_fenced(added));
     lost.map(|(hold, added)| violation(hold, added)).collect()
 }

@@ -161,7 +161,7 @@ impl Rule {
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Figures {
     pub acquired: usize,
-    /// The number of times that a lock passed to a rival while a fault was in effect.
+    /// The number of times that a lock passed to a competing client while a fault was in effect.
     pub handovers: usize,
     /// The number of times that a program worked outside its validity while another holder was working.
     pub late_overlaps: usize,
@@ -191,7 +191,7 @@ pub struct Figures {
 pub struct OwnLocks {
     pub waits: Percentiles,
     /// For what part of the run, of 1, a majority had been up for so long that a client must get its lock at once.
-    pub owed: f64,
+    pub healthy_share: f64,
 }
 
 /// The terms of leaders.
@@ -215,7 +215,7 @@ pub struct Percentiles {
     pub max: Duration,
 }
 
-/// What became of updates.
+/// The outcomes of updates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Updates {
     /// Done, and still there in the end, or lost.

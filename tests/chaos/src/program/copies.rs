@@ -10,7 +10,7 @@ use super::process::{Launcher, Process};
 use super::reports::Prolong;
 use super::server::Server;
 use super::{REPORT_VARIABLE, holds, locked, now, tree};
-use crate::fault::{Crew, Holder};
+use crate::fault::{ClientControl, Holder};
 use crate::history::{ClientEvent, Event};
 
 /// The least time between two starts of a copy that fails.
@@ -129,7 +129,7 @@ impl Copies {
     }
 }
 
-impl Crew for Copies {
+impl ClientControl for Copies {
     fn pause(&self, client: usize) -> io::Result<()> {
         let mut member = locked(&self.members[client]);
         member.is_paused = true;

@@ -1,4 +1,4 @@
-//! Turns reported holds into events. Only the part of a hold that its lock covered for certain is judged.
+//! Turns reported holds into events. Only the part of a hold that its lock covered for certain is evaluated.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

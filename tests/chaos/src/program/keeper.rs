@@ -1,6 +1,6 @@
 //! The parent of one copy of a program. The keeper adopts orphans, so the whole tree stays below it.
 //!
-//! Its stdin is a pipe from the tool. The keeper kills the tree when that closes, even if the tool was killed.
+//! The keeper's stdin is a pipe from the tool. It kills the tree when that closes, even if the tool was killed.
 
 use std::ffi::OsString;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};

@@ -2,14 +2,14 @@
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use super::story::Story;
+use super::model::Timeline;
 use super::{summary, tables, timeline, violations};
 use crate::oracle::Verdict;
 
 const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = include_str!("page.js");
 
-pub(super) fn page(story: &Story<'_>, verdict: &Verdict) -> Markup {
+pub(super) fn page(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
     let word = verdict.outcome().title();
     html! {
         (DOCTYPE)
@@ -18,30 +18,30 @@ pub(super) fn page(story: &Story<'_>, verdict: &Verdict) -> Markup {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
-                title { (word) ": redlock-chaos, seed " (story.run.seed) }
-                style { (PreEscaped(STYLE)) (PreEscaped(switches(story))) }
+                title { (word) ": redlock-chaos, seed " (timeline.run.seed) }
+                style { (PreEscaped(STYLE)) (PreEscaped(switches(timeline))) }
             }
             body {
                 (shapes())
-                (summary::headline(story, verdict))
+                (summary::headline(timeline, verdict))
                 section #rules { (violations::rules(verdict)) }
-                (timeline::timeline(story, verdict))
-                @if !verdict.is_good() { (violations::list(story, verdict)) }
+                (timeline::timeline(timeline, verdict))
+                @if !verdict.is_good() { (violations::list(timeline, verdict)) }
                 div.cards {
-                    (summary::run(story))
-                    (summary::figures(story, &verdict.figures))
+                    (summary::run(timeline))
+                    (summary::figures(timeline, &verdict.figures))
                     (summary::leaders(&verdict.figures))
                 }
-                (tables::tables(story))
+                (tables::tables(timeline))
                 script { (PreEscaped(SCRIPT)) }
             }
         }
     }
 }
 
-/// What hides the holds of a name that is switched off.
-fn switches(story: &Story<'_>) -> String {
-    (0..story.names.len().min(timeline::MAX_NAMES))
+/// The CSS that hides the holds of a name that is switched off.
+fn switches(timeline: &Timeline<'_>) -> String {
+    (0..timeline.names.len().min(timeline::MAX_NAMES))
         .map(|name| format!(".hides-name{name} .lane .name{name}{{display:none}}\n"))
         .collect()
 }

@@ -2,14 +2,14 @@
 
 use maud::{Markup, html};
 
-use super::story::Story;
+use super::model::Timeline;
 use crate::history::ELECTION;
 use crate::oracle::{Figures, Outcome, Percentiles, Updates, Verdict};
 use crate::text::{between, count, grouped, readable};
 
 /// The verdict, big and clear, in words as well as in colour.
-pub(super) fn headline(story: &Story<'_>, verdict: &Verdict) -> Markup {
-    let (figures, run) = (&verdict.figures, story.run);
+pub(super) fn headline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
+    let (figures, run) = (&verdict.figures, timeline.run);
     let faults: usize = figures.faults.iter().map(|(_, count)| count).sum();
     let (class, icon) = match verdict.outcome() {
         Outcome::Passed => ("good", "✔"),
@@ -22,7 +22,7 @@ pub(super) fn headline(story: &Story<'_>, verdict: &Verdict) -> Markup {
             div {
                 h1 { (verdict.outcome().title()) }
                 p {
-                    (verdict.reason()) ". The run took " (between(story.scale.from, story.scale.to)) ", with "
+                    (verdict.reason()) ". The run took " (between(timeline.scale.from, timeline.scale.to)) ", with "
                     (count(run.clients, "client", "clients")) ", " (count(run.nodes.len(), "node", "nodes"))
                     " and " (count(faults, "fault", "faults")) "."
                 }
@@ -44,9 +44,9 @@ pub(super) fn headline(story: &Story<'_>, verdict: &Verdict) -> Markup {
     }
 }
 
-/// What was run, with the command that repeats it.
-pub(super) fn run(story: &Story<'_>) -> Markup {
-    let run = story.run;
+/// The configuration, with the command that repeats the run.
+pub(super) fn run(timeline: &Timeline<'_>) -> Markup {
+    let run = timeline.run;
     html! {
         section.card {
             h2 { "Configuration" }
@@ -73,7 +73,7 @@ fn millis(millis: u64) -> String {
     readable(std::time::Duration::from_millis(millis))
 }
 
-pub(super) fn figures(story: &Story<'_>, figures: &Figures) -> Markup {
+pub(super) fn figures(timeline: &Timeline<'_>, figures: &Figures) -> Markup {
     let lost: usize = figures.lost.iter().map(|(_, count)| count).sum();
     html! {
         section.card {
@@ -81,7 +81,7 @@ pub(super) fn figures(story: &Story<'_>, figures: &Figures) -> Markup {
             ul.numbers {
                 li { b { (grouped(figures.acquired)) } "holds in all" }
                 li { b { (grouped(figures.handovers)) } "handovers under faults" }
-                @if story.is_built_in() {
+                @if timeline.is_built_in() {
                     li { b { (grouped(figures.given_up)) } "failed attempts" }
                     li { b { (grouped(lost)) } "locks lost" }
                 }
@@ -91,31 +91,31 @@ pub(super) fn figures(story: &Story<'_>, figures: &Figures) -> Markup {
             }
             table.figures {
                 tr { th {} th scope="col" { "median" } th scope="col" { "p90" } th scope="col" { "p99" } th scope="col" { "max" } }
-                @if story.is_built_in() { (percentiles("wait time", figures.waits)) }
+                @if timeline.is_built_in() { (percentiles("wait time", figures.waits)) }
                 (percentiles("hold time", figures.holds))
                 @if let Some(own) = figures.own { (percentiles("wait time, uncontested", own.waits)) }
             }
             @if let Some(own) = figures.own {
                 p.hint {
-                    "Each client also takes an uncontested lock. For " (format!("{:.0} %", own.owed * 100.0)) " of the run "
+                    "Each client also takes an uncontested lock. For " (format!("{:.0} %", own.healthy_share * 100.0)) " of the run "
                     "a majority was healthy, and had to grant that lock promptly."
                 }
             }
-            @if story.is_built_in() { (updates(figures)) }
+            @if timeline.is_built_in() { (updates(figures)) }
             @if !figures.lost.is_empty() { (counted("Locks lost, by reason", &figures.lost)) }
             @if !figures.faults.is_empty() { (counted("Faults, by kind", &figures.faults)) }
             @if figures.faults_failed > 0 {
                 p.notice { (count(figures.faults_failed, "fault", "faults")) " could not be injected or repaired. The table of faults has the reasons." }
             }
-            @if !story.left.is_empty() {
+            @if !timeline.left.is_empty() {
                 h3 { "Keys that were left" }
-                ul { @for (node, key) in &story.left { li { code { (key) } " on " (story.node(*node)) } } }
+                ul { @for (node, key) in &timeline.left { li { code { (key) } " on " (timeline.node(*node)) } } }
             }
         }
     }
 }
 
-/// Who led, and how long nobody did; nothing where there was no election.
+/// The statistics of the election, if there was one.
 pub(super) fn leaders(figures: &Figures) -> Markup {
     let Some(terms) = figures.terms else { return html! {} };
     html! {

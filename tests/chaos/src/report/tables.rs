@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use maud::{Markup, html};
 
-use super::story::{Acquisition, Fate, Story};
+use super::model::{Acquisition, Fate, Timeline};
 use crate::text::{between, count, loss_reason};
 
 /// So many of the longest waits are shown.
@@ -12,27 +12,27 @@ const WAITS: usize = 30;
 
 const LOSSES: usize = 1_000;
 
-pub(super) fn tables(story: &Story<'_>) -> Markup {
+pub(super) fn tables(timeline: &Timeline<'_>) -> Markup {
     html! {
         section #tables {
             h2 { "Details" }
-            (faults(story))
-            @if story.is_built_in() { (losses(story)) (waits(story)) }
+            (faults(timeline))
+            @if timeline.is_built_in() { (losses(timeline)) (waits(timeline)) }
         }
     }
 }
 
-fn faults(story: &Story<'_>) -> Markup {
+fn faults(timeline: &Timeline<'_>) -> Markup {
     html! {
         details {
-            summary { (count(story.faults.len(), "fault", "faults")) }
+            summary { (count(timeline.faults.len(), "fault", "faults")) }
             div.wide { table {
                 tr { th { "at" } th { "kind" } th { "target" } th { "detail" } th { "duration" } }
-                @for fault in &story.faults {
+                @for fault in &timeline.faults {
                     tr {
-                        td { (place(story, &format!("fault-{}", fault.id), fault.at, (fault.at, fault.end()))) }
+                        td { (place(timeline, &format!("fault-{}", fault.id), fault.at, (fault.at, fault.end()))) }
                         td { (fault.kind) }
-                        td { (story.target(fault.target)) }
+                        td { (timeline.target(fault.target)) }
                         td {
                             (fault.detail)
                             @if let Some(why) = fault.failed { " " span.failed { "✖ failed: " (why) } }
@@ -45,8 +45,8 @@ fn faults(story: &Story<'_>) -> Markup {
     }
 }
 
-fn losses(story: &Story<'_>) -> Markup {
-    let lost: Vec<_> = story
+fn losses(timeline: &Timeline<'_>) -> Markup {
+    let lost: Vec<_> = timeline
         .acquisitions
         .iter()
         .enumerate()
@@ -63,8 +63,8 @@ fn losses(story: &Story<'_>) -> Markup {
                 tr { th { "notified at" } th { "client" } th { "lock" } th { "fencing token" } th { "validity ended" } th { "reason" } }
                 @for &(index, one, at, why) in lost.iter().take(LOSSES) {
                     tr {
-                        td { (place(story, &format!("a{index}"), at, (one.begin, one.drawn_to()))) }
-                        td { (one.client) } td { (story.name(one)) } td { (token(one)) }
+                        td { (place(timeline, &format!("a{index}"), at, (one.begin, one.drawn_to()))) }
+                        td { (one.client) } td { (timeline.name(one)) } td { (token(one)) }
                         td {
                             @if at <= one.valid_until { (between(at, one.valid_until)) " later" }
                             @else { (between(one.valid_until, at)) " before" }
@@ -78,10 +78,10 @@ fn losses(story: &Story<'_>) -> Markup {
     }
 }
 
-fn waits(story: &Story<'_>) -> Markup {
+fn waits(timeline: &Timeline<'_>) -> Markup {
     let length = |one: &Acquisition<'_>| one.wait().map_or(0, |(from, to)| to.saturating_sub(from));
     let mut longest: Vec<_> =
-        story.acquisitions.iter().enumerate().filter(|(_, one)| one.wants.is_some()).collect();
+        timeline.acquisitions.iter().enumerate().filter(|(_, one)| one.wants.is_some()).collect();
     longest.sort_by_key(|(_, one)| Reverse(length(one)));
     longest.truncate(WAITS);
     html! {
@@ -91,8 +91,8 @@ fn waits(story: &Story<'_>) -> Markup {
                 tr { th { "since" } th { "client" } th { "lock" } th { "waited" } th { "until" } }
                 @for (index, one) in longest {
                     tr {
-                        td { (place(story, &format!("a{index}"), one.begin, (one.begin, one.drawn_to()))) }
-                        td { (one.client) } td { (story.name(one)) }
+                        td { (place(timeline, &format!("a{index}"), one.begin, (one.begin, one.drawn_to()))) }
+                        td { (one.client) } td { (timeline.name(one)) }
                         td { (between(0, length(one))) }
                         td {
                             @match one.fate {
@@ -110,8 +110,8 @@ fn waits(story: &Story<'_>) -> Markup {
 }
 
 /// The way to a place in the timeline; the script shows that much of it.
-fn place(story: &Story<'_>, id: &str, at: u64, (from, to): (u64, u64)) -> Markup {
-    let scale = story.scale;
+fn place(timeline: &Timeline<'_>, id: &str, at: u64, (from, to): (u64, u64)) -> Markup {
+    let scale = timeline.scale;
     html! {
         a.place href={ "#" (id) } data-from=(scale.x(from)) data-to=(scale.x(to)) { (scale.moment(at)) }
     }

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 
-use super::story::Story;
+use super::model::Timeline;
 use crate::oracle::Verdict;
 use words::Tokens;
 
@@ -27,24 +27,24 @@ const DESCRIBED_HOLDS: usize = 8_000;
 /// Further locks get no row and no switch. The rows of the clients still show them.
 pub(super) const MAX_NAMES: usize = 24;
 
-struct Scene<'a, 'b> {
-    story: &'b Story<'a>,
+struct View<'a, 'b> {
+    timeline: &'b Timeline<'a>,
     bad: BTreeSet<usize>,
     tokens: Tokens,
     /// Every hold has its own shape and description.
     describes_all: bool,
 }
 
-impl Scene<'_, '_> {
+impl View<'_, '_> {
     fn is_single(&self, index: usize) -> bool {
-        let one = &self.story.acquisitions[index];
-        let is_lost = matches!(one.fate, super::story::Fate::Lost(..));
+        let one = &self.timeline.acquisitions[index];
+        let is_lost = matches!(one.fate, super::model::Fate::Lost(..));
         self.describes_all || self.bad.contains(&index) || is_lost || one.died() || one.refused > 0
     }
 }
 
 struct Row {
-    /// What it can be switched off by.
+    /// The CSS class that a switch hides.
     class: &'static str,
     label: Markup,
     height: usize,
@@ -52,41 +52,42 @@ struct Row {
 }
 
 /// The timeline, with its legend and its means of control.
-pub(super) fn timeline(story: &Story<'_>, verdict: &Verdict) -> Markup {
-    let holds = story.acquisitions.iter().filter(|one| one.acquired.is_some()).count();
-    let concerned = super::violations::shown(verdict).iter().map(|one| story.concerned(&one.holds, one.span));
-    let scene = Scene {
-        story,
+pub(super) fn timeline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
+    let holds = timeline.acquisitions.iter().filter(|one| one.acquired.is_some()).count();
+    let concerned =
+        super::violations::shown(verdict).iter().map(|one| timeline.concerned(&one.holds, one.span));
+    let view = View {
+        timeline,
         bad: concerned.flatten().collect(),
-        tokens: Tokens::of(story),
+        tokens: Tokens::of(timeline),
         describes_all: holds <= DESCRIBED_HOLDS,
     };
     let sections = [
-        ("Nodes", "faults of each node", faults::node_rows(&scene)),
-        ("Locks", "one line for each client; two bars above each other are two holders", locks::rows(&scene)),
-        ("Clients", "holds of each client, and faults of its process and network", clients::rows(&scene)),
+        ("Nodes", "faults of each node", faults::node_rows(&view)),
+        ("Locks", "one line for each client; two bars above each other are two holders", locks::rows(&view)),
+        ("Clients", "holds of each client, and faults of its process and network", clients::rows(&view)),
     ];
     html! {
         section #timeline {
             h2 { "Timeline" }
-            (legend::legend(&scene))
-            (legend::controls(&scene))
+            (legend::legend(&view))
+            (legend::controls(&view))
             div.scroller tabindex="0" role="group" aria-label="Timeline" {
-                div.chart data-span=(story.scale.x(story.scale.to)) {
-                    (overlay::behind(story))
-                    (overlay::axis(story))
-                    @if !verdict.violations.is_empty() { (overlay::violations_row(story, verdict)) }
+                div.chart data-span=(timeline.scale.x(timeline.scale.to)) {
+                    (overlay::behind(timeline))
+                    (overlay::axis(timeline))
+                    @if !verdict.violations.is_empty() { (overlay::violations_row(timeline, verdict)) }
                     @for (title, about, rows) in &sections {
                         @if !rows.is_empty() {
                             div.row.head { div.label { (title) } div.about { span { (about) } } }
                             @for row in rows { (draw(row)) }
                         }
                     }
-                    (overlay::axis(story))
-                    (overlay::before(story, verdict))
+                    (overlay::axis(timeline))
+                    (overlay::before(timeline, verdict))
                 }
             }
-            @if !scene.describes_all {
+            @if !view.describes_all {
                 p.hint {
                     "This run has too many holds for a tooltip on each. A hold has one only if it was lost, had a "
                     "write refused, ended with its process, or is part of a violation."

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::story::Story;
+use super::model::Timeline;
 use crate::oracle::{Status, Verdict, Violation};
 use crate::text::{between, count};
 
@@ -40,8 +40,8 @@ pub(super) fn rules(verdict: &Verdict) -> Markup {
 }
 
 /// Every violation, with the way to its place in the timeline.
-pub(super) fn list(story: &Story<'_>, verdict: &Verdict) -> Markup {
-    let scale = story.scale;
+pub(super) fn list(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
+    let scale = timeline.scale;
     html! {
         section #violations {
             h2 { "Violations" }

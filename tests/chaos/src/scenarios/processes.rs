@@ -11,10 +11,10 @@ use tempfile::TempDir;
 
 use super::scene::token_of;
 use super::{Result, Scenario, Scene, Unplayed, bad, bad_if, scenario};
-use crate::fault::Crew as _;
+use crate::fault::ClientControl as _;
 use crate::history::{ClientEvent, Event, RunEvent, Write};
 use crate::resource::{Resource, ResourceClient, SetKind};
-use crate::worker::{Crew, Habit, Options, name_of};
+use crate::worker::{Habit, Options, WorkerPool, name_of};
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("paused-client", paused_client)
@@ -54,22 +54,22 @@ fn acquire(locks: &Locks) -> Result<Rival> {
 /// Lets a process of this habit stand still while it has what `rival` waits for.
 pub(super) fn course(scene: &Scene, habit: Habit, rival: fn(&Locks) -> Result<Rival>) -> Result {
     let process = Process::start(scene, habit)?;
-    let Process { resource, crew, .. } = &process;
+    let Process { resource, pool, .. } = &process;
     // It writes both sets two TTLs later, without a look at its lock.
-    crew.pause(0)?;
+    pool.pause(0)?;
 
     let other = scene.locks(1)?;
     let rival = rival(&other)?;
     add_ours(resource, rival.token)?;
 
-    crew.resume(0)?;
+    pool.resume(0)?;
     let mut writes = None;
     scene.eventually("the client has written", || {
-        writes = write_of(&crew.events()?);
+        writes = write_of(&pool.events()?);
         Ok(writes.is_some())
     })?;
     scene.eventually("the client has heard of its loss", || {
-        let events = crew.events()?;
+        let events = pool.events()?;
         Ok(events
             .iter()
             .any(|event| matches!(event, Event::Client { what: ClientEvent::Lost { hold: 0, .. }, .. })))
@@ -88,7 +88,7 @@ pub(super) fn course(scene: &Scene, habit: Habit, rival: fn(&Locks) -> Result<Ri
         return bad("a write with an old fencing token was taken, and an update is lost");
     }
     bad_if(
-        believes_after_waking(&crew.events()?),
+        believes_after_waking(&pool.events()?),
         "a process that stood still beyond its lock's time still believes in it",
     )
 }
@@ -154,10 +154,10 @@ fn campaign(locks: &Locks) -> Result<Rival> {
     Ok(Rival { token, is_valid: Box::new(move || !leadership.remaining().is_zero()) })
 }
 
-/// Client 0 of a scene, alone in its crew. Dropped, it is killed.
+/// Client 0 of a scene, alone in its pool. Dropped, it is killed.
 pub(super) struct Process {
     pub(super) resource: Resource,
-    pub(super) crew: Crew,
+    pub(super) pool: WorkerPool,
     history: PathBuf,
     // It goes last.
     _directory: TempDir,
@@ -184,16 +184,16 @@ impl Process {
             owns: false,
             habit,
         };
-        let crew = Crew::start(scene.program(), vec![options])?;
+        let pool = WorkerPool::start(scene.program(), vec![options])?;
         // Both sets.
         scene.eventually("the client has read what it is about to change", || Ok(resource.reads() >= 2))?;
-        Ok(Self { resource, crew, history, _directory: directory })
+        Ok(Self { resource, pool, history, _directory: directory })
     }
 
     /// Kills it (SIGKILL). The token that it had last, and until when it was promised what it had.
     pub(super) fn kill(self) -> Result<(Option<u64>, u64)> {
-        let Self { crew, history, .. } = self;
-        drop(crew);
+        let Self { pool, history, .. } = self;
+        drop(pool);
         let file = fs::File::open(&history)?;
         let events = Event::read_lines(BufReader::new(file))?;
         held(&events).ok_or_else(|| "the client has not written down that it holds anything".into())

@@ -1,4 +1,4 @@
-//! When faults strike what, and that everything is healed in the end.
+//! The times and targets of faults, and their repair at the end.
 
 mod playing;
 mod schedules;

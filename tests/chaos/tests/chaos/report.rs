@@ -8,14 +8,14 @@ use crate::oracle::forge::{Forge, MILLI};
 use html::{attributes, elements};
 use redlock_chaos::fault::FaultKind;
 use redlock_chaos::history::{ClientEvent, History, RunEvent, Target, own_lock};
-use redlock_chaos::oracle::judge;
+use redlock_chaos::oracle::evaluate;
 use redlock_chaos::report;
 
 /// The page of a forged history.
 pub(crate) fn page(forge: &Forge) -> String {
     let history = History::new(forge.run.clone(), forge.events.clone());
     let mut page = Vec::new();
-    report::write(&history, &judge(&history), &mut page).expect("memory takes everything");
+    report::write(&history, &evaluate(&history), &mut page).expect("memory takes everything");
     String::from_utf8(page).expect("a page is text")
 }
 

@@ -1,8 +1,8 @@
 //! Clients in processes of their own, on real servers: what they write down is judged.
 
 mod ending;
+mod faults;
 mod fencing;
 mod handing_over;
 mod resource;
-mod strikes;
 mod world;

@@ -7,9 +7,9 @@ use maud::{Markup, html};
 
 use super::faults::{self, Drawn};
 use super::lanes::Lanes;
-use super::{Row, Scene};
+use super::{Row, View};
 use crate::history::{Target, is_own_lock};
-use crate::report::story::{Acquisition, Fate};
+use crate::report::model::{Acquisition, Fate};
 use crate::report::units::Scale;
 use crate::text::between;
 
@@ -18,23 +18,23 @@ const LANE: usize = 18;
 /// How many colours there are for names.
 pub(super) const COLOURS: usize = 6;
 
-pub(super) fn rows(scene: &Scene<'_, '_>) -> Vec<Row> {
-    (0..scene.story.clients.len()).map(|client| row(scene, client)).collect()
+pub(super) fn rows(view: &View<'_, '_>) -> Vec<Row> {
+    (0..view.timeline.clients.len()).map(|client| row(view, client)).collect()
 }
 
 /// The CSS classes of a lock. Uncontested locks are grey.
-pub(super) fn colour(scene: &Scene<'_, '_>, name: Option<usize>) -> String {
-    let contested = name.filter(|&name| !is_own_lock(scene.story.names[name]));
+pub(super) fn colour(view: &View<'_, '_>, name: Option<usize>) -> String {
+    let contested = name.filter(|&name| !is_own_lock(view.timeline.names[name]));
     contested.map_or_else(|| "uncontested".to_owned(), |name| format!("n{} name{name}", name % COLOURS))
 }
 
 /// The part of a hold that its validity did not cover.
-pub(super) fn late_work(scene: &Scene<'_, '_>, one: &Acquisition<'_>, y: usize, height: usize) -> Markup {
-    let scale = scene.story.scale;
+pub(super) fn late_work(view: &View<'_, '_>, one: &Acquisition<'_>, y: usize, height: usize) -> Markup {
+    let scale = view.timeline.scale;
     html! {
         @if let Some((from, to)) = one.late_work {
             rect.late-work x=(scale.percent(from)) y=(y) width=(scale.percent_wide(from, to)) height=(height) {
-                title { (super::words::describe(scene.story, one)) }
+                title { (super::words::describe(view.timeline, one)) }
             }
         }
     }
@@ -52,20 +52,20 @@ struct Placed<'a, 'b> {
     y: usize,
 }
 
-fn row(scene: &Scene<'_, '_>, client: usize) -> Row {
+fn row(view: &View<'_, '_>, client: usize) -> Row {
     let mut lanes = Lanes::default();
-    let mine = scene.story.acquisitions.iter().enumerate().filter(|(_, one)| one.client == client);
+    let mine = view.timeline.acquisitions.iter().enumerate().filter(|(_, one)| one.client == client);
     let place = |(index, one): (usize, _)| {
         let one: &Acquisition<'_> = one;
-        // What a dead process was promised does not stand in the way of the next one's holds.
+        // The remaining validity of a dead process takes no room from the next process's holds.
         let to = if one.died() { one.end } else { one.drawn_to() };
         Placed { index, one, y: lanes.put(one.begin, to) * LANE + 2 }
     };
     let placed: Vec<_> = mine.map(place).collect();
     let height = lanes.len().max(1) * LANE;
-    let struck = |target| matches!(target, Target::Way { client: one, .. } if one == client);
-    let ways = faults::place(scene, height + 1, struck);
-    let own = scene.story.faults.iter().filter(|fault| fault.target == Target::Client(client));
+    let is_own_proxy = |target| matches!(target, Target::Way { client: one, .. } if one == client);
+    let ways = faults::place(view, height + 1, is_own_proxy);
+    let own = view.timeline.faults.iter().filter(|fault| fault.target == Target::Client(client));
     let own: Vec<_> =
         own.map(|fault| Drawn { fault, y: 1, height: height - 2, is_labelled: false }).collect();
     let full = height + ways.height + 2;
@@ -77,14 +77,14 @@ fn row(scene: &Scene<'_, '_>, client: usize) -> Row {
         },
         height: full,
         picture: html! {
-            (processes(scene, client, height))
-            svg.stretch viewBox=(scene.story.scale.view_box(full)) preserveAspectRatio="none" width="100%" height=(full) {
-                @for (name, holds) in by_name(&placed) { (of_name(scene, &holds, name)) }
+            (processes(view, client, height))
+            svg.stretch viewBox=(view.timeline.scale.view_box(full)) preserveAspectRatio="none" width="100%" height=(full) {
+                @for (name, holds) in by_name(&placed) { (of_name(view, &holds, name)) }
             }
-            @for fault in &own { (faults::draw(scene, fault)) }
-            (starved(scene, client, height))
-            (marks(scene, &placed))
-            @for fault in &ways.drawn { (faults::draw(scene, fault)) }
+            @for fault in &own { (faults::draw(view, fault)) }
+            (starved(view, client, height))
+            (marks(view, &placed))
+            @for fault in &ways.drawn { (faults::draw(view, fault)) }
         },
     }
 }
@@ -97,8 +97,8 @@ fn by_name<'p, 'a, 'b>(placed: &'p [Placed<'a, 'b>]) -> BTreeMap<Option<usize>, 
     names
 }
 
-fn of_name(scene: &Scene<'_, '_>, placed: &[&Placed<'_, '_>], name: Option<usize>) -> Markup {
-    let scale = scene.story.scale;
+fn of_name(view: &View<'_, '_>, placed: &[&Placed<'_, '_>], name: Option<usize>) -> Markup {
+    let scale = view.timeline.scale;
     let (mut waits, mut promised, mut merged) = (String::new(), String::new(), String::new());
     for placed in placed {
         let one = placed.one;
@@ -110,29 +110,29 @@ fn of_name(scene: &Scene<'_, '_>, placed: &[&Placed<'_, '_>], name: Option<usize
             let width = scale.width(from, if one.died() { to.min(one.end) } else { to });
             let _ = write!(promised, "M{} {}h{width}v6h-{width}z", scale.x(from), placed.y + 4);
         }
-        if let (Some((from, to)), false) = (one.certain(), scene.is_single(placed.index)) {
+        if let (Some((from, to)), false) = (one.certain(), view.is_single(placed.index)) {
             let width = scale.width(from, to);
             let _ = write!(merged, "M{} {}h{width}v14h-{width}z", scale.x(from), placed.y);
         }
     }
     html! {
-        g.(colour(scene, name)) {
+        g.(colour(view, name)) {
             path.waits d=(waits) {}
             path.promised d=(promised) {}
             @if !merged.is_empty() { path.certain d=(merged) {} }
             @for placed in placed {
                 @let one = placed.one;
-                @if let (Some((from, to)), true) = (one.certain(), scene.is_single(placed.index)) {
-                    rect.bad[scene.bad.contains(&placed.index)] id={ "a" (placed.index) }
-                        data-t=[one.token.map(|token| scene.tokens.short(token))]
+                @if let (Some((from, to)), true) = (one.certain(), view.is_single(placed.index)) {
+                    rect.bad[view.bad.contains(&placed.index)] id={ "a" (placed.index) }
+                        data-t=[one.token.map(|token| view.tokens.short(token))]
                         x=(scale.x(from)) y=(placed.y) width=(wide(scale, from, to)) height="14" {
-                        title { (super::words::describe(scene.story, one)) }
+                        title { (super::words::describe(view.timeline, one)) }
                     }
                 }
                 @if matches!(one.fate, Fate::GaveUp(_)) {
                     @if let Some((from, to)) = one.wait() {
-                        path.vain id={ "a" (placed.index) } d={ "M" (scale.x(from)) " " (placed.y + 7) "h" (scale.width(from, to)) } {
-                            title { (super::words::describe(scene.story, one)) }
+                        path.failed-attempt id={ "a" (placed.index) } d={ "M" (scale.x(from)) " " (placed.y + 7) "h" (scale.width(from, to)) } {
+                            title { (super::words::describe(view.timeline, one)) }
                         }
                     }
                 }
@@ -142,31 +142,31 @@ fn of_name(scene: &Scene<'_, '_>, placed: &[&Placed<'_, '_>], name: Option<usize
 }
 
 /// Losses, and the fencing tokens of holds that are long enough.
-fn marks(scene: &Scene<'_, '_>, placed: &[Placed<'_, '_>]) -> Markup {
-    let scale = scene.story.scale;
+fn marks(view: &View<'_, '_>, placed: &[Placed<'_, '_>]) -> Markup {
+    let scale = view.timeline.scale;
     html! {
-        @for placed in placed.iter().filter(|placed| scene.is_single(placed.index)) {
+        @for placed in placed.iter().filter(|placed| view.is_single(placed.index)) {
             @let one = placed.one;
             @if let (Some((from, to)), Some(token)) = (one.certain(), one.token) {
-                @let label = scene.tokens.short(token);
+                @let label = view.tokens.short(token);
                 @if to - from >= scale.room(&label) {
-                    text.(colour(scene, one.name)) x=(scale.percent(from)) dx="3" y=(placed.y + 11) { (label) }
+                    text.(colour(view, one.name)) x=(scale.percent(from)) dx="3" y=(placed.y + 11) { (label) }
                 }
             }
-            (late_work(scene, one, placed.y, 14))
+            (late_work(view, one, placed.y, 14))
             @if let Fate::Lost(at, _) = one.fate {
                 use.lost href="#mark-lost" x=(scale.percent(at)) y=(placed.y) {
-                    title { (super::words::describe(scene.story, one)) }
+                    title { (super::words::describe(view.timeline, one)) }
                 }
             }
         }
     }
 }
 
-fn processes(scene: &Scene<'_, '_>, client: usize, height: usize) -> Markup {
-    let scale = scene.story.scale;
+fn processes(view: &View<'_, '_>, client: usize, height: usize) -> Markup {
+    let scale = view.timeline.scale;
     html! {
-        @for process in &scene.story.clients[client].processes {
+        @for process in &view.timeline.clients[client].processes {
             rect.up x=(scale.percent(process.from)) y="0" width=(scale.percent_wide(process.from, process.to)) height=(height) {
                 title {
                     "client " (client) ", process " (process.pid) "\n"
@@ -177,10 +177,10 @@ fn processes(scene: &Scene<'_, '_>, client: usize, height: usize) -> Markup {
     }
 }
 
-fn starved(scene: &Scene<'_, '_>, client: usize, height: usize) -> Markup {
-    let scale = scene.story.scale;
+fn starved(view: &View<'_, '_>, client: usize, height: usize) -> Markup {
+    let scale = view.timeline.scale;
     html! {
-        @for &(from, to) in &scene.story.clients[client].starved {
+        @for &(from, to) in &view.timeline.clients[client].starved {
             rect.starved x=(scale.percent(from)) y=(height - 3) width=(scale.percent_wide(from, to)) height="3" {
                 title {
                     "client " (client) " got no CPU time for " (between(from, to)) "\n"

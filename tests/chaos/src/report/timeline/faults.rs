@@ -1,11 +1,11 @@
-//! Faults, and a row for each node with those that strike it.
+//! Draws faults, and a row for each node.
 
 use maud::{Markup, html};
 
 use super::lanes::Lanes;
-use super::{Row, Scene};
+use super::{Row, View};
 use crate::history::Target;
-use crate::report::story::Fault;
+use crate::report::model::Fault;
 use crate::text::between;
 
 const LANE: usize = 13;
@@ -27,16 +27,16 @@ pub(super) struct Placed<'a, 'b> {
     pub(super) height: usize,
 }
 
-/// Puts the faults that strike such targets into lanes below `top`.
+/// Puts the faults of the matching targets into lanes below `top`.
 pub(super) fn place<'a, 'b>(
-    scene: &Scene<'a, 'b>,
+    view: &View<'a, 'b>,
     top: usize,
-    is_struck: impl Fn(Target) -> bool,
+    is_target: impl Fn(Target) -> bool,
 ) -> Placed<'a, 'b> {
-    let mine: Vec<_> = scene.story.faults.iter().filter(|fault| is_struck(fault.target)).collect();
+    let mine: Vec<_> = view.timeline.faults.iter().filter(|fault| is_target(fault.target)).collect();
     let is_labelled = mine.len() <= LABELLED;
     let mut lanes = Lanes::default();
-    let scale = scene.story.scale;
+    let scale = view.timeline.scale;
     let drawn = mine
         .into_iter()
         .map(|fault| {
@@ -50,40 +50,40 @@ pub(super) fn place<'a, 'b>(
     Placed { drawn, height: lanes.len() * LANE }
 }
 
-pub(super) fn node_rows(scene: &Scene<'_, '_>) -> Vec<Row> {
-    (0..scene.story.nodes.len()).map(|node| node_row(scene, node)).collect()
+pub(super) fn node_rows(view: &View<'_, '_>) -> Vec<Row> {
+    (0..view.timeline.nodes.len()).map(|node| node_row(view, node)).collect()
 }
 
-fn node_row(scene: &Scene<'_, '_>, node: usize) -> Row {
-    let placed = place(scene, 3, |target| target == Target::Node(node));
+fn node_row(view: &View<'_, '_>, node: usize) -> Row {
+    let placed = place(view, 3, |target| target == Target::Node(node));
     let height = placed.height.max(LANE) + 4;
-    let scale = scene.story.scale;
+    let scale = view.timeline.scale;
     Row {
         class: "node",
         label: html! {
-            span.name title=(scene.story.node(node)) { "node " (node) }
-            span.address { (scene.story.nodes[node]) }
+            span.name title=(view.timeline.node(node)) { "node " (node) }
+            span.address { (view.timeline.nodes[node]) }
         },
         height,
         picture: html! {
             rect.up x="0" y="0" width="100%" height=(height) {}
-            @for (from, to) in quarantines(scene, node) {
+            @for (from, to) in quarantines(view, node) {
                 rect.quarantine x=(scale.percent(from)) y="0" width=(scale.percent_wide(from, to)) height=(height) {
                     title {
-                        (scene.story.node(node)) "\nin quarantine, because it may have lost locks\n"
+                        (view.timeline.node(node)) "\nin quarantine, because it may have lost locks\n"
                         (scale.moment(from)) " to " (scale.moment(to)) " (expected)"
                     }
                 }
             }
-            @for fault in &placed.drawn { (draw(scene, fault)) }
+            @for fault in &placed.drawn { (draw(view, fault)) }
         },
     }
 }
 
 /// When a node is expected to grant nothing new, those that overlap as one.
-fn quarantines(scene: &Scene<'_, '_>, node: usize) -> Vec<(u64, u64)> {
-    let run = scene.story.run;
-    if !scene.story.is_built_in()
+fn quarantines(view: &View<'_, '_>, node: usize) -> Vec<(u64, u64)> {
+    let run = view.timeline.run;
+    if !view.timeline.is_built_in()
         || !run.restarts_forget
         || run.without.iter().any(|name| name == "quarantine")
     {
@@ -91,9 +91,9 @@ fn quarantines(scene: &Scene<'_, '_>, node: usize) -> Vec<(u64, u64)> {
     }
     let lasts = run.max_ttl_millis.saturating_mul(1_000_000);
     let mut spans: Vec<(u64, u64)> = Vec::new();
-    for fault in &scene.story.faults {
+    for fault in &view.timeline.faults {
         if fault.target == Target::Node(node) && fault.is_followed_by_quarantine() {
-            let (from, to) = (fault.end(), fault.end().saturating_add(lasts).min(scene.story.scale.to));
+            let (from, to) = (fault.end(), fault.end().saturating_add(lasts).min(view.timeline.scale.to));
             match spans.last_mut().filter(|last| from <= last.1) {
                 Some(last) => last.1 = last.1.max(to),
                 None => spans.push((from, to)),
@@ -104,14 +104,14 @@ fn quarantines(scene: &Scene<'_, '_>, node: usize) -> Vec<(u64, u64)> {
 }
 
 /// A bar for a fault that lasted, a mark for one of a moment.
-pub(super) fn draw(scene: &Scene<'_, '_>, drawn: &Drawn<'_, '_>) -> Markup {
-    let (fault, scale) = (drawn.fault, scene.story.scale);
+pub(super) fn draw(view: &View<'_, '_>, drawn: &Drawn<'_, '_>) -> Markup {
+    let (fault, scale) = (drawn.fault, view.timeline.scale);
     let x = scale.percent(fault.at);
     let label = fault.label();
     let fits = fault.end() - fault.at >= scale.room(&label);
     html! {
         g.fault.(fault.look()) id={ "fault-" (fault.id) } {
-            title { (describe(scene, fault)) }
+            title { (describe(view, fault)) }
             @if fault.end() > fault.at {
                 rect x=(x) y=(drawn.y) width=(scale.percent_wide(fault.at, fault.end())) height=(drawn.height) {}
             } @else {
@@ -126,9 +126,9 @@ pub(super) fn draw(scene: &Scene<'_, '_>, drawn: &Drawn<'_, '_>) -> Markup {
 }
 
 /// Everything about a fault, a line each.
-fn describe(scene: &Scene<'_, '_>, fault: &Fault<'_>) -> String {
-    let scale = scene.story.scale;
-    let mut text = format!("fault {}: {} of {}", fault.id, fault.kind, scene.story.target(fault.target));
+fn describe(view: &View<'_, '_>, fault: &Fault<'_>) -> String {
+    let scale = view.timeline.scale;
+    let mut text = format!("fault {}: {} of {}", fault.id, fault.kind, view.timeline.target(fault.target));
     if !fault.detail.is_empty() {
         text += &format!("\n{}", fault.detail);
     }

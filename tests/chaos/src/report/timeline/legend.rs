@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::Scene;
+use super::View;
 use super::clients::{COLOURS, colour};
 
 const FAULTS: [(&str, &str); 6] = [
@@ -15,32 +15,32 @@ const FAULTS: [(&str, &str); 6] = [
 ];
 
 /// Explains the shapes that can occur in this run.
-pub(super) fn legend(scene: &Scene<'_, '_>) -> Markup {
-    let (story, common) = (scene.story, &scene.tokens.common);
+pub(super) fn legend(view: &View<'_, '_>) -> Markup {
+    let (timeline, common) = (view.timeline, &view.tokens.common);
     let bar = |class: &str| html! { svg width="34" height="14" { rect.(class) x="1" y="1" width="32" height="12" {} } };
     html! {
         ul.legend {
             li { (bar("n0")) "held" }
-            @if story.is_built_in() {
+            @if timeline.is_built_in() {
                 li { (bar("uncontested")) "uncontested lock" }
                 li { svg width="34" height="14" { g.n0 { path.promised d="M1 4h32v6h-32z" {} } } "remaining validity" }
                 li { svg width="34" height="14" { g.n0 { path.waits d="M1 7h32" {} } } "waiting" }
-                li { svg width="34" height="14" { g.n0 { path.vain d="M1 7h32" {} } } "failed attempt" }
+                li { svg width="34" height="14" { g.n0 { path.failed-attempt d="M1 7h32" {} } } "failed attempt" }
                 li { svg.mark width="14" height="14" { use.lost href="#mark-lost" x="7" y="0" {} } "loss notified" }
                 li { (bar("quarantine")) "quarantine (expected)" }
             } @else {
                 li { (bar("late-work")) "late work (after the validity or a pause)" }
             }
-            @if story.clients.iter().any(|client| !client.starved.is_empty()) {
+            @if timeline.clients.iter().any(|client| !client.starved.is_empty()) {
                 li { svg width="34" height="14" { rect.starved x="1" y="9" width="32" height="4" {} } "no CPU time" }
             }
             @for (look, text) in FAULTS {
-                @if story.faults.iter().any(|fault| fault.look() == look) { li { (swatch(look)) (text) } }
+                @if timeline.faults.iter().any(|fault| fault.look() == look) { li { (swatch(look)) (text) } }
             }
-            @if story.faults.iter().any(|fault| fault.healed.is_none()) {
+            @if timeline.faults.iter().any(|fault| fault.healed.is_none()) {
                 li { svg.mark width="14" height="14" { g.fault.other { use href="#mark-moment" x="7" y="1" {} } } "instant fault" }
             }
-            li { (bar("calm")) "after the faults" }
+            li { (bar("repaired")) "after the faults" }
             li { (bar("violation")) "violation" }
             @if !common.is_empty() { li { "fencing tokens begin with " (common) ", shown as …" } }
         }
@@ -52,7 +52,7 @@ fn swatch(look: &str) -> Markup {
 }
 
 /// The means of control; the colours of the names are among them. Without the script only the colours are left.
-pub(super) fn controls(scene: &Scene<'_, '_>) -> Markup {
+pub(super) fn controls(view: &View<'_, '_>) -> Markup {
     html! {
         div.controls {
             span.needs-script {
@@ -63,14 +63,14 @@ pub(super) fn controls(scene: &Scene<'_, '_>) -> Markup {
             @for (class, text) in [("lock", "locks"), ("client", "clients"), ("node", "nodes"), ("fault", "faults")] {
                 label.needs-script { input type="checkbox" checked data-hides=(class); (text) }
             }
-            @for (place, name) in scene.story.shared().take(super::MAX_NAMES).map(|place| (place, scene.story.names[place])) {
+            @for (place, name) in view.timeline.shared().take(super::MAX_NAMES).map(|place| (place, view.timeline.names[place])) {
                 label.name-switch {
                     input.needs-script type="checkbox" checked data-hides={ "name" (place) };
-                    svg width="14" height="14" { g.(colour(scene, Some(place))) { rect x="1" y="1" width="12" height="12" {} } }
+                    svg width="14" height="14" { g.(colour(view, Some(place))) { rect x="1" y="1" width="12" height="12" {} } }
                     (name)
                 }
             }
-            @if scene.story.shared().count() > COLOURS { span.hint { "Colours repeat after " (COLOURS) " names." } }
+            @if view.timeline.shared().count() > COLOURS { span.hint { "Colours repeat after " (COLOURS) " names." } }
             span.hint.needs-script { "Zoom: Ctrl and wheel, or + − 0. Move: drag, or scroll." }
         }
     }

@@ -5,45 +5,45 @@ use std::fmt::Write as _;
 
 use maud::{Markup, html};
 
-use super::{Row, Scene};
-use crate::report::story::Acquisition;
+use super::{Row, View};
+use crate::report::model::Acquisition;
 
 /// A row for each lock that several clients want.
-pub(super) fn rows(scene: &Scene<'_, '_>) -> Vec<Row> {
-    let count = scene.story.clients.len();
+pub(super) fn rows(view: &View<'_, '_>) -> Vec<Row> {
+    let count = view.timeline.clients.len();
     let line = match count {
         0..=8 => 12,
         9..=16 => 6,
         _ => 3,
     };
-    scene.story.shared().take(super::MAX_NAMES).map(|name| row(scene, name, line)).collect()
+    view.timeline.shared().take(super::MAX_NAMES).map(|name| row(view, name, line)).collect()
 }
 
-fn row(scene: &Scene<'_, '_>, name: usize, line: usize) -> Row {
-    let clients = scene.story.clients.len();
+fn row(view: &View<'_, '_>, name: usize, line: usize) -> Row {
+    let clients = view.timeline.clients.len();
     let height = clients.max(1) * line + 6;
     Row {
         class: "lock",
         label: html! {
-            span.name title=(scene.story.names[name]) { (scene.story.names[name]) }
+            span.name title=(view.timeline.names[name]) { (view.timeline.names[name]) }
             @if line >= 12 {
                 span.lines { @for client in 0..clients { i { span { "client " } (client) } } }
             }
         },
         height,
-        picture: picture(scene, name, line, height),
+        picture: picture(view, name, line, height),
     }
 }
 
-fn picture(scene: &Scene<'_, '_>, name: usize, line: usize, height: usize) -> Markup {
-    let (story, scale) = (scene.story, scene.story.scale);
-    let holds: Vec<_> = story
+fn picture(view: &View<'_, '_>, name: usize, line: usize, height: usize) -> Markup {
+    let (timeline, scale) = (view.timeline, view.timeline.scale);
+    let holds: Vec<_> = timeline
         .acquisitions
         .iter()
         .enumerate()
         .filter(|(_, one)| one.name == Some(name) && one.acquired.is_some())
         .collect();
-    let class = super::clients::colour(scene, Some(name));
+    let class = super::clients::colour(view, Some(name));
     let y = |one: &Acquisition<'_>| one.client * line + 3;
     let (mut promised, mut merged) = (String::new(), String::new());
     for &(index, one) in &holds {
@@ -58,12 +58,12 @@ fn picture(scene: &Scene<'_, '_>, name: usize, line: usize, height: usize) -> Ma
                 scale.width(from, to)
             );
         }
-        if let (Some((from, to)), false) = (one.certain(), scene.is_single(index)) {
+        if let (Some((from, to)), false) = (one.certain(), view.is_single(index)) {
             let width = scale.width(from, to);
             let _ = write!(merged, "M{} {}h{width}v{}h-{width}z", scale.x(from), y(one), line - 1);
         }
     }
-    let stripes = (0..story.clients.len()).step_by(2);
+    let stripes = (0..timeline.clients.len()).step_by(2);
     html! {
         @for client in stripes {
             rect.stripe x="0" y=(client * line + 3) width="100%" height=(line) {}
@@ -73,22 +73,22 @@ fn picture(scene: &Scene<'_, '_>, name: usize, line: usize, height: usize) -> Ma
                 path.promised d=(promised) {}
                 @if !merged.is_empty() { path.certain d=(merged) {} }
                 @for &(index, one) in &holds {
-                    @if let (Some((from, to)), true) = (one.certain(), scene.is_single(index)) {
-                        rect.bad[scene.bad.contains(&index)] data-a=(index)
-                            data-t=[(line >= 12).then(|| label(scene, one))]
+                    @if let (Some((from, to)), true) = (one.certain(), view.is_single(index)) {
+                        rect.bad[view.bad.contains(&index)] data-a=(index)
+                            data-t=[(line >= 12).then(|| label(view, one))]
                             x=(scale.x(from)) y=(y(one)) width=(super::clients::wide(scale, from, to)) height=(line - 1) {}
                     }
                 }
             }
         }
-        @for one in story.acquisitions.iter().filter(|one| one.name == Some(name)) {
-            (super::clients::late_work(scene, one, y(one), line - 1))
+        @for one in timeline.acquisitions.iter().filter(|one| one.name == Some(name)) {
+            (super::clients::late_work(view, one, y(one), line - 1))
         }
         @if line >= 12 {
             @for &(index, one) in &holds {
-                @if let (Some((from, to)), true) = (one.certain(), scene.is_single(index)) {
-                    @if to - from >= scale.room(&label(scene, one)) {
-                        text.(class) x=(scale.percent(from)) dx="3" y=(y(one) + 9) { (label(scene, one)) }
+                @if let (Some((from, to)), true) = (one.certain(), view.is_single(index)) {
+                    @if to - from >= scale.room(&label(view, one)) {
+                        text.(class) x=(scale.percent(from)) dx="3" y=(y(one) + 9) { (label(view, one)) }
                     }
                 }
             }
@@ -96,7 +96,7 @@ fn picture(scene: &Scene<'_, '_>, name: usize, line: usize, height: usize) -> Ma
     }
 }
 
-fn label(scene: &Scene<'_, '_>, one: &Acquisition<'_>) -> String {
-    let label = one.token.map_or_else(|| format!("client {}", one.client), |token| scene.tokens.short(token));
+fn label(view: &View<'_, '_>, one: &Acquisition<'_>) -> String {
+    let label = one.token.map_or_else(|| format!("client {}", one.client), |token| view.tokens.short(token));
     if one.shared { format!("read {label}") } else { label }
 }

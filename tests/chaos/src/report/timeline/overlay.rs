@@ -1,20 +1,20 @@
-//! What lies behind and before all rows: the grid, the calm at the end, and violations across everything.
+//! The layers behind and above all rows: the grid, the time after the faults, and the violations.
 
 use maud::{Markup, html};
 
 use crate::oracle::Verdict;
-use crate::report::story::Story;
+use crate::report::model::Timeline;
 use crate::report::violations::shown;
 
-pub(super) fn behind(story: &Story<'_>) -> Markup {
-    let scale = story.scale;
+pub(super) fn behind(timeline: &Timeline<'_>) -> Markup {
+    let scale = timeline.scale;
     html! {
         svg.behind aria-hidden="true" {
-            @if let Some(calm) = story.calm {
-                rect.calm x=(scale.percent(calm)) y="0" width=(scale.percent_wide(calm, scale.to)) height="100%" {}
+            @if let Some(faults_repaired) = timeline.faults_repaired {
+                rect.repaired x=(scale.percent(faults_repaired)) y="0" width=(scale.percent_wide(faults_repaired, scale.to)) height="100%" {}
             }
             g.grid {
-                @for at in ticks(story) {
+                @for at in ticks(timeline) {
                     line x1=(scale.percent(at)) x2=(scale.percent(at)) y1="0" y2="100%" {}
                 }
             }
@@ -22,16 +22,16 @@ pub(super) fn behind(story: &Story<'_>) -> Markup {
     }
 }
 
-pub(super) fn axis(story: &Story<'_>) -> Markup {
-    let scale = story.scale;
-    let step = step(story);
+pub(super) fn axis(timeline: &Timeline<'_>) -> Markup {
+    let scale = timeline.scale;
+    let step = step(timeline);
     let digits = if step >= 1_000_000_000 { 0 } else { 10 - step.to_string().len() };
     html! {
         div.row.axis {
             div.label { "seconds" }
             svg.lane height="20" {
                 g.ticks {
-                    @for at in ticks(story) {
+                    @for at in ticks(timeline) {
                         @let label = format!("{:.digits$}", (at - scale.from) as f64 / 1e9);
                         @if scale.to - at >= scale.room(&label) { text x=(scale.percent(at)) dx="3" y="14" { (label) } }
                     }
@@ -42,8 +42,8 @@ pub(super) fn axis(story: &Story<'_>) -> Markup {
 }
 
 /// A mark for each violation, which leads to what is said about it.
-pub(super) fn violations_row(story: &Story<'_>, verdict: &Verdict) -> Markup {
-    let scale = story.scale;
+pub(super) fn violations_row(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
+    let scale = timeline.scale;
     html! {
         div.row.violations {
             div.label { "violations" }
@@ -60,8 +60,8 @@ pub(super) fn violations_row(story: &Story<'_>, verdict: &Verdict) -> Markup {
     }
 }
 
-pub(super) fn before(story: &Story<'_>, verdict: &Verdict) -> Markup {
-    let scale = story.scale;
+pub(super) fn before(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
+    let scale = timeline.scale;
     html! {
         svg.before aria-hidden="true" {
             @for one in shown(verdict) {
@@ -73,8 +73,8 @@ pub(super) fn before(story: &Story<'_>, verdict: &Verdict) -> Markup {
 }
 
 /// Times between ticks: 1, 2 or 5 of a power of ten.
-fn step(story: &Story<'_>) -> u64 {
-    let about = (story.scale.to - story.scale.from) / 12;
+fn step(timeline: &Timeline<'_>) -> u64 {
+    let about = (timeline.scale.to - timeline.scale.from) / 12;
     let mut step = 1_000;
     for factor in [2.0, 2.5, 2.0].into_iter().cycle() {
         if step >= about {
@@ -85,7 +85,7 @@ fn step(story: &Story<'_>) -> u64 {
     step
 }
 
-fn ticks(story: &Story<'_>) -> impl Iterator<Item = u64> + use<> {
-    let (from, to, step) = (story.scale.from, story.scale.to, step(story));
+fn ticks(timeline: &Timeline<'_>) -> impl Iterator<Item = u64> + use<> {
+    let (from, to, step) = (timeline.scale.from, timeline.scale.to, step(timeline));
     (0..).map(move |tick| from + tick * step).take_while(move |&at| at < to)
 }

@@ -1,6 +1,6 @@
-//! What is said about a hold.
+//! The labels and tooltips of holds.
 
-use crate::report::story::{Acquisition, Fate, Story};
+use crate::report::model::{Acquisition, Fate, Timeline};
 use crate::text::{between, loss_reason};
 
 /// How fencing tokens are written where there is little room: without the digits that all of them begin with.
@@ -9,8 +9,8 @@ pub(super) struct Tokens {
 }
 
 impl Tokens {
-    pub(super) fn of(story: &Story<'_>) -> Self {
-        let mut all = story.acquisitions.iter().filter_map(|one| one.token).map(|token| token.to_string());
+    pub(super) fn of(timeline: &Timeline<'_>) -> Self {
+        let mut all = timeline.acquisitions.iter().filter_map(|one| one.token).map(|token| token.to_string());
         let mut common = all.next().unwrap_or_default();
         for token in all {
             let same = common.bytes().zip(token.bytes()).take_while(|(one, other)| one == other).count();
@@ -32,14 +32,14 @@ impl Tokens {
 }
 
 /// Everything about an acquisition, a line each.
-pub(super) fn describe(story: &Story<'_>, one: &Acquisition<'_>) -> String {
-    let scale = story.scale;
-    let mut text = format!("client {}, {}, hold {}", one.client, story.name(one), one.hold);
+pub(super) fn describe(timeline: &Timeline<'_>, one: &Acquisition<'_>) -> String {
+    let scale = timeline.scale;
+    let mut text = format!("client {}, {}, hold {}", one.client, timeline.name(one), one.hold);
     let mut line = |line: String| {
         text.push('\n');
         text.push_str(&line);
     };
-    if let Some((from, to)) = one.wait().filter(|_| story.is_built_in()) {
+    if let Some((from, to)) = one.wait().filter(|_| timeline.is_built_in()) {
         let what = if one.acquired.is_some() { "waited" } else { "failed after waiting" };
         line(format!("{what} {} since {}", between(from, to), scale.moment(from)));
     }

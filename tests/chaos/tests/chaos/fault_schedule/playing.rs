@@ -1,4 +1,4 @@
-//! Playing schedules on a stage that is none: everything is healed in the end, whatever fails.
+//! Executes schedules against mocks: every fault is repaired in the end, whatever fails.
 
 use std::cell::RefCell;
 use std::io;
@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use redlock_chaos::fault::{
-    Crew, FaultKind, Figures, Plan, Scope, Stage, Store, Strike, check, play, possible, schedule,
+    ClientControl, FaultKind, Figures, Injection, Injector, Plan, Scope, Store, check, play, possible,
+    schedule,
 };
 use redlock_chaos::fleet::{Action, CLOCK_STEPS, Fleet, FleetError};
 use redlock_chaos::history::{RunEvent, Target};
@@ -129,7 +130,7 @@ impl Fleet for Mock {
     }
 }
 
-impl Crew for Mock {
+impl ClientControl for Mock {
     fn pause(&self, client: usize) -> io::Result<()> {
         self.clients.lock().unwrap()[client].stopped = true;
         if self.fails() { Err(io::Error::other("it failed")) } else { Ok(()) }
@@ -149,12 +150,12 @@ impl Crew for Mock {
 }
 
 /// Plays, and returns what it came to and what was recorded.
-fn played(mock: &Mock, strikes: &[Strike], stop: &AtomicBool) -> (Result<(), String>, Vec<RunEvent>) {
+fn played(mock: &Mock, injections: &[Injection], stop: &AtomicBool) -> (Result<(), String>, Vec<RunEvent>) {
     let network = Network::start(&mock.addresses(), CLIENTS).unwrap();
-    let stage = Stage { fleet: mock, network: &network, crew: mock };
+    let injector = Injector { fleet: mock, network: &network, clients: mock };
     let events = RefCell::new(Vec::new());
     let record = |event| events.borrow_mut().push(event);
-    let outcome = play(&stage, &brief(), strikes, &record, stop, &|_| {}).map(drop);
+    let outcome = play(&injector, &brief(), injections, &record, stop, &|_| {}).map(drop);
     assert!(!network.ways().any(|way| way.is_losing_a_reply()));
     (outcome, events.into_inner())
 }
@@ -179,40 +180,41 @@ fn brief() -> Plan {
 }
 
 /// Every kind, several times, within a moment.
-fn strikes(seed: u64) -> Vec<Strike> {
+fn injections(seed: u64) -> Vec<Injection> {
     schedule(&plan(seed))
         .into_iter()
         // The same in less time.
-        .map(|strike| Strike {
-            after: strike.after / 60,
-            lasts: strike.lasts.map(|lasts| lasts / 60),
-            ..strike
+        .map(|injection| Injection {
+            after: injection.after / 60,
+            lasts: injection.lasts.map(|lasts| lasts / 60),
+            ..injection
         })
         .collect()
 }
 
-fn one(id: u64, kind: FaultKind, target: Target, figures: Figures) -> Strike {
+fn one(id: u64, kind: FaultKind, target: Target, figures: Figures) -> Injection {
     let lasts = Some(Duration::from_secs(3600));
-    Strike { id, after: Duration::ZERO, lasts, kind, target, figures }
+    Injection { id, after: Duration::ZERO, lasts, kind, target, figures }
 }
 
 #[test]
 fn every_fault_that_lasts_is_undone() {
     let mock = Mock::default();
-    let strikes = strikes(1);
-    let (outcome, events) = played(&mock, &strikes, &AtomicBool::new(false));
+    let injections = injections(1);
+    let (outcome, events) = played(&mock, &injections, &AtomicBool::new(false));
     outcome.unwrap();
     mock.assert_healed();
     let begun = |event: &&RunEvent| matches!(event, RunEvent::Fault { .. });
     assert!(events.iter().filter(begun).count() > 0);
-    for strike in &strikes {
-        let begins =
-            events.iter().position(|event| matches!(event, RunEvent::Fault { id, .. } if *id == strike.id));
-        let heals = events.iter().position(|event| *event == RunEvent::Healed { id: strike.id });
+    for injection in &injections {
+        let begins = events
+            .iter()
+            .position(|event| matches!(event, RunEvent::Fault { id, .. } if *id == injection.id));
+        let heals = events.iter().position(|event| *event == RunEvent::Healed { id: injection.id });
         match begins {
             // Left out: the machine was too slow.
             None => assert_eq!(heals, None),
-            Some(_) => assert_eq!(heals.is_some(), strike.lasts.is_some(), "{strike:?}"),
+            Some(_) => assert_eq!(heals.is_some(), injection.lasts.is_some(), "{injection:?}"),
         }
         assert!(heals.is_none() || begins < heals);
     }
@@ -222,7 +224,7 @@ fn every_fault_that_lasts_is_undone() {
 fn everything_is_healed_though_actions_fail() {
     for every in 2..6 {
         let mock = Mock { fails_every: Some(every), ..Mock::default() };
-        let (outcome, events) = played(&mock, &strikes(every as u64), &AtomicBool::new(false));
+        let (outcome, events) = played(&mock, &injections(every as u64), &AtomicBool::new(false));
         outcome.unwrap();
         mock.assert_healed();
         assert!(events.iter().any(|event| matches!(event, RunEvent::Failed { .. })));
@@ -232,16 +234,16 @@ fn everything_is_healed_though_actions_fail() {
 #[test]
 fn what_cannot_be_healed_is_an_error_that_names_it() {
     let mock = Mock { breaks_after: Some(1), ..Mock::default() };
-    let strike = one(0, FaultKind::Kill, Target::Node(1), Figures::None);
-    let strike = Strike { lasts: Some(Duration::from_millis(1)), ..strike };
-    let (outcome, events) = played(&mock, &[strike], &AtomicBool::new(false));
+    let injection = one(0, FaultKind::Kill, Target::Node(1), Figures::None);
+    let injection = Injection { lasts: Some(Duration::from_millis(1)), ..injection };
+    let (outcome, events) = played(&mock, &[injection], &AtomicBool::new(false));
     let error = outcome.unwrap_err();
     assert!(error.contains("kill") && error.contains("Node(1)") && error.contains("it failed"), "{error}");
     assert!(events.iter().any(|event| matches!(event, RunEvent::Failed { id: 0, .. })));
 }
 
 /// One of each that lasts, for ever.
-fn lasting() -> Vec<Strike> {
+fn lasting() -> Vec<Injection> {
     let way = Target::Way { client: 0, node: 0 };
     vec![
         one(0, FaultKind::Kill, Target::Node(0), Figures::None),
@@ -257,10 +259,10 @@ fn lasting() -> Vec<Strike> {
 fn a_run_that_is_stopped_in_the_middle_is_healed() {
     let mock = Mock::default();
     let network = Network::start(&mock.addresses(), CLIENTS).unwrap();
-    let stage = Stage { fleet: &mock, network: &network, crew: &mock };
+    let injector = Injector { fleet: &mock, network: &network, clients: &mock };
     let (stop, events) = (AtomicBool::new(false), RefCell::new(Vec::new()));
-    play(&stage, &brief(), &lasting(), &|event| events.borrow_mut().push(event), &stop, &|progress| {
-        if progress.struck == lasting().len() {
+    play(&injector, &brief(), &lasting(), &|event| events.borrow_mut().push(event), &stop, &|progress| {
+        if progress.started == lasting().len() {
             assert!(mock.nodes.lock().unwrap()[0].dead && mock.clients.lock().unwrap()[1].stopped);
             assert!(network.way(0, 0).is_losing_a_reply());
             stop.store(true, Ordering::SeqCst);
@@ -278,11 +280,11 @@ fn a_run_that_is_stopped_in_the_middle_is_healed() {
 fn a_panic_of_the_recorder_leaves_everything_healed() {
     let mock = Mock::default();
     let network = Network::start(&mock.addresses(), CLIENTS).unwrap();
-    let stage = Stage { fleet: &mock, network: &network, crew: &mock };
+    let injector = Injector { fleet: &mock, network: &network, clients: &mock };
     let recorded = AtomicUsize::new(0);
     let panics = catch_unwind(AssertUnwindSafe(|| {
         let record = |_| assert!(recorded.fetch_add(1, Ordering::SeqCst) < 4, "no room is left");
-        play(&stage, &brief(), &lasting(), &record, &AtomicBool::new(false), &|_| {})
+        play(&injector, &brief(), &lasting(), &record, &AtomicBool::new(false), &|_| {})
     }));
     assert!(panics.is_err());
     mock.assert_healed();

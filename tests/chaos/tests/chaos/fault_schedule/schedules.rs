@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::sample::subsequence;
-use redlock_chaos::fault::{FaultKind, Figures, Plan, Scope, Store, Strike, left_out, schedule};
+use redlock_chaos::fault::{FaultKind, Figures, Injection, Plan, Scope, Store, left_out, schedule};
 use redlock_chaos::fleet::Servers;
 use redlock_chaos::history::Target;
 use redlock_testkit::network::Protocol;
@@ -23,8 +23,8 @@ fn quorum(plan: &Plan) -> usize {
     plan.nodes / 2 + 1
 }
 
-fn is_about(strike: &Strike, kinds: &[FaultKind]) -> bool {
-    kinds.contains(&strike.kind)
+fn is_about(injection: &Injection, kinds: &[FaultKind]) -> bool {
+    kinds.contains(&injection.kind)
 }
 
 const FORGETTING: [FaultKind; 6] = [
@@ -66,27 +66,27 @@ fn most(spans: &[(usize, Duration, Duration)]) -> usize {
 }
 
 /// The nodes that do not vote because of a fault, and when.
-fn away(plan: &Plan, strikes: &[Strike]) -> Vec<(usize, Duration, Duration)> {
-    let spans = strikes.iter().filter_map(|strike| {
-        let Target::Node(node) = strike.target else { return None };
-        let after = match strike.kind {
+fn away(plan: &Plan, injections: &[Injection]) -> Vec<(usize, Duration, Duration)> {
+    let spans = injections.iter().filter_map(|injection| {
+        let Target::Node(node) = injection.target else { return None };
+        let after = match injection.kind {
             FaultKind::Reset => return None,
-            _ if is_about(strike, &HARMLESS) => return None,
-            _ if is_about(strike, &FORGETTING) && plan.store.servers == Servers::Nodes => quarantine(plan),
-            _ if is_about(strike, &CLOCKS) => plan.max_ttl + quarantine(plan),
-            _ if is_about(strike, &OF_NODES) && plan.store.servers == Servers::Members => {
+            _ if is_about(injection, &HARMLESS) => return None,
+            _ if is_about(injection, &FORGETTING) && plan.store.servers == Servers::Nodes => quarantine(plan),
+            _ if is_about(injection, &CLOCKS) => plan.max_ttl + quarantine(plan),
+            _ if is_about(injection, &OF_NODES) && plan.store.servers == Servers::Members => {
                 Duration::from_secs(2)
             }
             _ => Duration::ZERO,
         };
-        Some((node, strike.after, strike.ends() + after))
+        Some((node, injection.after, injection.ends() + after))
     });
     spans.collect()
 }
 
 /// For how long a majority is away, between the run's beginning and its end.
-fn dark(plan: &Plan, strikes: &[Strike]) -> Duration {
-    let away = away(plan, strikes);
+fn dark(plan: &Plan, injections: &[Injection]) -> Duration {
+    let away = away(plan, injections);
     let mut moments: Vec<_> =
         away.iter().flat_map(|&(_, from, to)| [from, to]).filter(|&moment| moment < plan.length).collect();
     moments.extend([Duration::ZERO, plan.length]);
@@ -107,7 +107,7 @@ fn ways(plan: &Plan, target: Target) -> Vec<(usize, usize)> {
 }
 
 /// Whether both have the same thing in their hands.
-fn share(plan: &Plan, one: &Strike, other: &Strike) -> bool {
+fn share(plan: &Plan, one: &Injection, other: &Injection) -> bool {
     let both = |kinds: &[FaultKind]| is_about(one, kinds) && is_about(other, kinds);
     if both(&OF_WAYS) {
         let taken = ways(plan, other.target);
@@ -149,61 +149,61 @@ proptest! {
 
     #[test]
     fn schedules_keep_to_what_the_library_promises_to_withstand(plan in plans()) {
-        let strikes = schedule(&plan);
-        let of = |kinds: &[FaultKind]| strikes.iter().filter(|strike| is_about(strike, kinds)).collect::<Vec<_>>();
+        let injections = schedule(&plan);
+        let of = |kinds: &[FaultKind]| injections.iter().filter(|injection| is_about(injection, kinds)).collect::<Vec<_>>();
 
         // Their kinds, their times and their targets are those of the plan.
-        for (index, strike) in strikes.iter().enumerate() {
-            prop_assert_eq!(strike.id, index as u64);
-            prop_assert!(plan.kinds.contains(&strike.kind));
-            prop_assert!(strike.ends() < plan.length, "{:?}", strike);
-            let (is_node, is_client) = match strike.target {
+        for (index, injection) in injections.iter().enumerate() {
+            prop_assert_eq!(injection.id, index as u64);
+            prop_assert!(plan.kinds.contains(&injection.kind));
+            prop_assert!(injection.ends() < plan.length, "{:?}", injection);
+            let (is_node, is_client) = match injection.target {
                 Target::Node(node) => (node < plan.nodes, true),
                 Target::Client(client) => (true, client < plan.clients),
                 Target::Way { client, node } => (node < plan.nodes, client < plan.clients),
             };
-            prop_assert!(is_node && is_client, "{:?}", strike);
+            prop_assert!(is_node && is_client, "{:?}", injection);
         }
-        prop_assert!(strikes.is_sorted_by_key(|strike| strike.after));
-        let is_understood = |strike: &Strike| plan.store.protocol == Protocol::Resp
-            || !matches!(strike.figures, Figures::ReplyTo(Some(_)));
-        prop_assert!(strikes.iter().all(is_understood));
+        prop_assert!(injections.is_sorted_by_key(|injection| injection.after));
+        let is_understood = |injection: &Injection| plan.store.protocol == Protocol::Resp
+            || !matches!(injection.figures, Figures::ReplyTo(Some(_)));
+        prop_assert!(injections.iter().all(is_understood));
 
         // No two have the same thing in their hands.
-        for (index, one) in strikes.iter().enumerate() {
-            for other in strikes[index + 1..].iter().take_while(|other| other.after <= one.ends()) {
+        for (index, one) in injections.iter().enumerate() {
+            for other in injections[index + 1..].iter().take_while(|other| other.after <= one.ends()) {
                 prop_assert!(!share(&plan, one, other), "{:?} {:?}", one, other);
             }
         }
 
         // Fewer than a quorum of clocks moves in any window: each of those ends where one of these spans is open.
-        let moved: Vec<_> = of(&CLOCKS).iter().map(|strike| match strike.target {
-            Target::Node(node) => (node, strike.after, strike.ends() + quarantine(&plan)),
+        let moved: Vec<_> = of(&CLOCKS).iter().map(|injection| match injection.target {
+            Target::Node(node) => (node, injection.after, injection.ends() + quarantine(&plan)),
             _ => unreachable!("a clock is a node's"),
         }).collect();
         prop_assert!(most(&moved) < quorum(&plan));
 
         // Some client is there.
         let cut_off: Vec<_> = of(&[FaultKind::ClientPause, FaultKind::Partition, FaultKind::Delay]).iter()
-            .filter_map(|strike| match strike.target {
-                Target::Client(client) => Some((client, strike.after, strike.ends())),
+            .filter_map(|injection| match injection.target {
+                Target::Client(client) => Some((client, injection.after, injection.ends())),
                 _ => None,
             }).collect();
         prop_assert!(plan.clients == 1 || most(&cut_off) < plan.clients);
 
         // A majority is there, most of the time; the last span without one may not have a long one behind it.
         let longest = 4 * quarantine(&plan);
-        let dark = dark(&plan, &strikes);
+        let dark = dark(&plan, &injections);
         prop_assert!(dark <= plan.length * 2 / 5 + longest, "{:?} of {:?}", dark, plan.length);
 
         // Where clocks are moved, the others know all tokens while a node has forgotten.
         if !moved.is_empty() && plan.store.servers == Servers::Nodes {
-            let away = away(&plan, &strikes);
-            for strike in of(&FORGETTING) {
-                let to = strike.ends() + quarantine(&plan);
-                let meanwhile: Vec<_> = away.iter().filter(|span| span.1 <= to && strike.after <= span.2)
-                    .map(|&(node, from, end)| (node, from.max(strike.after), end.min(to))).collect();
-                prop_assert!(most(&meanwhile) < quorum(&plan), "{:?}", strike);
+            let away = away(&plan, &injections);
+            for injection in of(&FORGETTING) {
+                let to = injection.ends() + quarantine(&plan);
+                let meanwhile: Vec<_> = away.iter().filter(|span| span.1 <= to && injection.after <= span.2)
+                    .map(|&(node, from, end)| (node, from.max(injection.after), end.min(to))).collect();
+                prop_assert!(most(&meanwhile) < quorum(&plan), "{:?}", injection);
             }
         }
     }
@@ -214,11 +214,11 @@ proptest! {
     }
 
     #[test]
-    fn every_kind_strikes_where_there_is_room_for_it(mut plan in plans()) {
+    fn every_kind_is_injected_if_it_fits(mut plan in plans()) {
         let rounds = if plan.nodes < 3 { 150 } else { 40 };
         plan.length = (plan.max_ttl + 3 * plan.store.granularity) * rounds + Duration::from_secs(rounds.into());
-        let strikes = schedule(&plan);
-        let mut left_out = left_out(&plan, &strikes);
+        let injections = schedule(&plan);
+        let mut left_out = left_out(&plan, &injections);
         // Of two clocks none may be moved while the other forgets; of one clock none may be moved.
         left_out.retain(|kind| plan.nodes > 1 || !CLOCKS.contains(kind));
         // One is down and another one forgets: a majority must be left, and where clocks are moved one that knows all tokens.
@@ -259,10 +259,10 @@ fn the_short_runs_of_continuous_integration_have_room_for_every_kind() {
 }
 
 /// The nodes that are down for long and the one that is restarted meanwhile, of every outage.
-fn outages(strikes: &[Strike]) -> Vec<(Vec<&Strike>, &Strike)> {
-    let is_restart = |strike: &&Strike| matches!(strike.figures, Figures::While(_));
-    let of_kind = || strikes.iter().filter(|strike| strike.kind == FaultKind::Outage);
-    let beside = |restart: &Strike| {
+fn outages(injections: &[Injection]) -> Vec<(Vec<&Injection>, &Injection)> {
+    let is_restart = |injection: &&Injection| matches!(injection.figures, Figures::While(_));
+    let of_kind = || injections.iter().filter(|injection| injection.kind == FaultKind::Outage);
+    let beside = |restart: &Injection| {
         of_kind()
             .filter(|other| {
                 !is_restart(other) && other.after < restart.after && restart.ends() < other.ends()
@@ -288,8 +288,8 @@ fn a_node_is_restarted_while_as_many_as_may_be_are_down_for_long() {
                 max_ttl: plan(0).ttl,
                 ..plan(seed)
             };
-            let strikes = schedule(&plan);
-            let outages = outages(&strikes);
+            let injections = schedule(&plan);
+            let outages = outages(&injections);
             assert!(!outages.is_empty(), "{nodes} nodes, seed {seed}");
             for (down, restart) in outages {
                 assert_eq!(down.len(), expected, "{restart:?}");
@@ -311,8 +311,8 @@ fn the_scope_sets_how_many_nodes_fail_together() {
         let minority = Plan { kinds, scope: Scope::Minority, ..plan(seed) };
         assert_eq!(most(&away(&minority, &schedule(&minority))), 2);
         let majority = Plan { scope: Scope::Majority, ..minority };
-        let strikes = schedule(&majority);
-        assert_eq!(left_out(&majority, &strikes), []);
-        assert!(strikes.chunk_by(|one, next| one.after == next.after).all(|together| together.len() == 3));
+        let injections = schedule(&majority);
+        assert_eq!(left_out(&majority, &injections), []);
+        assert!(injections.chunk_by(|one, next| one.after == next.after).all(|together| together.len() == 3));
     }
 }

@@ -2,7 +2,7 @@
 
 use redlock_chaos::fault::FaultKind;
 use redlock_chaos::history::{ClientEvent, Event, History, HoldId, Run, RunEvent, Target};
-use redlock_chaos::oracle::{Rule, Verdict, judge};
+use redlock_chaos::oracle::{Rule, Verdict, evaluate};
 
 pub(crate) const MILLI: u64 = 1_000_000;
 
@@ -84,7 +84,7 @@ impl Forge {
     }
 
     pub(crate) fn verdict(&self) -> Verdict {
-        judge(&History::new(self.run.clone(), self.events.clone()))
+        evaluate(&History::new(self.run.clone(), self.events.clone()))
     }
 
     #[track_caller]

@@ -81,9 +81,9 @@ fn only_faults_that_take_something_from_the_client_excuse_a_wait() {
 
 #[test]
 fn in_the_end_every_client_gets_every_lock_and_ends() {
-    let calm = |second: &dyn Fn(&mut Forge)| {
+    let faults_repaired = |second: &dyn Fn(&mut Forge)| {
         let mut forge = Forge::new(2);
-        forge.run(100, RunEvent::Calm);
+        forge.run(100, RunEvent::FaultsRepaired);
         forge.acquires(110, 0, 1, 2, 210);
         forge.releases(120, 0, 1);
         forge.client(130, 0, ClientEvent::Ended);
@@ -95,13 +95,13 @@ fn in_the_end_every_client_gets_every_lock_and_ends() {
         forge.releases(150, 1, 1);
     };
     let ends = |forge: &mut Forge| forge.client(160, 1, ClientEvent::Ended);
-    calm(&|forge| {
+    faults_repaired(&|forge| {
         acquires(forge);
         ends(forge);
     })
     .assert_good();
-    assert!(calm(&acquires).assert_breaks(Rule::Liveness).contains("did not end"));
-    let gives_up = calm(&|forge| {
+    assert!(faults_repaired(&acquires).assert_breaks(Rule::Liveness).contains("did not end"));
+    let gives_up = faults_repaired(&|forge| {
         forge.wants("a", 140, 1, 1);
         forge.client(150, 1, ClientEvent::GaveUp { hold: 1, why: "no quorum".to_owned() });
         ends(forge);

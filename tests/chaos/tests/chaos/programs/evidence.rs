@@ -81,7 +81,7 @@ fn an_interrupted_result_says_so() {
 #[test]
 fn a_job_that_ran_once_is_inconclusive() {
     let mut forge = reported(&[hold(0, 10, &[], Some(20))], |forge| pause_node(forge, 100));
-    forge.run(100, RunEvent::Calm);
+    forge.run(100, RunEvent::FaultsRepaired);
     assert_outcome(&forge, Outcome::Inconclusive, "a period below --timeout");
 }
 

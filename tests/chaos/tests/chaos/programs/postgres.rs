@@ -1,4 +1,4 @@
-//! `--check` judges a service that reports nothing.
+//! `--check` evaluates a service that reports nothing.
 
 use std::process::Command;
 use std::thread;

@@ -23,7 +23,7 @@ pub(super) fn hold(client: usize, enter: u64, valid: &[(u64, u64)], leave: Optio
 }
 
 /// Client 0 has this hold and these pauses, and client 1 holds from 500 to 510. The TTL is 100.
-fn with_rival(first: ReportedHold, pauses: &[(u64, u64)]) -> Forge {
+fn with_competitor(first: ReportedHold, pauses: &[(u64, u64)]) -> Forge {
     reported(&[first, hold(1, 500, &[(501, 99)], Some(510))], |forge| pause(forge, 0, pauses))
 }
 
@@ -58,24 +58,26 @@ fn assert_late_work(forge: &Forge) {
 
 #[test]
 fn an_overlap_is_a_violation_only_within_the_validity() {
-    with_rival(hold(0, 400, &[(401, 101)], Some(600)), &[(450, 550)]).assert_breaks(Rule::MutualExclusion);
-    assert_late_work(&with_rival(hold(0, 400, &[(401, 99)], Some(600)), &[]));
+    with_competitor(hold(0, 400, &[(401, 101)], Some(600)), &[(450, 550)])
+        .assert_breaks(Rule::MutualExclusion);
+    assert_late_work(&with_competitor(hold(0, 400, &[(401, 99)], Some(600)), &[]));
 }
 
 #[test]
 fn a_validity_counts_from_the_previous_reply() {
-    assert_late_work(&with_rival(hold(0, 400, &[(490, 99)], Some(600)), &[]));
+    assert_late_work(&with_competitor(hold(0, 400, &[(490, 99)], Some(600)), &[]));
 }
 
 #[test]
 fn a_later_validity_extends_or_withdraws_the_promise() {
-    with_rival(hold(0, 400, &[(450, 90), (451, 90)], Some(600)), &[]).assert_breaks(Rule::MutualExclusion);
-    assert_late_work(&with_rival(hold(0, 450, &[(451, 99), (520, 0)], Some(521)), &[]));
+    with_competitor(hold(0, 400, &[(450, 90), (451, 90)], Some(600)), &[])
+        .assert_breaks(Rule::MutualExclusion);
+    assert_late_work(&with_competitor(hold(0, 450, &[(451, 99), (520, 0)], Some(521)), &[]));
 }
 
 #[test]
 fn without_a_validity_only_a_pause_excuses_an_overlap() {
-    let paused = |pause| with_rival(hold(0, 400, &[], Some(600)), &[pause]);
+    let paused = |pause| with_competitor(hold(0, 400, &[], Some(600)), &[pause]);
     assert_late_work(&paused((450, 590)));
     assert_late_work(&paused((100, 390)));
     paused((100, 250)).assert_breaks(Rule::MutualExclusion);
@@ -84,10 +86,10 @@ fn without_a_validity_only_a_pause_excuses_an_overlap() {
 
 #[test]
 fn a_hold_without_leave_ends_at_its_last_line() {
-    let mut killed = with_rival(hold(0, 450, &[(451, 99)], None), &[]);
+    let mut killed = with_competitor(hold(0, 450, &[(451, 99)], None), &[]);
     killed.starts(460, 0);
     killed.assert_good();
-    with_rival(hold(0, 450, &[(505, 99)], None), &[]).assert_breaks(Rule::MutualExclusion);
+    with_competitor(hold(0, 450, &[(505, 99)], None), &[]).assert_breaks(Rule::MutualExclusion);
 }
 
 #[test]
@@ -95,7 +97,7 @@ fn an_old_token_is_a_violation_only_within_the_validity() {
     let old_token = |remaining| {
         let mut hold = ReportedHold::enter(600 * MILLI, 0, "job".to_owned(), Some(1));
         hold.valid(601 * MILLI, 600 * MILLI, Duration::from_millis(remaining));
-        with_rival(hold, &[])
+        with_competitor(hold, &[])
     };
     old_token(0).assert_good();
     old_token(50).assert_breaks(Rule::TokenOrder);
@@ -103,19 +105,19 @@ fn an_old_token_is_a_violation_only_within_the_validity() {
 
 #[test]
 fn somebody_must_enter_after_the_faults() {
-    let calm_at = |at| {
-        let mut forge = with_rival(hold(1, 400, &[], Some(410)), &[]);
-        forge.run(at, RunEvent::Calm);
+    let repaired_at = |at| {
+        let mut forge = with_competitor(hold(1, 400, &[], Some(410)), &[]);
+        forge.run(at, RunEvent::FaultsRepaired);
         forge
     };
-    calm_at(490).assert_good();
-    calm_at(505).assert_breaks(Rule::Liveness);
+    repaired_at(490).assert_good();
+    repaired_at(505).assert_breaks(Rule::Liveness);
 }
 
 #[test]
-fn only_a_handover_to_a_rival_during_a_fault_is_evidence() {
+fn only_a_handover_to_a_competing_client_during_a_fault_is_evidence() {
     let outcome = |client, healed| {
-        let mut forge = with_rival(hold(client, 400, &[], Some(410)), &[]);
+        let mut forge = with_competitor(hold(client, 400, &[], Some(410)), &[]);
         forge.run.min_handovers = 1;
         forge.fault(100, FaultKind::Pause, Target::Node(0), Some(healed));
         forge.verdict().outcome()
@@ -139,7 +141,7 @@ fn work_after_a_delayed_reply_is_late_work() {
         let mut hold = hold(0, 440, &[], None);
         hold.delayed(until * MILLI, until * MILLI);
         hold.leave(600 * MILLI);
-        with_rival(hold, &[])
+        with_competitor(hold, &[])
     };
     assert_late_work(&delayed_until(490));
     delayed_until(505).assert_breaks(Rule::MutualExclusion);
@@ -148,7 +150,7 @@ fn work_after_a_delayed_reply_is_late_work() {
 #[test]
 fn an_empty_restart_that_is_slow_or_misses_the_holds_is_inconclusive() {
     let outcome = |down, back| {
-        let mut forge = with_rival(hold(0, 400, &[], Some(470)), &[]);
+        let mut forge = with_competitor(hold(0, 400, &[], Some(470)), &[]);
         forge.run.workload =
             Workload::Program(ProgramRun { connected: 2, wipes_majority: true, ..ProgramRun::default() });
         (0..2).for_each(|node| forge.fault(down, FaultKind::Amnesia, Target::Node(node), Some(back)));

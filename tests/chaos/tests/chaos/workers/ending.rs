@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use redlock_chaos::fault::Crew as _;
+use redlock_chaos::fault::ClientControl as _;
 use redlock_chaos::worker::Habit;
 use redlock_testkit::support::eventually;
 use rustix::process::{Pid, test_kill_process};
@@ -25,16 +25,16 @@ fn a_worker_ends_when_its_stdin_ends() {
 }
 
 #[test]
-fn a_crew_that_is_dropped_leaves_no_process_also_none_that_stands_still() {
+fn a_dropped_pool_leaves_no_running_or_paused_process() {
     let world = World::start();
-    let crew = world.crew(0..2, 1, Habit::Mixed);
+    let pool = world.pool(0..2, 1, Habit::Mixed);
     eventually("both are at work", || {
-        let history = world.history(&[&crew]);
+        let history = world.history(&[&pool]);
         (0..2).all(|client| acquired(&history, client) > 0)
     });
-    crew.pause(0).unwrap();
-    let pids = crew.pids();
-    drop(crew);
+    pool.pause(0).unwrap();
+    let pids = pool.pids();
+    drop(pool);
     for pid in pids {
         let pid = Pid::from_raw(i32::try_from(pid).unwrap()).unwrap();
         assert!(test_kill_process(pid).is_err(), "{pid:?} is still there");

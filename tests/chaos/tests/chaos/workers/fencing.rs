@@ -1,6 +1,6 @@
 //! A client that is stopped between its read and its write, and goes on when the lock has passed to somebody else.
 
-use redlock_chaos::fault::Crew as _;
+use redlock_chaos::fault::ClientControl as _;
 use redlock_chaos::history::{ClientEvent, Event, History, Write};
 use redlock_chaos::oracle::Updates;
 use redlock_chaos::worker::Habit;
@@ -22,10 +22,10 @@ fn updates(history: &History, of: usize) -> Vec<(Write, Write)> {
 #[test]
 fn a_client_that_is_stopped_before_its_write_overwrites_an_update_only_where_tokens_are_not_checked() {
     let world = World::start();
-    let first = world.crew([0], 1, Habit::Careless);
+    let first = world.pool([0], 1, Habit::Careless);
     eventually("the first client has read both sets", || world.resource.reads() == 2);
     first.pause(0).unwrap();
-    let second = world.crew([1], 1, Habit::Careless);
+    let second = world.pool([1], 1, Habit::Careless);
     eventually("the second client has updated both sets", || {
         updates(&world.history(&[&first, &second]), 1).contains(&(Write::Done, Write::Done))
     });

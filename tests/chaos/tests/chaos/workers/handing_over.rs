@@ -1,7 +1,7 @@
 //! The tasks of a process hand a lock to each other, and the oracle has nothing to say against it.
 
 use redlock_chaos::history::{ClientEvent, Event, History};
-use redlock_chaos::worker::{Crew, Habit, Options};
+use redlock_chaos::worker::{Habit, Options, WorkerPool};
 use redlock_testkit::support::eventually;
 
 use super::world::{World, program};
@@ -20,12 +20,12 @@ fn handed_over(history: &History) -> usize {
 fn tasks_of_two_processes_hand_a_lock_on_and_every_rule_holds() {
     let world = World::start();
     let options = |client| Options { tasks: 4, ..world.options(client, 1, Habit::Mixed) };
-    let crew = Crew::start(program(), vec![options(0), options(1)]).unwrap();
-    eventually("locks are handed over", || handed_over(&world.history(&[&crew])) >= 2);
+    let pool = WorkerPool::start(program(), vec![options(0), options(1)]).unwrap();
+    eventually("locks are handed over", || handed_over(&world.history(&[&pool])) >= 2);
     let reads =
         |event: &Event| matches!(event, Event::Client { what: ClientEvent::Wants { shared: true, .. }, .. });
-    eventually("readers take part", || world.history(&[&crew]).events.iter().any(reads));
-    let verdict = world.end(&[&crew]);
+    eventually("readers take part", || world.history(&[&pool]).events.iter().any(reads));
+    let verdict = world.end(&[&pool]);
     println!("{:#?}", verdict.figures);
     assert!(verdict.is_good(), "{verdict:#?}");
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use redlock::testing::servers::RedisFleet;
 use redlock_chaos::history::{ClientEvent, Event, History, Recorder, Run, RunEvent};
-use redlock_chaos::oracle::{Verdict, judge};
+use redlock_chaos::oracle::{Verdict, evaluate};
 use redlock_chaos::resource::Resource;
-use redlock_chaos::worker::{Crew, Habit, Options};
+use redlock_chaos::worker::{Habit, Options, WorkerPool};
 use redlock_testkit::support::LIMIT;
 use tempfile::TempDir;
 
@@ -55,33 +55,38 @@ impl World {
     }
 
     /// Starts the workers of these numbers.
-    pub(crate) fn crew(&self, clients: impl IntoIterator<Item = usize>, names: usize, habit: Habit) -> Crew {
+    pub(crate) fn pool(
+        &self,
+        clients: impl IntoIterator<Item = usize>,
+        names: usize,
+        habit: Habit,
+    ) -> WorkerPool {
         let options = clients.into_iter().map(|client| self.options(client, names, habit)).collect();
-        Crew::start(program(), options).unwrap()
+        WorkerPool::start(program(), options).unwrap()
     }
 
     /// What has happened up to now.
-    pub(crate) fn history(&self, crews: &[&Crew]) -> History {
+    pub(crate) fn history(&self, pools: &[&WorkerPool]) -> History {
         let mut events = self.recorder.events();
-        crews.iter().for_each(|crew| events.extend(crew.events().unwrap()));
-        let clients = crews.iter().map(|crew| crew.pids().len()).sum();
+        pools.iter().for_each(|pool| events.extend(pool.events().unwrap()));
+        let clients = pools.iter().map(|pool| pool.pids().len()).sum();
         let run =
             Run { restarts_forget: true, clients, ttl_millis: 800, max_ttl_millis: 30_000, ..Run::default() };
         History::new(run, events)
     }
 
     /// Lets all acquire every lock once more and end; what has come of it.
-    pub(crate) fn end(self, crews: &[&Crew]) -> Verdict {
-        self.recorder.run(RunEvent::Calm);
-        crews.iter().for_each(|crew| crew.calm().unwrap());
-        for crew in crews {
-            assert_eq!(crew.wait(2 * LIMIT).unwrap(), Vec::<usize>::new(), "all clients end well");
+    pub(crate) fn end(self, pools: &[&WorkerPool]) -> Verdict {
+        self.recorder.run(RunEvent::FaultsRepaired);
+        pools.iter().for_each(|pool| pool.notify_repaired().unwrap());
+        for pool in pools {
+            assert_eq!(pool.wait(2 * LIMIT).unwrap(), Vec::<usize>::new(), "all clients end well");
         }
         for (node, keys) in self.fleet.lock_keys().unwrap().into_iter().enumerate() {
             keys.into_iter().for_each(|key| self.recorder.run(RunEvent::LeftKey { node, key }));
         }
         self.recorder.run(self.resource.sets());
-        judge(&self.history(crews))
+        evaluate(&self.history(pools))
     }
 }
 

@@ -1,4 +1,4 @@
-//! A history by its holds and processes.
+//! Indexes a history by its holds and processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,9 +9,9 @@ use crate::history::{ClientEvent, Event, FaultId, History, HoldId, RunEvent, Tar
 /// A loss by expiry is reported, and what is left on the nodes released, this much before the validity ends.
 pub(super) const LEAD: Duration = Duration::from_millis(1);
 
-/// What the rules look at.
+/// The input of the rules.
 #[derive(Default)]
-pub(super) struct Story<'h> {
+pub(super) struct IndexedHistory<'h> {
     /// Every acquisition that succeeded, by the time of that.
     pub(super) holds: Vec<Hold<'h>>,
     /// The parts of holds that went on too long after a pause. Only mutual exclusion applies to them.
@@ -22,7 +22,7 @@ pub(super) struct Story<'h> {
     pub(super) starved: BTreeMap<usize, Vec<(u64, u64)>>,
     pub(super) faults: Vec<Fault<'h>>,
     pub(super) faults_failed: usize,
-    pub(super) calm: Option<u64>,
+    pub(super) faults_repaired: Option<u64>,
     pub(super) sets: Option<Sets<'h>>,
     pub(super) names: BTreeSet<&'h str>,
     pub(super) late_work: Vec<LateWork<'h>>,
@@ -104,7 +104,7 @@ pub(super) struct Fault<'h> {
     pub(super) failed: bool,
 }
 
-/// What the resource had in the end.
+/// The final content of the resource.
 pub(super) struct Sets<'h> {
     at: u64,
     fenced: BTreeSet<&'h str>,
@@ -129,18 +129,18 @@ impl Loss<'_> {
     }
 }
 
-impl<'h> Story<'h> {
+impl<'h> IndexedHistory<'h> {
     pub(super) fn of(history: &'h History) -> Self {
-        let mut story = Reader::default();
+        let mut indexed = Reader::default();
         for event in &history.events {
             match event {
-                Event::Client { at, client, what } => story.client(*at, *client, what),
-                Event::Run { at, what } => story.run(*at, what),
+                Event::Client { at, client, what } => indexed.client(*at, *client, what),
+                Event::Run { at, what } => indexed.run(*at, what),
             }
         }
-        let mut story = story.story;
-        story.holds.sort_by_key(|hold| (hold.acquired_at, hold.token));
-        story
+        let mut indexed = indexed.indexed;
+        indexed.holds.sort_by_key(|hold| (hold.acquired_at, hold.token));
+        indexed
     }
 
     /// When a client could do at the latest what was due at `due`, and was done at `done`: then, or as soon as it got the CPU again
@@ -152,7 +152,7 @@ impl<'h> Story<'h> {
         };
         let stopped = self.faults.iter().filter(is_stopped);
         let stopped = stopped.map(|fault| (fault.at, fault.healed_at.unwrap_or(u64::MAX)));
-        // It lasted until then, or began later but before it was done.
+        // The interval lasted until the due time, or began between that and the completion.
         let hindered = starved.chain(stopped).filter(|(from, to)| *from <= done && *to >= due);
         hindered.map(|(_, to)| to).fold(due, u64::max)
     }
@@ -188,9 +188,9 @@ impl<'h> Story<'h> {
 /// A history, read up to some event.
 #[derive(Default)]
 struct Reader<'h> {
-    story: Story<'h>,
+    indexed: IndexedHistory<'h>,
     current: BTreeMap<usize, usize>,
-    /// What each process wants, and since when.
+    /// The name and the start of each acquisition.
     wants: BTreeMap<(usize, HoldId), (&'h str, u64)>,
     /// The acquisitions that ask for a shared lock.
     readers: BTreeSet<(usize, HoldId)>,
@@ -201,12 +201,12 @@ struct Reader<'h> {
 impl<'h> Reader<'h> {
     fn client(&mut self, at: u64, client: usize, what: &'h ClientEvent) {
         if let ClientEvent::Started { .. } = what {
-            if let Some(before) = self.current.insert(client, self.story.processes.len()) {
-                self.story.processes[before].is_replaced = true;
+            if let Some(before) = self.current.insert(client, self.indexed.processes.len()) {
+                self.indexed.processes[before].is_replaced = true;
             }
             let (acquired, given_up) = (Vec::new(), BTreeMap::new());
             let process = Process { client, ended_at: None, is_replaced: false, acquired, given_up };
-            self.story.processes.push(process);
+            self.indexed.processes.push(process);
             return;
         }
         // One that has not started is a matter of form.
@@ -215,24 +215,24 @@ impl<'h> Reader<'h> {
             ClientEvent::Started { .. } => {}
             ClientEvent::Wants { hold, name, shared } => {
                 self.readers.extend(shared.then_some((process, *hold)));
-                self.story.names.insert(name);
+                self.indexed.names.insert(name);
                 self.wants.insert((process, *hold), (name, at));
             }
             ClientEvent::GaveUp { hold, why } => {
-                self.story.given_up += 1;
+                self.indexed.given_up += 1;
                 if let Some((name, _)) = self.wants.get(&(process, *hold)) {
-                    self.story.processes[process].given_up.insert(name, why);
+                    self.indexed.processes[process].given_up.insert(name, why);
                 }
             }
             ClientEvent::Acquired { hold, token, valid_until } => {
                 let Some(new) = self.new_hold(process, *hold, at) else { return };
-                self.story.processes[process].acquired.push((new.name, at));
-                self.holds.insert((process, *hold), self.story.holds.len());
-                self.story.holds.push(Hold { token: *token, valid_until: *valid_until, ..new });
+                self.indexed.processes[process].acquired.push((new.name, at));
+                self.holds.insert((process, *hold), self.indexed.holds.len());
+                self.indexed.holds.push(Hold { token: *token, valid_until: *valid_until, ..new });
             }
             ClientEvent::StillHolds { hold, from } => {
                 let Some(new) = self.new_hold(process, *hold, *from) else { return };
-                self.story.continued.push(Hold { certain_until: at, is_continued: true, ..new });
+                self.indexed.continued.push(Hold { certain_until: at, is_continued: true, ..new });
             }
             ClientEvent::Delayed { hold, .. } => {
                 self.delayed.insert((process, *hold));
@@ -251,7 +251,7 @@ impl<'h> Reader<'h> {
                 let key = (process, *hold);
                 let Some(&(name, entered)) = self.wants.get(&key) else { return };
                 self.with(process, *hold, |hold| hold.late_until = Some(at));
-                self.story.late_work.push(LateWork {
+                self.indexed.late_work.push(LateWork {
                     client,
                     name,
                     shared: self.readers.contains(&key),
@@ -266,16 +266,16 @@ impl<'h> Reader<'h> {
                 hold.added.push(Added { at, element, fenced: *fenced, unfenced: *unfenced });
             }),
             ClientEvent::Starved { from } => {
-                self.story.starved.entry(client).or_default().push((*from, at));
+                self.indexed.starved.entry(client).or_default().push((*from, at));
             }
-            ClientEvent::Ended => self.story.processes[process].ended_at = Some(at),
+            ClientEvent::Ended => self.indexed.processes[process].ended_at = Some(at),
         }
     }
 
     fn new_hold(&self, process: usize, id: HoldId, at: u64) -> Option<Hold<'h>> {
         let &(name, wanted_at) = self.wants.get(&(process, id))?;
         Some(Hold {
-            client: self.story.processes[process].client,
+            client: self.indexed.processes[process].client,
             process,
             id,
             name,
@@ -296,7 +296,7 @@ impl<'h> Reader<'h> {
 
     fn with(&mut self, process: usize, hold: HoldId, change: impl FnOnce(&mut Hold<'h>)) {
         if let Some(&index) = self.holds.get(&(process, hold)) {
-            change(&mut self.story.holds[index]);
+            change(&mut self.indexed.holds[index]);
         }
     }
 
@@ -304,26 +304,26 @@ impl<'h> Reader<'h> {
         match what {
             RunEvent::Fault { id, kind, target, .. } => {
                 let fault = Fault { id: *id, kind, target: *target, at, healed_at: None, failed: false };
-                self.story.faults.push(fault);
+                self.indexed.faults.push(fault);
             }
             RunEvent::Healed { id } => {
-                for fault in self.story.faults.iter_mut().filter(|fault| fault.id == *id) {
+                for fault in self.indexed.faults.iter_mut().filter(|fault| fault.id == *id) {
                     fault.healed_at = Some(at);
                 }
             }
             RunEvent::Failed { id, .. } => {
-                self.story.faults_failed += 1;
-                self.story
+                self.indexed.faults_failed += 1;
+                self.indexed
                     .faults
                     .iter_mut()
                     .filter(|fault| fault.id == *id)
                     .for_each(|fault| fault.failed = true);
             }
-            RunEvent::Checked { .. } => self.story.checks += 1,
-            RunEvent::Calm => self.story.calm = Some(at),
+            RunEvent::Checked { .. } => self.indexed.checks += 1,
+            RunEvent::FaultsRepaired => self.indexed.faults_repaired = Some(at),
             RunEvent::Sets { fenced, unfenced } => {
                 let set = |elements: &'h Vec<String>| elements.iter().map(String::as_str).collect();
-                self.story.sets = Some(Sets { at, fenced: set(fenced), unfenced: set(unfenced) });
+                self.indexed.sets = Some(Sets { at, fenced: set(fenced), unfenced: set(unfenced) });
             }
             RunEvent::LeftKey { .. } => {}
         }

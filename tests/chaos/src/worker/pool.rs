@@ -16,7 +16,7 @@ use crate::fault;
 use crate::history::Event;
 
 /// Worker processes, each one client of a run. Dropped, they are killed and gone.
-pub struct Crew {
+pub struct WorkerPool {
     program: PathBuf,
     members: Vec<Mutex<Member>>,
 }
@@ -28,7 +28,7 @@ struct Member {
     histories: Vec<Log>,
 }
 
-impl Crew {
+impl WorkerPool {
     /// Starts a worker for each of these options: `PROGRAM worker OPTIONS`.
     pub fn start(program: &Path, clients: Vec<Options>) -> io::Result<Self> {
         let start = |options: Options| {
@@ -41,7 +41,7 @@ impl Crew {
     }
 
     /// Tells all that there are no faults any more. Those that stand still learn it when they go on.
-    pub fn calm(&self) -> io::Result<()> {
+    pub fn notify_repaired(&self) -> io::Result<()> {
         (0..self.members.len()).try_for_each(|client| self.member(client)?.process.say("calm"))
     }
 
@@ -105,7 +105,7 @@ impl Crew {
     }
 }
 
-impl fault::Crew for Crew {
+impl fault::ClientControl for WorkerPool {
     fn holders(&self) -> Vec<fault::Holder> {
         let current = |member: &Mutex<Member>| {
             let mut member = locked(member);

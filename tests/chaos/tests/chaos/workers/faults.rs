@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use redlock_chaos::fault::Crew as _;
+use redlock_chaos::fault::ClientControl as _;
 use redlock_chaos::history::{RunEvent, Target};
-use redlock_chaos::oracle::judge;
+use redlock_chaos::oracle::evaluate;
 use redlock_chaos::worker::Habit;
 use redlock_testkit::support::eventually;
 
@@ -13,10 +13,10 @@ use super::world::{TTL, World, acquired};
 #[test]
 fn clients_that_are_stopped_and_killed_never_make_two_holders() {
     let world = World::start();
-    let crew = world.crew(0..4, 2, Habit::Mixed);
+    let pool = world.pool(0..4, 2, Habit::Mixed);
     eventually("all clients are at work", || {
-        let history = world.history(&[&crew]);
-        (0..4).all(|client| acquired(&history, client) >= 2) && judge(&history).figures.fenced.done > 0
+        let history = world.history(&[&pool]);
+        (0..4).all(|client| acquired(&history, client) >= 2) && evaluate(&history).figures.fenced.done > 0
     });
     for round in 0..3 {
         let (stopped, killed) = (round, (round + 1) % 4);
@@ -25,17 +25,17 @@ fn clients_that_are_stopped_and_killed_never_make_two_holders() {
             world.recorder.run(RunEvent::Fault { id: id as u64, kind, target, detail: String::new() });
         };
         fault(2 * round, "client-pause", stopped);
-        crew.pause(stopped).unwrap();
+        pool.pause(stopped).unwrap();
         fault(2 * round + 1, "client-kill", killed);
-        crew.kill_and_replace(killed).unwrap();
-        let (since, before) = (Instant::now(), acquired(&world.history(&[&crew]), killed));
+        pool.kill_and_replace(killed).unwrap();
+        let (since, before) = (Instant::now(), acquired(&world.history(&[&pool]), killed));
         eventually("whatever the stopped client held has ended, and the killed one is back", || {
-            since.elapsed() > TTL * 3 / 2 && acquired(&world.history(&[&crew]), killed) > before
+            since.elapsed() > TTL * 3 / 2 && acquired(&world.history(&[&pool]), killed) > before
         });
-        crew.resume(stopped).unwrap();
+        pool.resume(stopped).unwrap();
         world.recorder.run(RunEvent::Healed { id: 2 * round as u64 });
     }
-    let verdict = world.end(&[&crew]);
+    let verdict = world.end(&[&pool]);
     println!("{:#?}", verdict.figures);
     assert!(verdict.is_good(), "{verdict:#?}");
     assert!(verdict.figures.recovery.is_some(), "{verdict:#?}");

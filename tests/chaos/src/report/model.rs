@@ -1,4 +1,4 @@
-//! A history as what is drawn: acquisitions, processes and faults, each from when to when.
+//! The data of the timeline: acquisitions, processes and faults, each with its start and end.
 
 mod acquisition;
 mod fault;
@@ -13,14 +13,14 @@ use crate::history::{
     ClientEvent, Event, FaultId, History, HoldId, Run, RunEvent, Target, Workload, is_own_lock,
 };
 
-pub(super) struct Story<'a> {
+pub(super) struct Timeline<'a> {
     pub(super) run: &'a Run,
     pub(super) scale: Scale,
     /// Since when there were no faults any more.
-    pub(super) calm: Option<u64>,
+    pub(super) faults_repaired: Option<u64>,
     pub(super) names: Vec<&'a str>,
     pub(super) clients: Vec<Client>,
-    /// What the nodes are called, by their numbers.
+    /// The names of the nodes, by their numbers.
     pub(super) nodes: Vec<String>,
     pub(super) acquisitions: Vec<Acquisition<'a>>,
     pub(super) faults: Vec<Fault<'a>>,
@@ -28,7 +28,7 @@ pub(super) struct Story<'a> {
     pub(super) left: Vec<(usize, &'a str)>,
 }
 
-/// What became of a client's processes.
+/// The processes and stalls of a client.
 #[derive(Debug, Default)]
 pub(super) struct Client {
     pub(super) processes: Vec<Process>,
@@ -41,24 +41,24 @@ pub(super) struct Client {
 pub(super) struct Process {
     pub(super) pid: u32,
     pub(super) from: u64,
-    /// Its end, or that of the run.
+    /// The end of the process, or that of the run.
     pub(super) to: u64,
     open: bool,
 }
 
-impl<'a> Story<'a> {
+impl<'a> Timeline<'a> {
     pub(super) fn of(history: &'a History) -> Self {
         let ats = || history.events.iter().map(Event::at);
         let from = ats().min().unwrap_or(0);
         let to = ats().max().unwrap_or(0).max(from.saturating_add(1_000_000));
-        let mut teller = Teller::new(&history.run, Scale { from, to });
+        let mut builder = Builder::new(&history.run, Scale { from, to });
         for event in &history.events {
             match event {
-                Event::Client { at, client, what } => teller.client(*at, *client, what),
-                Event::Run { at, what } => teller.run(*at, what),
+                Event::Client { at, client, what } => builder.client(*at, *client, what),
+                Event::Run { at, what } => builder.run(*at, what),
             }
         }
-        teller.end()
+        builder.end()
     }
 
     pub(super) fn is_built_in(&self) -> bool {
@@ -97,21 +97,21 @@ impl<'a> Story<'a> {
     }
 }
 
-/// A story that is being told, event by event.
-struct Teller<'a> {
-    story: Story<'a>,
+/// Builds a timeline, event by event.
+struct Builder<'a> {
+    timeline: Timeline<'a>,
     names: BTreeMap<&'a str, usize>,
     /// The acquisitions of each client's present process.
     present: BTreeMap<(usize, HoldId), usize>,
     faults: BTreeMap<FaultId, usize>,
 }
 
-impl<'a> Teller<'a> {
+impl<'a> Builder<'a> {
     fn new(run: &'a Run, scale: Scale) -> Self {
-        let story = Story {
+        let timeline = Timeline {
             run,
             scale,
-            calm: None,
+            faults_repaired: None,
             names: Vec::new(),
             clients: (0..run.clients).map(|_| Client::default()).collect(),
             nodes: run.nodes.clone(),
@@ -119,7 +119,7 @@ impl<'a> Teller<'a> {
             faults: Vec::new(),
             left: Vec::new(),
         };
-        Self { story, names: BTreeMap::new(), present: BTreeMap::new(), faults: BTreeMap::new() }
+        Self { timeline, names: BTreeMap::new(), present: BTreeMap::new(), faults: BTreeMap::new() }
     }
 
     fn client(&mut self, at: u64, client: usize, what: &'a ClientEvent) {
@@ -127,11 +127,11 @@ impl<'a> Teller<'a> {
         match what {
             ClientEvent::Started { pid } => {
                 self.ends(client, at);
-                let to = self.story.scale.to;
-                self.story.clients[client].processes.push(Process { pid: *pid, from: at, to, open: true });
+                let to = self.timeline.scale.to;
+                self.timeline.clients[client].processes.push(Process { pid: *pid, from: at, to, open: true });
             }
             ClientEvent::Ended => self.ends(client, at),
-            ClientEvent::Starved { from } => self.story.clients[client].starved.push((*from, at)),
+            ClientEvent::Starved { from } => self.timeline.clients[client].starved.push((*from, at)),
             ClientEvent::Wants { hold, name, shared } => {
                 let next = self.names.len();
                 let name = *self.names.entry(name).or_insert(next);
@@ -157,8 +157,8 @@ impl<'a> Teller<'a> {
     fn run(&mut self, at: u64, what: &'a RunEvent) {
         match what {
             RunEvent::Fault { id, kind, target, detail } => {
-                self.faults.insert(*id, self.story.faults.len());
-                self.story.faults.push(Fault::new(*id, at, kind, *target, detail));
+                self.faults.insert(*id, self.timeline.faults.len());
+                self.timeline.faults.push(Fault::new(*id, at, kind, *target, detail));
                 match *target {
                     Target::Client(client) | Target::Way { client, .. } => self.make_room(client),
                     Target::Node(_) => {}
@@ -169,24 +169,26 @@ impl<'a> Teller<'a> {
             }
             RunEvent::Healed { id } => self.fault(*id, |fault| fault.healed = Some(at)),
             RunEvent::Failed { id, why } => self.fault(*id, |fault| fault.failed = Some(why)),
-            RunEvent::Calm => self.story.calm = self.story.calm.or(Some(at)),
+            RunEvent::FaultsRepaired => {
+                self.timeline.faults_repaired = self.timeline.faults_repaired.or(Some(at))
+            }
             RunEvent::Sets { .. } | RunEvent::Checked { .. } => {}
             RunEvent::LeftKey { node, key } => {
                 self.make_room_for_node(*node);
-                self.story.left.push((*node, key));
+                self.timeline.left.push((*node, key));
             }
         }
     }
 
     fn fault(&mut self, id: FaultId, change: impl FnOnce(&mut Fault<'a>)) {
         if let Some(&at) = self.faults.get(&id) {
-            change(&mut self.story.faults[at]);
+            change(&mut self.timeline.faults[at]);
         }
     }
 
     /// The acquisition of the present process; a new one if the history never said that it began.
     fn acquisition(&mut self, at: u64, client: usize, hold: HoldId) -> &mut Acquisition<'a> {
-        let all = &mut self.story.acquisitions;
+        let all = &mut self.timeline.acquisitions;
         let index = *self.present.entry((client, hold)).or_insert_with(|| {
             all.push(Acquisition::new(client, hold, at));
             all.len() - 1
@@ -196,34 +198,34 @@ impl<'a> Teller<'a> {
 
     /// The client's present process is no more.
     fn ends(&mut self, client: usize, at: u64) {
-        if let Some(process) = self.story.clients[client].processes.last_mut().filter(|last| last.open) {
+        if let Some(process) = self.timeline.clients[client].processes.last_mut().filter(|last| last.open) {
             process.to = at;
             process.open = false;
         }
         let holds: Vec<_> =
             self.present.range((client, 0)..=(client, HoldId::MAX)).map(|(&hold, &at)| (hold, at)).collect();
         for (hold, index) in holds {
-            self.story.acquisitions[index].process_ends(at);
+            self.timeline.acquisitions[index].process_ends(at);
             self.present.remove(&hold);
         }
     }
 
     fn make_room(&mut self, client: usize) {
-        while self.story.clients.len() <= client {
-            self.story.clients.push(Client::default());
+        while self.timeline.clients.len() <= client {
+            self.timeline.clients.push(Client::default());
         }
     }
 
     fn make_room_for_node(&mut self, node: usize) {
-        while self.story.nodes.len() <= node {
-            let next = self.story.nodes.len();
-            self.story.nodes.push(format!("node {next}"));
+        while self.timeline.nodes.len() <= node {
+            let next = self.timeline.nodes.len();
+            self.timeline.nodes.push(format!("node {next}"));
         }
     }
 
-    fn end(mut self) -> Story<'a> {
-        let to = self.story.scale.to;
-        for one in &mut self.story.acquisitions {
+    fn end(mut self) -> Timeline<'a> {
+        let to = self.timeline.scale.to;
+        for one in &mut self.timeline.acquisitions {
             one.run_ends(to);
         }
         // Names in their order, `chaos-2` before `chaos-10`; first those that several clients want.
@@ -231,10 +233,10 @@ impl<'a> Teller<'a> {
         order.sort_by_key(|(name, _)| (is_own_lock(name), name.len(), *name));
         let places: BTreeMap<usize, usize> =
             order.iter().enumerate().map(|(place, (_, index))| (*index, place)).collect();
-        for one in &mut self.story.acquisitions {
+        for one in &mut self.timeline.acquisitions {
             one.name = one.name.map(|name| places[&name]);
         }
-        self.story.names = order.into_iter().map(|(name, _)| name).collect();
-        self.story
+        self.timeline.names = order.into_iter().map(|(name, _)| name).collect();
+        self.timeline
     }
 }

@@ -1,4 +1,4 @@
-//! One fault, and doing it.
+//! Injects and repairs one fault.
 
 use std::fmt;
 use std::io;
@@ -11,22 +11,22 @@ use super::{FaultKind, Holder};
 use crate::fleet::{Action, Fleet};
 use crate::history::{FaultId, Target};
 
-/// A fault that strikes something at its time.
+/// One scheduled fault, with its time and target.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Strike {
+pub struct Injection {
     pub id: FaultId,
     /// When it begins, since the run's beginning.
     pub after: Duration,
     /// How long until it is undone; `None`: there is nothing to undo.
     pub lasts: Option<Duration>,
     pub kind: FaultKind,
-    /// What it strikes. What is about ways strikes all ways of a node or of a client where that is the target.
+    /// The target. A network fault of a node or a client affects all of its proxies.
     pub target: Target,
     /// How, where its kind leaves that open.
     pub figures: Figures,
 }
 
-/// How a fault strikes, where its kind leaves that open.
+/// The parameters of a fault, where its kind has any.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Figures {
     None,
@@ -45,13 +45,13 @@ pub enum Figures {
     While(Vec<usize>),
 }
 
-impl Strike {
+impl Injection {
     /// When it has been undone, since the run's beginning.
     pub fn ends(&self) -> Duration {
         self.after + self.lasts.unwrap_or_default()
     }
 
-    /// What a person wants to know beyond its kind and target: `3s forward`; may be empty.
+    /// Describes the parameters, such as `3s forward`. May be empty.
     pub fn detail(&self) -> String {
         match &self.figures {
             Figures::None => String::new(),
@@ -72,8 +72,8 @@ impl Strike {
     }
 }
 
-/// The clients' processes, which somebody else starts.
-pub trait Crew: Send + Sync {
+/// Controls the processes of the clients.
+pub trait ClientControl: Send + Sync {
     /// SIGSTOP.
     fn pause(&self, client: usize) -> io::Result<()>;
 
@@ -94,67 +94,75 @@ pub trait Crew: Send + Sync {
     }
 }
 
-pub struct Stage<'a> {
+pub struct Injector<'a> {
     pub fleet: &'a dyn Fleet,
     pub network: &'a Network,
-    pub crew: &'a dyn Crew,
+    pub clients: &'a dyn ClientControl,
 }
 
-impl fmt::Debug for Stage<'_> {
+impl fmt::Debug for Injector<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Stage")
+        f.debug_struct("Injector")
             .field("fleet", self.fleet)
             .field("network", self.network)
             .finish_non_exhaustive()
     }
 }
 
-impl Stage<'_> {
+impl Injector<'_> {
     /// Begins a fault, and returns once it has begun.
-    pub fn begin(&self, strike: &Strike) -> Result<(), String> {
-        match (strike.kind, &strike.figures) {
-            (FaultKind::Kill | FaultKind::Amnesia | FaultKind::Outage, _) => self.act(strike, Action::Kill),
-            (FaultKind::Power, _) => self.act(strike, Action::LosePower),
-            (FaultKind::Pause, _) => self.act(strike, Action::Pause),
-            (FaultKind::Flush, _) => self.act(strike, Action::Flush),
-            (FaultKind::Promote, _) => self.act(strike, Action::Promote),
-            (FaultKind::Replica, _) => self.act(strike, Action::Attach),
-            (FaultKind::Backup, _) => self.act(strike, Action::BackUp),
-            (FaultKind::Full, _) => self.act(strike, Action::Fill),
+    pub fn begin(&self, injection: &Injection) -> Result<(), String> {
+        match (injection.kind, &injection.figures) {
+            (FaultKind::Kill | FaultKind::Amnesia | FaultKind::Outage, _) => {
+                self.act(injection, Action::Kill)
+            }
+            (FaultKind::Power, _) => self.act(injection, Action::LosePower),
+            (FaultKind::Pause, _) => self.act(injection, Action::Pause),
+            (FaultKind::Flush, _) => self.act(injection, Action::Flush),
+            (FaultKind::Promote, _) => self.act(injection, Action::Promote),
+            (FaultKind::Replica, _) => self.act(injection, Action::Attach),
+            (FaultKind::Backup, _) => self.act(injection, Action::BackUp),
+            (FaultKind::Full, _) => self.act(injection, Action::Fill),
             (FaultKind::Clock, Figures::Jump { back: false, by }) => {
-                self.act(strike, Action::ClockForward(*by))
+                self.act(injection, Action::ClockForward(*by))
             }
-            (FaultKind::Clock, Figures::Jump { back: true, by }) => self.act(strike, Action::ClockBack(*by)),
-            (FaultKind::Slew, Figures::Rate(rate)) => self.act(strike, Action::ClockRate(*rate)),
-            (FaultKind::Partition, Figures::Cut(direction)) => self.ways(strike, |way| way.cut(*direction)),
+            (FaultKind::Clock, Figures::Jump { back: true, by }) => {
+                self.act(injection, Action::ClockBack(*by))
+            }
+            (FaultKind::Slew, Figures::Rate(rate)) => self.act(injection, Action::ClockRate(*rate)),
+            (FaultKind::Partition, Figures::Cut(direction)) => {
+                self.ways(injection, |way| way.cut(*direction))
+            }
             (FaultKind::Delay, Figures::Late(by, seed)) => {
-                self.ways(strike, |way| way.delay(Some(by.clone()), *seed))
+                self.ways(injection, |way| way.delay(Some(by.clone()), *seed))
             }
-            (FaultKind::ReplyLost, Figures::ReplyTo(None)) => self.ways(strike, Way::lose_next_reply),
+            (FaultKind::ReplyLost, Figures::ReplyTo(None)) => self.ways(injection, Way::lose_next_reply),
             (FaultKind::ReplyLost, Figures::ReplyTo(Some(word))) => {
-                self.ways(strike, |way| way.lose_reply_to(word))
+                self.ways(injection, |way| way.lose_reply_to(word))
             }
-            (FaultKind::Reset, _) => self.ways(strike, Way::reset),
-            (FaultKind::ClientKill, _) => self.client(strike, |client| self.crew.kill_and_replace(client)),
-            (FaultKind::ClientPause, _) => self.client(strike, |client| self.crew.pause(client)),
+            (FaultKind::Reset, _) => self.ways(injection, Way::reset),
+            (FaultKind::ClientKill, _) => {
+                self.client(injection, |client| self.clients.kill_and_replace(client))
+            }
+            (FaultKind::ClientPause, _) => self.client(injection, |client| self.clients.pause(client)),
             (kind, figures) => Err(format!("the fault `{kind}` cannot be injected with {figures:?}")),
         }
     }
 
     /// Undoes a fault that lasts, and returns once it is undone; does nothing about another.
-    pub fn end(&self, strike: &Strike) -> Result<(), String> {
-        match strike.kind {
-            FaultKind::Kill | FaultKind::Outage => self.act(strike, Action::Start),
-            FaultKind::Amnesia => self.act(strike, Action::StartEmpty),
-            FaultKind::Pause => self.act(strike, Action::Resume),
-            FaultKind::Replica => self.act(strike, Action::Detach),
-            FaultKind::Full => self.act(strike, Action::Free),
-            FaultKind::Clock => self.act(strike, Action::ClockRight),
-            FaultKind::Slew => self.act(strike, Action::ClockRate(0)),
-            FaultKind::Partition => self.ways(strike, Way::mend),
-            FaultKind::Delay => self.ways(strike, |way| way.delay(None, 0)),
-            FaultKind::ReplyLost => self.ways(strike, Way::lose_no_reply),
-            FaultKind::ClientPause => self.client(strike, |client| self.crew.resume(client)),
+    pub fn end(&self, injection: &Injection) -> Result<(), String> {
+        match injection.kind {
+            FaultKind::Kill | FaultKind::Outage => self.act(injection, Action::Start),
+            FaultKind::Amnesia => self.act(injection, Action::StartEmpty),
+            FaultKind::Pause => self.act(injection, Action::Resume),
+            FaultKind::Replica => self.act(injection, Action::Detach),
+            FaultKind::Full => self.act(injection, Action::Free),
+            FaultKind::Clock => self.act(injection, Action::ClockRight),
+            FaultKind::Slew => self.act(injection, Action::ClockRate(0)),
+            FaultKind::Partition => self.ways(injection, Way::mend),
+            FaultKind::Delay => self.ways(injection, |way| way.delay(None, 0)),
+            FaultKind::ReplyLost => self.ways(injection, Way::lose_no_reply),
+            FaultKind::ClientPause => self.client(injection, |client| self.clients.resume(client)),
             FaultKind::Power
             | FaultKind::Flush
             | FaultKind::Promote
@@ -165,35 +173,38 @@ impl Stage<'_> {
     }
 
     /// Makes sure that a node runs after a fault that should have seen to it, and failed.
-    pub(super) fn revive(&self, strike: &Strike) -> Result<(), String> {
-        match strike.kind {
+    pub(super) fn revive(&self, injection: &Injection) -> Result<(), String> {
+        match injection.kind {
             FaultKind::Power | FaultKind::Promote if self.fleet.can(Action::Start) => {
-                self.act(strike, Action::Start)
+                self.act(injection, Action::Start)
             }
-            _ => self.end(strike),
+            _ => self.end(injection),
         }
     }
 
-    fn act(&self, strike: &Strike, action: Action) -> Result<(), String> {
-        let Target::Node(node) = strike.target else { return Err(misses(strike, "a node")) };
+    fn act(&self, injection: &Injection, action: Action) -> Result<(), String> {
+        let Target::Node(node) = injection.target else { return Err(misses(injection, "a node")) };
         self.fleet.act(node, action).map_err(|error| error.to_string())
     }
 
-    fn client(&self, strike: &Strike, act: impl FnOnce(usize) -> io::Result<()>) -> Result<(), String> {
-        let Target::Client(client) = strike.target else { return Err(misses(strike, "a client")) };
+    fn client(&self, injection: &Injection, act: impl FnOnce(usize) -> io::Result<()>) -> Result<(), String> {
+        let Target::Client(client) = injection.target else { return Err(misses(injection, "a client")) };
         act(client).map_err(|error| format!("client {client}: {error}"))
     }
 
-    fn ways(&self, strike: &Strike, act: impl Fn(&Way)) -> Result<(), String> {
-        for (client, node) in ways_of(strike.target, self.network.clients(), self.network.nodes()) {
+    fn ways(&self, injection: &Injection, act: impl Fn(&Way)) -> Result<(), String> {
+        for (client, node) in ways_of(injection.target, self.network.clients(), self.network.nodes()) {
             act(self.network.way(client, node));
         }
         Ok(())
     }
 }
 
-fn misses(strike: &Strike, expected: &str) -> String {
-    format!("the fault `{}` cannot be injected into {:?}; expected {expected}", strike.kind, strike.target)
+fn misses(injection: &Injection, expected: &str) -> String {
+    format!(
+        "the fault `{}` cannot be injected into {:?}; expected {expected}",
+        injection.kind, injection.target
+    )
 }
 
 /// The ways that belong to a target: client and node.

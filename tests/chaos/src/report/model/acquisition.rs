@@ -7,7 +7,7 @@ use crate::history::{ClientEvent, HoldId, Write};
 pub(in crate::report) struct Acquisition<'a> {
     pub(in crate::report) client: usize,
     pub(in crate::report) hold: HoldId,
-    /// Which name, by its place in the story; `None` if the history does not say.
+    /// The index of the name in the timeline. `None` if the history lacks it.
     pub(in crate::report) name: Option<usize>,
     pub(in crate::report) wants: Option<u64>,
     pub(in crate::report) acquired: Option<u64>,
@@ -19,7 +19,7 @@ pub(in crate::report) struct Acquisition<'a> {
     pub(in crate::report) valid_until: u64,
     pub(in crate::report) fate: Fate<'a>,
     pub(in crate::report) begin: u64,
-    /// Its last event, or the end of its process.
+    /// The time of the last event, or the end of the process.
     pub(in crate::report) end: u64,
     /// Writes under it that were refused for its token.
     pub(in crate::report) refused: usize,
@@ -32,13 +32,13 @@ pub(in crate::report) struct Acquisition<'a> {
     died: Option<u64>,
 }
 
-/// What became of an acquisition.
+/// The outcome of an acquisition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::report) enum Fate<'a> {
     Open,
     GaveUp(&'a str),
     Lost(u64, &'a str),
-    /// It was released: what that came to.
+    /// Released, with the result of the release.
     Released(&'a str),
 }
 
