@@ -47,11 +47,10 @@ impl Mutant {
 }
 
 pub fn to_markdown(mutants: &[Mutant]) -> String {
-    let mut text = String::from("| without | seeds of the simulation | real servers |\n|---|---|---|\n");
+    let mut text = String::from("| without | simulation | failing scenario |\n|---|---|---|\n");
     for Mutant { safeguard, simulated, on_servers } in mutants {
-        let simulated = simulated.map_or_else(|| "-".to_owned(), |seeds| seeds.to_string());
-        let on_servers =
-            on_servers.map_or_else(|| "-".to_owned(), |(name, took)| format!("`{name}`, {took:.1} s"));
+        let simulated = if simulated.is_some() { "fails" } else { "-" };
+        let on_servers = on_servers.map_or_else(|| "-".to_owned(), |(name, _)| format!("`{name}`"));
         // Writing to a string cannot fail.
         let _ = writeln!(text, "| `{safeguard}` | {simulated} | {on_servers} |");
     }
