@@ -7,6 +7,8 @@ mod event;
 mod format;
 mod journal;
 
+use std::time::Duration;
+
 pub use event::{ClientEvent, Event, FaultId, HoldId, RunEvent, Target, Write};
 pub use journal::{HistoryFile, Journal, Recorder, Sink};
 
@@ -24,6 +26,11 @@ pub fn own_lock(client: usize) -> String {
 /// Whether one client alone wants this lock.
 pub fn is_own_lock(name: &str) -> bool {
     name.starts_with(OWN)
+}
+
+/// A duration in the unit of the events' times.
+pub(crate) fn nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// The history of one run, with what it takes to repeat it.

@@ -11,13 +11,19 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::indexed::{IndexedHistory, Process};
-use super::majority::{self, nanos};
-use super::{Rule, Violation};
-use crate::history::{ClientEvent, Event, History, HoldId, Workload, is_own_lock, own_lock};
+use super::{Rule, Violation, majority};
+use crate::history::{ClientEvent, Event, History, HoldId, Workload, is_own_lock, nanos, own_lock};
 use crate::text::between;
 
 /// How long it may take a client to get a lock that nobody else wants. Half of the longest TTL where that is more.
 const PROMPT: Duration = Duration::from_secs(1);
+
+/// The round trips that a client may need on top of [`PROMPT`], although a majority is up.
+///
+/// The marker of a healthy node changes after a backup, after a replica attaches, and when another node returns. The node
+/// then refuses each client until it has read the new marker, which takes about seven round trips. Two changes can follow
+/// each other, and the client's backoff can double the time.
+const MARKER_ROUND_TRIPS: u64 = 28;
 
 pub(super) fn violations(history: &History, indexed: &IndexedHistory<'_>) -> Vec<Violation> {
     if history.run.workload != Workload::BuiltIn {
@@ -82,17 +88,28 @@ pub(super) fn waits(history: &History) -> Vec<Wait> {
     over
 }
 
+/// The longest wait for a free lock that is no violation.
+fn wait_limit(history: &History, waits: &[Wait]) -> u64 {
+    let mut lengths: Vec<u64> = waits.iter().map(|wait| wait.to.saturating_sub(wait.from)).collect();
+    lengths.sort_unstable();
+    // Most waits take one round trip. The cap keeps nodes that are always slow from passing.
+    let round_trip = lengths.get(lengths.len() / 2).copied().unwrap_or_default();
+    let for_markers = round_trip.saturating_mul(MARKER_ROUND_TRIPS).min(nanos(PROMPT));
+    nanos(PROMPT.max(Duration::from_millis(history.run.max_ttl_millis) / 2)).saturating_add(for_markers)
+}
+
 /// Clients that wait for their own lock although a majority is up.
 fn slow_waits(history: &History, indexed: &IndexedHistory<'_>) -> Vec<Violation> {
-    let prompt = nanos(PROMPT.max(Duration::from_millis(history.run.max_ttl_millis) / 2));
+    let waits = waits(history);
+    let limit = wait_limit(history, &waits);
     let up: Vec<_> =
         (0..history.run.clients).map(|client| majority::is_up(history, indexed, client)).collect();
     let mut violations = Vec::new();
-    for wait in waits(history) {
+    for wait in waits {
         let spans = up.get(wait.client).into_iter().flatten();
         let with_majority = spans.map(|&(from, to)| (from.max(wait.from), to.min(wait.to)));
         let longest = with_majority.max_by_key(|(from, to)| to.saturating_sub(*from));
-        if let Some((from, to)) = longest.filter(|(from, to)| to.saturating_sub(*from) > prompt) {
+        if let Some((from, to)) = longest.filter(|(from, to)| to.saturating_sub(*from) > limit) {
             violations.push(Violation {
                 rule: Rule::Liveness,
                 detail: format!(

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::indexed::IndexedHistory;
 use crate::fault::FaultKind;
-use crate::history::{ClientEvent, Event, History, Run, Target};
+use crate::history::{ClientEvent, Event, History, Run, Target, nanos};
 
 /// From when to when, in nanoseconds.
 pub(super) type Span = (u64, u64);
@@ -58,10 +58,6 @@ pub(super) fn is_up(history: &History, indexed: &IndexedHistory<'_>, client: usi
 
 fn is_start(event: &Event, of: usize) -> bool {
     matches!(event, Event::Client { client, what: ClientEvent::Started { .. }, .. } if *client == of)
-}
-
-pub(super) fn nanos(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// When nodes are away for a client.

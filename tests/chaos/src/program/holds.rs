@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::pauses::{Pause, pauses, time_to_stop};
-use crate::history::{ClientEvent, Event, HoldId};
+use crate::history::{ClientEvent, Event, HoldId, nanos};
 
 /// A hold from `enter` to its last line. Times are on the clock of the history.
 #[derive(Debug, Clone)]
@@ -169,8 +169,4 @@ pub fn add_events(holds: &[ReportedHold], ttl: Duration, events: &mut Vec<Event>
         let covered_until = hold.covered_until(&pauses, ttl, with_validity.contains(&hold.name));
         hold.add_events(id, covered_until, &hold.after_excuses(&pauses, ttl), events);
     }
-}
-
-pub(super) fn nanos(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

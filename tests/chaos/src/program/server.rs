@@ -10,10 +10,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
 
-use super::holds::nanos;
 use super::protocol::{self, MAX_LINE, ProtocolError};
 use super::reports::{Reports, Task};
 use super::{locked, now};
+use crate::history::nanos;
 
 /// An error quotes this many bytes of a line.
 const QUOTED: usize = 120;

@@ -11,14 +11,32 @@ const RECOVERY: u64 = 720;
 /// How long it may take to get a lock that is free.
 const PROMPT: u64 = 1_000;
 
-/// The first client wants its own lock from 1,000 on, and gets it then.
-fn waits(until: u64, what_happens: impl Fn(&mut Forge)) -> Forge {
+/// The second client gets its own lock five times, each time after this wait.
+fn usual_waits(forge: &mut Forge, length: u64) {
+    for hold in 0..5 {
+        let from = 10 + hold * (length + 10);
+        gets_own(forge, 1, hold, from, from + length);
+        forge.releases(from + length + 1, 1, hold);
+    }
+}
+
+fn gets_own(forge: &mut Forge, client: usize, hold: u64, from: u64, at: u64) {
+    forge.wants(&own_lock(client), from, client, hold);
+    let valid_until = (at + 100) * MILLI;
+    forge.client(at, client, ClientEvent::Acquired { hold, token: Some(hold + 1), valid_until });
+}
+
+/// The first client wants its own lock from 1,000 on, and gets it then. Other waits take `usual`.
+fn waits_among(usual: u64, until: u64, what_happens: impl Fn(&mut Forge)) -> Forge {
     let mut forge = Forge::new(2);
+    usual_waits(&mut forge, usual);
     what_happens(&mut forge);
-    forge.wants(&own_lock(0), 1_000, 0, 0);
-    let valid_until = (until + 100) * MILLI;
-    forge.client(until, 0, ClientEvent::Acquired { hold: 0, token: Some(1), valid_until });
+    gets_own(&mut forge, 0, 0, 1_000, until);
     forge
+}
+
+fn waits(until: u64, what_happens: impl Fn(&mut Forge)) -> Forge {
+    waits_among(0, until, what_happens)
 }
 
 /// That a client may be kept waiting until then, and no longer.
@@ -54,6 +72,15 @@ fn a_majority_must_grant_once_it_has_recovered() {
         forge.run.restarts_forget = false;
         kill(forge, 0, 1_900, None);
     });
+}
+
+#[test]
+fn slow_round_trips_allow_time_to_read_a_changed_marker_up_to_a_limit() {
+    for (round_trip, allowed) in [(1, 28), (25, 700), (500, PROMPT)] {
+        let latest = 1_000 + PROMPT + allowed;
+        waits_among(round_trip, latest, |_| {}).assert_good();
+        waits_among(round_trip, latest + 1, |_| {}).assert_breaks(Rule::Liveness);
+    }
 }
 
 #[test]
