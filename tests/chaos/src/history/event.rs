@@ -117,6 +117,27 @@ pub enum ClientEvent {
     Ended,
 }
 
+impl ClientEvent {
+    /// The hold that the event belongs to. `None` for an event of the whole process.
+    pub const fn hold(&self) -> Option<HoldId> {
+        match self {
+            Self::Started { .. } | Self::Starved { .. } | Self::Ended => None,
+            Self::Wants { hold, .. }
+            | Self::GaveUp { hold, .. }
+            | Self::Acquired { hold, .. }
+            | Self::Holds { hold, .. }
+            | Self::Lost { hold, .. }
+            | Self::Works { hold }
+            | Self::LateWork { hold, .. }
+            | Self::StillHolds { hold, .. }
+            | Self::Delayed { hold, .. }
+            | Self::Releases { hold }
+            | Self::Released { hold, .. }
+            | Self::Added { hold, .. } => Some(*hold),
+        }
+    }
+}
+
 /// The outcome of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

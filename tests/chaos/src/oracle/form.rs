@@ -86,19 +86,7 @@ impl<'h> Form<'h> {
                     .or(known.then_some("added an element that was added before"))
                     .map(|what| (Some(*hold), what))
             }
-            ClientEvent::Wants { hold, .. }
-            | ClientEvent::GaveUp { hold, .. }
-            | ClientEvent::Acquired { hold, .. }
-            | ClientEvent::Holds { hold, .. }
-            | ClientEvent::Lost { hold, .. }
-            | ClientEvent::Works { hold }
-            | ClientEvent::LateWork { hold, .. }
-            | ClientEvent::StillHolds { hold, .. }
-            | ClientEvent::Delayed { hold, .. }
-            | ClientEvent::Releases { hold }
-            | ClientEvent::Released { hold, .. } => {
-                process.step(at, *hold, what).map(|what| (Some(*hold), what))
-            }
+            _ => what.hold().and_then(|hold| Some((Some(hold), process.step(at, hold, what)?))),
         };
         if let Some((hold, problem)) = problem {
             self.wrong(at, client, hold, problem);

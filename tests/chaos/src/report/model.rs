@@ -140,17 +140,11 @@ impl<'a> Builder<'a> {
                 one.wants = Some(at);
                 one.shared = *shared;
             }
-            ClientEvent::GaveUp { hold, .. }
-            | ClientEvent::Acquired { hold, .. }
-            | ClientEvent::Holds { hold, .. }
-            | ClientEvent::Lost { hold, .. }
-            | ClientEvent::Works { hold }
-            | ClientEvent::LateWork { hold, .. }
-            | ClientEvent::StillHolds { hold, .. }
-            | ClientEvent::Delayed { hold, .. }
-            | ClientEvent::Releases { hold }
-            | ClientEvent::Released { hold, .. }
-            | ClientEvent::Added { hold, .. } => self.acquisition(at, client, *hold).takes(at, what),
+            _ => {
+                if let Some(hold) = what.hold() {
+                    self.acquisition(at, client, hold).takes(at, what);
+                }
+            }
         }
     }
 
