@@ -33,7 +33,8 @@
 //!
 //! [`run`] returns the [`Report`] instead, and [`suite`] the single [`Check`]s. Checks on one store run side by side, each on
 //! names of its own; those that disturb the store (see [`Subject::pausing`]) run one after the other behind them. On a store
-//! that keeps TTLs to the second the suite takes a few seconds, elsewhere less than one.
+//! that keeps TTLs to the second the suite takes a few seconds, elsewhere less than one. A round trip may take up
+//! to 300 ms. On a slower store, entries of the wait queue expire during their checks.
 //!
 //! # What it does to the store
 //! It takes and releases names in its namespaces, leaves fencing counters behind, takes some counters to their end, and

@@ -94,7 +94,8 @@ impl Bench {
         self.ttl(LONG)
     }
 
-    fn ttl(&self, wanted: Duration) -> Ttl {
+    /// The nearest TTL that the node accepts.
+    pub(super) fn ttl(&self, wanted: Duration) -> Ttl {
         let longest = self.stage.abilities.longest_ttl.unwrap_or(Ttl::MAX);
         let ttl = wanted.min(longest).clamp(Ttl::MIN, Ttl::MAX);
         Ttl::new(ttl).unwrap_or_else(|_| Ttl::from_const(Ttl::MIN))

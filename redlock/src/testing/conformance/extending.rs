@@ -2,7 +2,7 @@
 
 use super::bench::Bench;
 use super::check::{Verdict, checks, demand};
-use crate::node::RefusalReason;
+use crate::node::{RefusalReason, Reply};
 
 checks! {
     an_owner_prolongs_what_it_has: "An extension gives the owner at least the TTL from now on, through any client.";
@@ -17,8 +17,16 @@ checks! {
 
 async fn an_owner_prolongs_what_it_has(bench: Bench) -> Verdict {
     for client in [bench.one(), bench.other()] {
-        let (claim, _) = bench.held_by(bench.one(), bench.short()).await?;
-        let sent = client.extend(&claim, bench.long()).await?.granted("an owner's extension")?.sent;
+        let mut ttl = bench.short();
+        let (claim, sent) = loop {
+            let (claim, acquired) = bench.held_by(bench.one(), ttl).await?;
+            let reply = client.extend(&claim, bench.long()).await?;
+            if matches!(reply.value, Reply::Granted(_)) || reply.received < bench.lasts_until(acquired, ttl) {
+                break (claim, reply.granted("an owner's extension")?.sent);
+            }
+            // On a slow store, the lock may have expired before the extension arrived.
+            ttl = bench.ttl(4 * ttl.get());
+        };
         let until = bench.lasts_until(sent, bench.long());
         bench.held_for_long(&claim, until, "an extension gives its TTL from now on").await?;
         client.extend(&claim, bench.long()).await?.granted("the same extension, repeated")?;

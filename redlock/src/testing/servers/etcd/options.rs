@@ -45,8 +45,14 @@ impl EtcdOptions {
     /// Adds an option to the command line of every member, for example
     /// `.arg("--quota-backend-bytes", "16777216")`.
     #[must_use]
-    pub fn arg(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        self.args.extend([name.into(), value.into()]);
+    pub fn arg(self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.args([name.into(), value.into()])
+    }
+
+    /// Adds words to the command line of every member, for example `.args(["--unsafe-no-fsync"])`.
+    #[must_use]
+    pub fn args<I: IntoIterator<Item: Into<String>>>(mut self, words: I) -> Self {
+        self.args.extend(words.into_iter().map(Into::into));
         self
     }
 

@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use redlock::Protections;
 use redlock::backend::memory::MemoryNode;
 use redlock::env::Env;
 use redlock::node::Node;
 use redlock::testing::conformance::{self, Outcome, Subject};
-use redlock::testing::faulty::FaultyNode;
+use redlock::testing::faulty::{Fault, FaultyNode};
 use redlock::testing::real_env;
 use redlock::testing::virtual_env::{ClientClock, VirtualEnv};
 
@@ -90,5 +91,21 @@ fn a_table_conforms_on_virtual_time_for_every_kind_of_client() {
         let world = Arc::clone(&simulation);
         let subject = Subject::on_virtual_time(simulation, move |at| reach(&world, &tables, at));
         conformance::assert_conforms(&subject);
+    }
+}
+
+/// The short locks of the suite last 200 ms, so they can expire between two requests here.
+#[test]
+fn a_slow_table_conforms() {
+    for (before, after) in [(150, 150), (300, 0), (0, 300)] {
+        let simulation = Arc::new(VirtualEnv::new(1));
+        let tables = Tables::new(&simulation.env(), true, Protections::default());
+        let clients = Arc::clone(&tables);
+        let subject = Subject::on_virtual_time(simulation, move |namespace| {
+            let link = clients.link(clients.table(namespace));
+            link.set(Fault::delay(Duration::from_millis(before), Duration::from_millis(after)));
+            link
+        });
+        conformance::assert_conforms(&tables.hooked(subject));
     }
 }

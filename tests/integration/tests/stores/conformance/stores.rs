@@ -165,10 +165,8 @@ fn a_memcached_with_a_marker() {
 
 #[test]
 fn an_etcd() {
-    // With fsync, a busy disk delays the concurrent checks beyond their TTLs. A killed process loses no write.
-    // The switch takes no value, so the default log level fills that place.
-    let options = EtcdEnsemble::options().arg("--unsafe-no-fsync", "--log-level=info");
-    let ensemble = Arc::new(options.start(1).unwrap());
+    // With fsync, a busy disk delays the concurrent checks beyond their timeouts. A killed process loses no write.
+    let ensemble = Arc::new(EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap());
     let url = ensemble.url();
     keeps_the_contract(
         &SAFEGUARDS[..4],
