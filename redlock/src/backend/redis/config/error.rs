@@ -22,14 +22,6 @@ pub enum RedisConfigError {
     /// A Unix socket has a host, no path, an unknown option, or TLS.
     #[error("expected a Unix socket as unix://[user[:password]@]/absolute/path[?db=N], without TLS")]
     UnixSocket,
-    /// The text is an address in the format of another client.
-    #[error("this is {format}, not a URL; write {url}")]
-    ForeignFormat {
-        /// The name of that format.
-        format: &'static str,
-        /// The equivalent URL, with `PASSWORD` in place of the password.
-        url: String,
-    },
     /// There is no host.
     #[error(
         "the host of the Redis server is missing; expected redis://host:port, with an IPv6 host in brackets"
@@ -143,6 +135,14 @@ pub enum RedisConfigError {
     Tls {
         /// Why.
         reason: String,
+    },
+    /// The text is an address in the format of another client.
+    #[error("this is {format}, not a URL; write {url}")]
+    ForeignFormat {
+        /// The name of that format.
+        format: &'static str,
+        /// The equivalent URL, with `PASSWORD` in place of the password.
+        url: String,
     },
 }
 
