@@ -32,14 +32,15 @@ fn a_watch_that_has_gone_with_the_server_says_so_and_the_next_one_stands() {
 
 #[test]
 fn a_waiter_is_told_although_the_token_of_the_stream_has_ended() {
-    let ensemble = start_with_signed_tokens("1s");
+    // etcd rounds the end of a token down to a whole second. So a token of 1 s can expire as soon as it is issued.
+    let ensemble = start_with_signed_tokens("3s");
     let [node, other] = [(); 2].map(|()| start(config(&ensemble)));
     for lock in ["a", "b", "c"] {
         assert!(is_granted(&acquire(&other, lock, 1, 60_000)));
     }
     let first = watch(&node, "a");
-    // Tokens end in whole seconds.
-    thread::sleep(millis(2_100));
+    // Some versions accept a token during the whole second of its end.
+    thread::sleep(millis(4_100));
     let (second, third) = (watch(&node, "b"), watch(&node, "c"));
     for (lock, watch) in [("b", second), ("a", first), ("c", third)] {
         assert!(release(&other, lock, 1).unwrap().was_held);
