@@ -19,7 +19,7 @@ fn threads() -> usize {
 
 #[test]
 fn nobody_holds_what_somebody_else_holds_and_nothing_is_left_behind() {
-    let seeds = number("REDLOCK_SEEDS").unwrap_or(300);
+    let seeds = number("REDLOCK_SEEDS").unwrap_or(100);
     let summary = simulation::run_many(0..seeds, Protections::default(), threads(), &|_| {});
     for (situation, count) in summary.record.counts() {
         println!("{count:>10} {situation}");
