@@ -9,7 +9,7 @@ use rand::TryRng as _;
 use rand::rngs::SysRng;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
-use rustix::process::{Pid, test_kill_process};
+use rustix::process::{Pid, getuid, test_kill_process};
 
 /// The range is below the ports that Linux and macOS use for outgoing connections, so none of those takes the
 /// port of a server that is down. It is also below 55535, because the cluster bus of Redis uses the port +
@@ -20,9 +20,9 @@ const TRIES: u32 = 100;
 
 /// Finds a port on which nobody listens, outside of the range for outgoing connections.
 ///
-/// No other test gets this port while this process runs, even if its server is down. Otherwise clients that
-/// wait for that server could connect to another one. Unrelated programs may still take the port before it is
-/// used; try again then.
+/// No other test of this user gets the port while this process runs, even if its server is down. Otherwise
+/// clients that wait for that server could connect to another one. Unrelated programs may still take the port
+/// before it is used; try again then.
 ///
 /// # Errors
 /// If there is no free port, or no random number to choose one.
@@ -43,7 +43,8 @@ pub fn free(host: &str) -> io::Result<u16> {
 /// Reserves a port for this process, unless another running process has it. If reservations cannot be stored,
 /// the port counts as free.
 fn reserve(port: u16) -> bool {
-    let folder = std::env::temp_dir().join("redlock-test-ports");
+    // Another user could not write to a shared folder.
+    let folder = std::env::temp_dir().join(format!("redlock-test-ports-{}", getuid().as_raw()));
     let _ = fs::create_dir_all(&folder);
     let open = File::options()
         .read(true)

@@ -22,7 +22,7 @@ impl ServerProcess {
     /// Both processes get their own process group, so that Ctrl-C only reaches this program.
     pub(super) fn spawn(command: &mut Command, directory: &Path) -> io::Result<Self> {
         // Start the watchdog first, so that the server is hardly ever unwatched.
-        let mut watchdog = Command::new("sh")
+        let mut watchdog = Command::new("/bin/sh")
             .args(["-c", WATCHDOG, "sh"])
             .arg(directory)
             .stdin(Stdio::piped())

@@ -62,7 +62,9 @@ fn a_second_signal_leaves_no_temporary_folder() {
     eventually("the run is finishing", || run.read("stderr").contains("Finishing the run"));
     run.signal(Signal::INT);
     eventually("the tool has exited", || !run.is_running());
-    // All runs share the folder in which test servers reserve their ports.
+    // All runs of a user share the folder in which test servers reserve their ports.
     let names = || fs::read_dir(&temporary).unwrap().map(|entry| entry.unwrap().file_name());
-    eventually("no folder is left", || names().all(|name| name == "redlock-test-ports"));
+    eventually("no folder is left", || {
+        names().all(|name| name.to_string_lossy().starts_with("redlock-test-ports"))
+    });
 }
