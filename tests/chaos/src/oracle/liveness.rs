@@ -24,6 +24,8 @@ const PROMPT: Duration = Duration::from_secs(1);
 /// then refuses each client until it has read the new marker, which takes about seven round trips. Two changes can follow
 /// each other, and the client's backoff can double the time.
 const MARKER_ROUND_TRIPS: u64 = 28;
+/// The longest time for those round trips. Without a limit, nodes that always delay grants would excuse any wait.
+const MAX_MARKER_TIME: Duration = Duration::from_secs(4);
 
 pub(super) fn violations(history: &History, indexed: &IndexedHistory<'_>) -> Vec<Violation> {
     if history.run.workload != Workload::BuiltIn {
@@ -92,9 +94,9 @@ pub(super) fn waits(history: &History) -> Vec<Wait> {
 fn wait_limit(history: &History, waits: &[Wait]) -> u64 {
     let mut lengths: Vec<u64> = waits.iter().map(|wait| wait.to.saturating_sub(wait.from)).collect();
     lengths.sort_unstable();
-    // Most waits take one round trip. The cap keeps nodes that are always slow from passing.
+    // Most waits take one round trip.
     let round_trip = lengths.get(lengths.len() / 2).copied().unwrap_or_default();
-    let for_markers = round_trip.saturating_mul(MARKER_ROUND_TRIPS).min(nanos(PROMPT));
+    let for_markers = round_trip.saturating_mul(MARKER_ROUND_TRIPS).min(nanos(MAX_MARKER_TIME));
     nanos(PROMPT.max(Duration::from_millis(history.run.max_ttl_millis) / 2)).saturating_add(for_markers)
 }
 

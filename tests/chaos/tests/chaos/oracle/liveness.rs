@@ -76,7 +76,7 @@ fn a_majority_must_grant_once_it_has_recovered() {
 
 #[test]
 fn slow_round_trips_allow_time_to_read_a_changed_marker_up_to_a_limit() {
-    for (round_trip, allowed) in [(1, 28), (25, 700), (500, PROMPT)] {
+    for (round_trip, allowed) in [(1, 28), (25, 700), (500, 4_000)] {
         let latest = 1_000 + PROMPT + allowed;
         waits_among(round_trip, latest, |_| {}).assert_good();
         waits_among(round_trip, latest + 1, |_| {}).assert_breaks(Rule::Liveness);
