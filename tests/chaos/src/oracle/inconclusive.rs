@@ -91,10 +91,13 @@ fn few_handovers(run: &Run, indexed: &IndexedHistory<'_>, figures: &Figures) -> 
     })
 }
 
-/// Scales the duration of the faults, adds half for chance, and rounds up to 10 s.
+/// Scales the duration of the run, adds half for chance, and rounds up to 10 s.
 fn seconds_needed(indexed: &IndexedHistory<'_>, factor: f64) -> f64 {
-    let start = indexed.faults.first().map_or(0, |fault| fault.at);
-    let end = indexed.faults.iter().map(|fault| fault.healed_at.unwrap_or(fault.at)).fold(start, u64::max);
+    // The faults may fill only a part of the run, which begins with the first hold.
+    let holds = indexed.holds.iter().map(|hold| hold.acquired_at);
+    let start = holds.chain(indexed.faults.iter().map(|fault| fault.at)).min().unwrap_or(0);
+    let repairs = indexed.faults.iter().map(|fault| fault.healed_at.unwrap_or(fault.at));
+    let end = repairs.chain(indexed.faults_repaired).fold(start, u64::max);
     let seconds = (end - start) as f64 / 1e9 * factor * 1.5;
     (seconds / 10.0).ceil().max(1.0) * 10.0
 }

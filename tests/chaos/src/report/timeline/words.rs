@@ -55,6 +55,7 @@ pub(super) fn describe(timeline: &Timeline<'_>, one: &Acquisition<'_>) -> String
     }
     if let Some((from, to)) = one.late_work {
         line(format!("late work for {} from {}", between(from, to), scale.moment(from)));
+        line("the validity had ended, or the client was paused within the last TTL".to_owned());
     }
     if let Some(from) = one.unexcused_from {
         line(format!("no longer excused by the pause from {}", scale.moment(from)));

@@ -88,11 +88,14 @@ fn a_job_that_ran_once_is_inconclusive() {
 #[test]
 fn too_few_handovers_give_an_estimate_of_the_duration() {
     let one = |turn: u64| hold(turn as usize % 2, 5_000 * turn + 1, &[], Some(5_000 * turn + 4_000));
-    let mut forge = reported(&(0..11).map(one).collect::<Vec<_>>(), |forge| pause_node(forge, 60_000));
-    forge.run.min_handovers = 20;
-    assert_outcome(
-        &forge,
-        Outcome::Inconclusive,
-        "10 handovers under faults, expected at least 20; at this rate, use --for 180s",
-    );
+    for (length, advice) in [(60_000, "180s"), (120_000, "360s")] {
+        let after_faults = hold(0, length + 1, &[], Some(length + 10));
+        let holds: Vec<_> = (0..11).map(one).chain([after_faults]).collect();
+        let mut forge = reported(&holds, |forge| pause_node(forge, 60_000));
+        forge.run(length, RunEvent::FaultsRepaired);
+        forge.run.min_handovers = 20;
+        let reason =
+            format!("10 handovers under faults, expected at least 20; at this rate, use --for {advice}");
+        assert_outcome(&forge, Outcome::Inconclusive, &reason);
+    }
 }
