@@ -3,7 +3,7 @@
 #
 # First change both passwords, here and in secret.yaml. Then run this once, while no client holds a lock:
 #   kubectl apply -f secret.yaml -f redis.yaml
-#   kubectl run redlock-init --rm -it --restart=Never --image=registry.example.com/redlock:0.1.0 ... -- init
+#   kubectl run redlock-init --rm -it --restart=Never --image=registry.example.com/redlock:VERSION ... -- init
 # Without the second command the first client waits for maxExpiration.
 ---
 apiVersion: v1

@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn the_manual_has_the_exit_codes_of_every_subcommand() {
-        let page = include_str!("../../../docs/commands.md");
+        let page =
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/commands.md")).unwrap();
         let (_, table) = page.split_once("\n## Exit codes\n").unwrap();
         let rows = table.lines().take_while(|line| line.starts_with('|'));
         let rows: Vec<Vec<&str>> =
