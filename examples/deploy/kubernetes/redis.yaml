@@ -14,8 +14,9 @@ metadata:
 type: Opaque
 stringData:
   # These are the least rights that a lock client needs, and those that `redlock doctor` needs to read the configuration.
+  # Nobody can log in as the default user. Redis replays its append only file with that user's permissions, and drops locks without them.
   users.acl: |
-    user default off
+    user default off ~* +@all
     user locker reset on >CHANGE-ME ~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top +info +script|load +evalsha +time +get +set +del +pttl +pexpire +client|tracking +client|id +config|get
 ---
 apiVersion: v1

@@ -44,6 +44,30 @@ fn a_server_with_this_configuration_and_these_rights_has_nothing_that_the_doctor
 }
 
 #[test]
+fn default_user_lets_locks_survive_a_restart() {
+    let users = object("Secret", "redlock-redis-users");
+    let users = text(&users["stringData"]["users.acl"]);
+    let rule = |user: &str| users.lines().find_map(|line| line.strip_prefix(user)).unwrap().to_owned();
+    let locker = rule("user locker reset on >CHANGE-ME ");
+    let options = RedisServer::options().persistent().rights(locker).args(["--user", "default"]);
+    let server = options.args(rule("user default ").split(' ')).start().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("etc.toml");
+    let nodes = [server.url()];
+    fs::write(&file, format!("[lock.redlock]\nnodes = {nodes:?}\ntrustAof = true\nnodeTimeout = '2s'\n"))
+        .unwrap();
+    let code = |arguments: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_redlock"));
+        command.args(arguments).env("REDLOCK_CONFIG", &file).output().unwrap().status.code()
+    };
+    assert_eq!(code(&["init", "--yes"]), Some(0));
+    assert_eq!(code(&["run", "--at-least", "30s", "held", "true"]), Some(0));
+    server.restart().unwrap();
+    assert_eq!(code(&["run", "-n", "held", "true"]), Some(1), "the lock has survived");
+    assert_eq!(code(&["run", "-n", "free", "true"]), Some(0), "there is no quarantine");
+}
+
+#[test]
 fn the_clients_configuration_is_one_that_the_command_takes() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("etc.toml");

@@ -338,6 +338,11 @@ impl LocksBuilder {
     /// Use it only for nodes without replicas, on disks that keep what they have confirmed. Nobody may change
     /// `appendonly` or `appendfsync` while the server runs. The client checks them about every 10 s with
     /// `CONFIG GET`, which its ACL must allow.
+    ///
+    /// The server must also show that it has replayed its whole log. So its default user needs the permissions
+    /// `~* +@all`, even if it is `off`, and a client must have been connected less than
+    /// [`max_ttl`](LocksBuilder::max_ttl) before the start. Otherwise the restart costs a quarantine. Delete the
+    /// key `#redlock:marker` after any repair or restore of the data.
     pub fn trust_aof(mut self, on: bool) -> Self {
         self.settings.trust_aof = on;
         self

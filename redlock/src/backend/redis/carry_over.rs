@@ -31,7 +31,7 @@ pub(super) async fn carry_over(
                 }
             } else if !durable || !text.durable || server.was_promoted {
                 return Ok(false);
-            } else if !log::is_signed_by(connection, &text.process).await? {
+            } else if !log::is_replayed(connection, text).await? {
                 // Another client may have been first. The signature is removed when the marker has been
                 // changed.
                 return Ok(true);

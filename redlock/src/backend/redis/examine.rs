@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
-use futures::future::{join, join_all, join3};
+use futures::future::{join, join_all, join4};
 
 use super::connection::Connection;
 use super::failure::not_redis;
@@ -31,6 +31,8 @@ struct Readings {
     info: String,
     /// In the order of [`SETTINGS`].
     settings: [Result<String, Unread>; SETTINGS.len()],
+    /// Whether it starts from a log whose end is missing (`aof-load-truncated`).
+    loads_truncated_log: bool,
     /// The error reply with which it refuses every write, if it does.
     refusal: Option<String>,
     /// What the ACL forbids of what the scripts do.
@@ -115,6 +117,7 @@ async fn read(shared: &Shared, session: &Session) -> Result<Readings, Failure> {
     let (may_read, may_look_up) = (may(0, rights::CONFIG_GET), may(1, rights::ACL_GETUSER));
     let settings = join_all(SETTINGS.map(|name| setting(connection, name, may_read.clone())));
     let pauses = setting(connection, "no-appendfsync-on-rewrite", may_read.clone());
+    let truncated = setting(connection, "aof-load-truncated", may_read.clone());
     let asks_for_default = judge::asks_for_default_user(
         &session.config.host,
         shared.config.access.login.username.as_deref(),
@@ -126,7 +129,8 @@ async fn read(shared: &Shared, session: &Session) -> Result<Readings, Failure> {
             false => None,
         }
     };
-    let (mut settings, pauses, open) = join3(settings, pauses, open).await;
+    let (mut settings, pauses, truncated, open) = join4(settings, pauses, truncated, open).await;
+    let loads_truncated_log = truncated.as_deref() == Ok("yes");
     // With this setting nothing is synced while the server writes a snapshot or rewrites its log.
     if let (Some(Ok(fsync)), Ok("yes")) = (settings.first_mut(), pauses.as_deref())
         && fsync == "always"
@@ -140,7 +144,7 @@ async fn read(shared: &Shared, session: &Session) -> Result<Readings, Failure> {
         CheckResult::ScriptReply(checked) => checked.refusal,
         CheckResult::Lacks(_) | CheckResult::Unread(_) => None,
     };
-    Ok(Readings { info, settings, refusal, missing, must_poll, open })
+    Ok(Readings { info, settings, loads_truncated_log, refusal, missing, must_poll, open })
 }
 
 async fn setting(

@@ -20,8 +20,10 @@ pub(super) const MARKER: &str = "#redlock:marker";
 /// The key of the highest counter that ran unusually far ahead of the server's time.
 pub(super) const TOP: &str = "#redlock:top";
 
-/// This key is only ever in a server's log, never in its memory. Auxiliary keys go on with a brace, so none
-/// has this name.
+/// The signature of a process, with a time. The key is only ever in a server's log, never in its memory. The
+/// auxiliary keys of names have a brace, so none has this name.
+pub(super) const SIGNATURE: &str = "#redlock:aux:signature";
+/// As [`SIGNATURE`], without a time, for clients up to version 0.2.0.
 pub(super) const LOG: &str = "#redlock:aux:log";
 
 /// The main key that an auxiliary key belongs to.

@@ -353,6 +353,7 @@ async fn watch_over(
             why = until_silent(&*shared.env, has_waiting, answers, ping) => why,
             why = sentinel::moved(shared, config) => why,
             why = until_moved(shared, config, connection) => why,
+            never = log::keep_signed(shared) => match never {},
             never = login::stay_logged_in(&shared.dialer, config, valid_for, auth) => match never {},
         }
     });

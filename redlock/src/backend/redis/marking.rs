@@ -71,9 +71,6 @@ impl RedisNode {
         // operator has changed how it writes to disk.
         if server.is_same(&session.server) && durable == session.durable {
             self.shared.note_judged();
-            if durable {
-                log::sign(&session.connection, &server).await;
-            }
         } else {
             session.connection.control.ask(ControlRequest::SetUp);
         }

@@ -8,6 +8,7 @@ mod aof;
 mod init;
 mod markers;
 mod reconnect;
+mod replay;
 mod replicas;
 mod switched;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{Readings, SETTINGS};
 use crate::backend::redis::failure::{NEEDED_REPLICAS, is_for, refusing_setting, server_error};
 use crate::backend::redis::identity::{field, version};
+use crate::backend::redis::log::dropped_commands;
 use crate::id::Readable;
 use crate::node::{FindingKind, NodeErrorKind, Persistence, Severity, is_this_machine};
 
@@ -61,6 +62,7 @@ pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind
     judgement.memory();
     judgement.writes(readings.refusal.as_deref());
     judgement.disk(readings);
+    judgement.replay(readings);
     judgement.replicas(readings, client);
     judgement.connections(readings);
     judgement.access(readings, client);
@@ -170,6 +172,36 @@ impl Judgement<'_> {
                     self.unread.push((what.to_owned(), why.clone()));
                 }
             }
+        }
+    }
+
+    /// Reports why a replay of the append only file was incomplete, or could be.
+    fn replay(&mut self, readings: &Readings) {
+        if field(self.info, "aof_enabled") != Some("1") {
+            return;
+        }
+        if let Some(count @ 1..) = dropped_commands(self.info) {
+            self.found.push(FindingKind::Other {
+                severity: Severity::Warning,
+                what: format!(
+                    "dropped commands when it read its append only file (unexpected_error_replies:{count}), so \
+                     restarts lose locks and cost a quarantine"
+                ),
+                advice: Some(
+                    "add `~* +@all` to the default user in the server's ACL file; that user can stay off".to_owned(),
+                ),
+            });
+        }
+        if readings.loads_truncated_log && self.found.iter().any(|kind| matches!(kind, FindingKind::Durable))
+        {
+            self.found.push(FindingKind::Other {
+                severity: Severity::Note,
+                what: "would start from an append only file whose end is missing (aof-load-truncated yes)".to_owned(),
+                advice: Some(
+                    "with trustAof, set aof-load-truncated no, and delete #redlock:marker after any repair or restore"
+                        .to_owned(),
+                ),
+            });
         }
     }
 

@@ -15,7 +15,7 @@ use redlock_testkit::support::eventually;
 use super::{MARKER, MAX_TTL, eventually_forgotten, incarnation, judged, locks_on};
 
 /// A server that writes through to disk, and may be asked whether it does.
-fn durable(redis: RedisKind) -> RedisOptions {
+pub(super) fn durable(redis: RedisKind) -> RedisOptions {
     let rights = RedisConfig::new("localhost").restart_guard(true).trust_aof(true).acl_rule();
     redis.options().persistent().rights(rights)
 }

@@ -31,7 +31,15 @@ fn info(changed: &[(&str, &str)]) -> String {
 
 fn readings(info: String) -> Readings {
     let settings = ["always", "", "0", "10000", "yes"].map(|value| Ok(value.to_owned()));
-    Readings { info, settings, refusal: None, missing: Ok(Vec::new()), must_poll: false, open: None }
+    Readings {
+        info,
+        settings,
+        loads_truncated_log: false,
+        refusal: None,
+        missing: Ok(Vec::new()),
+        must_poll: false,
+        open: None,
+    }
 }
 
 const HERE: Client<'_> =
@@ -66,6 +74,7 @@ fn an_empty_info_is_unknown_and_nothing_else_is_made_of_it() {
     let readings = Readings {
         info: String::new(),
         settings: [(); 5].map(|()| Err(denied())),
+        loads_truncated_log: false,
         refusal: None,
         missing: Err(Unread::new("ERR unknown subcommand")),
         must_poll: false,
