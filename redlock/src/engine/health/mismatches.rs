@@ -16,6 +16,11 @@ impl NodeHealth {
     /// The nodes that this client cannot use in their current state, with the reasons. Asks and changes
     /// nothing.
     pub(crate) fn foreign(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
+        self.errors(nodes, &self.exclusions(nodes))
+    }
+
+    /// For each node, why this client must not count its replies. Asks and changes nothing.
+    pub(crate) fn exclusions(&self, nodes: &[Arc<dyn Node>]) -> Vec<Option<ConfigMismatch>> {
         let seen = nodes.iter().map(|node| ObservedNode { standing: node.standing(), ceiling: None });
         let has_epochs = self.protections.node_set_epoch();
         let seen: Vec<_> = seen.collect();
@@ -24,7 +29,7 @@ impl NodeHealth {
             restart::Step::Foreign(mismatch) => Some(mismatch),
             _ => None,
         });
-        self.errors(nodes, &mismatches.collect::<Vec<_>>())
+        mismatches.collect()
     }
 
     /// Nodes that only missed a change of the node set are no error while the others are a quorum.
