@@ -240,7 +240,7 @@ proptest! {
         let info = lines.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect();
         let read: Vec<_> = settings.iter().map(|value| value.clone().ok_or_else(denied)).collect();
         let may = missing.clone().ok_or_else(denied);
-        let readings = Readings { info, settings: read.try_into().unwrap(), refusal: None, missing: may, must_poll: false, open: None };
+        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_log: false, refusal: None, missing: may, must_poll: false, open: None };
         let kinds = judge(&readings, &HERE);
         let has = |wanted: fn(&FindingKind) -> bool| kinds.iter().any(wanted);
         let is_always = settings[0].as_deref() == Some("always");
