@@ -232,6 +232,21 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         unsupported(self.address(), "this kind of node cannot list its period records")
     }
 
+    /// As [`list_periods`](Node::list_periods), for all prefixes that share the store. Each name includes its
+    /// prefix, as `prefix:name`. A change of the node set copies these records.
+    ///
+    /// The default suits a store without prefixes. A wrapper forwards both this and
+    /// [`period_by_key`](Node::period_by_key), or neither.
+    fn list_period_keys(self: Arc<Self>) -> NodeFuture<NamePage> {
+        self.list_periods()
+    }
+
+    /// As [`period`](Node::period), for a name from [`list_period_keys`](Node::list_period_keys). The node adds
+    /// no prefix.
+    fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        self.period(request)
+    }
+
     /// Reads the configuration of the store for [`preflight`](crate::preflight), and changes nothing. A
     /// setting that cannot be read is reported as [`FindingKind::Unreadable`], not as an error. By default
     /// nothing is known.

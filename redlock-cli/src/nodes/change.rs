@@ -143,6 +143,8 @@ impl Options {
                 output::line(format_args!(
                     "Opened: clients of node sets {before} and {number} work side by side."
                 ));
+                // A removed node may be stopped from now on.
+                copy_periods(&change).await;
                 print_new_configuration(&change);
                 Ok(Achieved::Opened)
             }
@@ -178,16 +180,22 @@ impl Options {
 async fn finish(change: &NodeSetChange) -> Result<Achieved, CliError> {
     change.finish().await?;
     output::line(format_args!("Node set {} is in force.", change.number()));
+    copy_periods(change).await;
+    Ok(Achieved::Finished)
+}
+
+async fn copy_periods(change: &NodeSetChange) {
     match change.copy_periods().await {
         Ok(0) => {}
         Ok(1) => output::line("Its nodes have the record of 1 job of --once-per."),
         Ok(jobs) => output::line(format_args!("Its nodes have the records of {jobs} jobs of --once-per.")),
         Err(error) => output::line(format_args!(
-            "If you use --once-per, start each job once before the next change: a skipped run copies its \
-             record. This command could not: {error}"
+            "If you use --once-per with any prefix on these nodes, start each job once with node set {}, \
+             before you stop or remove a server: a skipped run copies its record. This command could not copy \
+             them all: {error}",
+            change.number()
         )),
     }
-    Ok(Achieved::Finished)
 }
 
 /// The node that is removed, if it cannot be told so.

@@ -1,5 +1,7 @@
 //! `redlock nodes` on real servers.
 
+mod periods;
+
 use std::process::{Command, Stdio};
 use std::time::Duration;
 

@@ -340,6 +340,7 @@ impl NodeSetChange {
     /// Copies the records of [`once_per`](crate::Lock::once_per) to every node that replies, and returns the
     /// number of running periods. Without this, several changes can remove all nodes that have a record, and
     /// its job runs again. Call it after [`finish`](NodeSetChange::finish), while a removed node is still up.
+    /// It covers all prefixes that share the nodes.
     ///
     /// Idempotent and cancel safe.
     ///
@@ -347,7 +348,7 @@ impl NodeSetChange {
     /// [`PeriodError`] if too few nodes reply, or if they cannot list the records. Redis needs the permission
     /// `+scan`, and memcached cannot list. Then let each job make one attempt, which copies its own record.
     pub async fn copy_periods(&self) -> Result<usize, PeriodError> {
-        period::copy_all(&self.driver, PATIENCE).await
+        period::copy_all(&self.driver, |node| self.plan.is_old(node), self.plan.before, PATIENCE).await
     }
 
     /// Fails if an unreachable node would serve clients of the old set again when it comes back.

@@ -129,8 +129,22 @@ impl MemcachedNode {
 
     /// The server that keeps a lock.
     fn shard(&self, name: &LockName) -> Option<Arc<Shard>> {
-        let key = keys::main(&self.config.prefix, name);
-        self.shards.get(keys::server_of(&key, self.shards.len())).cloned()
+        self.shard_of_key(&keys::main(&self.config.prefix, name))
+    }
+
+    fn shard_of_key(&self, main: &[u8]) -> Option<Arc<Shard>> {
+        self.shards.get(keys::server_of(main, self.shards.len())).cloned()
+    }
+
+    /// Reads or writes the period record that belongs to this main key.
+    fn period_of(self: Arc<Self>, main: Vec<u8>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        Box::pin(async move {
+            let Some(shard) = self.shard_of_key(&main) else { return Err(self.no_server()) };
+            // A new process has its lock before a distant node is connected.
+            shard.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
+            let give_up_at = self.env.now().saturating_add(PATIENCE);
+            self.dispatch.run(Some(request.name.clone()), give_up_at, shard.period(main, request)).await
+        })
     }
 
     /// Runs a request on the server that keeps a lock, behind all earlier ones about that lock.
@@ -232,13 +246,12 @@ impl Node for MemcachedNode {
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(async move {
-            if let Some(shard) = self.shard(&request.name) {
-                // A new process has its lock before a distant node is connected.
-                shard.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
-            }
-            self.run(request.name.clone(), |shard| shard.period(request)).await
-        })
+        let main = keys::main(&self.config.prefix, &request.name);
+        self.period_of(main, request)
+    }
+
+    fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        self.period_of(keys::main("", &request.name), request)
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

@@ -240,11 +240,19 @@ impl Node for RedisNode {
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(async move { self.apply_period(request).await })
+        Box::pin(async move { self.apply_period(&self.shared.config.prefix, request).await })
     }
 
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
         list::first_page(self, list::Listed::Periods)
+    }
+
+    fn list_period_keys(self: Arc<Self>) -> NodeFuture<NamePage> {
+        list::first_page(self, list::Listed::PeriodKeys)
+    }
+
+    fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        Box::pin(async move { self.apply_period("", request).await })
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

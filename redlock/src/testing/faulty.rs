@@ -370,6 +370,12 @@ struct Subject {
 }
 
 impl Subject {
+    fn of_period(request: &PeriodRequest) -> Self {
+        // A write meets the faults of a release, which ignores the marker too.
+        let op = if request.write.is_some() { Op::Release } else { Op::Inspect };
+        Self::new(op, Some(&request.name), None)
+    }
+
     fn new(op: Op, name: Option<&LockName>, owner: Option<OwnerToken>) -> Self {
         Self { op, name: name.cloned(), owner, judged: MemoryStatus::Unknown }
     }
@@ -433,14 +439,19 @@ impl Node for FaultyNode {
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        // A write meets the faults of a release, which ignores the marker too.
-        let op = if request.write.is_some() { Op::Release } else { Op::Inspect };
-        let what = Subject::new(op, Some(&request.name), None);
-        Box::pin(self.send(what, move |node| node.period(request.clone())))
+        Box::pin(self.send(Subject::of_period(&request), move |node| node.period(request.clone())))
     }
 
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
         Box::pin(self.send(Subject::new(Op::Inspect, None, None), |node| node.list_periods()))
+    }
+
+    fn list_period_keys(self: Arc<Self>) -> NodeFuture<NamePage> {
+        Box::pin(self.send(Subject::new(Op::Inspect, None, None), |node| node.list_period_keys()))
+    }
+
+    fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        Box::pin(self.send(Subject::of_period(&request), move |node| node.period_by_key(request.clone())))
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

@@ -15,10 +15,11 @@ const MAX_ATTEMPTS: usize = 8;
 impl Shard {
     pub(super) async fn period(
         self: Arc<Self>,
+        main: Vec<u8>,
         request: PeriodRequest,
     ) -> Result<Option<PeriodRecord>, NodeError> {
         let session = self.session()?;
-        let key = keys::period(&keys::main(&self.config.prefix, &request.name));
+        let key = keys::period(&main);
         for _ in 0..MAX_ATTEMPTS {
             let found = match self.run(&session, Pipeline::default().get(&key)).await?.answers.pop() {
                 Some(found @ (Answer::Item(_) | Answer::Missing)) => found,

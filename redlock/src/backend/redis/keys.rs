@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use fred::util::redis_keyslot;
 
-pub(super) use crate::backend::shared::main_key::{escaped, main, name_of, write_main};
+pub(super) use crate::backend::shared::main_key::{escaped, main, name_of, unescaped, write_main};
 use crate::node::Ticket;
 
 const AUXILIARY: &[u8] = b"#redlock:aux:{";

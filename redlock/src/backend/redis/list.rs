@@ -21,6 +21,8 @@ const STEP: i64 = 1_000;
 pub(super) enum Listed {
     Locks,
     Periods,
+    /// The period records of all prefixes.
+    PeriodKeys,
 }
 
 pub(super) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<NamePage> {
@@ -54,13 +56,17 @@ async fn scan(
 ) -> Result<(Vec<LockName>, Option<Value>), Failure> {
     let has_prefix = !config.prefix.is_empty();
     let pattern = match listed {
-        Listed::Periods => format!("{}*", keys::PERIOD),
+        Listed::Periods | Listed::PeriodKeys => format!("{}*", keys::PERIOD),
         Listed::Locks if has_prefix => acl::main_keys(&config.prefix),
         Listed::Locks => acl::auxiliary_keys(),
     };
     let name_of = |key: &[u8]| {
         let main = match listed {
             Listed::Periods => keys::main_of_period(key)?,
+            Listed::PeriodKeys => {
+                let plain = keys::unescaped(keys::main_of_period(key)?);
+                return LockName::with_prefix(plain, RedisConfig::MAX_PREFIX);
+            }
             Listed::Locks if has_prefix => key,
             Listed::Locks => keys::main_of(key)?,
         };
@@ -75,7 +81,8 @@ async fn scan(
         "TYPE".into(),
         "string".into(),
     ];
-    let answer = connection.command("SCAN", arguments).await.map_err(with_right)?;
+    let answer =
+        connection.command("SCAN", arguments).await.map_err(|failure| with_right(failure, listed))?;
     let (next, keys) = step(&answer).ok_or_else(|| not_redis("its reply to SCAN is malformed"))?;
     Ok((keys.filter_map(name_of).collect(), (next != b"0").then(|| Value::from(next))))
 }
@@ -95,9 +102,12 @@ fn step(answer: &Resp3Frame) -> Option<(&[u8], impl Iterator<Item = &[u8]>)> {
 }
 
 /// Nothing else needs this right, so it is not in the usual rule.
-fn with_right(failure: Failure) -> Failure {
-    match failure.kind {
-        NodeErrorKind::Denied => failure.about("a list of locks needs the ACL permission +scan"),
+fn with_right(failure: Failure, listed: Listed) -> Failure {
+    match (failure.kind, listed) {
+        (NodeErrorKind::Denied, Listed::Locks) => {
+            failure.about("a list of locks needs the ACL permission +scan")
+        }
+        (NodeErrorKind::Denied, _) => failure.about("a list of periods needs the ACL permission +scan"),
         _ => failure,
     }
 }

@@ -15,16 +15,21 @@ use crate::node::{Effect, NodeError, PeriodRecord, PeriodRequest};
 impl RedisNode {
     pub(super) async fn apply_period(
         &self,
+        prefix: &str,
         request: PeriodRequest,
     ) -> Result<Option<PeriodRecord>, NodeError> {
-        let result = self.send_period(request).await;
+        let result = self.send_period(prefix, request).await;
         result.map_err(|failure| acl::with_rule(failure, &self.shared.config).to_error(&self.address))
     }
 
-    async fn send_period(&self, request: PeriodRequest) -> Result<Option<PeriodRecord>, Failure> {
+    async fn send_period(
+        &self,
+        prefix: &str,
+        request: PeriodRequest,
+    ) -> Result<Option<PeriodRecord>, Failure> {
         // A new process has its lock before a distant node is connected. That node should get the record too.
         let session = self.shared.state.first().await?;
-        let key = keys::Siblings::of(&self.key(&request.name)).period();
+        let key = keys::Siblings::of(&keys::main(prefix, &request.name)).period();
         let reply = match request.write {
             None => session.connection.command("GET", vec![Value::from(&key[..])]).await,
             Some(write) => {

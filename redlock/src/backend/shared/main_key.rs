@@ -46,7 +46,12 @@ pub(crate) fn write_main(prefix: &str, name: &LockName, key: &mut Vec<u8>) {
 
 /// The name that has this key there. `None`: it has another prefix.
 pub(crate) fn name_of(prefix: &str, main: &[u8]) -> Option<LockName> {
-    name_in_plain(prefix, main.strip_prefix(ESCAPED).unwrap_or(main))
+    name_in_plain(prefix, unescaped(main))
+}
+
+/// The `prefix:name` of a main key.
+pub(crate) fn unescaped(main: &[u8]) -> &[u8] {
+    main.strip_prefix(ESCAPED).unwrap_or(main)
 }
 
 /// Escapes a main key, or the beginning of one, if it begins like our other keys.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 
+use super::register::Scope;
 use super::{NoQuorum, Register};
 use crate::engine::deadline::before;
 use crate::engine::driver::Driver;
@@ -111,15 +112,26 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
     look_at_each(driver, names, &responsive, timeout).await
 }
 
+/// The names of the records on one node.
+pub(super) async fn names_on(
+    driver: &Driver,
+    node: usize,
+    scope: Scope,
+) -> (usize, Result<BTreeSet<LockName>, NodeError>) {
+    let store = Arc::clone(&driver.nodes()[node]);
+    let first = match scope {
+        Scope::OwnPrefix => store.list_periods(),
+        Scope::AllPrefixes => store.list_period_keys(),
+    };
+    (node, driver.collect_pages(node, first, PAGE_TIMEOUT).await)
+}
+
 /// The names of all records, and the nodes that have listed theirs.
-pub(super) async fn names(
+async fn names(
     driver: &Arc<Driver>,
     timeout: Duration,
 ) -> Result<(BTreeSet<LockName>, Vec<usize>), PeriodError> {
-    let ask = |node: usize| async move {
-        let first = Arc::clone(&driver.nodes()[node]).list_periods();
-        (node, driver.collect_pages(node, first, PAGE_TIMEOUT).await)
-    };
+    let ask = |node| names_on(driver, node, Scope::OwnPrefix);
     let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
     let (mut names, mut listed, mut nodes) = (BTreeSet::new(), Vec::new(), Vec::new());
     let mut deadline = None;

@@ -14,11 +14,21 @@ const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_m
 
 type Replies = Vec<Answered<Option<PeriodRecord>>>;
 
+/// The records that a name can refer to.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Scope {
+    /// Each node adds its prefix to the name.
+    OwnPrefix,
+    /// The name includes a prefix.
+    AllPrefixes,
+}
+
 /// The record of one name on all nodes.
 #[derive(Debug, Clone)]
 pub(crate) struct Register {
     pub(super) driver: Arc<Driver>,
     pub(super) name: LockName,
+    scope: Scope,
     timeout: Duration,
 }
 
@@ -33,7 +43,12 @@ pub(crate) struct NoQuorum {
 impl Register {
     pub(crate) fn new(driver: &Arc<Driver>, name: LockName, node_timeout: Duration) -> Self {
         // A write takes two round trips on Redis, where a vote takes one.
-        Self { driver: Arc::clone(driver), name, timeout: node_timeout.saturating_mul(2) }
+        let timeout = node_timeout.saturating_mul(2);
+        Self { driver: Arc::clone(driver), name, scope: Scope::OwnPrefix, timeout }
+    }
+
+    pub(super) fn in_scope(self, scope: Scope) -> Self {
+        Self { scope, ..self }
     }
 
     /// The median time of the nodes in microseconds. etcd has no clock, so the client's stands in.
@@ -103,7 +118,13 @@ impl Register {
     ) -> Replies {
         let write = record.map(|record| PeriodWrite { record: record.clone(), now: self.now() });
         let request = PeriodRequest { name: self.name.clone(), write };
-        let call = |&node: &usize| (node, Arc::clone(&self.driver.nodes()[node]).period(request.clone()));
+        let call = |&node: &usize| {
+            let store = Arc::clone(&self.driver.nodes()[node]);
+            match self.scope {
+                Scope::OwnPrefix => (node, store.period(request.clone())),
+                Scope::AllPrefixes => (node, store.period_by_key(request.clone())),
+            }
+        };
         let calls: Vec<_> = nodes.iter().map(call).collect();
         self.driver.ask_until(calls.into_iter(), self.timeout, is_enough).await
     }

@@ -142,6 +142,14 @@ impl Node for SkewedNode {
         Arc::clone(&self.node).list_periods()
     }
 
+    fn list_period_keys(self: Arc<Self>) -> NodeFuture<NamePage> {
+        Arc::clone(&self.node).list_period_keys()
+    }
+
+    fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        Box::pin(async move { self.ask(Arc::clone(&self.node).period_by_key(request)).await })
+    }
+
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
         Arc::clone(&self.node).inspect(name)
     }
