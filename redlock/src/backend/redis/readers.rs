@@ -30,16 +30,29 @@ pub(super) fn stored_description(description: &Description) -> impl ExactSizeIte
     text.bytes().map(|byte| if byte == b'\n' { b' ' } else { byte })
 }
 
-/// The entries of a main key that are live at `clock`, in the server's microseconds. Skips malformed lines.
-pub(super) fn parse(main: &[u8], clock: u64) -> Vec<ReaderEntry> {
-    let entry = |line: &[u8]| {
-        let mut fields = line.splitn(3, |&byte| byte == b' ');
-        let (owner, ends, description) = (fields.next()?, fields.next()?, fields.next()?);
-        let millis = str::from_utf8(ends).ok()?.parse::<u64>().ok()?.checked_sub(clock / 1_000)?;
-        let description = Description::from_stored(description);
-        Some(ReaderEntry::new(OwnerId::of_stored(owner), Duration::from_millis(millis), description))
+/// The live entries of a main key. Skips malformed lines.
+///
+/// The key expires with its latest entry, in `ttl` milliseconds. That dates the entries even if a server with
+/// another clock has written them. `clock`, in the server's microseconds, counts only for a key without expiry.
+pub(super) fn parse(main: &[u8], ttl: i64, clock: u64) -> Vec<ReaderEntry> {
+    let lines = main.strip_prefix(HEADER).unwrap_or_default().split(|&byte| byte == b'\n');
+    let entries: Vec<_> = lines.filter_map(parse_line).collect();
+    let now = match (entries.iter().map(|(_, ends, _)| *ends).max(), u64::try_from(ttl)) {
+        (Some(latest), Ok(ttl)) => latest.saturating_sub(ttl),
+        _ => clock / 1_000,
     };
-    main.strip_prefix(HEADER).unwrap_or_default().split(|&byte| byte == b'\n').filter_map(entry).collect()
+    let live = entries.into_iter().filter_map(|(owner, ends, description)| {
+        let remaining = Duration::from_millis(ends.checked_sub(now)?);
+        Some(ReaderEntry::new(OwnerId::of_stored(owner), remaining, Description::from_stored(description)))
+    });
+    live.collect()
+}
+
+/// The owner, the end in milliseconds, and the description.
+fn parse_line(line: &[u8]) -> Option<(&[u8], u64, &[u8])> {
+    let mut fields = line.splitn(3, |&byte| byte == b' ');
+    let (owner, ends, description) = (fields.next()?, fields.next()?, fields.next()?);
+    Some((owner, str::from_utf8(ends).ok()?.parse().ok()?, description))
 }
 
 impl RedisNode {

@@ -165,7 +165,9 @@ impl Answer {
             _ => return Err(WRONG_LENGTH),
         };
         let readers = match (rest, clock) {
-            ([_, _, main, _], Some(clock)) => Some(readers::parse(bytes(main)?, clock).into()),
+            ([ttl, _, main, _], Some(clock)) => {
+                Some(readers::parse(bytes(main)?, number(ttl)?, clock).into())
+            }
             _ => None,
         };
         let optional = |index: usize| numbers.get(index).map(number).transpose();

@@ -1,6 +1,7 @@
 //! Redis Sentinel and Redis Cluster as one node each, against real servers. A Cluster passes the conformance suite. What happens without the safeguards that are theirs
 //! is shown by the scenarios `stale-sentinel` and `moved-slot`.
 
+mod clocks;
 mod cluster;
 mod migration;
 mod refused;

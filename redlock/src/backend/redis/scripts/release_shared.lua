@@ -10,7 +10,7 @@ if not tells_time and find(value, owner, first, true) == first and find(value, '
 end
 
 if string.sub(value, 1, SHARED_HEADER_LENGTH) ~= SHARED_HEADER then return {MISSING, now} end
-local others, latest, own = split_readers(value, owner)
+local others, latest, own = read_readers(key, value, owner)
 if not own then return {MISSING, now} end
 if #others == 0 then call('DEL', key) else write_readers(key, others, latest, own) end
 return now

@@ -45,7 +45,7 @@ local value = call('GET', key) or SHARED_HEADER
 local has_writer = string.sub(value, 1, SHARED_HEADER_LENGTH) ~= SHARED_HEADER
 local start = action == REVOKE and string.sub(owner, TOMBSTONE_PREFIX_LENGTH + 1) or owner
 local tombstone = string.sub(TOMBSTONE_PREFIX .. start, 1, OWNER_LENGTH)
-local others, latest, own, own_ends, own_about = split_readers(has_writer and '' or value, start, tombstone)
+local others, latest, own, own_ends, own_about = read_readers(key, has_writer and '' or value, start, tombstone)
 local is_new = action == ACQUIRE and not own
 local is_refused = has_writer or (is_new and #others >= MAX_READERS)
 
