@@ -2,7 +2,9 @@
 
 mod change;
 pub(crate) mod listing;
+mod replacement;
 mod status;
+mod steps;
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -15,15 +17,15 @@ use crate::exit::{self, CliError};
 /// Change which servers are the nodes, while locks are held
 ///
 /// Each change adds or removes one node, and gives the list of nodes a new number (nodeSet). The clients have both in their configuration. A
-/// change has three steps:
+/// change has two steps:
 ///
-/// 1. Run the command. From now on, the nodes accept clients with the old list and with the new one.
+/// 1. Run the command with --step 1. From now on, the nodes accept clients with the old list and with the new one. Restart the
+///    clients, one after the other, with the list and number that the command prints.
 ///
-/// 2. Restart the clients, one after the other, with the list and number that the command prints.
+/// 2. Run the same command with --step 2. Now the nodes refuse clients that still have the old list.
 ///
-/// 3. Run the same command again. Now the nodes refuse clients that still have the old list.
-///
-/// An interrupted command can be repeated, since its state is on the nodes.
+/// A replacement is two changes, and has three steps. An interrupted step can be repeated, since its state is on the nodes. Without
+/// --step, each run takes the next step.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Give the configuration that the clients had before the change, or have now: --config, --nodes with --node-set, REDLOCK_CONFIG, or \
@@ -34,14 +36,14 @@ The command must reach every node of the old list once, so that it refuses old c
 say so with --gone. For the node that is removed, this is assumed. Never start such a node again with its old data.
 
 Example, a dead server is replaced:
-  redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml   (ends with 75)
+  redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml --step 1   (ends with 75)
       restart the clients with the list and number that it prints
-  redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml   (ends with 75)
+  redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml --step 2   (ends with 75)
       restart the clients with the next list and number
-  redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml   (ends with 0: done)
+  redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml --step 3   (ends with 0: done)
 
 Exit codes: 0 done, 75 restart the clients, then run the command again, 1 not confirmed, 64 usage (also: no terminal and no \
---yes), 69 too few nodes reached, 78 the configuration is wrong or missing")]
+--yes, or a step that is too early), 69 too few nodes reached, 78 the configuration is wrong or missing")]
 pub(crate) struct Args {
     #[command(subcommand)]
     action: Action,

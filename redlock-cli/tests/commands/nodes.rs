@@ -1,6 +1,7 @@
 //! `redlock nodes` on real servers.
 
 mod periods;
+mod steps;
 
 use std::process::{Command, Stdio};
 use std::time::Duration;

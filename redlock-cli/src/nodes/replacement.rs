@@ -1,0 +1,104 @@
+//! A replacement is a removal and then an addition. Both are validated before either changes anything.
+
+use std::sync::Arc;
+
+use redlock::node::{MemoryStatus, Node};
+use redlock::{LocksBuilder, NodeChange, NodeSetChange, NodeSetError, Progress};
+
+use super::steps::Position;
+use crate::exit::CliError;
+
+/// The step that finishes the removal and opens the addition.
+const MIDDLE_STEP: u8 = 2;
+
+pub(super) struct Replacement {
+    /// `None` if the given list already has the new node.
+    pub(super) removal: Option<NodeSetChange>,
+    pub(super) addition: NodeSetChange,
+}
+
+impl Replacement {
+    /// `builder` may have the list from before, between or after the two halves.
+    pub(super) async fn new(
+        builder: LocksBuilder,
+        old: &str,
+        new: &str,
+        gone: &[String],
+    ) -> Result<Self, CliError> {
+        let mut removal = builder.change_nodes(NodeChange::Remove(old.to_owned())).await?;
+        let mut addition = removal.after().change_nodes(NodeChange::Add(new.to_owned())).await?;
+        if removal.was_given_the_old_list() && !addition.was_given_the_old_list() {
+            return Err(CliError::Usage("OLD and NEW are both among the nodes".to_owned()));
+        }
+        for address in gone {
+            let is_in_addition = has(&addition, address);
+            if is_in_addition {
+                addition = addition.without(address)?;
+            }
+            if !is_in_addition || has(&removal, address) {
+                removal = removal.without(address)?;
+            }
+        }
+        Ok(Self { removal: addition.was_given_the_old_list().then_some(removal), addition })
+    }
+
+    /// Finds the half that is under way.
+    pub(super) async fn position(self) -> Result<Position, CliError> {
+        let Self { removal, addition } = self;
+        let later = addition.progress().await;
+        // The addition can only have begun after the removal was finished.
+        let has_begun = later.as_ref().is_ok_and(|&progress| progress != Progress::NotBegun);
+        let Some(removal) = removal.filter(|_| !has_begun) else {
+            return Ok(Position {
+                change: addition,
+                progress: later?,
+                opening_step: MIDDLE_STEP,
+                following: None,
+            });
+        };
+        let later = match later {
+            Err(error) if !awaits_removal(&error, &removal) => return Err(error.into()),
+            later => later,
+        };
+        let progress = removal.progress().await?;
+        if progress == Progress::Done {
+            later?;
+        }
+        validate_new_node(&addition).await?;
+        Ok(Position { change: removal, progress, opening_step: 1, following: Some(addition) })
+    }
+}
+
+fn has(change: &NodeSetChange, address: &str) -> bool {
+    change.nodes().iter().any(|node| node.address() == address)
+}
+
+/// Whether an error of the addition may only mean that the removal is not finished.
+fn awaits_removal(error: &NodeSetError, removal: &NodeSetChange) -> bool {
+    match *error {
+        NodeSetError::OtherSet { found, .. } => found < removal.number(),
+        NodeSetError::Unfinished { number } => number == removal.number(),
+        NodeSetError::TooFew { .. } => true,
+        _ => false,
+    }
+}
+
+/// Fails if the new node cannot be reached, or serves another fleet.
+async fn validate_new_node(addition: &NodeSetChange) -> Result<(), CliError> {
+    // A node that is not in the given list comes last.
+    let Some((new, members)) = addition.nodes().split_last() else { return Ok(()) };
+    let marker = |node: &Arc<dyn Node>| match node.standing() {
+        MemoryStatus::Marked(marker) => Some(marker),
+        _ => None,
+    };
+    if new.standing() == MemoryStatus::Unknown {
+        let unusable = |error| format!("nothing was changed: the new node cannot be used: {error}");
+        Arc::clone(new).probe().await.map_err(|error| CliError::Unavailable(unusable(error)))?;
+    }
+    match marker(new).filter(|marker| marker.floor.is_some()).map(|marker| marker.charter.fleet) {
+        Some(fleet) if members.iter().filter_map(marker).all(|member| member.charter.fleet != fleet) => {
+            Err(NodeSetError::InUse { node: new.address().to_owned(), fleet }.into())
+        }
+        _ => Ok(()),
+    }
+}

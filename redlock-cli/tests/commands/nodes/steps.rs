@@ -1,0 +1,110 @@
+//! The steps of a change: their output, `--step`, and the validation before the first one.
+
+use super::*;
+
+/// The numbers of the printed lists, and the advice that ends the output.
+fn summary(ran: &Finished) -> (Vec<&str>, Vec<&str>) {
+    let after = |text| ran.stdout.lines().filter_map(|line| Some(line.split_once(text)?.1)).collect();
+    (after("nodeSet = "), after("this command again"))
+}
+
+fn markers(fleet: &RedisFleet) -> Vec<Option<String>> {
+    let marker = |server: &redlock::testing::servers::RedisServer| {
+        server.command(&["GET", "#redlock:marker"]).unwrap().text().map(str::to_owned)
+    };
+    fleet.iter().map(marker).collect()
+}
+
+#[test]
+fn each_run_prints_only_the_next_list() {
+    let fleet = start(3, 1);
+    let replace = ["replace", &fleet.server(2).address(), &fleet.server(3).url(), "--yes"];
+    let replace = |code| run(&fleet, &[0, 1, 2], 0, &replace).exits(code);
+    assert_eq!(summary(&replace(75)), (vec!["1"], vec![", with --step 2."]));
+    assert_eq!(summary(&replace(75)), (vec!["2"], vec![", with --step 3."]));
+    assert_eq!(summary(&replace(0)), (vec![], vec![]));
+}
+
+#[test]
+fn retried_step_of_replace_never_advances() {
+    let fleet = start(3, 1);
+    let (old, new) = (fleet.server(2).address(), fleet.server(3).url());
+    let step = |step| run(&fleet, &[0, 1, 2], 0, &["replace", &old, &new, "--yes", "--step", step]);
+    step("2").exits(64).reports("with --step 1");
+    for (current, next) in [("1", ", with --step 2."), ("2", ", with --step 3.")] {
+        step("3").exits(64).reports(&format!("with --step {current}"));
+        assert_eq!(summary(&step(current).exits(75)), (vec![current], vec![next]));
+        let before = markers(&fleet);
+        for retry in [current, "1"] {
+            assert_eq!(summary(&step(retry).exits(75)), (vec![current], vec![next]));
+        }
+        assert_eq!(markers(&fleet), before);
+    }
+    for retry in ["3", "3", "2", "1"] {
+        assert_eq!(summary(&step(retry).exits(0).prints("Node set 2 is in force")), (vec![], vec![]));
+    }
+}
+
+#[test]
+fn retried_step_of_add_or_remove_never_advances() {
+    let fleet = start(2, 1);
+    let url = fleet.server(2).url();
+    for (action, nodes, number) in [("add", &[0, 1][..], 0), ("remove", &[0, 1, 2], 1)] {
+        let step = |step| run(&fleet, nodes, number, &[action, &url, "--yes", "--step", step]);
+        step("2").exits(64).reports("with --step 1");
+        step("3").exits(64).reports("only --step 1 and --step 2");
+        for _ in 0..2 {
+            step("1").exits(75).prints("with --step 2.");
+        }
+        run(&fleet, nodes, number, &[action, &url]).exits(64).reports("--step 1 prints its list");
+        assert_eq!(summary(&step("2").exits(0)), (vec![], vec![]));
+    }
+}
+
+#[test]
+fn interrupted_step_is_named() {
+    let fleet = start(3, 1);
+    let (old, new) = (fleet.server(2).address(), fleet.server(3).url());
+    let step = |step| run(&fleet, &[0, 1, 2], 0, &["replace", &old, &new, "--yes", "--step", step]);
+    step("1").exits(75);
+    run(&fleet, &[0, 1, 2], 0, &["remove", &old, "--yes"]).exits(0);
+    assert_eq!(summary(&step("1").exits(75)), (vec![], vec![", with --step 2."]));
+    step("2").exits(75).prints("nodeSet = 2");
+}
+
+#[test]
+fn steps_keep_their_numbers_with_the_current_list() {
+    let fleet = start(3, 1);
+    let (old, new) = (fleet.server(2).address(), fleet.server(3).url());
+    fleet.server(2).kill();
+    for (nodes, number, step, code) in
+        [(&[0, 1, 2][..], 0, "1", 75), (&[0, 1], 1, "2", 75), (&[0, 1, 3], 2, "3", 0)]
+    {
+        run(&fleet, nodes, number, &["replace", &old, &new, "--yes", "--gone", &old, "--step", step])
+            .exits(code);
+    }
+}
+
+#[test]
+fn replace_validates_the_new_node_first() {
+    let fleet = start(4, 2);
+    let remove = ["remove", &fleet.server(3).address(), "--yes"];
+    for code in [75, 0] {
+        run(&fleet, &[0, 1, 2, 3], 0, &remove).exits(code);
+    }
+    drop(client(&fleet, [4], 0).init_blocking().unwrap());
+    let directory = tempfile::tempdir().unwrap();
+    let before = markers(&fleet);
+    fleet.server(5).kill();
+    for (new, code, message) in [
+        (fleet.server(1).url(), 64, "both among the nodes"),
+        (fleet.server(4).url(), 78, "is in use as a node of another set"),
+        (fleet.server(5).url(), 69, "the new node cannot be used"),
+        (format!("file://{}", directory.path().display()), 78, "has no restart guard"),
+    ] {
+        let replace = ["replace", &fleet.server(2).address(), &new, "--yes"];
+        run(&fleet, &[0, 1, 2], 1, &replace).exits(code).reports(message);
+    }
+    fleet.server(5).restart().unwrap();
+    assert_eq!(markers(&fleet), before);
+}
