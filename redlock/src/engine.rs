@@ -17,6 +17,7 @@ pub(crate) mod queue;
 pub(crate) mod readiness;
 pub(crate) mod renewal;
 pub(crate) mod report;
+pub(crate) mod roster;
 pub(crate) mod sequence;
 pub(crate) mod settings;
 pub(crate) mod surveys;

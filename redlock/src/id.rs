@@ -3,6 +3,7 @@
 mod marker;
 mod period;
 mod readable;
+mod roster;
 #[cfg(feature = "serde")]
 mod serialization;
 pub(crate) mod slot;
@@ -17,6 +18,7 @@ pub use marker::{Incarnation, Marker, MemoryStatus, NodeSetConfig, Stage};
 pub use period::PeriodRecord;
 pub use readable::Readable;
 pub(crate) use readable::shortened;
+pub(crate) use roster::{Members, Roster};
 
 /// The name of a lock: 1 to [`LockName::MAX_BYTES`] arbitrary bytes.
 ///

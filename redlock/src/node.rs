@@ -283,6 +283,15 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         let _ = request;
         unsupported(self.address(), "the node keeps no marker")
     }
+
+    /// Replaces the node's [roster](Identity::roster) atomically, if it is still `expected`. Returns the roster
+    /// that is stored afterwards. An empty text stands for none. Optional: without it, an edited list of nodes
+    /// is not detected.
+    ///
+    /// The roster is part of the node's memory. A quarantine does not affect it.
+    fn swap_roster(self: Arc<Self>, _expected: Vec<u8>, _new: Vec<u8>) -> NodeFuture<Vec<u8>> {
+        unsupported(self.address(), "the node keeps no roster")
+    }
 }
 
 /// What a kind of node answers that lacks an optional operation.

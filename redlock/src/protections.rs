@@ -156,4 +156,12 @@ protections! {
     node_set_wait,
     /// When a change of the node set is completed, the fencing counters start above those of the old set.
     node_set_floor,
+    /// A server without a valid marker becomes a member only at an address in the roster.
+    roster,
+    /// A server that returns to an address, after another one has served there, gets a quarantine.
+    returned_server,
+    /// A change of the node set is refused if the nodes know another list for one of its numbers.
+    node_set_plan,
+    /// A node is admitted one longest TTL after its quarantine during a change of the node set, too.
+    late_admission_in_change,
 }

@@ -8,6 +8,7 @@ mod clocks;
 mod failure;
 mod fencing;
 mod lost;
+pub(crate) mod membership;
 mod node_set;
 pub(crate) mod period;
 pub(crate) mod restart;

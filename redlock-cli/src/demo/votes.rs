@@ -153,6 +153,10 @@ impl Node for CountedNode {
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
         self.inner().mark(request)
     }
+
+    fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
+        self.inner().swap_roster(expected, new)
+    }
 }
 
 /// Counts its vote when it is dropped. So a request that was cancelled counts too, as failed.

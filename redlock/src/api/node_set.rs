@@ -2,6 +2,7 @@
 
 mod admission;
 mod error;
+mod plan;
 mod view;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use crate::env::random_number;
 use crate::id::{Incarnation, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::{Mark, MarkRequest, Node};
 use crate::protocol::Quorum;
+use crate::protocol::membership::RosterCopy;
 
 use admission::Quarantines;
 pub use error::NodeSetError;
@@ -109,9 +111,10 @@ fn size(quorum: Quorum) -> (u32, u32) {
 ///    again.
 /// 4. [`copy_periods`](NodeSetChange::copy_periods), if you use [`once_per`](crate::Lock::once_per).
 ///
-/// All state is in the markers of the nodes. So after an interruption anybody can check the
-/// [`progress`](NodeSetChange::progress) and continue, from any machine. Every call can be repeated, and two
-/// operators at once do no harm.
+/// All state is on the nodes. So after an interruption anybody can check the
+/// [`progress`](NodeSetChange::progress) and continue, from any machine. Every call can be repeated. The nodes
+/// store the new list, and refuse any other change until this one is finished or
+/// [abandoned](NodeSetChange::abandon).
 pub struct NodeSetChange {
     driver: Arc<Driver>,
     plan: Plan,
@@ -182,7 +185,13 @@ impl NodeSetChange {
     /// # Errors
     /// [`NodeSetError`] if the nodes are in a state that does not belong to this change.
     pub async fn progress(&self) -> Result<Progress, NodeSetError> {
-        self.look().await?.progress()
+        self.progress_of(&self.look().await?)
+    }
+
+    fn progress_of(&self, view: &View<'_>) -> Result<Progress, NodeSetError> {
+        let progress = view.progress()?;
+        self.validate(view, progress)?;
+        Ok(progress)
     }
 
     /// Looks at the nodes until two looks agree, because the known marker of a node may be outdated. Nodes
@@ -207,6 +216,10 @@ impl NodeSetChange {
         let mut view = View::new(&self.plan, self.nodes());
         let mut is_fresh = true;
         for (node, answer) in answers {
+            if let Ok(identity) = &answer {
+                view.rosters[node] = RosterCopy::of(identity.roster.as_deref());
+                view.instances[node].clone_from(&identity.instance);
+            }
             match answer {
                 // The ceiling is valid only if the marker has not changed meanwhile.
                 Ok(identity)
@@ -243,22 +256,25 @@ impl NodeSetChange {
     /// [`NodeSetError`]. Nodes that were opened stay open.
     pub async fn open(&self) -> Result<(), NodeSetError> {
         let mut view = self.look().await?;
-        let progress = view.progress()?;
-        if matches!(progress, Progress::Closing | Progress::Done) {
+        if matches!(self.progress_of(&view)?, Progress::Closing | Progress::Done) {
             return Ok(());
         }
         let fleet = view.fleet()?;
         if let Members::Joins(node) = self.plan.members {
             view.can_join(node, self.nodes())?;
             if view.needs(node) {
+                self.store_plan(&view).await?;
+                // The plan can still be abandoned, because no client has its list.
                 self.write_charter(&view, node, self.plan.charter(fleet, self.plan.open()), 0).await;
                 self.admit_joining(node).await?;
                 view = self.look().await?;
+                self.progress_of(&view)?;
             }
         }
-        self.write_stage(&view, fleet, self.plan.open(), 0).await;
+        self.store_plan(&view).await?;
+        self.write_stage(&view, fleet, self.plan.open(), 0).await?;
         let view = self.look().await?;
-        match view.progress()? {
+        match self.progress_of(&view)? {
             Progress::NotBegun | Progress::Opening => {
                 Err(view.too_few(self.plan.after.size(), view.opened()))
             }
@@ -286,7 +302,7 @@ impl NodeSetChange {
         loop {
             let view = self.look().await?;
             quarantines.watch(&view, self.driver.env.now());
-            match view.progress()? {
+            match self.progress_of(&view)? {
                 Progress::NotBegun | Progress::Opening => return Err(NodeSetError::NotOpen),
                 Progress::Open | Progress::Closing | Progress::Done => {}
             }
@@ -301,7 +317,7 @@ impl NodeSetChange {
                 true => (Stage::Settled, view.ceiling()),
                 false => (Stage::Closed, 0),
             };
-            self.write_stage(&view, fleet, stage, floor).await;
+            self.write_stage(&view, fleet, stage, floor).await?;
             if is_done {
                 return Ok(());
             }
@@ -313,6 +329,7 @@ impl NodeSetChange {
                 return Err(view.too_few(needed, closed.len()));
             }
             self.check_all_are_there(&view)?;
+            let was_open = view.serves_the_old_set();
             if self.driver.protections.node_set_wait() {
                 let env = &self.driver.env;
                 env.sleep_until(env.now().saturating_add(self.wait)).await;
@@ -320,7 +337,8 @@ impl NodeSetChange {
             let view = self.look().await?;
             let still = view.closed();
             let kept = |(node, memory): &(&usize, &Incarnation)| still.get(*node) == Some(*memory);
-            let is_reopened = self.driver.protections.node_set_closed() && view.serves_the_old_set();
+            let is_reopened =
+                self.driver.protections.node_set_closed() && (was_open || view.serves_the_old_set());
             if closed.iter().filter(kept).count() < needed || is_reopened {
                 // Too many nodes have lost their data meanwhile, or a node serves the old set again.
                 continue;
@@ -332,7 +350,7 @@ impl NodeSetChange {
                 return Err(view.too_few(self.plan.after.size(), remembering));
             }
             let floor = if self.driver.protections.node_set_floor() { view.ceiling() } else { 0 };
-            self.write_stage(&view, fleet, Stage::Settled, floor).await;
+            self.write_stage(&view, fleet, Stage::Settled, floor).await?;
             return self.admit_enough(quarantines).await;
         }
     }
@@ -361,13 +379,22 @@ impl NodeSetChange {
         Err(NodeSetError::StillServing { nodes, number: self.plan.number.saturating_sub(1) })
     }
 
-    /// Writes this stage to every node that can be reached, one after the other, so that clients always find
-    /// a quorum of the other nodes.
-    async fn write_stage(&self, view: &View<'_>, fleet: u64, stage: Stage, floor: u64) {
+    /// Writes the new list and this stage to every node that can be reached, one after the other, so that clients
+    /// always find a quorum of the other nodes.
+    async fn write_stage(
+        &self,
+        view: &View<'_>,
+        fleet: u64,
+        stage: Stage,
+        floor: u64,
+    ) -> Result<(), NodeSetError> {
         let charter = self.plan.charter(fleet, stage);
         for node in 0..self.nodes().len() {
-            self.write_charter(view, node, charter, floor).await;
+            if self.store_list(view, node).await? {
+                self.write_charter(view, node, charter, floor).await;
+            }
         }
+        Ok(())
     }
 
     /// Writes this configuration to one node, if it needs it.

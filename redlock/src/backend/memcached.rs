@@ -310,6 +310,12 @@ impl Node for MemcachedNode {
             }
         })
     }
+
+    fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
+        Box::pin(async move {
+            self.shards.first().ok_or_else(|| self.no_server())?.swap_roster(&expected, &new).await
+        })
+    }
 }
 
 impl fmt::Debug for MemcachedNode {

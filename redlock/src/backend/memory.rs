@@ -53,6 +53,7 @@ struct Table {
     sweep_at: usize,
     queues: queue::Queues,
     periods: period::Periods,
+    roster: Vec<u8>,
     readers: HashMap<LockName, Vec<readers::Reader>>,
 }
 
@@ -275,6 +276,7 @@ impl Table {
             records: HashMap::new(),
             sweep_at: SMALLEST_SWEEP,
             periods: period::Periods::default(),
+            roster: Vec::new(),
             queues: queue::Queues::default(),
             readers: HashMap::new(),
         }
@@ -315,7 +317,10 @@ impl Node for MemoryNode {
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
-        Box::pin(async move { Ok(Identity { ceiling: Some(self.ceiling()), ..Identity::default() }) })
+        Box::pin(async move {
+            let roster = self.guarded.then(|| lock(&self.table).roster.clone());
+            Ok(Identity { ceiling: Some(self.ceiling()), roster, ..Identity::default() })
+        })
     }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
@@ -436,6 +441,16 @@ impl Node for MemoryNode {
             }
             let detail = "a table in memory keeps no marker";
             Err(NodeError::without_effect(&self.address.as_str().into(), NodeErrorKind::Unsupported, detail))
+        })
+    }
+
+    fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
+        Box::pin(async move {
+            let mut table = lock(&self.table);
+            if table.roster == expected {
+                table.roster = new;
+            }
+            Ok(table.roster.clone())
         })
     }
 }

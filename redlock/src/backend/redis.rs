@@ -30,6 +30,7 @@ mod period;
 mod readers;
 mod reply;
 mod request;
+mod roster;
 mod scripts;
 mod sentinel;
 mod topology;
@@ -314,6 +315,13 @@ impl Node for RedisNode {
             let refusal = changed.as_ref().err().filter(is_refusal).cloned();
             *lock(&self.unwritten) = refusal;
             changed
+        })
+    }
+
+    fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
+        Box::pin(async move {
+            let stored = roster::swap(&self.session()?.connection, &expected, &new).await;
+            stored.map_err(|failure| failure.to_error(&self.address))
         })
     }
 }

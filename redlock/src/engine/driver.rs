@@ -180,6 +180,10 @@ impl Driver {
     /// What each node said, for an error.
     pub(crate) fn report(&self, votes: impl IntoIterator<Item = NodeVote>) -> Vec<NodeReport> {
         let report = |(index, vote): (usize, NodeVote)| {
+            let vote = self
+                .health
+                .iter()
+                .fold(vote, |vote, health| health.explain(index, &self.addresses[index], vote));
             let is_quarantined =
                 matches!(&vote, NodeVote::Refused(refusal) if refusal.reason == RefusalReason::Quarantined);
             let quarantine = is_quarantined.then(|| self.quarantine(index)).flatten();

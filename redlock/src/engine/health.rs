@@ -2,6 +2,7 @@
 //!
 //! This module sends nothing. The monitor inspects the nodes, and records its results here.
 
+mod members;
 mod mismatches;
 mod outlook;
 mod shift;
@@ -17,6 +18,7 @@ use crate::engine::settings::Settings;
 use crate::id::{Incarnation, Instant, NodeSetConfig};
 use crate::node::Node;
 use crate::protections::Protections;
+use crate::protocol::membership::{RosterCopy, ServerHistory};
 use crate::protocol::restart::ConfigMismatch;
 use crate::protocol::{Clocks, Quorum};
 pub(super) use shift::Shift;
@@ -64,6 +66,8 @@ pub(super) struct NodeRecord {
     pub(super) moved: Option<Instant>,
     /// Its last memory with a sufficient `maxExpiration`. The keys in it stay if `init` lowers the value.
     pub(super) safe_memory: Option<Incarnation>,
+    pub(super) roster: RosterCopy,
+    pub(super) history: ServerHistory,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

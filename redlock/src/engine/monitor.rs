@@ -1,12 +1,13 @@
 //! Monitors the nodes of one `Locks`: which nodes have lost their memory, and which clocks are wrong.
 //!
-//! Pure code in `protocol::restart` and `protocol::clocks` decides what to do. This module does it, in one
+//! Pure code in `protocol::membership`, `protocol::restart` and `protocol::clocks` decides what to do. This module does it, in one
 //! background task. The task looks at the nodes regularly, and at once when a vote shows a problem.
 
 mod clocks;
 mod init;
 mod max_ttl;
 mod memories;
+mod roster;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -112,11 +112,11 @@ impl Marker {
     }
 
     /// The latest time at which the node is admitted even if too few other nodes answer: one longest TTL
-    /// after [`until`](Marker::until), in the node's own time. `None` during a change of the node set, when
-    /// it may have to wait for them.
+    /// after [`until`](Marker::until), in the node's own time. At least one admitted node must answer. The
+    /// result is never `None`.
     pub fn latest_admission(&self) -> Option<u64> {
         let longest = u64::try_from(self.charter.max_ttl.as_micros()).unwrap_or(u64::MAX);
-        (self.charter.stage == Stage::Settled).then(|| self.until.saturating_add(longest))
+        Some(self.until.saturating_add(longest))
     }
 
     /// How long the node still grants no new locks. `now` is its own time in microseconds. The time lasts
@@ -160,7 +160,7 @@ mod tests {
             [Some(10), Some(30), Some(1), None, None]
         );
         let changing = Marker { charter: charter.at(Stage::Closed), ..marker };
-        assert_eq!([90, 100].map(|now| left(changing, now)), [Some(10), None]);
+        assert_eq!([90, 100].map(|now| left(changing, now)), [Some(10), Some(30)]);
         assert_eq!(left(Marker { floor: Some(1), ..marker }, 90), None, "it is admitted");
     }
 }

@@ -77,6 +77,16 @@ pub(crate) enum ConfigMismatch {
          the new set: run it, or run it again if this node was unreachable then"
     )]
     Behind { theirs: u64, ours: u64 },
+    #[error(
+        "its address is not a member of node set {ours}, so it does not vote; was the list of nodes edited? \
+         Restore the list, and use `redlock nodes replace OLD NEW` to change an address"
+    )]
+    Stranger { ours: u64 },
+    #[error(
+        "its address leads to an earlier server again, which knows no lock that was granted since; it votes \
+         after a quarantine"
+    )]
+    Returned,
 }
 
 /// The configuration that this client and its nodes agree on.
@@ -170,7 +180,7 @@ fn step(standing: MemoryStatus, agreed: Agreed, has_epochs: bool) -> Step {
 }
 
 /// The configuration in the current marker of a node, or in an earlier one.
-fn stored(standing: MemoryStatus) -> Option<NodeSetConfig> {
+pub(super) fn stored(standing: MemoryStatus) -> Option<NodeSetConfig> {
     match standing {
         MemoryStatus::Marked(marker) => Some(marker.charter),
         MemoryStatus::Unmarked(earlier) => earlier,
@@ -274,18 +284,15 @@ const LONGEST_SPAN: u64 = 257;
 /// The floor for the fencing counters of `node` after [`floor`] has waited too long for unreachable nodes. It
 /// is above every known counter and above the current time. `None` if the node must continue to wait.
 ///
-/// At least one admitted node of this client's own set must answer, and the set must be settled. Otherwise a
-/// client that missed a change of the set could form a quorum of the old set again, out of nodes that have
-/// forgotten.
+/// At least one admitted node that serves this client must reply. Otherwise a client that missed a change of
+/// the set could form a quorum of the old set again, out of nodes that have forgotten.
 pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agreed) -> Option<u64> {
-    let is_admitted = |seen: &ObservedNode| match seen.standing {
-        MemoryStatus::Marked(marker) => {
-            marker.floor.is_some() && marker.charter == agreed.ours && seen.ceiling.is_some()
-        }
-        _ => false,
+    let is_witness = |seen: &ObservedNode| {
+        seen.ceiling.is_some()
+            && admitted(seen.standing).is_some_and(|theirs| mismatch(&theirs, &agreed.ours, true).is_none())
     };
     let mut others = seen.iter().enumerate().filter(|(other, _)| *other != node).map(|(_, seen)| seen);
-    if agreed.marks != Some(agreed.ours) || !others.any(is_admitted) {
+    if agreed.marks.is_none() || !others.any(is_witness) {
         return None;
     }
     // At least the node's time plus the furthest that a hint can lead.

@@ -58,7 +58,7 @@ impl Seen {
 /// The operations of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Op {
-    /// [`Node::probe`]
+    /// [`Node::probe`], and [`Node::swap_roster`], which changes what a probe returns.
     Probe,
     /// [`Node::mark`], and [`Node::revoke`], which marks one name.
     Mark,
@@ -499,6 +499,11 @@ impl Node for FaultyNode {
 
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
         Box::pin(self.send(Subject::new(Op::Mark, None, None), move |node| node.mark(request)))
+    }
+
+    fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
+        let swap = move |node: Arc<dyn Node>| node.swap_roster(expected.clone(), new.clone());
+        Box::pin(self.send(Subject::new(Op::Probe, None, None), swap))
     }
 }
 

@@ -9,6 +9,7 @@ mod ensembles;
 mod handing_over;
 mod holders;
 mod majorities;
+mod members;
 mod memory;
 mod messages;
 mod node_sets;
@@ -162,6 +163,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         processes::SCENARIOS,
         memory::SCENARIOS,
         node_sets::SCENARIOS,
+        members::SCENARIOS,
         clocks::SCENARIOS,
         messages::SCENARIOS,
         holders::SCENARIOS,

@@ -97,6 +97,8 @@ impl LocksBuilder {
         self.validate_probes(quorum, &nodes, &answers)?;
         let settings = self.agreed_settings(settings, &nodes)?;
         let late: Vec<usize> = (0..nodes.len()).filter(|&node| answers[node].is_err()).collect();
+        let health = self.guard(quorum, &settings, &env, &nodes);
+        health.iter().for_each(|health| health.note_probes(&answers));
         if self.protections.preflight() {
             let mut report =
                 preflight::run_on_probed(&env, &nodes, answers, Criteria::new(quorum, &settings)).await;
@@ -112,7 +114,6 @@ impl LocksBuilder {
                 report.log_warnings();
             }
         }
-        let health = self.guard(quorum, &settings, &env, &nodes);
         let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, health);
         late.into_iter().for_each(|node| driver.latecomers.hold_back(node));
         Ok((driver, settings))

@@ -38,7 +38,7 @@ impl NodeSetChange {
     /// As [`progress`](NodeSetChange::progress).
     pub async fn time_to_open(&self) -> Result<Duration, NodeSetError> {
         let view = self.look().await?;
-        let must_wait = match (view.progress()?, self.plan.members) {
+        let must_wait = match (self.progress_of(&view)?, self.plan.members) {
             (Progress::Closing | Progress::Done, _) | (_, Members::Leaves(_)) => false,
             (_, Members::Joins(node)) => view.needs(node),
         };

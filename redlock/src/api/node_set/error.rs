@@ -16,13 +16,13 @@ pub enum NodeSetError {
         "the quorum is set to more than a majority; such a node set can be changed only while every client is stopped"
     )]
     NotMajority,
-    /// The node to be added is in the list already, and the list has the number 0.
+    /// The node to be added is in the list already, and the last change did not add it.
     #[error("{node} is one of the nodes already")]
     AlreadyIn {
         /// The node.
         node: String,
     },
-    /// The node to be removed is not in the list, and the list has the number 0.
+    /// The node to be removed is not in the list, and the last change did not remove it.
     #[error("{node} is not one of the nodes; `redlock nodes status` lists them")]
     NotIn {
         /// The node.
@@ -109,6 +109,62 @@ pub enum NodeSetError {
         /// The nodes that failed, each with its reason.
         nodes: Vec<NodeError>,
     },
+    /// Another change was begun, and no node is open for it yet.
+    #[error(
+        "another change plans node set {number}{}; repeat that change, or delete its plan with --abandon",
+        with(nodes)
+    )]
+    OtherPlan {
+        /// The number of the planned set.
+        number: u64,
+        /// Its addresses.
+        nodes: Vec<String>,
+    },
+    /// Another change has opened a set with this number.
+    #[error(
+        "another change has opened node set {number}{}; finish that change, and begin this one with its list",
+        with(nodes)
+    )]
+    OtherChange {
+        /// The number of that set.
+        number: u64,
+        /// The known addresses of its members. Empty if the nodes have not stored them.
+        nodes: Vec<String>,
+    },
+    /// The list before this change is not the one that the nodes know.
+    #[error(
+        "this change does not start from node set {number}{}; check the addresses, and give the list of nodes that \
+         the clients had before the change",
+        with(nodes)
+    )]
+    OtherList {
+        /// The number of the set before this change.
+        number: u64,
+        /// The known addresses of its members. Empty if the nodes have not stored them.
+        nodes: Vec<String>,
+    },
+    /// Two addresses lead to one server.
+    #[error(
+        "{second} is the same server as {first}; name a member as the list does, and add only other servers"
+    )]
+    SameServer {
+        /// One address.
+        first: String,
+        /// The other.
+        second: String,
+    },
+    /// The change cannot be abandoned, because clients may have its list.
+    #[error(
+        "node set {number} is open, so clients may use it; finish that change, and undo it with the next one"
+    )]
+    AlreadyOpen {
+        /// The number of the new set.
+        number: u64,
+    },
+}
+
+fn with(addresses: &[String]) -> String {
+    if addresses.is_empty() { String::new() } else { format!(" ({})", addresses.join(", ")) }
 }
 
 fn list(nodes: &[NodeError]) -> String {

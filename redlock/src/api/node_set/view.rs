@@ -7,6 +7,7 @@ use super::{Members, Memories, Plan, Progress};
 use crate::api::node_set::NodeSetError;
 use crate::id::{Marker, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::{Node, NodeError};
+use crate::protocol::membership::RosterCopy;
 
 /// The state of all nodes at one look.
 pub(super) struct View<'a> {
@@ -14,6 +15,9 @@ pub(super) struct View<'a> {
     pub(super) standings: Vec<MemoryStatus>,
     /// No fencing counter on the node exceeds this value; `None` if the node has not said.
     pub(super) ceilings: Vec<Option<u64>>,
+    pub(super) rosters: Vec<RosterCopy>,
+    /// The id of each server process.
+    pub(super) instances: Vec<Option<String>>,
     pub(super) failed: Vec<NodeError>,
 }
 
@@ -29,17 +33,18 @@ pub(super) enum Step {
 impl<'a> View<'a> {
     pub(super) fn new(plan: &'a Plan, nodes: &[Arc<dyn Node>]) -> Self {
         let standings = nodes.iter().map(|node| node.standing()).collect();
-        Self { plan, standings, ceilings: vec![None; nodes.len()], failed: Vec::new() }
+        let (rosters, instances) = (vec![RosterCopy::Unread; nodes.len()], vec![None; nodes.len()]);
+        Self { plan, standings, ceilings: vec![None; nodes.len()], rosters, instances, failed: Vec::new() }
     }
 
-    fn marker(&self, node: usize) -> Option<Marker> {
+    pub(super) fn marker(&self, node: usize) -> Option<Marker> {
         match self.standings[node] {
             MemoryStatus::Marked(marker) => Some(marker),
             _ => None,
         }
     }
 
-    fn nodes(&self) -> impl Iterator<Item = usize> + '_ {
+    pub(super) fn nodes(&self) -> impl Iterator<Item = usize> + '_ {
         0..self.standings.len()
     }
 
@@ -146,8 +151,21 @@ impl<'a> View<'a> {
     /// Whether a node that answers still serves clients of the old set.
     pub(super) fn serves_the_old_set(&self) -> bool {
         let fleet = self.fleet().ok();
-        self.old_markers()
-            .any(|Marker { charter, .. }| Some(charter.fleet) == fleet && charter.epoch < self.plan.number)
+        self.old_markers().filter(|marker| Some(marker.charter.fleet) == fleet).any(
+            |Marker { charter, .. }| {
+                charter.epoch < self.plan.number || matches!(charter.stage, Stage::Open { .. })
+            },
+        )
+    }
+
+    /// Two nodes that are the same server.
+    pub(super) fn duplicate(&self) -> Option<(usize, usize)> {
+        let incarnation = |node| self.marker(node).map(|marker| marker.incarnation);
+        let are_same = |&(first, second): &(usize, usize)| {
+            (incarnation(first).is_some() && incarnation(first) == incarnation(second))
+                || (self.instances[first].is_some() && self.instances[first] == self.instances[second])
+        };
+        self.nodes().flat_map(|second| (0..second).map(move |first| (first, second))).find(are_same)
     }
 
     /// Whether the state of any node of the new set is unknown.

@@ -17,6 +17,8 @@ const AUXILIARY_OF_LONG: &[u8] = b"#redlock:aux#";
 pub(super) const MARKER: &[u8] = b"#redlock:marker";
 /// The key of the highest counter that ran unusually far ahead of the server's time.
 pub(super) const TOP: &[u8] = b"#redlock:top";
+/// The key of the roster.
+pub(super) const ROSTER: &[u8] = b"#redlock:roster";
 /// The key of a random number that tells servers apart.
 pub(super) const ID: &[u8] = b"#redlock:id";
 
@@ -138,7 +140,7 @@ mod tests {
             for key in [one_main.clone(), auxiliary(&one_main)] {
                 prop_assert!((1..=250).contains(&key.len()));
                 prop_assert!(key.iter().all(|&byte| byte > b' ' && byte != 0x7f));
-                prop_assert!(![MARKER, TOP, ID].contains(&&key[..]));
+                prop_assert!(![MARKER, TOP, ROSTER, ID].contains(&&key[..]));
             }
         }
     }

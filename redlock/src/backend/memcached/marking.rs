@@ -1,4 +1,4 @@
-//! Looks at a server's memory, and changes its marker.
+//! Looks at a server's memory, and changes its marker and roster.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ impl Shard {
     pub(super) async fn look(&self, session: &Session) -> Result<Identity, NodeError> {
         let mut pipeline = Pipeline::default().stats();
         if session.marker.stored().is_some() {
-            pipeline = pipeline.get(keys::MARKER).get(keys::TOP);
+            pipeline = pipeline.get(keys::ROSTER).get(keys::MARKER).get(keys::TOP);
         }
         if let Some(key) = session.canary() {
             pipeline = pipeline.peek(&key);
@@ -32,7 +32,9 @@ impl Shard {
         self.note_time(shown, &answered);
         let ceiling = match (session.marker.stored(), rest) {
             (None, _) => None,
-            (Some(known), [marker, top, canary @ ..]) if marker.stored() == *known && are_items(canary) => {
+            (Some(known), [_, marker, top, canary @ ..])
+                if marker.stored() == *known && are_items(canary) =>
+            {
                 Some(counter::ceiling(shown, counter::noted(top), session.floor()))
             }
             _ => {
@@ -40,7 +42,32 @@ impl Shard {
                 None
             }
         };
-        Ok(Identity { version: Some(session.version.clone()), ceiling, instance: session.id.clone() })
+        let roster = rest.first().map(|roster| roster.stored().unwrap_or_default());
+        Ok(Identity { version: Some(session.version.clone()), ceiling, instance: session.id.clone(), roster })
+    }
+
+    /// Replaces the roster if it is `expected`, and returns the stored one.
+    pub(super) async fn swap_roster(&self, expected: &[u8], new: &[u8]) -> Result<Vec<u8>, NodeError> {
+        let session = self.session()?;
+        let found = match self.run(&session, Pipeline::default().get(keys::ROSTER)).await?.answers.pop() {
+            Some(found @ (Answer::Item(_) | Answer::Missing)) => found,
+            _ => return Err(self.unexpected(&session)),
+        };
+        let stored = found.stored().unwrap_or_default();
+        if stored != expected || stored == new {
+            return Ok(stored);
+        }
+        let write = Pipeline::default().replace(
+            found.item(),
+            keys::ROSTER,
+            &String::from_utf8_lossy(new),
+            LATEST_END,
+        );
+        match self.run(&session, write.get(keys::ROSTER)).await?.answers.as_slice() {
+            [Answer::Refused(_), _] => Err(self.full(Effect::None)),
+            [_, now @ (Answer::Item(_) | Answer::Missing)] => Ok(now.stored().unwrap_or_default()),
+            _ => Err(self.unexpected(&session)),
+        }
     }
 
     /// Changes the marker if it is still what it was when it was read.

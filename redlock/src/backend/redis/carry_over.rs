@@ -8,9 +8,10 @@ use super::identity::{Server, field};
 use super::link::{self, Marker, Shared};
 use super::marking::arguments;
 use super::scripts::{Guard, Script};
-use super::{log, reply};
+use super::{log, reply, roster};
 use crate::backend::shared::failure::Failure;
-use crate::backend::shared::marker_text;
+use crate::backend::shared::marker_text::{self, Text};
+use crate::id::Roster;
 
 /// Writes the server's present ids into its marker. The incarnation stays, so all clients go on with it. Also
 /// notes whether the server writes every change to disk before it answers. Says whether the marker must be
@@ -30,6 +31,8 @@ pub(super) async fn carry_over(
                     return Ok(false);
                 }
             } else if !durable || !text.durable || server.was_promoted {
+                return Ok(false);
+            } else if is_copy(shared, connection, text).await? {
                 return Ok(false);
             } else if !log::is_replayed(connection, text).await? {
                 // Another client may have been first. The signature is removed when the marker has been
@@ -54,6 +57,13 @@ pub(super) async fn carry_over(
         String::new(),
     ];
     connection.command("EVALSHA", arguments(hash, texts)).await.map(|_| true)
+}
+
+/// Whether the server has a member's data under an address that its roster lacks. The member may still be running.
+async fn is_copy(shared: &Shared, connection: &Arc<Connection>, marker: &Text) -> Result<bool, Failure> {
+    let stored = roster::read(connection).await?.and_then(|text| Roster::parse(&text));
+    let own = stored.filter(|roster| roster.fleet == marker.marker.charter.fleet);
+    Ok(shared.protections.roster() && own.is_some_and(|roster| roster.excludes(&shared.config.address())))
 }
 
 /// Whether this process may have been a replica within the last `max_ttl`, and so may have replaced its data.

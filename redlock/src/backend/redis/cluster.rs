@@ -373,7 +373,7 @@ fn combined(masters: impl Iterator<Item = Identity>) -> Identity {
     Identity {
         instance: (!instances.is_empty()).then(|| instances.join("+")),
         version: Some(versions.join(", ")),
-        ceiling: None,
+        ..Identity::default()
     }
 }
 

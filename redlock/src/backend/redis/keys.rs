@@ -20,6 +20,8 @@ pub(super) const MARKER: &str = "#redlock:marker";
 /// The key of the highest counter that ran unusually far ahead of the server's time.
 pub(super) const TOP: &str = "#redlock:top";
 
+/// The key of the roster.
+pub(super) const ROSTER: &str = "#redlock:aux:roster";
 /// The signature of a process, with a time. The key is only ever in a server's log, never in its memory. The
 /// auxiliary keys of names have a brace, so none has this name.
 pub(super) const SIGNATURE: &str = "#redlock:aux:signature";
@@ -158,7 +160,7 @@ mod tests {
             prop_assert_eq!(one == other, one_main == other_main);
             prop_assert_eq!(one == other, auxiliary(&one_main) == auxiliary(&other_main));
             prop_assert_ne!(&auxiliary(&one_main), &other_main);
-            for own in [MARKER, TOP, LOG] {
+            for own in [MARKER, TOP, ROSTER, SIGNATURE, LOG] {
                 prop_assert_ne!(&other_main[..], own.as_bytes());
                 prop_assert_ne!(&auxiliary(&one_main)[..], own.as_bytes());
             }

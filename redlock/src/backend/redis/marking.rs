@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use fred::bytes_utils::Str;
 use fred::types::Value;
+use futures::future::join;
 
 use super::link::{self, Marker, Session};
 use super::reply::Answer;
 use super::scripts::Script;
-use super::{RedisNode, keys, log};
+use super::{RedisNode, keys, log, roster};
 use crate::backend::shared::marker_change::changed;
 use crate::backend::shared::marker_text;
 use crate::backend::shared::reconnect::ControlRequest;
@@ -20,7 +21,7 @@ use crate::node::{Identity, Inspection, MarkRequest, MemoryStatus, NodeError, No
 const JUDGE_EVERY: Duration = Duration::from_secs(10);
 
 impl RedisNode {
-    /// Who the server is now. With the restart guard this usually takes one command.
+    /// Who the server is now. With the restart guard this usually takes one round trip.
     pub(super) async fn look(&self, session: &Arc<Session>) -> Result<Identity, NodeError> {
         if session.marker == Marker::Unguarded {
             link::read_clock(&self.shared, &session.connection).await;
@@ -32,15 +33,17 @@ impl RedisNode {
             keys::MARKER.into(),
             keys::TOP.into(),
         ];
-        let looked = self.call_script(session, Script::Look, all, Answer::ceiling).await;
+        let looked = self.call_script(session, Script::Look, all, Answer::ceiling);
+        let (looked, roster) = join(looked, roster::read(&session.connection)).await;
         let is_recent = self.shared.last_judged() < JUDGE_EVERY;
-        match looked {
-            Ok((ceiling, _)) if is_recent => Ok(Identity { ceiling, ..session.server.identity() }),
-            Ok((ceiling, _)) => self.judge_again(session, ceiling).await,
+        let identity = match looked {
+            Ok((ceiling, _)) if is_recent => Identity { ceiling, ..session.server.identity() },
+            Ok((ceiling, _)) => self.judge_again(session, ceiling).await?,
             // The process or its memory has changed.
-            Err(error) if error.kind == NodeErrorKind::NotReady => self.judge_again(session, None).await,
-            Err(error) => Err(error),
-        }
+            Err(error) if error.kind == NodeErrorKind::NotReady => self.judge_again(session, None).await?,
+            Err(error) => return Err(error),
+        };
+        Ok(Identity { roster: roster.map_err(|failure| failure.to_error(&self.address))?, ..identity })
     }
 
     /// Inspects a name. If the marker has changed, reads the new one and asks once more.

@@ -13,6 +13,7 @@ use crate::id::LockName;
 use crate::node::{
     Identity, Inspection, MarkRequest, NamePage, NodeError, NodeErrorKind, NodeFuture, Reply, RevokeRequest,
 };
+use crate::protocol::membership::RosterCopy;
 
 /// How often the timeout of one request begins again because the caller was not running.
 const MAX_RESTARTS: usize = 2;
@@ -27,7 +28,13 @@ impl Driver {
         timeout: Duration,
     ) -> Vec<Answered<Identity>> {
         let probes = nodes.into_iter().map(|index| (index, Arc::clone(&self.nodes[index]).probe()));
-        self.ask_each(probes, timeout).await
+        let replies = self.ask_each(probes, timeout).await;
+        for (node, reply) in &replies {
+            if let (Some(health), Ok(identity)) = (&self.health, reply) {
+                health.note_roster(*node, RosterCopy::of(identity.roster.as_deref()));
+            }
+        }
+        replies
     }
 
     /// Looks at a name on every node, until `is_enough` of what has been answered; the answers are in no order.

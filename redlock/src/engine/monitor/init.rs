@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{NodeMonitor, new_incarnation};
 use crate::engine::driver::Driver;
-use crate::id::MemoryStatus;
+use crate::id::{Members, MemoryStatus, Roster};
 use crate::node::{Mark, MarkRequest, NodeError, NodeErrorKind};
 use crate::protocol::restart::{InitStep, init_step};
 
@@ -27,7 +27,7 @@ impl NodeMonitor<'_> {
         let mut unfinished = Vec::new();
         for pass in 1..=MAX_PASSES {
             unfinished = match self.init_pass().await {
-                Ok(marked) if marked.is_empty() => return Ok(()),
+                Ok(marked) if marked.is_empty() => return self.start_roster(pass > 1).await,
                 Ok(marked) => marked.into_iter().map(|node| conflict(self.driver, node)).collect(),
                 Err(errors) if errors.iter().all(|error| error.kind == NodeErrorKind::NotReady) => {
                     self.driver.env.sleep_until(self.driver.env.now().saturating_add(PAUSE * pass)).await;
@@ -37,6 +37,27 @@ impl NodeMonitor<'_> {
             };
         }
         Err(unfinished)
+    }
+
+    /// Makes this client's list the only one of the fleet, if markers were changed or a change of the node set is left.
+    async fn start_roster(&self, has_changed_markers: bool) -> Result<(), Vec<NodeError>> {
+        let nodes = self.driver.nodes();
+        let fleet = nodes.iter().find_map(|node| match node.standing() {
+            MemoryStatus::Marked(marker) => Some(marker.charter.fleet),
+            _ => None,
+        });
+        let Some(fleet) = fleet else { return Ok(()) };
+        let number = self.health.wanted.epoch;
+        let is_changing = |roster: &Roster| roster.plan.is_some() || roster.latest() > Some(number);
+        let has_change =
+            self.health.state().nodes.iter().filter_map(|node| node.roster.roster()).any(is_changing);
+        if !has_changed_markers && !has_change {
+            return Ok(());
+        }
+        let mut roster = Roster::empty(fleet);
+        roster.add(number, &Members::of(nodes.iter().map(|node| node.address())));
+        let failed = self.write_rosters(0..nodes.len(), TIMEOUT, |_| roster.clone()).await;
+        if failed.is_empty() { Ok(()) } else { Err(failed.into_iter().map(|(_, error)| error).collect()) }
     }
 
     /// Reads all markers and takes the next step. Returns the nodes that were written to.

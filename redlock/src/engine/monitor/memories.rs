@@ -6,8 +6,8 @@ use super::{NodeMonitor, micros, new_incarnation};
 use crate::engine::health::LoggedState;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Mark, MarkRequest};
-use crate::protocol::Trust;
 use crate::protocol::restart::{self, Agreed, ConfigMismatch, ObservedNode, Step};
+use crate::protocol::{Trust, membership};
 use crate::telemetry::events;
 
 impl NodeMonitor<'_> {
@@ -19,16 +19,19 @@ impl NodeMonitor<'_> {
         quarantine_over: &[bool],
         timeout: Duration,
     ) -> bool {
-        let has_epochs = self.health.protections.node_set_epoch();
-        let agreed = restart::agree(self.health.wanted, seen, has_epochs);
-        let steps = restart::steps(seen, agreed, has_epochs);
+        let (judgement, roster) = self.health.with_list(self.driver.nodes(), seen, |list| {
+            let judgement = membership::judge(self.health.wanted, list, &self.health.protections);
+            let roster = membership::roster_to_spread(list, &judgement);
+            (judgement, roster)
+        });
+        let agreed = judgement.agreed;
         let now = self.driver.env.now();
         let mut requests = Vec::new();
         let (mut odd, mut replaced) = (false, Vec::new());
         for (node, known) in self.driver.nodes().iter().enumerate() {
             let standing = seen[node].standing;
-            let step = steps[node];
-            self.log_state(node, known.address(), standing, step);
+            let step = judgement.steps[node];
+            self.log_state(node, known.address(), standing, judgement.exclusions[node]);
             odd |= !matches!(step, Step::Rest | Step::Confirm);
             if let Step::Foreign(ConfigMismatch::Replaced { theirs, .. }) = step {
                 replaced.push(theirs);
@@ -54,15 +57,20 @@ impl NodeMonitor<'_> {
                     (own, Mark::Quarantine { incarnation: new_incarnation(self.driver), lasts })
                 }
                 Step::Wait | Step::Confirm if !quarantine_over[node] => continue,
-                Step::Wait | Step::Confirm => match self.admission(node, standing, (seen, agreed), now) {
-                    Some(mark) => (own, mark),
-                    None => continue,
-                },
+                Step::Wait | Step::Confirm => {
+                    match self.admission(node, standing, (&judgement.seen, agreed), now) {
+                        Some(mark) => (own, mark),
+                        None => continue,
+                    }
+                }
             };
             requests.push((node, MarkRequest::new(charter, mark)));
         }
         if replaced.len() >= self.health.quorum.blocking() {
             self.health.note_replaced(replaced.into_iter().max());
+        }
+        if let Some(roster) = roster {
+            self.spread(&roster, &judgement, &mut requests, timeout).await;
         }
         for error in self.driver.mark(requests, timeout).await {
             events::marker_not_changed(&error);
@@ -109,20 +117,32 @@ impl NodeMonitor<'_> {
         if marker.provisional || !is_late || self.health.clock_too_far(&state.clocks, node, now).is_some() {
             return None;
         }
+        if agreed.marks != Some(agreed.ours) && !self.health.protections.late_admission_in_change() {
+            return None;
+        }
         let floor = restart::provisional_floor(node, seen, agreed)?;
         Some(Mark::AdmitProvisionally { floor: floor.max(known), after })
     }
 
     /// Records the state of a node, and logs it once.
-    fn log_state(&self, node: usize, address: &str, standing: MemoryStatus, step: Step) {
+    fn log_state(
+        &self,
+        node: usize,
+        address: &str,
+        standing: MemoryStatus,
+        exclusion: Option<ConfigMismatch>,
+    ) {
         let mut state = self.health.state();
         let Some(known) = state.nodes.get_mut(node) else { return };
         if standing == MemoryStatus::Unknown {
             return;
         }
-        known.mismatch = if let Step::Foreign(mismatch) = step { Some(mismatch) } else { None };
-        let current = match (step, standing) {
-            (Step::Foreign(mismatch), _) => LoggedState::Foreign(mismatch),
+        known.mismatch = exclusion;
+        if let (None, MemoryStatus::Marked(marker)) = (exclusion, standing) {
+            known.history.observe(marker.incarnation);
+        }
+        let current = match (exclusion, standing) {
+            (Some(mismatch), _) => LoggedState::Foreign(mismatch),
             (_, MemoryStatus::Marked(marker)) if marker.floor.is_none() => {
                 LoggedState::Quarantined(marker.incarnation)
             }

@@ -171,7 +171,7 @@ fn a_provisional_floor_is_made_certain_when_enough_others_say_or_all_have_said()
 }
 
 #[test]
-fn one_admitted_node_of_a_settled_set_is_enough_for_a_provisional_floor_above_the_time() {
+fn provisional_floor_needs_one_serving_node() {
     let ours = set(4, 3);
     let agreed = Agreed { ours, marks: Some(ours) };
     let lost = seen(MemoryStatus::Marked(Marker::new(Incarnation::new(1), ours, 0, None)), Some(1_000));
@@ -184,14 +184,19 @@ fn one_admitted_node_of_a_settled_set_is_enough_for_a_provisional_floor_above_th
         away,
         lost,
         seen(is_at(set(5, 3)), Some(5_000)),
-        seen(is_at(ours.at(Stage::Closed)), Some(5_000)),
+        seen(is_at(set(5, 4).at(Stage::Closed)), Some(5_000)),
     ];
     for other in none {
         assert_eq!(floor(other, agreed), None, "{other:?}");
     }
-    for marks in [None, Some(set(5, 4).at(Stage::Open { nodes: 3, quorum: 2 }))] {
-        let agreed = Agreed { ours, marks };
-        assert_eq!(floor(seen(is_at(ours), Some(500)), agreed), None, "the set is being changed");
+    assert_eq!(
+        floor(seen(is_at(ours), Some(500)), Agreed { ours, marks: None }),
+        None,
+        "the set is replaced"
+    );
+    for changing in [ours.at(Stage::Closed), set(5, 4).at(Stage::Open { nodes: 3, quorum: 2 })] {
+        let agreed = Agreed { ours, marks: Some(changing) };
+        assert_eq!(floor(seen(is_at(changing), Some(5_000)), agreed), Some(5_000));
     }
 }
 

@@ -193,6 +193,10 @@ impl Node for SkewedNode {
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
         Box::pin(async move { self.ask(Arc::clone(&self.node).mark(request)).await })
     }
+
+    fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
+        Box::pin(async move { self.ask(Arc::clone(&self.node).swap_roster(expected, new)).await })
+    }
 }
 
 impl fmt::Debug for SkewedNode {

@@ -96,7 +96,7 @@ fn replaced_node(scene: &Scene) -> Result {
     Ok(Finding::Good)
 }
 
-fn is_admitted(node: &dyn Node) -> bool {
+pub(super) fn is_admitted(node: &dyn Node) -> bool {
     matches!(node.standing(), MemoryStatus::Marked(marker) if marker.floor.is_some())
 }
 

@@ -104,6 +104,11 @@ scenarios! {
     removed_tokens [node_set_floor];
     added_nodes [node_set_closed];
     memcached_replaced_node [node_set_epoch]: native;
+    edited_list [roster];
+    memcached_edited_list [roster]: native;
+    server_returns [returned_server];
+    two_plans [node_set_plan];
+    restart_during_change [late_admission_in_change];
     clock_jump [clock_guard]: native;
     clocks_jump_together [own_clock]: native;
     fast_nodes [drift_allowance]: native;

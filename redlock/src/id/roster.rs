@@ -1,0 +1,260 @@
+//! The roster: the addresses at which the members of a fleet are known.
+//!
+//! Every node with a marker stores a copy, as lines of words:
+//! * `1 FLEET`: the version of this format, and the fleet
+//! * `set NUMBER NODES ADDRESS...`: a node set, its size, and every known address of its members
+//! * `plan NUMBER NODES ADDRESS...`: the set that `redlock nodes` is about to open
+//!
+//! The sets only grow, so copies merge without versions. A plan is never copied.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::{self, Write as _};
+
+/// Older sets are dropped. A marker refuses their clients anyway.
+const MAX_SETS: usize = 3;
+/// Clients add no further addresses to a set of this size.
+const MAX_SET_BYTES: usize = 4_096;
+
+/// The members of one node set.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Members {
+    /// The number of members. Each may have several addresses.
+    pub(crate) nodes: usize,
+    addresses: BTreeSet<String>,
+}
+
+impl Members {
+    /// The members of a list, which has one address for each.
+    pub(crate) fn of<'a>(list: impl IntoIterator<Item = &'a str>) -> Self {
+        let addresses: BTreeSet<String> = list.into_iter().map(word).collect();
+        Self { nodes: addresses.len(), addresses }
+    }
+
+    pub(crate) fn has(&self, address: &str) -> bool {
+        self.addresses.contains(&word(address))
+    }
+
+    /// Whether `list` is a list of this set.
+    pub(crate) fn covers(&self, list: &Self) -> bool {
+        self.nodes == list.nodes && self.addresses.is_superset(&list.addresses)
+    }
+
+    pub(crate) fn shares_address_with(&self, list: &Self) -> bool {
+        !self.addresses.is_disjoint(&list.addresses)
+    }
+
+    /// The addresses, as printable ASCII.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        self.addresses.iter().cloned().collect()
+    }
+
+    fn bytes(&self) -> usize {
+        self.addresses.iter().map(|address| address.len() + 1).sum()
+    }
+}
+
+/// Escapes blanks and every byte that is not printable ASCII.
+fn word(address: &str) -> String {
+    address.bytes().fold(String::with_capacity(address.len()), |mut word, byte| {
+        if byte.is_ascii_graphic() && byte != b'%' {
+            word.push(char::from(byte));
+        } else {
+            let _ = write!(word, "%{byte:02X}");
+        }
+        word
+    })
+}
+
+/// The roster of one fleet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Roster {
+    pub(crate) fleet: u64,
+    sets: BTreeMap<u64, Members>,
+    /// The number and the list of a set that is not open yet.
+    pub(crate) plan: Option<(u64, Members)>,
+}
+
+impl Roster {
+    /// A longer text is no roster.
+    pub(crate) const MAX_BYTES: usize = 32_768;
+
+    pub(crate) fn empty(fleet: u64) -> Self {
+        Self { fleet, sets: BTreeMap::new(), plan: None }
+    }
+
+    /// The sets of all copies that belong to this fleet.
+    pub(crate) fn merged<'a>(fleet: u64, copies: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut merged = Self::empty(fleet);
+        for copy in copies.into_iter().filter(|copy| copy.fleet == fleet) {
+            copy.sets.iter().for_each(|(&number, members)| merged.add(number, members));
+        }
+        merged
+    }
+
+    /// The roster that a node must store in the place of `stored`. Its plan stays until that set is open.
+    pub(crate) fn added_to(&self, stored: Option<&Self>) -> Self {
+        let mut merged = Self::merged(self.fleet, stored.into_iter().chain([self]));
+        let plan = stored.filter(|stored| stored.fleet == self.fleet).and_then(|stored| stored.plan.clone());
+        merged.plan = plan.filter(|&(number, _)| merged.latest().is_none_or(|latest| latest < number));
+        merged
+    }
+
+    pub(crate) fn set(&self, number: u64) -> Option<&Members> {
+        self.sets.get(&number)
+    }
+
+    /// The number of the latest set.
+    pub(crate) fn latest(&self) -> Option<u64> {
+        self.sets.keys().next_back().copied()
+    }
+
+    /// Adds addresses to a set.
+    pub(crate) fn add(&mut self, number: u64, members: &Members) {
+        let known = self.sets.entry(number).or_insert_with(|| members.clone());
+        known.nodes = known.nodes.max(members.nodes);
+        known.addresses.extend(members.addresses.iter().cloned());
+        if self.sets.len() > MAX_SETS {
+            self.sets.pop_first();
+        }
+    }
+
+    /// Adds other addresses of the same members, unless the set is full.
+    pub(crate) fn add_aliases(&mut self, number: u64, list: &Members) {
+        if self.set(number).is_none_or(|known| known.bytes() < MAX_SET_BYTES) {
+            self.add(number, list);
+        }
+    }
+
+    /// Whether the roster knows members, and this address is none of them in any set.
+    #[cfg(feature = "redis")]
+    pub(crate) fn excludes(&self, address: &str) -> bool {
+        !self.sets.is_empty() && !self.sets.values().any(|members| members.has(address))
+    }
+
+    /// Whether a later version of this library has written this text. It must not be replaced.
+    pub(crate) fn is_of_a_later_version(text: &[u8]) -> bool {
+        let version = text.split(|&byte| byte == b' ').next().and_then(|word| str::from_utf8(word).ok());
+        text.contains(&b' ')
+            && version.and_then(|word| word.parse::<u8>().ok()).is_some_and(|version| version > 1)
+    }
+
+    /// Reads a stored roster. `None` for any other text.
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
+        let is_plain = |byte: &u8| byte.is_ascii_graphic() || b" \n".contains(byte);
+        if text.len() > Self::MAX_BYTES || !text.iter().all(is_plain) {
+            return None;
+        }
+        let mut lines = str::from_utf8(text).ok()?.lines();
+        let mut roster = Self::empty(u64::from_str_radix(lines.next()?.strip_prefix("1 ")?, 16).ok()?);
+        for line in lines {
+            let mut words = line.split(' ');
+            let (kind, number, nodes) =
+                (words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+            let members = Members { nodes, addresses: words.map(str::to_owned).collect() };
+            match kind {
+                "set" => roster.add(number, &members),
+                "plan" => roster.plan = Some((number, members)),
+                _ => return None,
+            }
+        }
+        Some(roster)
+    }
+}
+
+impl fmt::Display for Roster {
+    /// Writes the stored form.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "1 {:016x}", self.fleet)?;
+        let sets = self.sets.iter().map(|(number, members)| ("set", number, members));
+        for (kind, number, members) in
+            sets.chain(self.plan.iter().map(|(number, list)| ("plan", number, list)))
+        {
+            write!(f, "\n{kind} {number} {}", members.nodes)?;
+            members.addresses.iter().try_for_each(|address| write!(f, " {address}"))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn roster(sets: &[(u64, &[&str])]) -> Roster {
+        let mut roster = Roster::empty(0xfeed);
+        sets.iter().for_each(|(number, list)| roster.add(*number, &Members::of(list.iter().copied())));
+        roster
+    }
+
+    #[test]
+    fn stored_form_is_stable() {
+        let mut one = roster(&[(0, &["b:1", "a:1"]), (0, &["/run/a b\n", "b:1"])]);
+        one.plan = Some((1, Members::of(["a:1"])));
+        let text = "1 000000000000feed\nset 0 2 /run/a%20b%0A a:1 b:1\nplan 1 1 a:1";
+        assert_eq!(one.to_string(), text);
+        assert_eq!(Roster::parse(text.as_bytes()), Some(one));
+    }
+
+    #[test]
+    fn other_texts_are_no_roster() {
+        let long = format!("1 feed\nset 0 1 {}", "a".repeat(Roster::MAX_BYTES));
+        for text in
+            ["", "x", "2 feed", "1 feed\nset 0", "1 feed\nset 0 1 \x1b[2J", "1 feed\nother 0 1 a", &long]
+        {
+            assert_eq!(Roster::parse(text.as_bytes()), None, "{text}");
+            assert_eq!(Roster::is_of_a_later_version(text.as_bytes()), text == "2 feed");
+        }
+    }
+
+    #[test]
+    fn plan_stays_until_its_set_is_open() {
+        let mut stored = roster(&[(0, &["a", "b"])]);
+        stored.plan = Some((1, Members::of(["a"])));
+        assert_eq!(roster(&[(0, &["a", "c"])]).added_to(Some(&stored)).plan, stored.plan);
+        assert_eq!(roster(&[(1, &["b"])]).added_to(Some(&stored)).plan, None);
+        assert_eq!(stored.added_to(None).plan, None, "a plan is never copied");
+    }
+
+    #[test]
+    fn other_fleets_are_ignored() {
+        let other = Roster { fleet: 1, ..roster(&[(0, &["x"])]) };
+        let own = roster(&[(0, &["a"])]);
+        assert_eq!(own.added_to(Some(&other)), own);
+    }
+
+    #[test]
+    fn aliases_are_bounded() {
+        let mut own = roster(&[(0, &["a"])]);
+        (0..10_000).for_each(|port| own.add_aliases(0, &Members::of([&*format!("proxy:{port}")])));
+        assert!(own.to_string().len() < MAX_SET_BYTES + 100);
+    }
+
+    fn any_roster() -> impl Strategy<Value = Roster> {
+        vec((0..6_u64, vec("[a-d ]{1,2}", 1..4)), 0..5).prop_map(|sets| {
+            let mut roster = Roster::empty(1);
+            sets.iter().for_each(|(number, list)| {
+                roster.add(*number, &Members::of(list.iter().map(String::as_str)))
+            });
+            roster
+        })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            failure_persistence: None,
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn merging_converges_in_any_order(a in any_roster(), b in any_roster(), c in any_roster()) {
+            let all = Roster::merged(1, [&a, &b, &c]);
+            prop_assert_eq!(&all, &c.added_to(Some(&b)).added_to(Some(&a)));
+            prop_assert_eq!(&all, &b.added_to(Some(&all)));
+            prop_assert_eq!(Roster::parse(all.to_string().as_bytes()), Some(all));
+        }
+    }
+}

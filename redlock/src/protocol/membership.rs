@@ -1,0 +1,172 @@
+//! Decides which servers are members of a client's node set.
+//!
+//! The proofs assume that each address is one distinct server with a continuous memory. These rules check that:
+//! * A server without a valid marker becomes a member only at an address in the [`Roster`]. Otherwise one edited
+//!   address gives two lists whose quorums do not intersect. An admitted server votes under any address.
+//! * A server that returns to an address, after another one has served there, gets a quarantine. It knows no lock
+//!   that was granted meanwhile.
+//! * A server with two addresses counts once for floors. `admit` does the same for votes.
+//! * Each number of a node set has one list ([`plan`]).
+
+pub(crate) mod plan;
+mod servers;
+#[cfg(test)]
+mod tests;
+
+use super::restart::{self, Agreed, ConfigMismatch, ObservedNode, Step};
+use crate::id::{Incarnation, Members, MemoryStatus, NodeSetConfig, Roster};
+use crate::protections::Protections;
+pub(crate) use servers::ServerHistory;
+
+/// A node's copy of the roster, as it was last read.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) enum RosterCopy {
+    /// The node has not replied yet.
+    #[default]
+    Unread,
+    /// The node keeps no roster that this client may change.
+    NotKept,
+    /// The stored text, and its content if it is a roster.
+    Stored(Vec<u8>, Option<Roster>),
+}
+
+impl RosterCopy {
+    /// From the text in a node's reply.
+    pub(crate) fn of(text: Option<&[u8]>) -> Self {
+        match text.filter(|text| !Roster::is_of_a_later_version(text)) {
+            Some(text) => Self::Stored(text.to_vec(), Roster::parse(text)),
+            None => Self::NotKept,
+        }
+    }
+
+    pub(crate) fn roster(&self) -> Option<&Roster> {
+        match self {
+            Self::Stored(_, roster) => roster.as_ref(),
+            Self::Unread | Self::NotKept => None,
+        }
+    }
+
+    /// Whether the node stores a text that lacks some of `known`.
+    pub(crate) fn lacks(&self, known: &Roster) -> bool {
+        matches!(self, Self::Stored(_, stored) if stored.as_ref() != Some(&known.added_to(stored.as_ref())))
+    }
+}
+
+/// One entry of a client's list of nodes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Entry<'a> {
+    pub(crate) address: &'a str,
+    pub(crate) seen: ObservedNode,
+    pub(crate) copy: &'a RosterCopy,
+    pub(crate) history: &'a ServerHistory,
+}
+
+/// The decisions about all nodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Judgement {
+    /// The state of the members. Every other node appears as unreachable.
+    pub(crate) seen: Vec<ObservedNode>,
+    pub(crate) agreed: Agreed,
+    pub(crate) steps: Vec<Step>,
+    /// For each node, why its replies must not count.
+    pub(crate) exclusions: Vec<Option<ConfigMismatch>>,
+}
+
+const UNREACHABLE: ObservedNode = ObservedNode { standing: MemoryStatus::Unknown, ceiling: None };
+
+/// Decides what to do about each node. `wanted` is the client's own configuration.
+pub(crate) fn judge(wanted: NodeSetConfig, list: &[Entry<'_>], on: &Protections) -> Judgement {
+    let has_epochs = on.node_set_epoch();
+    let has_returned = |entry: &Entry<'_>| {
+        on.returned_server() && incarnation(&entry.seen).is_some_and(|one| entry.history.is_former(one))
+    };
+    let mut seen: Vec<_> =
+        list.iter().map(|entry| if has_returned(entry) { UNREACHABLE } else { entry.seen }).collect();
+    let with_strangers = restart::agree(wanted, &seen, has_epochs);
+    let own_steps = restart::steps(&seen, with_strangers, has_epochs);
+
+    let needs_roster = on.roster() && own_steps.iter().any(|&step| step != Step::Rest);
+    let roster = needs_roster.then(|| merged(with_strangers.ours.fleet, list));
+    let members = roster.as_ref().and_then(|roster| roster.set(wanted.epoch));
+    // A client behind proxies shares no address with the roster. Its restarted nodes could never return.
+    let applying = members.filter(|members| list.iter().any(|entry| members.has(entry.address)));
+    let is_unlisted = |entry: &Entry<'_>| applying.is_some_and(|members| !members.has(entry.address));
+    let is_stranger = |entry: &Entry<'_>| is_unlisted(entry) && lacks_admission(entry.seen.standing);
+    for (node, entry) in list.iter().enumerate() {
+        if is_stranger(entry) || is_duplicate(node, &seen) {
+            seen[node] = UNREACHABLE;
+        }
+    }
+
+    let mut agreed = restart::agree(wanted, &seen, has_epochs);
+    if needs_roster && members.is_none() && may_have_unread_roster(list) {
+        agreed.marks = None;
+    }
+    let steps = restart::steps(&seen, agreed, has_epochs);
+    let decide = |((entry, step), own_step): ((&Entry<'_>, Step), Step)| {
+        let step = match (entry.seen.standing, step, own_step) {
+            (MemoryStatus::Marked(marker), ..) if has_returned(entry) => {
+                // A quarantine of this client would have the wrong length for clients with another `max_ttl`.
+                let is_ours = marker.charter.max_ttl == wanted.max_ttl;
+                let step = if is_ours { Step::Quarantine(marker.charter) } else { Step::Wait };
+                return (step, Some(ConfigMismatch::Returned));
+            }
+            (_, _, Step::Foreign(mismatch)) if is_stranger(entry) => Step::Foreign(mismatch),
+            _ if is_stranger(entry) => Step::Foreign(ConfigMismatch::Stranger { ours: wanted.epoch }),
+            (_, Step::Confirm, _) if is_unlisted(entry) => Step::Rest,
+            _ => step,
+        };
+        (step, if let Step::Foreign(mismatch) = step { Some(mismatch) } else { None })
+    };
+    let (steps, exclusions) = list.iter().zip(steps).zip(own_steps).map(decide).unzip();
+    Judgement { seen, agreed, steps, exclusions }
+}
+
+/// The roster that this client must copy to its members. `None` if it must write nothing.
+///
+/// The client adds its own list when it founds the fleet. It also does when all its addresses are admitted,
+/// distinct members. Otherwise a renamed node would never return from a restart.
+pub(crate) fn roster_to_spread(list: &[Entry<'_>], judgement: &Judgement) -> Option<Roster> {
+    let Judgement { seen, agreed, exclusions, .. } = judgement;
+    agreed.marks?;
+    let mut roster = merged(agreed.ours.fleet, list);
+    let is_founding = list.iter().all(|entry| restart::stored(entry.seen.standing).is_none());
+    let is_member =
+        |seen: &ObservedNode| seen.standing != MemoryStatus::Unknown && !lacks_admission(seen.standing);
+    if is_founding || (seen.iter().all(is_member) && exclusions.iter().all(Option::is_none)) {
+        roster.add_aliases(agreed.ours.epoch, &Members::of(list.iter().map(|entry| entry.address)));
+    }
+    roster.latest().map(|_| roster)
+}
+
+fn merged(fleet: u64, list: &[Entry<'_>]) -> Roster {
+    Roster::merged(fleet, list.iter().filter_map(|entry| entry.copy.roster()))
+}
+
+/// Whether markers are known, but none of their nodes has shown its roster yet.
+fn may_have_unread_roster(list: &[Entry<'_>]) -> bool {
+    let mut marked = list.iter().filter(|entry| restart::stored(entry.seen.standing).is_some()).peekable();
+    marked.peek().is_some() && marked.all(|entry| *entry.copy == RosterCopy::Unread)
+}
+
+/// Whether the server is known to have no marker, or to be in quarantine.
+fn lacks_admission(standing: MemoryStatus) -> bool {
+    match standing {
+        MemoryStatus::Unmarked(_) => true,
+        MemoryStatus::Marked(marker) => marker.floor.is_none(),
+        MemoryStatus::Unguarded | MemoryStatus::Unknown => false,
+    }
+}
+
+fn incarnation(seen: &ObservedNode) -> Option<Incarnation> {
+    match seen.standing {
+        MemoryStatus::Marked(marker) => Some(marker.incarnation),
+        _ => None,
+    }
+}
+
+/// Whether an earlier node is the same server.
+fn is_duplicate(node: usize, seen: &[ObservedNode]) -> bool {
+    let own = incarnation(&seen[node]);
+    own.is_some() && seen[..node].iter().any(|earlier| incarnation(earlier) == own)
+}
