@@ -248,10 +248,12 @@ pub enum AcquireError {
         "no process-wide default is set: call redlock::set_default(locks) when the program starts, before the lock is made"
     )]
     NoDefault,
-    /// [`Lock::acquire_each`](crate::Lock::acquire_each) was given the same lock twice. The second would wait
-    /// for the first for ever.
+    /// [`Lock::acquire_each`](crate::Lock::acquire_each) was given the same lock twice, or
+    /// [`Lock::acquire_all`](crate::Lock::acquire_all) one name from two `Locks` with the same nodes. The second
+    /// would wait for the first for ever.
     #[error(
-        "{name} is given twice for the same nodes; acquire_each takes a lock once: leave one out, and use its guard for both"
+        "{name} is given twice for the same nodes; leave one out and use its guard for both, or acquire them in \
+         separate calls if their prefixes differ"
     )]
     DuplicateName {
         /// The lock.

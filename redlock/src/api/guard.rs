@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join, select};
+use futures::future::{join, select, try_join_all};
 
 use crate::api::error::AcquireError;
 use crate::engine::error::{ExtendError, ReleaseError};
@@ -244,6 +244,14 @@ impl LockGuard {
         }
         guards.iter_mut().flat_map(Self::leases).for_each(|lease| lease.lease().abandon());
         Err(AcquireError::ShutDown)
+    }
+
+    /// Counts the renewal limits and minimum hold times from now, whatever the guards have waited for since their
+    /// grants. Fails if one of the locks is not held any more.
+    pub(crate) async fn restart_times(guards: &[Self]) -> Result<(), ExtendError> {
+        let holds: Vec<&Hold> = guards.iter().flat_map(Self::holds).collect();
+        try_join_all(holds.iter().copied().map(Hold::restart_times)).await?;
+        holds.iter().try_for_each(|hold| hold.state().held())
     }
 
     /// The hold in each group of nodes.

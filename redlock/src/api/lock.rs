@@ -1,6 +1,7 @@
 //! A lock by name, and how it is acquired.
 
 mod both;
+mod duplicates;
 mod failure;
 mod period;
 mod request;
@@ -16,10 +17,12 @@ use std::time::Duration;
 use crate::api::error::{AcquireError, RunError};
 use crate::api::guard::{Held, LockGuard};
 use crate::engine::core::Core;
+use crate::engine::error::ExtendError;
 use crate::engine::queue::LockKind;
 use crate::engine::settings::{DEFAULT_TTL, MOST_HANDOFF};
-use crate::id::{InvalidName, LockName, slot};
+use crate::id::{Instant, InvalidName, LockName, slot};
 pub use several::Several;
+use several::acquire_in_order;
 pub(crate) use several::in_places;
 
 /// A lock that is not acquired yet: call [`acquire`](Lock::acquire), [`try_acquire`](Lock::try_acquire) or
@@ -138,7 +141,7 @@ impl Lock {
         self.with(|lock| lock.max_retries = Some(retries))
     }
 
-    /// The longest time for which the guard renews the lock, counted from its acquisition. No limit by
+    /// The longest time for which the guard renews the lock, counted from when the caller gets it. No limit by
     /// default. Use it to bound work that may hang.
     ///
     /// After this time the validity runs out within a TTL, and the lock is lost with
@@ -168,8 +171,8 @@ impl Lock {
         self.with(|lock| lock.takeover_delay = delay)
     }
 
-    /// How long nobody else gets the lock, counted from its acquisition, however early it is released. So a job
-    /// runs once in this time, although several machines start it within a few seconds:
+    /// How long nobody else gets the lock, counted from when the caller gets it, however early it is released. So
+    /// a job runs once in this time, although several machines start it within a few seconds:
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -282,6 +285,10 @@ impl Lock {
         async move {
             let started = lock.now()?;
             let deadline = lock.wait_limit.map(|limit| started.saturating_add(limit));
+            if lock.has_times_to_restart() {
+                let guards = Box::pin(acquire_in_order(&[&lock], |_, _| (started, deadline))).await;
+                return Ok(guards?.swap_remove(0));
+            }
             let mut guard = lock.acquire_until(started, deadline).await?;
             if lock.once_per.is_some() {
                 return Box::pin(lock.start_period(guard)).await;
@@ -308,10 +315,26 @@ impl Lock {
     ) -> impl Future<Output = Result<Option<LockGuard>, AcquireError>> + Send + use<> {
         let lock = self.clone();
         async move {
+            let started = lock.now()?;
             let mut guard = match &lock.second {
-                None => lock.try_here().await?,
-                Some(second) => Box::pin(lock.try_both(second)).await?,
+                None => lock.try_here(started).await?,
+                Some(second) => Box::pin(lock.try_both(second, started)).await?,
             };
+            if lock.has_times_to_restart() {
+                match Box::pin(LockGuard::restart_times(guard.as_slice())).await {
+                    Ok(()) => {}
+                    Err(ExtendError::Lost(_)) => return Ok(None),
+                    Err(ExtendError::Released) => return Err(AcquireError::ShutDown),
+                    Err(ExtendError::Failed { name, nodes }) => {
+                        return Err(AcquireError::Unavailable {
+                            name,
+                            waited: lock.since(started),
+                            attempts: 1,
+                            nodes,
+                        });
+                    }
+                }
+            }
             if let Some(guard) = guard.take_if(|_| lock.once_per.is_some()) {
                 return match Box::pin(lock.start_period(guard)).await {
                     Err(AcquireError::NotDue(_)) => Ok(None),
@@ -348,6 +371,16 @@ impl Lock {
             let work = work(guard.held());
             run_under(guard, work).await
         }
+    }
+
+    /// Whether a time can begin before the caller gets the guard: a minimum hold time begins with the request, and
+    /// the renewal limit in the first of two groups with its grant.
+    fn has_times_to_restart(&self) -> bool {
+        self.at_least.is_some() || (self.second.is_some() && self.renew_limit.is_some())
+    }
+
+    fn since(&self, started: Instant) -> Duration {
+        self.now().unwrap_or(started).saturating_since(started)
     }
 
     fn with(mut self, set: impl Fn(&mut Self)) -> Self {

@@ -9,6 +9,7 @@ mod acquire;
 mod extend;
 mod hold;
 mod holder;
+mod least_time;
 mod release;
 mod requests;
 mod state;
@@ -33,6 +34,7 @@ pub(crate) use acquire::{Claim, HoldOptions, RoundError, RoundOutcome};
 pub(crate) use hold::Hold;
 use holder::CurrentHolder;
 pub(crate) use holder::HandoverResult;
+use least_time::LeastTime;
 pub(crate) use release::ReleaseResult;
 pub use state::LockState;
 use subscription::Subscriber;
@@ -51,8 +53,7 @@ pub(crate) struct Lease {
     node_timeout: Duration,
     /// How much longer than its validity nodes keep it where it is not released.
     pub(crate) takeover_delay: Duration,
-    /// Until then nodes keep it even if its holder has let go.
-    keep_until: Option<Instant>,
+    least_time: Option<LeastTime>,
     /// How long nodes keep its fencing counter beyond its end; `None`: it has no tokens.
     fencing: Option<Duration>,
     /// The deadline of the acquisition.
@@ -93,7 +94,7 @@ impl Lease {
             mode: options.mode,
             node_timeout: options.node_timeout,
             takeover_delay: options.takeover_delay,
-            keep_until: options.at_least.map(|least| started.saturating_add(least)),
+            least_time: options.at_least.map(|length| LeastTime::new(length, started)),
             fencing: options.fencing,
             give_up_at,
             own_moves,
@@ -128,9 +129,13 @@ impl Lease {
 
     /// How long nodes go on keeping others out whatever its holder does.
     fn kept_for(&self) -> Duration {
-        match self.keep_until {
-            None => Duration::ZERO,
-            Some(until) => until.saturating_since(self.now()),
+        self.least_time.as_ref().map_or(Duration::ZERO, |least| least.remaining(self.now()))
+    }
+
+    /// Counts the minimum hold time from now. The nodes learn of it with the next extension.
+    pub(crate) fn restart_least_time(&self) {
+        if let Some(least) = &self.least_time {
+            least.restart(self.now());
         }
     }
 

@@ -75,6 +75,7 @@ impl LeaseGuard {
 
     /// Leaves the lease to its caller. Returns `false` if a shutdown has released it.
     pub(crate) fn deliver(&mut self) -> bool {
+        self.lease.restart_least_time();
         self.undelivered.take().is_none_or(UndeliveredLease::deliver)
     }
 

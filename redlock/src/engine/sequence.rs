@@ -2,7 +2,8 @@
 
 use futures::future::BoxFuture;
 
-/// Acquires `count` locks by their index, and passes their guards to `combine`, with the number of attempts.
+/// Acquires `count` locks, and passes their guards to `combine`, with the number of attempts. `acquire` takes the lock
+/// that follows the guards so far.
 ///
 /// Releases all and starts over if `combine` returns `None`, or if the future that `abort` makes from the guards
 /// so far completes during a wait.
@@ -10,7 +11,7 @@ use futures::future::BoxFuture;
 /// Cancel safe: the guards are dropped with the future.
 pub(crate) async fn acquire_sequence<G, T, E, Acquire, Combine>(
     count: usize,
-    acquire: impl Fn(usize) -> Acquire,
+    acquire: impl Fn(&[G]) -> Acquire,
     abort: fn(&[G]) -> BoxFuture<'_, ()>,
     combine: impl Fn(Vec<G>, u32) -> Combine,
 ) -> Result<T, E>
@@ -22,10 +23,10 @@ where
     'attempt: loop {
         attempts = attempts.saturating_add(1);
         let mut guards = Vec::with_capacity(count);
-        for index in 0..count {
+        for _ in 0..count {
             let guard = tokio::select! {
                 biased;
-                guard = acquire(index) => guard?,
+                guard = acquire(&guards) => guard?,
                 () = abort(&guards) => continue 'attempt,
             };
             guards.push(guard);

@@ -34,7 +34,7 @@ impl Lock {
         second.checked()?;
         let is_limited = give_up_at.is_some() || self.max_retries.is_some();
         let name = &name;
-        let acquire = |index: usize| [self, second][index].acquire_here(started, give_up_at);
+        let acquire = |held: &[LockGuard]| [self, second][held.len()].acquire_here(started, give_up_at);
         let combine = |guards: Vec<LockGuard>, attempts| async move {
             let Ok([here, there]) = <[_; 2]>::try_from(guards) else { return Ok(None) };
             match join(here, there).await {
@@ -50,12 +50,15 @@ impl Lock {
     }
 
     /// Tries both once. `None` if either is not available now.
-    pub(super) async fn try_both(&self, second: &Self) -> Result<Option<LockGuard>, AcquireError> {
+    pub(super) async fn try_both(
+        &self,
+        second: &Self,
+        started: Instant,
+    ) -> Result<Option<LockGuard>, AcquireError> {
         let (core, name, _) = self.checked()?;
         second.checked()?;
-        let started = core.driver.env.now();
-        let Some(here) = self.try_here().await? else { return Ok(None) };
-        let Some(there) = second.try_here().await? else { return Ok(None) };
+        let Some(here) = self.try_here(started).await? else { return Ok(None) };
+        let Some(there) = second.try_here(second.now()?).await? else { return Ok(None) };
         match join(here, there).await {
             Ok(guard) => Ok(Some(guard)),
             Err(ExtendError::Failed { nodes, .. }) => {

@@ -134,8 +134,7 @@ impl Lock {
         match failure {
             PeriodFailure::NotDue(period) => AcquireError::NotDue(period),
             PeriodFailure::NoQuorum(NoQuorum { name, attempts, nodes }) => {
-                let waited = self.now().unwrap_or(started).saturating_since(started);
-                AcquireError::Unavailable { name, waited, attempts, nodes }
+                AcquireError::Unavailable { name, waited: self.since(started), attempts, nodes }
             }
             PeriodFailure::Lost(name, reason) => AcquireError::LostBeforeStart { name, reason },
             PeriodFailure::ShutDown => AcquireError::ShutDown,

@@ -44,8 +44,8 @@ impl Lock {
     }
 
     /// Makes one attempt on the nodes of this `Locks`.
-    pub(super) async fn try_here(&self) -> Result<Option<LockGuard>, AcquireError> {
-        let mut acquisition = self.acquisition(self.now()?, None, Some(0))?;
+    pub(super) async fn try_here(&self, started: Instant) -> Result<Option<LockGuard>, AcquireError> {
+        let mut acquisition = self.acquisition(started, None, Some(0))?;
         match acquisition.run().await {
             Ok(acquired) => Ok(Some(guard(&mut acquisition, acquired))),
             Err(NotAcquired::GaveUp) if !is_outage(&acquisition) => {

@@ -1,15 +1,15 @@
 //! Acquires several locks together, with one guard for each argument.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::future::{pending, ready};
+use std::future::pending;
 
 use super::Lock;
+use super::duplicates::owners_of;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
-use crate::engine::queue::LockKind;
+use crate::engine::error::ExtendError;
 use crate::engine::sequence::acquire_sequence;
-use crate::id::Instant;
+use crate::id::{Instant, LockName};
 
 mod sealed {
     pub trait Sealed {}
@@ -33,8 +33,12 @@ impl<L> Several for Vec<L> {
 }
 
 impl Lock {
-    /// Acquires several locks of one [`Locks`](crate::Locks) or one [`LockGroups`](crate::LockGroups), all or
-    /// nothing. A name that is given twice is acquired once: exclusively, unless both are [shared](Lock::shared).
+    /// Acquires several locks, all or nothing.
+    ///
+    /// A name that is given twice for one [`Locks`](crate::Locks) is acquired once: exclusively, unless both are
+    /// [shared](Lock::shared). It gets the longer TTL, takeover delay, minimum hold time and period of the two, and
+    /// the tighter limits. Equal names on different `Locks` are different locks, as in
+    /// [`acquire_each`](Lock::acquire_each).
     ///
     /// The locks are acquired in the order of their names, whatever order they are given in, so two callers
     /// cannot deadlock. Locks that are held already are renewed while the next one is waited for. Limits
@@ -45,18 +49,11 @@ impl Lock {
     /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
     ///
     /// # Errors
-    /// The first error of [`acquire`](Lock::acquire). The locks that were acquired before it are released in
-    /// the background.
+    /// [`AcquireError::DuplicateName`] if one name comes from two `Locks` with the same nodes. Otherwise the first
+    /// error of [`acquire`](Lock::acquire). The locks that were acquired before it are released in the background.
     pub async fn acquire_all(locks: impl IntoIterator<Item = Self>) -> Result<Vec<LockGuard>, AcquireError> {
-        let mut named = Vec::new();
-        for lock in locks {
-            named.push((lock.checked()?.1, lock));
-        }
-        named.sort_by_key(|(name, lock)| {
-            (name.clone(), lock.kind == LockKind::Shared, Reverse(lock.once_per))
-        });
-        named.dedup_by(|(later, _), (first, _)| later == first);
-        let ordered: Vec<&Self> = named.iter().map(|(_, lock)| lock).collect();
+        let locks = merge_duplicates(locks)?;
+        let ordered: Vec<&Self> = in_order(&locks)?.into_iter().map(|(_, lock)| lock).collect();
         acquire_in_order(&ordered, |lock, now| (now, lock.wait_limit.map(|limit| now.saturating_add(limit))))
             .await
     }
@@ -89,11 +86,13 @@ impl Lock {
     /// The shortest [`wait_at_most`](Lock::wait_at_most) of the locks limits the whole call;
     /// [`retries`](Lock::retries) count for each lock. Locks that are held already are renewed while the next
     /// one is waited for. If one is lost meanwhile, all are acquired anew.
+    /// [`hold_at_least`](Lock::hold_at_least), [`renew_at_most`](Lock::renew_at_most) and
+    /// [`once_per`](Lock::once_per) count from the end of the whole wait.
     ///
     /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
     ///
     /// # Errors
-    /// [`AcquireError::DuplicateName`] if a lock is given twice; none is acquired then. Otherwise the first
+    /// [`AcquireError::DuplicateName`] if a lock is given twice; none is held then. Otherwise the first
     /// error of [`acquire`](Lock::acquire); the locks that were acquired before it are released in the
     /// background.
     pub async fn acquire_each<S: Several<Item = Self>>(locks: S) -> Result<S::Of<LockGuard>, AcquireError> {
@@ -110,41 +109,77 @@ pub(crate) fn in_places<S: Several, T>(each: Vec<T>) -> S::Of<T> {
     }
 }
 
-async fn acquire_each(locks: &[Lock]) -> Result<Vec<LockGuard>, AcquireError> {
-    let mut order = BTreeMap::new();
-    for (place, lock) in locks.iter().enumerate() {
-        let (core, name, _) = lock.checked()?;
-        let mut nodes: Vec<&str> = core.driver.nodes().iter().map(|node| node.address()).collect();
-        nodes.sort_unstable();
-        if order.insert((name.clone(), nodes), (place, lock)).is_some() {
-            return Err(AcquireError::DuplicateName { name });
-        }
+/// Leaves one lock for each name and `Locks`.
+fn merge_duplicates(locks: impl IntoIterator<Item = Lock>) -> Result<Vec<Lock>, AcquireError> {
+    let mut by_name: BTreeMap<LockName, Vec<Lock>> = BTreeMap::new();
+    for lock in locks {
+        let known = by_name.entry(lock.checked()?.1).or_default();
+        let merged = match known.iter().position(|earlier| earlier.has_source_of(&lock)) {
+            Some(index) => known.swap_remove(index).merged_with(&lock),
+            None => lock,
+        };
+        known.push(merged);
     }
+    Ok(by_name.into_values().flatten().collect())
+}
+
+/// Sorts the locks by name and addresses, each with its index. Fails if a name is given twice for the same nodes.
+fn in_order(locks: &[Lock]) -> Result<Vec<(usize, &Lock)>, AcquireError> {
+    let mut order = BTreeMap::new();
+    let mut taken = BTreeMap::new();
+    for (place, lock) in locks.iter().enumerate() {
+        let (name, groups) = (lock.checked()?.1, lock.addresses());
+        for nodes in &groups {
+            if taken.insert((name.clone(), nodes.clone()), place).is_some_and(|earlier| earlier != place) {
+                return Err(AcquireError::DuplicateName { name });
+            }
+        }
+        order.insert((name, groups), (place, lock));
+    }
+    Ok(order.into_values().collect())
+}
+
+async fn acquire_each(locks: &[Lock]) -> Result<Vec<LockGuard>, AcquireError> {
+    let (places, ordered): (Vec<usize>, Vec<&Lock>) = in_order(locks)?.into_iter().unzip();
     let Some(first) = locks.first() else { return Ok(Vec::new()) };
     let started = first.now()?;
     let limit = locks.iter().filter_map(|lock| lock.wait_limit).min();
     let deadline = limit.map(|limit| started.saturating_add(limit));
-    let (places, ordered): (Vec<usize>, Vec<&Lock>) = order.into_values().unzip();
     let guards = acquire_in_order(&ordered, |_, _| (started, deadline)).await?;
     Ok(places.into_iter().zip(guards).collect::<BTreeMap<_, _>>().into_values().collect())
 }
 
 /// Acquires the locks one after the other, and starts over if one is lost meanwhile. `wait` returns the start and
 /// the deadline of the wait for a lock, given the current time.
-async fn acquire_in_order(
+pub(super) async fn acquire_in_order(
     locks: &[&Lock],
     wait: impl Fn(&Lock, Instant) -> (Instant, Option<Instant>),
 ) -> Result<Vec<LockGuard>, AcquireError> {
-    let wait = &wait;
-    let acquire = |index: usize| async move {
-        let lock = locks[index];
-        let (started, deadline) = wait(lock, lock.now()?);
-        lock.acquire_until(started, deadline).await
+    let Some(first) = locks.first() else { return Ok(Vec::new()) };
+    let (wait, began) = (&wait, first.now()?);
+    let acquire = |held: &[LockGuard]| {
+        let lock = locks[held.len()];
+        let owners = lock.name.as_ref().map(|name| owners_of(name, held)).unwrap_or_default();
+        async move {
+            let (started, deadline) = wait(lock, lock.now()?);
+            if !owners.is_empty() {
+                Box::pin(lock.refuse_if_held_by(&owners)).await?;
+            }
+            lock.acquire_until(started, deadline).await
+        }
     };
-    let if_valid =
-        |guards: Vec<LockGuard>, _| ready(Ok(guards.iter().all(|guard| guard.is_valid()).then_some(guards)));
+    let is_limited = locks.iter().any(|lock| lock.wait_limit.is_some() || lock.max_retries.is_some());
+    let restart_times = |guards: Vec<LockGuard>, attempts| async move {
+        match LockGuard::restart_times(&guards).await {
+            Err(ExtendError::Failed { name, nodes }) if is_limited => {
+                Err(AcquireError::Unavailable { name, waited: first.since(began), attempts, nodes })
+            }
+            // After a loss, or without a limit, all are acquired again.
+            restarted => Ok(restarted.is_ok().then_some(guards)),
+        }
+    };
     // A loss does not abort a wait, so that its limit is reached.
-    let mut guards = acquire_sequence(locks.len(), acquire, |_| Box::pin(pending()), if_valid).await?;
+    let mut guards = acquire_sequence(locks.len(), acquire, |_| Box::pin(pending()), restart_times).await?;
     if locks.iter().any(|lock| lock.once_per.is_some()) {
         return Box::pin(Lock::start_periods(locks, guards)).await;
     }

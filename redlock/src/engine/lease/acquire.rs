@@ -152,7 +152,7 @@ impl Lease {
         {
             let now = driver.env.now();
             let top = token.and_then(FencingToken::new);
-            lease.inner().holder.granted(top, now.saturating_since(started), now, options.renew_limit);
+            lease.inner().holder.granted(top, now.saturating_since(started), now);
             driver.meters.held();
             return RoundOutcome::Granted(undelivered);
         }

@@ -77,6 +77,12 @@ impl Hold {
         result
     }
 
+    /// Counts the renewal limit and the minimum hold time from now, on the nodes too.
+    pub(crate) async fn restart_times(&self) -> Result<(), ExtendError> {
+        self.state().held()?;
+        if self.lease.restart_times() { self.extend().await.map(drop) } else { Ok(()) }
+    }
+
     /// Changes what it says of itself, by a round of extend that prolongs nothing.
     pub(crate) async fn describe(&self, text: Arc<str>) -> Result<(), ExtendError> {
         self.state().held()?;

@@ -12,6 +12,9 @@ use crate::protocol::LostReason;
 /// does not matter any more, and other processes have waited long enough.
 const LONGEST: Duration = Duration::from_millis(100);
 
+/// A grant that is older than this has waited for something else.
+const FRESH: Duration = Duration::from_millis(1);
+
 #[derive(Debug)]
 pub(super) struct CurrentHolder {
     /// The TTL of renewals.
@@ -28,6 +31,8 @@ pub(super) struct CurrentHolder {
     pub(super) acquired_at: Instant,
     /// No renewal is started after this point.
     renew_until: Option<Instant>,
+    /// The renewal limit that the current hold has asked for.
+    renew_limit: Option<Duration>,
     /// Metadata of the current holder. Sent with the next renewal.
     pub(super) info: HolderInfo,
     /// How many more holds may follow; `None`: it is never handed over.
@@ -58,6 +63,7 @@ impl CurrentHolder {
             took: Duration::ZERO,
             acquired_at: started,
             renew_until: None,
+            renew_limit: options.renew_limit,
             info,
             left: options.handoff,
             former: Vec::new(),
@@ -65,13 +71,7 @@ impl CurrentHolder {
     }
 
     /// The nodes have granted: the first hold begins. `top`: the last of the tokens that were asked for.
-    pub(super) fn granted(
-        &mut self,
-        top: Option<FencingToken>,
-        took: Duration,
-        now: Instant,
-        limit: Option<Duration>,
-    ) {
+    pub(super) fn granted(&mut self, top: Option<FencingToken>, took: Duration, now: Instant) {
         // Above every token before: each node's counter has moved by the whole span (docs/protocol.md, "Handing over").
         let first = |top: FencingToken| FencingToken::new(top.get().checked_sub(self.left?.into())?);
         self.token = top.and_then(first);
@@ -80,7 +80,11 @@ impl CurrentHolder {
             (self.token, self.left) = (top, None);
         }
         (self.top, self.took, self.began, self.acquired_at) = (top, took, now, now);
-        self.renew_until = limit.map(|limit| now.saturating_add(limit));
+        self.restart_renew_limit(now);
+    }
+
+    fn restart_renew_limit(&mut self, now: Instant) {
+        self.renew_until = self.renew_limit.map(|limit| now.saturating_add(limit));
     }
 
     /// Its token is `token` at least from now on; whether a quorum stores that already. Nobody follows: the tokens behind it may be
@@ -125,6 +129,20 @@ impl Lease {
     /// Whether renewal has come to the limit that was set for it.
     pub(crate) fn is_past_renew_limit(&self) -> bool {
         self.inner().holder.is_past_renew_limit(self.now())
+    }
+
+    /// Counts the renewal limit and the minimum hold time from now. Returns whether the nodes must extend the lease
+    /// for that: renewal had stopped, or they keep it for a time that began too long ago.
+    pub(super) fn restart_times(&self) -> bool {
+        self.restart_least_time();
+        let mut inner = self.inner();
+        let now = self.now();
+        let holder = &mut inner.holder;
+        // A round that outlasts its timeout was waiting for its caller.
+        let is_old = now.saturating_since(holder.began) > FRESH || holder.took > self.node_timeout;
+        let has_stopped = holder.is_past_renew_limit(now);
+        holder.restart_renew_limit(now);
+        has_stopped || (is_old && self.least_time.is_some())
     }
 
     /// The current hold.
@@ -195,7 +213,8 @@ impl Lease {
         holder.ttl = options.ttl;
         holder.info = info;
         holder.acquired_at = now;
-        holder.renew_until = options.renew_limit.map(|limit| now.saturating_add(limit));
+        holder.renew_limit = options.renew_limit;
+        holder.restart_renew_limit(now);
         Some(self.hold_of(&inner))
     }
 

@@ -23,7 +23,7 @@ pub enum LockState {
 
 impl LockState {
     /// Why there is nothing to extend any more; `Ok` while it is held.
-    pub(super) fn held(self) -> Result<(), ExtendError> {
+    pub(crate) fn held(self) -> Result<(), ExtendError> {
         match self {
             Self::Lost(reason) => Err(ExtendError::Lost(reason)),
             Self::Released => Err(ExtendError::Released),

@@ -8,3 +8,4 @@ mod futures;
 mod linger;
 mod run;
 mod runtimes;
+mod several;

@@ -154,3 +154,14 @@ fn shutdown_releases_a_lease_that_was_handed_over_and_not_taken() {
     assert_eq!(world.holders("a"), 3);
     assert_shutdown_releases(&world, &client, acquiring);
 }
+
+#[test]
+fn blocked_caller_gets_its_whole_minimum_hold_time() {
+    let world = World::new(3);
+    let job = distant_client(&world).locks.lock("a").hold_at_least(20 * SECOND);
+    let trying = begin(job.try_acquire());
+    world.sim.advance(3 * SECOND);
+    drop(world.within(SECOND, trying).unwrap().unwrap());
+    world.sim.advance(19_900 * MS);
+    assert_eq!(world.holders("a"), 3);
+}

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use futures::future::join;
 use redlock::node::Node;
-use redlock::{AcquireError, Lock, LockGuard, Locks};
+use redlock::testing::faulty::{Fault, Op};
+use redlock::{AcquireError, Lock, LockGroups, LockGuard, Locks};
 
-use crate::lock_on_virtual_time::world::{MS, SECOND, World};
+use crate::lock_on_virtual_time::world::{HOUR, MS, SECOND, World};
 
 fn names(guards: &[LockGuard]) -> Vec<String> {
     guards.iter().map(|guard| guard.name().to_string()).collect()
@@ -111,4 +112,121 @@ fn a_lock_that_is_lost_while_the_next_one_is_waited_for_is_acquired_anew() {
     let wanted = [locks.lock("a").ttl(SECOND).renew_at_most(SECOND), locks.lock("b")];
     let (guards, ()) = world.sim.block_on(join(Lock::acquire_each(wanted), released));
     assert!(guards.unwrap().iter().all(|guard| guard.is_valid()));
+}
+
+/// A client of one node.
+fn client_of(world: &World, node: usize) -> Locks {
+    let builder = Locks::builder().env(world.sim.env()).node(Arc::clone(&world.nodes[node]) as Arc<dyn Node>);
+    world.sim.block_on(builder.build()).unwrap()
+}
+
+/// Runs `acquiring` while another client holds `busy` for five more seconds.
+fn after_a_wait<T>(world: &World, busy: Lock, acquiring: impl Future<Output = T>) -> T {
+    let guard = world.within(SECOND, busy.acquire()).unwrap();
+    let released = async {
+        world.sim.sleep(5 * SECOND).await;
+        drop(guard);
+    };
+    world.within(6 * SECOND, join(acquiring, released)).0
+}
+
+/// Groups in the middle of a change that moves every name from node 0 to node 1.
+fn changing_groups(east: &Locks, west: &Locks) -> LockGroups {
+    let group = |name, locks: &Locks| LockGroups::new([(name, locks.clone())]).unwrap();
+    LockGroups::changing(&group("east", east), &group("west", west)).unwrap()
+}
+
+#[test]
+fn duplicates_get_the_strictest_options() {
+    for is_reversed in [false, true] {
+        let world = World::new(3);
+        let locks = world.client().locks;
+        let mut twice = [
+            locks.lock("a").ttl(SECOND),
+            locks.lock("a").ttl(2 * SECOND).shared().hold_at_least(20 * SECOND),
+        ];
+        if is_reversed {
+            twice.reverse();
+        }
+        let guards = world.within(SECOND, Lock::acquire_all(twice)).unwrap();
+        assert!(matches!(&guards[..], [guard] if !guard.is_shared() && guard.ttl().get() == 2 * SECOND));
+        drop(guards);
+        world.sim.advance(19 * SECOND);
+        assert_eq!(world.holders("a"), 3);
+        let limited = Lock::acquire_all([locks.lock("a"), locks.lock("a").wait_at_most(10 * MS)]);
+        assert!(world.within(100 * MS, limited).unwrap_err().is_busy());
+    }
+}
+
+#[test]
+fn name_in_two_groups_is_not_merged_with_one_of_them() {
+    let world = World::new(2);
+    let (east, west) = (client_of(&world, 0), client_of(&world, 1));
+    let groups = changing_groups(&east, &west);
+    for single in [&east, &west] {
+        let error =
+            world.within(SECOND, Lock::acquire_all([single.lock("a"), groups.lock("a")])).unwrap_err();
+        assert!(matches!(error, AcquireError::DuplicateName { .. }), "{error}");
+    }
+    let guards = world.within(SECOND, Lock::acquire_all([groups.lock("a"), groups.lock("a")])).unwrap();
+    assert_eq!((guards.len(), world.holders("a")), (1, 2));
+}
+
+#[test]
+fn minimum_hold_time_counts_from_delivery() {
+    let world = World::new(3);
+    let (locks, other) = (world.client().locks, world.client().locks);
+    let wanted = [locks.lock("a").ttl(SECOND).hold_at_least(4 * SECOND), locks.lock("b")];
+    drop(after_a_wait(&world, other.lock("b"), Lock::acquire_each(wanted)).unwrap());
+    world.sim.advance(3_900 * MS);
+    assert_eq!(world.holders("a"), 3);
+    world.sim.advance(200 * MS);
+    assert_eq!(world.holders("a"), 0);
+}
+
+#[test]
+fn minimum_hold_time_counts_from_the_second_group() {
+    let world = World::new(2);
+    let groups = changing_groups(&client_of(&world, 0), &client_of(&world, 1));
+    let job = groups.lock("a").ttl(SECOND).hold_at_least(4 * SECOND);
+    drop(after_a_wait(&world, client_of(&world, 1).lock("a"), job.acquire()).unwrap());
+    world.sim.advance(3_900 * MS);
+    assert_eq!(world.holders("a"), 2);
+}
+
+#[test]
+fn unconfirmed_minimum_hold_time_fails_the_call() {
+    let world = World::new(3);
+    let (client, other) = (world.client(), world.client().locks);
+    client.meets_for(Op::Extend, &Fault::refuse());
+    let job = client.locks.lock("a").hold_at_least(4 * SECOND).wait_at_most(HOUR);
+    let error = after_a_wait(&world, other.lock("b"), Lock::acquire_all([job, client.locks.lock("b")]));
+    assert!(error.unwrap_err().is_unavailable());
+    world.sim.advance(MS);
+    assert_eq!(["a", "b"].map(|name| world.holders(name)), [0, 0]);
+}
+
+#[test]
+fn renewal_limit_counts_from_delivery() {
+    // The first limit passes during the wait, shortly before its end.
+    for limit in [4 * SECOND, 6 * SECOND] {
+        let world = World::new(3);
+        let (locks, other) = (world.client().locks, world.client().locks);
+        let wanted = [locks.lock("a").ttl(2 * SECOND).renew_at_most(limit), locks.lock("b")];
+        let [limited, _other] = after_a_wait(&world, other.lock("b"), Lock::acquire_each(wanted)).unwrap();
+        world.sim.advance(limit);
+        assert!(limited.is_valid(), "{limit:?}");
+        world.sim.advance(2 * SECOND);
+        assert!(!limited.is_valid(), "{limit:?}");
+    }
+}
+
+#[test]
+fn period_counts_from_delivery() {
+    let world = World::new(3);
+    let (locks, other) = (world.client().locks, world.client().locks);
+    let job = locks.lock("a").once_per(4 * SECOND);
+    drop(after_a_wait(&world, other.lock("b"), Lock::acquire_each([job.clone(), locks.lock("b")])).unwrap());
+    world.sim.advance(3_900 * MS);
+    assert!(world.within(MS, job.try_acquire()).unwrap().is_none());
 }

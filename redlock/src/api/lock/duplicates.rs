@@ -1,0 +1,75 @@
+//! Finds locks that one call names twice.
+
+use std::sync::Arc;
+
+use super::Lock;
+use crate::api::error::AcquireError;
+use crate::api::guard::LockGuard;
+use crate::engine::core::Core;
+use crate::engine::look::look;
+use crate::engine::queue::LockKind;
+use crate::id::{LockName, OwnerToken};
+
+impl Lock {
+    /// The `Locks` of each group that this lock is held in.
+    fn cores(&self) -> impl Iterator<Item = &Arc<Core>> {
+        std::iter::once(self).chain(self.second.as_deref()).filter_map(|lock| lock.core.as_ref())
+    }
+
+    /// The sorted addresses of the nodes, for each group.
+    pub(super) fn addresses(&self) -> Vec<Vec<&str>> {
+        self.cores().map(|core| sorted_addresses(core)).collect()
+    }
+
+    /// Whether both locks come from the same `Locks`, so that equal names are certainly one lock.
+    pub(super) fn has_source_of(&self, other: &Self) -> bool {
+        self.cores().map(Arc::as_ptr).eq(other.cores().map(Arc::as_ptr))
+    }
+
+    /// Combines two requests for one lock: the strongest protection and the tightest limits of both.
+    pub(super) fn merged_with(self, other: &Self) -> Self {
+        self.with(|lock| {
+            if other.kind != LockKind::Shared {
+                lock.kind = other.kind;
+            }
+            lock.ttl = lock.ttl.max(other.ttl);
+            lock.takeover_delay = lock.takeover_delay.max(other.takeover_delay);
+            lock.at_least = lock.at_least.max(other.at_least);
+            lock.once_per = lock.once_per.max(other.once_per);
+            lock.wait_limit = tighter(lock.wait_limit, other.wait_limit);
+            lock.max_retries = tighter(lock.max_retries, other.max_retries);
+            lock.renew_limit = tighter(lock.renew_limit, other.renew_limit);
+            lock.handoff = tighter(lock.handoff, other.handoff);
+            lock.description = lock.description.take().or_else(|| other.description.clone());
+        })
+    }
+
+    /// Fails if one of `owners` holds this lock: two `Locks` then reach the same servers by different addresses.
+    pub(super) async fn refuse_if_held_by(&self, owners: &[OwnerToken]) -> Result<(), AcquireError> {
+        let (_, name, ttl) = self.checked()?;
+        for core in self.cores() {
+            let view = look(&core.driver, name.clone(), core.settings.node_timeout(ttl)).await;
+            if owners.iter().any(|owner| view.is_held_by(owner.into())) {
+                return Err(AcquireError::DuplicateName { name });
+            }
+        }
+        Ok(())
+    }
+}
+
+fn sorted_addresses(core: &Core) -> Vec<&str> {
+    let mut addresses: Vec<&str> = core.driver.nodes().iter().map(|node| node.address()).collect();
+    addresses.sort_unstable();
+    addresses
+}
+
+fn tighter<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
+    one.into_iter().chain(other).min()
+}
+
+/// The owner tokens with which `guards` hold `name`.
+pub(super) fn owners_of(name: &LockName, guards: &[LockGuard]) -> Vec<OwnerToken> {
+    // Guards are sorted by name.
+    let same = guards.iter().rev().take_while(|guard| guard.name() == name);
+    same.flat_map(LockGuard::holds).map(|hold| hold.lease().owner).collect()
+}
