@@ -90,8 +90,8 @@ impl Args {
         let builder = self.source.builder()?;
         let nodes = builder.look().await?;
         let mut report = builder.preflight(&nodes).await?;
-        memory::findings(&nodes).into_iter().for_each(|finding| report.add(finding));
         let readiness = report.readiness();
+        memory::findings(&nodes, readiness.is_new()).into_iter().for_each(|finding| report.add(finding));
         let verdict = verdict(&report, &readiness, self.fail_on.into());
         let attempt = if self.tries { Some(Attempt::make(builder).await) } else { None };
         let out = io::stdout();

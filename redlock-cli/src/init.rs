@@ -1,10 +1,10 @@
 //! `redlock init`: lets new nodes grant locks at once. The operator confirms that nobody holds a lock.
 
-use std::collections::BTreeSet;
+mod traces;
+
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use redlock::LockName;
 use redlock::node::{Durability, MemoryStatus, Node, NodeError};
 
 use crate::exit::{self, CliError};
@@ -18,7 +18,8 @@ use crate::source::Source;
 /// wait too, once. This command ends the wait. Use it on new servers, or while all clients are stopped. It is also the way to change
 /// maxExpiration or the list of nodes while all clients are stopped.
 ///
-/// If somebody does hold a lock, a second client can get it. The command names the locks that it can see.
+/// If somebody does hold a lock, a second client can get it. The command shows the markers, locks and holders that it finds, but it
+/// cannot see locks that restarted nodes have forgotten. So do not use it to shorten an outage while clients run.
 ///
 /// Nodes that are already admitted with the same settings stay unchanged, so the command can be repeated.
 /// Unless a maxExpiration is given, it keeps a stored one above 30 s. Directories, etcd and ZooKeeper need no init.
@@ -54,47 +55,15 @@ impl Args {
         check_reached(&nodes).await?;
         output::line("To be admitted at once, as one fleet:");
         listing::print(&nodes);
-        // No client has used new nodes.
-        let used: Vec<_> =
-            nodes.into_iter().filter(|node| node.standing() != MemoryStatus::Unmarked(None)).collect();
-        report_held_locks(builder.held_locks(&used).await?);
+        traces::report(&builder, &nodes).await?;
         let refused = "give --yes if no client holds a lock on these nodes";
         confirm(self.yes, "No client holds a lock on these nodes?", refused)?;
-        drop(used);
+        drop(nodes);
         let locks = builder.init().await?;
         output::line("Admitted:");
         listing::print(locks.nodes());
         Ok(ExitCode::SUCCESS)
     }
-}
-
-/// Warns of the locks that any node knows, and of nodes that cannot list theirs.
-fn report_held_locks(lists: Vec<Result<Vec<LockName>, NodeError>>) {
-    const MAX_NAMED: usize = 10;
-    let mut held = BTreeSet::new();
-    let mut unknown = Vec::new();
-    for list in lists {
-        match list {
-            Ok(names) => held.extend(names),
-            Err(error) => unknown.push(error.node),
-        }
-    }
-    if !unknown.is_empty() {
-        output::line(format_args!(
-            "Locks could not be listed on {}; some may be held there.",
-            unknown.join(", ")
-        ));
-    }
-    let names = held.iter().take(MAX_NAMED).map(crate::permits::readable_name).collect::<Vec<_>>().join(", ");
-    let found = match held.len() {
-        0 => return,
-        1 => format!("the lock {names} is held"),
-        count @ 2..=MAX_NAMED => format!("{count} locks are held: {names}"),
-        count => format!("{count} locks are held, among them {names}"),
-    };
-    exit::say(format_args!(
-        "warning: {found}. If init changes a node, holders may lose their locks, or share them with other clients"
-    ));
 }
 
 /// An error if no node keeps a marker of its memory.

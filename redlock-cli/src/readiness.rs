@@ -1,5 +1,7 @@
 //! Whether locks can be acquired now, in the words that `status` and `doctor` share.
 
+use std::time::Duration;
+
 use redlock::node::NodeErrorKind;
 use redlock::{Obstacle, ObstacleKind, Readiness};
 use serde_json::{Value, json};
@@ -14,7 +16,8 @@ pub(crate) fn sentence(readiness: &Readiness) -> String {
     let is_foreign = |obstacle: &Obstacle| matches!(&obstacle.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign);
     let advice = match readiness.ready_in() {
         _ if readiness.is_new() => "",
-        Some(_) => " This ends by itself.",
+        Some(Duration::ZERO) => " Start a client, or run `redlock doctor --try`.",
+        Some(_) => " This ends by itself while a client runs.",
         None if readiness.needs_people() => {
             " Waiting does not help: correct the settings of the nodes or of the client."
         }

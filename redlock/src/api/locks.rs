@@ -123,7 +123,7 @@ impl Locks {
                 report.await
             };
             match &driver.health {
-                Some(health) => report.hindered_by(health.obstacles(driver.nodes(), driver.env.now())),
+                Some(health) => report.hindered_by(health.assess(&**env, nodes).await),
                 None => report,
             }
         }

@@ -179,15 +179,17 @@ impl Driver {
 
     /// What each node said, for an error.
     pub(crate) fn report(&self, votes: impl IntoIterator<Item = NodeVote>) -> Vec<NodeReport> {
+        let votes: Vec<NodeVote> = votes.into_iter().collect();
+        let health = self.health.as_ref().filter(|_| votes.iter().any(NodeVote::is_quarantined));
+        let outlook = health.map(|health| health.outlook(&self.nodes, self.env.now()));
         let report = |(index, vote): (usize, NodeVote)| {
             let vote = self
                 .health
                 .iter()
                 .fold(vote, |vote, health| health.explain(index, &self.addresses[index], vote));
-            let is_quarantined =
-                matches!(&vote, NodeVote::Refused(refusal) if refusal.reason == RefusalReason::Quarantined);
-            let quarantine = is_quarantined.then(|| self.quarantine(index)).flatten();
-            NodeReport { node: Arc::clone(&self.addresses[index]), vote, quorum: self.quorum, quarantine }
+            let quarantine = vote.is_quarantined().then(|| self.quarantine(index)).flatten();
+            let node = Arc::clone(&self.addresses[index]);
+            NodeReport { node, vote, quorum: self.quorum, quarantine, outlook: outlook.clone() }
         };
         votes.into_iter().enumerate().map(report).collect()
     }

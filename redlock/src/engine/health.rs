@@ -6,6 +6,7 @@ mod members;
 mod mismatches;
 mod outlook;
 mod shift;
+mod usage;
 mod votes;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,6 +23,7 @@ use crate::protocol::membership::{RosterCopy, ServerHistory};
 use crate::protocol::restart::ConfigMismatch;
 use crate::protocol::{Clocks, Quorum};
 pub(super) use shift::Shift;
+use usage::UsageRecord;
 
 /// The known state of the nodes, shared by all rounds.
 #[derive(Debug)]
@@ -42,6 +44,7 @@ pub(crate) struct NodeHealth {
     pub(super) own_moves: AtomicU64,
     /// The node set that has replaced this client's. Once it is set, the client gets no locks any more.
     pub(super) replaced: OnceLock<u64>,
+    pub(crate) usage: UsageRecord,
 }
 
 #[derive(Debug)]
@@ -101,7 +104,20 @@ impl NodeHealth {
         let (wake, closed, own_moves) = (Notify::new(), AtomicBool::new(false), AtomicU64::new(0));
         let watched = nodes.iter().map(|node| node.abilities().settable_clock).collect();
         let replaced = OnceLock::new();
-        Self { quorum, protections, wanted, quarantine, watched, state, wake, closed, own_moves, replaced }
+        let usage = UsageRecord::default();
+        Self {
+            quorum,
+            protections,
+            wanted,
+            quarantine,
+            watched,
+            state,
+            wake,
+            closed,
+            own_moves,
+            replaced,
+            usage,
+        }
     }
 
     /// How many times this client's own clock was found wrong. Anything that began before the latest time

@@ -80,6 +80,7 @@ impl<'a> NodeMonitor<'a> {
     /// Looks at all nodes once, and does what is necessary. Returns whether there is a problem that needs
     /// another look soon.
     pub(crate) async fn look(&self, renewal: Option<&Renewal>) -> bool {
+        self.health.usage.observe_markers(self.driver.nodes());
         let nodes = 0..self.health.quorum.nodes();
         let before = self.driver.nodes().iter().map(|node| self.effective_standing(node.standing()));
         let before: Vec<MemoryStatus> = before.collect();

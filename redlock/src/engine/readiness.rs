@@ -4,6 +4,7 @@
 //! Errors, events, `redlock status`, `doctor` and `run -v` all use this judgement. It is pure code; callers
 //! provide what is known of the nodes.
 
+mod outlook;
 mod words;
 
 #[cfg(test)]
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use crate::node::{Finding, FindingKind, MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
+pub(crate) use outlook::{NodeOutlook, Outlook, Usage};
 
 /// Whether a quorum of nodes would grant a lock that nobody holds.
 ///
@@ -32,6 +34,8 @@ pub struct Readiness {
     /// [`LocksBuilder::view`](crate::LocksBuilder::view) and [`LocksBuilder::preflight`](crate::LocksBuilder::preflight)
     /// check that.
     pub start_error: Option<String>,
+    /// `None` without the restart guard, or if no quarantine is involved.
+    pub(crate) outlook: Option<Arc<Outlook>>,
 }
 
 /// A node that would not grant now. `Display` formats it as a sentence without a full stop.
@@ -80,7 +84,23 @@ impl Readiness {
         if quorum.blocked_by(others) {
             obstacles.retain(|obstacle| !obstacle.is_clock());
         }
-        Self { quorum, obstacles, pending: Vec::new(), start_error: None }
+        Self { quorum, obstacles, pending: Vec::new(), start_error: None, outlook: None }
+    }
+
+    /// Adds the state of the nodes, and withdraws the late admissions that it rules out.
+    pub(crate) fn with_outlook(mut self, outlook: Option<Arc<Outlook>>) -> Self {
+        self.outlook = outlook;
+        let waits = self.waits();
+        for (obstacle, wait) in self.obstacles.iter_mut().zip(waits) {
+            if let (ObstacleKind::Quarantined { alone, .. }, None) = (&mut obstacle.kind, wait) {
+                *alone = None;
+            }
+        }
+        self
+    }
+
+    fn usage(&self) -> Usage {
+        self.outlook.as_ref().map_or(Usage::Unknown, |outlook| outlook.usage)
     }
 
     /// Whether a quorum would grant.
@@ -104,24 +124,48 @@ impl Readiness {
 
     /// The longest time until a quorum would grant, if nothing changes except that quarantines end. Zero if
     /// it would grant now. `None` if the end of quarantines is not enough.
+    ///
+    /// A quarantine is ended by a client, within a moment of this time if one runs, and otherwise by the next one
+    /// that starts. So the time is also zero while the nodes only wait for a client.
     pub fn ready_in(&self) -> Option<Duration> {
-        let missing = self.quorum.size().saturating_sub(self.unhindered());
-        let mut waits: Vec<Duration> = self.obstacles.iter().filter_map(|one| self.wait_for(one)).collect();
-        waits.sort_unstable();
-        match missing {
-            _ if self.start_error.is_some() => None,
-            0 => Some(Duration::ZERO),
-            _ => waits.get(missing - 1).copied(),
+        if self.start_error.is_some() {
+            return None;
         }
+        if !self.is_blocked() {
+            return Some(Duration::ZERO);
+        }
+        let mut waits: Vec<Duration> = self.waits().into_iter().flatten().collect();
+        match &self.outlook {
+            // A node without an obstacle may not have replied yet, and be in quarantine too.
+            Some(outlook) => {
+                let all = outlook.nodes.iter().zip(outlook.waits(self.quorum, &self.obstacles));
+                let others =
+                    all.filter(|(node, _)| self.obstacles.iter().all(|one| one.node != node.address));
+                waits.extend(others.filter_map(|(_, wait)| wait));
+            }
+            None => waits.extend(std::iter::repeat_n(Duration::ZERO, self.unhindered())),
+        }
+        waits.sort_unstable();
+        waits.get(self.quorum.size().saturating_sub(1)).copied()
     }
 
-    fn wait_for(&self, obstacle: &Obstacle) -> Option<Duration> {
-        let ObstacleKind::Quarantined { left, alone } = obstacle.kind else { return None };
-        // The rule by which nodes are admitted: this many others must report how far tokens have come, if so
-        // many can exist.
-        let silent = self.obstacles.iter().filter(|one| matches!(one.kind, ObstacleKind::Failed(_))).count();
-        let (say, needed) = (self.unhindered(), self.quorum.blocking());
-        if say < needed && say + silent >= needed { alone } else { Some(left) }
+    /// For each obstacle, the longest time until it ends.
+    fn waits(&self) -> Vec<Option<Duration>> {
+        let predicted =
+            self.outlook.as_ref().map(|outlook| (outlook, outlook.waits(self.quorum, &self.obstacles)));
+        let has_failures = self.obstacles.iter().any(|one| one.kind.failure().is_some());
+        let wait = |obstacle: &Obstacle| {
+            let ObstacleKind::Quarantined { left, alone } = obstacle.kind else { return None };
+            let known = predicted.as_ref().and_then(|(outlook, waits)| {
+                let mut nodes = outlook.nodes.iter().zip(waits);
+                nodes.find(|(node, _)| {
+                    node.address == obstacle.node && node.standing != MemoryStatus::Unguarded
+                })
+            });
+            // Without markers to compare, only the node's own statement is known.
+            known.map_or(if has_failures { alone } else { Some(left) }, |(_, wait)| *wait)
+        };
+        self.obstacles.iter().map(wait).collect()
     }
 
     /// Whether somebody must change a setting or a key before a quorum can grant, so that waiting does not
@@ -132,14 +176,17 @@ impl Readiness {
     }
 
     /// Whether these nodes are all unused, as far as they answer, and a quorum of them does. A client only
-    /// has to begin using them.
+    /// has to begin using them. `false` if they store locks or periods, or if this client has seen them in use.
     pub fn is_new(&self) -> bool {
         let count = |wanted: fn(&ObstacleKind) -> bool| {
             self.obstacles.iter().filter(|obstacle| wanted(&obstacle.kind)).count()
         };
         let new = count(|kind| matches!(kind, ObstacleKind::Unmarked { forgot: false }));
         let silent = count(|kind| matches!(kind, ObstacleKind::Failed(_)));
-        self.start_error.is_none() && new >= self.quorum.size() && new + silent == self.quorum.nodes()
+        self.start_error.is_none()
+            && self.usage() != Usage::Used
+            && new >= self.quorum.size()
+            && new + silent == self.quorum.nodes()
     }
 }
 
@@ -185,11 +232,15 @@ impl Obstacle {
     }
 
     fn is_clock(&self) -> bool {
-        matches!(&self.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Clock)
+        self.kind.failure() == Some(NodeErrorKind::Clock)
     }
 }
 
 impl ObstacleKind {
+    fn failure(&self) -> Option<NodeErrorKind> {
+        if let Self::Failed(error) = self { Some(error.kind) } else { None }
+    }
+
     /// The obstacle that follows from the marker of a node. `clock` is the node's own time in microseconds.
     pub(crate) fn of_marker(standing: MemoryStatus, clock: Option<u64>) -> Option<Self> {
         match standing {

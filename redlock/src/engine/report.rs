@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::engine::readiness::{Obstacle, ObstacleKind, Readiness};
+use crate::engine::readiness::{Obstacle, ObstacleKind, Outlook, Readiness};
 use crate::node::{NodeError, NodeErrorKind, Refusal, RefusalReason, Reply};
 use crate::protocol::Quorum;
 
@@ -19,6 +19,8 @@ pub struct NodeReport {
     pub(crate) quorum: Quorum,
     /// If it refused because of its quarantine: how long that lasts.
     pub(crate) quarantine: Option<ObstacleKind>,
+    /// The state of all nodes, if one of them refused because of its quarantine.
+    pub(crate) outlook: Option<Arc<Outlook>>,
 }
 
 /// The vote of a node, with its reason.
@@ -36,6 +38,10 @@ pub enum NodeVote {
 }
 
 impl NodeVote {
+    pub(crate) fn is_quarantined(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if refusal.reason == RefusalReason::Quarantined)
+    }
+
     pub(crate) fn of(reply: Result<Reply, NodeError>) -> Self {
         match reply {
             Ok(Reply::Granted(_)) => Self::Granted,
@@ -118,8 +124,9 @@ impl NodeReport {
 
 /// Which nodes prevented the success of a round; `None` if the nodes were not the cause.
 pub(crate) fn readiness_of(reports: &[NodeReport]) -> Option<Readiness> {
-    let quorum = reports.first()?.quorum;
-    let readiness = Readiness::new(quorum, reports.iter().filter_map(NodeReport::obstacle));
+    let first = reports.first()?;
+    let readiness = Readiness::new(first.quorum, reports.iter().filter_map(NodeReport::obstacle));
+    let readiness = readiness.with_outlook(first.outlook.clone());
     let pending = reports.iter().filter(|report| report.vote == NodeVote::Pending);
     let pending = pending.map(|report| Arc::clone(&report.node)).collect();
     Some(Readiness { pending, ..readiness }).filter(|readiness| !readiness.is_ready())
@@ -136,7 +143,7 @@ fn a_node_that_has_not_replied_does_not_count_as_granting() {
     let quarantined = NodeVote::Refused(Refusal::new(RefusalReason::Quarantined, None));
     let quorum = Quorum::majority(3).unwrap();
     let reports = [("a", quarantined.clone()), ("b", quarantined), ("c", NodeVote::Pending)]
-        .map(|(node, vote)| NodeReport { node: node.into(), vote, quorum, quarantine: None });
+        .map(|(node, vote)| NodeReport { node: node.into(), vote, quorum, quarantine: None, outlook: None });
     let readiness = readiness_of(&reports).unwrap();
     assert_eq!((readiness.granting(), readiness.pending.len()), (0, 1));
     assert!(

@@ -108,7 +108,7 @@ impl LocksBuilder {
             for error in health.foreign(nodes) {
                 report.add(Finding::new(Some(Arc::clone(&error.node)), FindingKind::Unusable { error }));
             }
-            report = report.hindered_by(health.obstacles(nodes, env.now()));
+            report = report.hindered_by(health.assess(&*env, nodes).await);
         }
         Ok(self.with_start_error(report, &env, nodes).await)
     }
@@ -135,7 +135,10 @@ impl LocksBuilder {
         let timeout = settings.node_timeout(settings.ttl).max(VIEW_TIMEOUT);
         let locks =
             futures::stream::iter(names.to_vec()).map(|name| look::look_at_all(&driver, name, timeout));
-        let locks = locks.buffered(MAX_LOOKS).collect().await;
+        let locks: Vec<_> = locks.buffered(MAX_LOOKS).collect().await;
+        if let Some(guard) = &guard {
+            guard.usage.observe_locks(&locks);
+        }
         let has_periods = driver.nodes().iter().all(|node| node.has_periods());
         let jobs = names.iter().filter(|name| has_periods && name.permit().is_none()).cloned().collect();
         let reached: Vec<usize> = (0..identities.len()).filter(|&node| identities[node].is_ok()).collect();
@@ -149,8 +152,10 @@ impl LocksBuilder {
         let criteria = Criteria::new(quorum, &settings);
         let report =
             preflight::run_on_probed(&driver.env, driver.nodes(), identities.clone(), criteria).await;
-        let known = guard.iter().flat_map(|guard| guard.obstacles(driver.nodes(), driver.env.now()));
-        let report = report.hindered_by(known.collect());
+        let report = match &guard {
+            Some(guard) => report.hindered_by(guard.assess(&*driver.env, driver.nodes()).await),
+            None => report,
+        };
         let readiness = self.with_start_error(report, &driver.env, driver.nodes()).await.readiness();
         let nodes = driver.nodes().iter().zip(identities);
         let nodes = nodes.map(|(node, identity)| NodeState::of(&**node, identity, &*driver.env)).collect();

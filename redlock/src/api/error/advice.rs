@@ -26,7 +26,8 @@ impl AcquireError {
 
     /// How long to wait before another attempt makes sense: until the nodes free the lock of a holder that no
     /// longer renews it, or until enough quarantines have ended. The holder may also release earlier, or
-    /// renew the lock. `None` if the time is not known, or if waiting does not help.
+    /// renew the lock. `None` if the time is not known, or if waiting does not help. For an outage it is
+    /// [`Readiness::ready_in`](crate::Readiness::ready_in).
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::NotDue(period) => Some(period.remaining),

@@ -5,6 +5,7 @@ use crate::engine::acquisition::{Acquisition, NotAcquired};
 use crate::engine::lease::RoundError;
 use crate::engine::look::{Holding, LockView};
 use crate::engine::queue::LockKind;
+use crate::engine::readiness::Usage;
 use crate::engine::report::{NodeReport, NodeVote, had_no_time, readiness_of};
 use crate::node::OwnerId;
 use crate::protocol::RoundFailure;
@@ -37,6 +38,7 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let is_outage = is_outage(acquisition);
     let nodes = match acquisition.failure.take() {
         Some(RoundError { nodes, cut_short, .. }) if is_outage && !(cut_short && had_no_time(&nodes)) => {
+            let nodes = with_earlier_use(acquisition, nodes).await;
             return AcquireError::Unavailable { name, waited, attempts, nodes };
         }
         Some(failure) => failure.nodes,
@@ -66,6 +68,19 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
         None => view.and_then(other_holder),
     };
     AcquireError::Busy { name, waited, attempts, holder: holder.map(Box::new), nodes }
+}
+
+/// Inspects the lock on nodes that look new, so that the error does not advise `init` if it was used there.
+async fn with_earlier_use(acquisition: &mut Acquisition<'_>, nodes: Vec<NodeReport>) -> Vec<NodeReport> {
+    let driver = &acquisition.core.driver;
+    let has_quarantine = nodes.iter().any(|node| node.vote.is_quarantined());
+    let Some(health) =
+        driver.health.as_ref().filter(|health| has_quarantine && health.usage.get() == Usage::New)
+    else {
+        return nodes;
+    };
+    health.usage.observe_locks(&acquisition.diagnose().await);
+    driver.report(nodes.into_iter().map(|node| node.vote))
 }
 
 /// Completes the votes of the last round, if any, from a later view. Returns them if they show an outage.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::{Finding, FindingKind, NodeAnswer, Severity};
-use crate::engine::readiness::{Obstacle, Readiness};
+use crate::engine::readiness::{Obstacle, Outlook, Readiness};
 use crate::protocol::Quorum;
 use crate::telemetry::events;
 
@@ -19,6 +19,7 @@ pub struct Report {
     findings: Vec<Finding>,
     /// What else keeps nodes from granting, such as quarantines.
     obstacles: Vec<Obstacle>,
+    outlook: Option<Arc<Outlook>>,
     /// Why a new client would refuse to start.
     start_error: Option<String>,
 }
@@ -26,7 +27,7 @@ pub struct Report {
 impl Report {
     pub(super) fn new(quorum: Quorum, looked: &[NodeAnswer], findings: Vec<Finding>) -> Self {
         let nodes = looked.iter().map(|looked| Arc::clone(&looked.address)).collect();
-        Self { quorum, nodes, findings, obstacles: Vec::new(), start_error: None }
+        Self { quorum, nodes, findings, obstacles: Vec::new(), outlook: None, start_error: None }
     }
 
     /// Adds a finding from elsewhere, about one of these nodes or all of them together.
@@ -34,8 +35,8 @@ impl Report {
         self.findings.push(finding);
     }
 
-    pub(crate) fn hindered_by(self, obstacles: Vec<Obstacle>) -> Self {
-        Self { obstacles, ..self }
+    pub(crate) fn hindered_by(self, (obstacles, outlook): (Vec<Obstacle>, Arc<Outlook>)) -> Self {
+        Self { obstacles, outlook: Some(outlook), ..self }
     }
 
     pub(crate) fn with_start_error(self, start_error: Option<String>) -> Self {
@@ -53,7 +54,7 @@ impl Report {
     pub fn readiness(&self) -> Readiness {
         let found = self.findings.iter().filter_map(Obstacle::found);
         let readiness = Readiness::new(self.quorum, found.chain(self.obstacles.iter().cloned()));
-        Readiness { start_error: self.start_error.clone(), ..readiness }
+        Readiness { start_error: self.start_error.clone(), ..readiness.with_outlook(self.outlook.clone()) }
     }
 
     /// How many nodes were checked, and how many must grant.

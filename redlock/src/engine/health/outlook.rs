@@ -3,19 +3,57 @@
 use std::sync::Arc;
 
 use super::NodeHealth;
-use crate::engine::readiness::{Obstacle, ObstacleKind};
+use crate::engine::readiness::{NodeOutlook, Obstacle, ObstacleKind, Outlook, Usage};
+use crate::env::Env;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Grant, Node, Reply};
+use crate::protocol::Trust;
 
 impl NodeHealth {
-    /// The nodes that would not grant now, with the reasons, by their settings, markers and clocks. Asks and
-    /// changes nothing. Nodes of unknown state are left out.
-    pub(crate) fn obstacles(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Vec<Obstacle> {
+    /// The nodes that would not grant now, and the state from which their return is predicted. Changes nothing.
+    pub(crate) async fn assess(
+        &self,
+        env: &dyn Env,
+        nodes: &[Arc<dyn Node>],
+    ) -> (Vec<Obstacle>, Arc<Outlook>) {
+        // The monitor of a running client has seen the nodes before.
+        let is_first_look = self.usage.get() == Usage::Unknown;
+        self.usage.observe_markers(nodes);
+        if is_first_look && self.usage.get() == Usage::New {
+            self.usage.search_unmarked(env, nodes).await;
+        }
+        let now = env.now();
+        let outlook = self.outlook(nodes, now);
+        (self.obstacles(nodes, now), outlook)
+    }
+
+    /// A snapshot of the markers and clocks. Contacts no node.
+    pub(crate) fn outlook(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Arc<Outlook> {
+        self.observe_clocks(nodes);
+        let known: Vec<_> =
+            nodes.iter().map(|node| (node.address().into(), node.standing(), node.clock())).collect();
+        let state = self.state();
+        let nodes = known.into_iter().enumerate().map(|(index, (address, standing, reading))| NodeOutlook {
+            address,
+            standing,
+            clock: reading.map(|reading| reading.at(now)),
+            is_clock_trusted: !self.is_watched(index) || state.clocks.trust(index, now) == Trust::Trusted,
+        });
+        Arc::new(Outlook { wanted: self.wanted, usage: self.usage.get(), nodes: nodes.collect() })
+    }
+
+    fn observe_clocks(&self, nodes: &[Arc<dyn Node>]) {
         for (index, node) in nodes.iter().enumerate().filter(|(index, _)| self.is_watched(*index)) {
             if let Some(reading) = node.clock() {
                 self.state().clocks.observe(index, reading.least, reading.most, reading.taken);
             }
         }
+    }
+
+    /// The nodes that would not grant now, with the reasons, by their settings, markers and clocks. Nodes of unknown
+    /// state are left out.
+    pub(crate) fn obstacles(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Vec<Obstacle> {
+        self.observe_clocks(nodes);
         let foreign = self.foreign(nodes);
         let kind = |(index, node): (usize, &Arc<dyn Node>)| {
             let address: Arc<str> = node.address().into();

@@ -154,6 +154,9 @@ impl Lease {
             let top = token.and_then(FencingToken::new);
             lease.inner().holder.granted(top, now.saturating_since(started), now);
             driver.meters.held();
+            if let Some(health) = &driver.health {
+                health.usage.note_use();
+            }
             return RoundOutcome::Granted(undelivered);
         }
         drop(undelivered);

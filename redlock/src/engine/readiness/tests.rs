@@ -1,5 +1,5 @@
 use super::*;
-use crate::id::{Incarnation, Marker, NodeSetConfig};
+use crate::id::{Incarnation, Marker, NodeSetConfig, Stage};
 
 const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -18,8 +18,39 @@ fn quarantined(node: u8, left: u64) -> Obstacle {
     Obstacle { node: format!("10.0.0.{node}").into(), kind }
 }
 
+fn charter(nodes: usize) -> NodeSetConfig {
+    NodeSetConfig::new(1, 0, nodes as u32, nodes as u32 / 2 + 1, secs(30))
+}
+
+/// The nodes 1 to `nodes`, with the markers that fit their obstacles. The others are admitted.
+fn outlook(nodes: usize, obstacles: &[Obstacle]) -> Outlook {
+    let node = |number| {
+        let address: Arc<str> = format!("10.0.0.{number}").into();
+        let marker = |until, floor| Marker::new(Incarnation::new(1), charter(nodes), until, floor);
+        let standing = match obstacles.iter().find(|one| one.node == address).map(|one| &one.kind) {
+            Some(ObstacleKind::Quarantined { left, .. }) => {
+                MemoryStatus::Marked(marker(left.as_micros() as u64, None))
+            }
+            Some(_) => MemoryStatus::Unknown,
+            None => MemoryStatus::Marked(marker(0, Some(1))),
+        };
+        NodeOutlook { address, standing, clock: Some(0), is_clock_trusted: true }
+    };
+    Outlook { wanted: charter(nodes), usage: Usage::New, nodes: (1..=nodes).map(node).collect() }
+}
+
 fn of<const N: usize>(nodes: usize, obstacles: [Obstacle; N]) -> Readiness {
-    Readiness::new(Quorum::majority(nodes).unwrap(), obstacles)
+    changed(nodes, obstacles, |_| {})
+}
+
+fn changed<const N: usize>(
+    nodes: usize,
+    obstacles: [Obstacle; N],
+    change: impl Fn(&mut Outlook),
+) -> Readiness {
+    let mut outlook = outlook(nodes, &obstacles);
+    change(&mut outlook);
+    Readiness::new(Quorum::majority(nodes).unwrap(), obstacles).with_outlook(Some(Arc::new(outlook)))
 }
 
 #[test]
@@ -100,4 +131,71 @@ fn a_marker_says_for_how_long_its_node_grants_nothing() {
     assert_eq!(words(MemoryStatus::Unguarded, 0), None);
     assert!(words(MemoryStatus::Unmarked(Some(charter)), 0).unwrap().contains("was restarted or flushed"));
     assert!(words(MemoryStatus::Unmarked(None), 0).unwrap().contains("is new or flushed"));
+}
+
+#[test]
+fn init_is_advised_only_for_new_nodes() {
+    for (usage, is_advised) in [(Usage::New, true), (Usage::Unknown, false), (Usage::Used, false)] {
+        let text = changed(1, [quarantined(1, 12)], |outlook| outlook.usage = usage).to_string();
+        assert_eq!(text.contains("redlock init"), is_advised, "{text}");
+    }
+}
+
+#[test]
+fn first_admission_makes_the_second_wait_for_a_silent_node() {
+    assert_eq!(of(3, [quarantined(1, 7), quarantined(2, 12), refuses(3)]).ready_in(), Some(secs(42)));
+}
+
+#[test]
+fn pending_node_counts_by_its_marker() {
+    let obstacles = [quarantined(1, 7), quarantined(2, 12)];
+    let third = outlook(3, &[quarantined(3, 20)]).nodes.remove(2);
+    let readiness = changed(3, obstacles, |outlook| outlook.nodes[2] = third.clone());
+    assert_eq!(readiness.ready_in(), Some(secs(12)));
+}
+
+#[test]
+fn finished_quarantine_waits_for_a_client() {
+    let readiness = of(1, [quarantined(1, 0)]);
+    assert_eq!(readiness.to_string(), "10.0.0.1 is out of quarantine as soon as a client admits it");
+    assert_eq!((readiness.is_ready(), readiness.ready_in()), (false, Some(Duration::ZERO)));
+}
+
+#[test]
+fn untrusted_clock_ends_no_quarantine() {
+    let obstacles = [quarantined(1, 7), refuses(3)];
+    let readiness = changed(3, obstacles, |outlook| outlook.nodes[0].is_clock_trusted = false);
+    assert_eq!(readiness.ready_in(), None);
+    assert!(readiness.to_string().ends_with("synchronise the clocks"), "{readiness}");
+}
+
+#[test]
+fn late_admission_needs_an_admitted_node() {
+    let obstacles = [quarantined(1, 0), refuses(3)];
+    let readiness = changed(3, obstacles, |outlook| outlook.nodes[1].standing = MemoryStatus::Unguarded);
+    assert_eq!(readiness.ready_in(), None);
+    let text = readiness.to_string();
+    assert!(text.ends_with("start the nodes that are down") && !text.contains("or in"), "{text}");
+}
+
+#[test]
+fn change_without_an_admitted_node_names_the_action() {
+    let during_change = |left| {
+        changed(2, [quarantined(1, left), quarantined(2, left)], |outlook| {
+            outlook.usage = Usage::Used;
+            for node in &mut outlook.nodes {
+                let MemoryStatus::Marked(marker) = &mut node.standing else { panic!() };
+                marker.charter.stage = Stage::Closed;
+            }
+        })
+    };
+    for (left, is_init_safe) in [(12, false), (0, true)] {
+        let (readiness, text) = (during_change(left), during_change(left).to_string());
+        assert_eq!(readiness.ready_in(), None);
+        assert!(
+            text.contains("waiting does not end this") && text.contains("redlock nodes status"),
+            "{text}"
+        );
+        assert_eq!(text.contains("stop all clients and then run `redlock init`"), is_init_safe, "{text}");
+    }
 }

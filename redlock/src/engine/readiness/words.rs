@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::{Obstacle, ObstacleKind, Readiness};
-use crate::node::NodeErrorKind;
+use super::{Obstacle, ObstacleKind, Readiness, Usage};
+use crate::node::{MemoryStatus, NodeErrorKind};
 
 impl fmt::Display for Readiness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -35,49 +35,113 @@ impl fmt::Display for Readiness {
             };
             write!(f, "{size} of {nodes} nodes are needed, {granting} {verb}: ")?;
         }
-        let mut groups: Vec<(&ObstacleKind, Vec<&str>)> = Vec::new();
-        for Obstacle { node, kind } in &self.obstacles {
-            let text = Words(kind, false).to_string();
-            match groups.iter_mut().find(|(known, _)| Words(known, false).to_string() == text) {
+        let mut groups: Vec<(Words<'_>, Vec<&str>)> = Vec::new();
+        for (Obstacle { node, kind }, wait) in self.obstacles.iter().zip(self.waits()) {
+            let words = Words { kind, are_many: false, is_due: wait == Some(Duration::ZERO) };
+            let text = words.to_string();
+            match groups.iter_mut().find(|(known, _)| known.to_string() == text) {
                 Some((_, nodes)) => nodes.push(node),
-                None => groups.push((kind, vec![node])),
+                None => groups.push((words, vec![node])),
             }
         }
-        for (index, (kind, nodes)) in groups.iter().enumerate() {
+        for (index, (words, nodes)) in groups.iter().enumerate() {
             f.write_str(if index == 0 { "" } else { "; " })?;
-            write!(f, "{}{}", List(nodes), Words(kind, nodes.len() > 1))?;
+            write!(f, "{}{}", List(nodes), Words { are_many: nodes.len() > 1, ..*words })?;
         }
-        match self.ready_in() {
-            // With a single group, a quarantine has already said how long it takes.
-            Some(left) if groups.len() > 1 => {
-                write!(f, "; locks can be acquired again in {}", WholeSeconds(left))?
-            }
-            _ => {}
-        }
-        let is_fresh = |one: &Obstacle| {
-            matches!(one.kind, ObstacleKind::Quarantined { .. } | ObstacleKind::Unmarked { forgot: false })
+        // A single group of quarantines may have stated the time already.
+        let is_stated = |wait: Duration| {
+            matches!(groups[..], [(Words { kind: &ObstacleKind::Quarantined { left, .. }, .. }, _)]
+                if WholeSeconds(wait).get() <= WholeSeconds(left).get())
         };
-        if granting == 0 && self.obstacles.iter().all(is_fresh) {
-            let servers = if nodes == 1 { "this server is" } else { "these servers are" };
-            write!(f, "; if {servers} new and no client holds a lock, `redlock init` ends the wait")?;
+        match self.ready_in() {
+            Some(wait) if wait.is_zero() || is_stated(wait) => {}
+            Some(wait) => write!(f, "; locks can be acquired again in {}", WholeSeconds(wait))?,
+            None => self.write_needed_action(f)?,
+        }
+        self.write_usage(f)
+    }
+}
+
+impl Readiness {
+    /// Names the action that is needed if enough nodes reply, but their quarantines do not end.
+    fn write_needed_action(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(outlook) = &self.outlook else { return Ok(()) };
+        let failures: Vec<_> = self.obstacles.iter().filter_map(|one| one.kind.failure()).collect();
+        let has_begun = outlook.nodes.iter().all(|node| !matches!(node.standing, MemoryStatus::Unmarked(_)));
+        // The error of a node with other settings has its own advice.
+        if self.quorum.blocked_by(failures.len()) || failures.contains(&NodeErrorKind::Foreign) || !has_begun
+        {
+            return Ok(());
+        }
+        let replying = || outlook.nodes.iter().filter(|node| node.standing != MemoryStatus::Unknown);
+        if self.quorum.blocked_by(outlook.nodes.len() - replying().count()) {
+            return f.write_str("; start the nodes that are down");
+        }
+        let untrusted = replying().filter(|node| !node.is_clock_trusted).map(|node| &*node.address);
+        let untrusted: Vec<&str> = untrusted.collect();
+        if !untrusted.is_empty() {
+            return write!(
+                f,
+                "; the time of {} is not trusted yet: synchronise the clocks",
+                List(&untrusted)
+            );
+        }
+        f.write_str("; waiting does not end this, because too few admitted nodes reply: start the nodes that are down")?;
+        if !outlook.is_changing() {
+            return Ok(());
+        }
+        f.write_str(", or finish the change of the node set (`redlock nodes status`)")?;
+        // Only now has every lock ended that the nodes have forgotten.
+        let is_over =
+            |one: &Obstacle| matches!(one.kind, ObstacleKind::Quarantined { left: Duration::ZERO, .. });
+        if self.granting() == 0 && self.obstacles.iter().all(is_over) {
+            f.write_str("; if every node has lost its data, stop all clients and then run `redlock init`")?;
         }
         Ok(())
+    }
+
+    /// Says whether the wait can be skipped, if no node is admitted.
+    fn write_usage(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_waiting = |one: &Obstacle| match one.kind {
+            ObstacleKind::Quarantined { left, .. } => !left.is_zero(),
+            ObstacleKind::Unmarked { .. } => true,
+            ObstacleKind::Failed(_) => false,
+        };
+        if self.granting() > 0 || !self.obstacles.iter().all(is_waiting) {
+            return Ok(());
+        }
+        let servers = if self.quorum.nodes() == 1 { "this server is" } else { "these servers are" };
+        match self.usage() {
+            Usage::New => {
+                write!(f, "; if {servers} new and no client holds a lock, `redlock init` ends the wait")
+            }
+            Usage::Used => {
+                f.write_str("; locks from earlier use may still be held, so the wait is necessary")
+            }
+            Usage::Unknown => Ok(()),
+        }
     }
 }
 
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.node, Words(&self.kind, false))
+        write!(f, "{}{}", self.node, Words { kind: &self.kind, are_many: false, is_due: false })
     }
 }
 
-/// The text that follows the address of a node. With `true` it follows several addresses, and is in the
-/// plural.
-struct Words<'a>(&'a ObstacleKind, bool);
+/// The text that follows the address of a node.
+#[derive(Clone, Copy)]
+struct Words<'a> {
+    kind: &'a ObstacleKind,
+    /// Whether it follows several addresses, and is in the plural.
+    are_many: bool,
+    /// Whether a client could admit the node now.
+    is_due: bool,
+}
 
 impl fmt::Display for Words<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self(kind, are_many) = *self;
+        let Self { kind, are_many, is_due } = *self;
         let (is, s) = if are_many { ("are", "") } else { ("is", "s") };
         match kind {
             ObstacleKind::Failed(error)
@@ -87,6 +151,13 @@ impl fmt::Display for Words<'_> {
             }
             // Messages of servers may end with a full stop.
             ObstacleKind::Failed(error) => write!(f, ": {}", error.said().trim_end_matches('.')),
+            ObstacleKind::Quarantined { .. } if is_due => {
+                write!(
+                    f,
+                    " {is} out of quarantine as soon as a client admits {}",
+                    if are_many { "them" } else { "it" }
+                )
+            }
             ObstacleKind::Quarantined { left: Duration::ZERO, alone } => {
                 write!(f, " {is} out of quarantine as soon as more nodes answer")?;
                 let alone = alone.filter(|alone| !alone.is_zero());
@@ -124,9 +195,15 @@ impl fmt::Display for List<'_> {
 /// A remaining time in whole seconds, rounded up, so that it has passed by then.
 struct WholeSeconds(Duration);
 
+impl WholeSeconds {
+    fn get(&self) -> u128 {
+        self.0.as_millis().div_ceil(1_000)
+    }
+}
+
 impl fmt::Display for WholeSeconds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0.as_millis().div_ceil(1_000) {
+        match self.get() {
             seconds @ 0..120 => write!(f, "{seconds} s"),
             seconds => write!(f, "{} min {} s", seconds / 60, seconds % 60),
         }

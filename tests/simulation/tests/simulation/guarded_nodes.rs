@@ -6,5 +6,6 @@ mod connecting;
 mod init;
 mod max_ttl;
 mod memories;
+mod outlook;
 mod restore;
 mod world;

@@ -39,7 +39,7 @@ fn nodes_keep_a_minimum_hold_time_from_delivery() {
     let locks = builder(&fleet).build_blocking().unwrap();
     fleet.server(0).command(&["SET", "redlock:b", "somebody", "PX", "600000"]).unwrap();
     let remaining = || locks.look("a").unwrap().holder().and_then(|holding| holding.remaining);
-    let wanted = [locks.lock("a").hold_at_least(LEAST), locks.lock("b")];
+    let wanted = [locks.lock("a").ttl(LEAST / 2).hold_at_least(LEAST), locks.lock("b")];
     let job = std::thread::spawn(|| Lock::acquire_each(wanted).map(drop));
     eventually("the wait has used some of the time", || {
         remaining().is_some_and(|left| left < LEAST - Duration::from_secs(1))

@@ -1,0 +1,104 @@
+//! Advice during an outage: `redlock init` only for new nodes, and only promises that come true.
+
+use std::time::Duration;
+
+use redlock::Locks;
+use redlock::testing::servers::{RedisFleet, RedisServer};
+
+use crate::support::{Finished, finish, fleet, on, until};
+
+const INIT: &str = "redlock init";
+
+#[track_caller]
+fn assert_no_init_advice(ran: &Finished) {
+    assert!(!ran.stdout.contains(INIT) && !ran.stderr.contains(INIT), "{ran}");
+}
+
+/// Runs the command as a user who may list keys.
+fn as_admin(fleet: &RedisFleet, arguments: &[&str]) -> Finished {
+    finish(on(fleet, arguments).env("REDLOCK_NODES", fleet.admin_urls().join(",")))
+}
+
+/// The commands that change nothing come first.
+fn assert_no_command_advises_init(fleet: &RedisFleet) {
+    assert_no_init_advice(&as_admin(fleet, &["status"]).prints("No lock can be acquired now"));
+    assert_no_init_advice(&as_admin(fleet, &["doctor"]).prints("No lock can be acquired now"));
+    assert_no_init_advice(&finish(on(fleet, &["run", "-n", "nightly", "true"])).exits(69));
+}
+
+fn delete_markers(fleet: &RedisFleet) {
+    for server in fleet.iter() {
+        assert_eq!(server.command(&["DEL", "#redlock:marker"]).unwrap().integer(), Some(1));
+    }
+}
+
+#[test]
+fn new_nodes_get_the_advice_and_it_works() {
+    let fleet = RedisFleet::start(3).unwrap();
+    finish(on(&fleet, &["status"])).prints(INIT);
+    finish(on(&fleet, &["doctor"])).prints(INIT);
+    finish(on(&fleet, &["run", "-n", "a", "true"])).exits(69).reports(INIT);
+    finish(on(&fleet, &["init", "--yes"])).exits(0);
+    finish(on(&fleet, &["run", "-w", "20", "a", "true"])).exits(0);
+}
+
+#[test]
+fn restart_under_a_running_client_gets_no_advice() {
+    let fleet = fleet(3);
+    let locks = Locks::builder().nodes(fleet.urls()).node_timeout(Duration::from_secs(5));
+    let locks = locks.build_blocking().unwrap();
+    fleet.iter().for_each(|server| server.restart().unwrap());
+    until("every node is in quarantine", || {
+        let error = locks.lock("a").try_acquire().unwrap_err().to_string();
+        assert!(!error.contains(INIT), "{error}");
+        let has_marker = |server: &RedisServer| {
+            server.command(&["EXISTS", "#redlock:marker"]).unwrap().integer() == Some(1)
+        };
+        error.contains("the wait is necessary") && fleet.iter().all(has_marker)
+    });
+    assert_no_command_advises_init(&fleet);
+    finish(on(&fleet, &["init", "--yes"])).exits(0).reports("may have forgotten locks that are still held");
+}
+
+#[test]
+fn held_lock_shows_earlier_use() {
+    let fleet = fleet(3);
+    finish(on(&fleet, &["run", "-w", "20", "--at-least", "30s", "nightly", "true"])).exits(0);
+    delete_markers(&fleet);
+    assert_no_command_advises_init(&fleet);
+}
+
+#[test]
+fn period_record_shows_earlier_use() {
+    let fleet = fleet(3);
+    finish(on(&fleet, &["run", "-w", "20", "--once-per", "1h", "nightly", "true"])).exits(0);
+    delete_markers(&fleet);
+    assert_no_command_advises_init(&fleet);
+}
+
+#[test]
+fn counter_shows_earlier_use() {
+    let fleet = fleet(3);
+    finish(on(&fleet, &["run", "-w", "20", "a", "true"])).exits(0);
+    delete_markers(&fleet);
+    assert_no_init_advice(&finish(on(&fleet, &["status", "a"])).prints("the wait is necessary"));
+    assert_no_init_advice(&finish(on(&fleet, &["run", "-n", "a", "true"])).reports("the wait is necessary"));
+}
+
+#[test]
+fn init_shows_holders_on_nodes_without_markers() {
+    let fleet = fleet(3);
+    finish(on(&fleet, &["run", "-w", "20", "--at-least", "30s", "nightly", "true"])).exits(0);
+    delete_markers(&fleet);
+    let ran = as_admin(&fleet, &["init"]).exits(64).prints("Held now:\n  nightly  ").prints(" pid ");
+    ran.reports("the lock nightly is held").reports("lets a second client take them");
+}
+
+#[test]
+fn finished_quarantine_asks_for_a_client() {
+    let fleet = RedisFleet::start(3).unwrap();
+    let command = |arguments: &[&str]| finish(on(&fleet, arguments).env("REDLOCK_MAX_EXPIRATION", "4"));
+    command(&["run", "-n", "a", "true"]).exits(69);
+    until("the quarantine is over", || command(&["status"]).stdout.contains("`redlock doctor --try`"));
+    command(&["doctor", "--try"]).prints("Tried: a lock was taken");
+}
