@@ -4,9 +4,11 @@
 # COMMAND defaults to this checkout's command, installed with its default features.
 # RELEASED_COMMANDS names a folder with redlock-COMMIT or redlock-COMMIT.xz for each commit in `released`.
 # Without that variable they are built from the repository's history.
+# CHAOS_COMMAND names a redlock-chaos that is built already. Without it, this checkout's is built.
 # FEATURES=etcd also checks the signatures of that store, and needs protoc.
 set -euo pipefail
 new=${1:+$(realpath "$1")}
+chaos=${CHAOS_COMMAND:+$(realpath "$CHAOS_COMMAND")}
 folder=${RELEASED_COMMANDS:+$(realpath -m "$RELEASED_COMMANDS")}
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . .ci/common
@@ -63,15 +65,22 @@ if [ -z "$new" ]; then
     install_command "$work" --path redlock-cli
     new=$work/bin/redlock
 fi
+if [ -z "$chaos" ]; then
+    cargo build --quiet --locked --profile demo -p redlock-chaos
+    chaos=$CARGO_TARGET_DIR/demo/redlock-chaos
+fi
 # The programs use the workspace's versions of all dependencies.
 cp Cargo.lock tests/compat/
 {
     group has_features redlock-quorum redis memory memcached etcd zookeeper file \
         tls tls-aws-lc-rs tls-no-provider config metrics testing
     group has_features redlock-cli memcached etcd zookeeper tls metrics demo
+    group has_features redlock-quorum serde
+    group has_features redlock-cli production tls-aws-lc-rs
     group run_program compat "${FEATURES:-}"
     group run_program testing testing
     group tests/compat/cli.sh "$new"
+    group tests/compat/chaos.sh "$chaos" "$new"
     group tests/compat/rolling.sh "$new" "$work"/redlock-*
 } | tee "$work/log"
 
