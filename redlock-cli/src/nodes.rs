@@ -1,5 +1,6 @@
 //! `redlock nodes`: changes which servers are the nodes while locks are held.
 
+mod abandon;
 mod change;
 pub(crate) mod listing;
 mod replacement;
@@ -34,6 +35,9 @@ can hold the same lock.
 
 The command must reach every node of the old list once, so that it refuses old clients. If a node never comes back with its data, \
 say so with --gone. For the node that is removed, this is assumed. Never start such a node again with its old data.
+
+The nodes store the plan of a change, and refuse any other change until it is finished. If a step was interrupted before it \
+opened a node, --abandon deletes the plan.
 
 Example, a dead server is replaced:
   redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml --step 1   (ends with 75)

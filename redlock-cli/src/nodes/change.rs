@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use redlock::NodeChange;
 
+use super::abandon;
 use super::replacement::Replacement;
 use super::steps::Position;
 use crate::exit::CliError;
@@ -58,6 +59,9 @@ struct Options {
     /// A retry with the same number repeats that step, and never goes on to the next. A step that is too early is refused.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(1..=3))]
     step: Option<u8>,
+    /// Delete the plan of an interrupted change that has not opened a node; no other change may run meanwhile
+    #[arg(long, conflicts_with = "step")]
+    abandon: bool,
 }
 
 impl Add {
@@ -74,8 +78,11 @@ impl Remove {
 
 impl Replace {
     pub(super) async fn run(&self) -> Result<ExitCode, CliError> {
-        let Options { source, yes, gone, step } = &self.options;
+        let Options { source, yes, gone, step, abandon } = &self.options;
         let replacement = Replacement::new(source.builder()?, &self.old, &self.new, gone).await?;
+        if *abandon {
+            return abandon::run(&replacement.unfinished_half().await, *yes).await;
+        }
         replacement.position().await?.run(*step, *yes).await
     }
 }
@@ -87,6 +94,9 @@ impl Options {
         }
         let change = self.source.builder()?.change_nodes(change).await?;
         let change = self.gone.iter().try_fold(change, |change, gone| change.without(gone))?;
+        if self.abandon {
+            return abandon::run(&change, self.yes).await;
+        }
         let progress = change.progress().await?;
         Position { change, progress, opening_step: 1, following: None }.run(self.step, self.yes).await
     }

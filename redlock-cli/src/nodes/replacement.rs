@@ -13,8 +13,8 @@ const MIDDLE_STEP: u8 = 2;
 
 pub(super) struct Replacement {
     /// `None` if the given list already has the new node.
-    pub(super) removal: Option<NodeSetChange>,
-    pub(super) addition: NodeSetChange,
+    removal: Option<NodeSetChange>,
+    addition: NodeSetChange,
 }
 
 impl Replacement {
@@ -40,6 +40,17 @@ impl Replacement {
             }
         }
         Ok(Self { removal: addition.was_given_the_old_list().then_some(removal), addition })
+    }
+
+    /// The addition if the nodes show that the removal is finished, or else the removal.
+    pub(super) async fn unfinished_half(self) -> NodeSetChange {
+        let Some(removal) = self.removal else { return self.addition };
+        match removal.progress().await {
+            Ok(Progress::Done) => self.addition,
+            Err(NodeSetError::OtherSet { found, .. }) if found > removal.number() => self.addition,
+            // Another plan is no obstacle here, and `abandon` reports the failures that are.
+            _ => removal,
+        }
     }
 
     /// Finds the half that is under way.
@@ -83,7 +94,8 @@ fn awaits_removal(error: &NodeSetError, removal: &NodeSetChange) -> bool {
     }
 }
 
-/// Fails if the new node cannot be reached, or serves another fleet.
+/// Fails if the new node cannot be reached, is a member under another name, or serves another fleet.
+/// The library validates this only after the removal.
 async fn validate_new_node(addition: &NodeSetChange) -> Result<(), CliError> {
     // A node that is not in the given list comes last.
     let Some((new, members)) = addition.nodes().split_last() else { return Ok(()) };
@@ -91,9 +103,16 @@ async fn validate_new_node(addition: &NodeSetChange) -> Result<(), CliError> {
         MemoryStatus::Marked(marker) => Some(marker),
         _ => None,
     };
-    if new.standing() == MemoryStatus::Unknown {
-        let unusable = |error| format!("nothing was changed: the new node cannot be used: {error}");
-        Arc::clone(new).probe().await.map_err(|error| CliError::Unavailable(unusable(error)))?;
+    let unusable = |error| format!("nothing was changed: the new node cannot be used: {error}");
+    let identity = Arc::clone(new).probe().await.map_err(|error| CliError::Unavailable(unusable(error)))?;
+    for member in members.iter().filter(|member| member.standing() != MemoryStatus::Unknown) {
+        let instance = Arc::clone(member).probe().await.ok().and_then(|identity| identity.instance);
+        let is_same_process = instance.is_some() && instance == identity.instance;
+        let markers = marker(member).zip(marker(new));
+        if is_same_process || markers.is_some_and(|(one, other)| one.incarnation == other.incarnation) {
+            let (first, second) = (member.address().to_owned(), new.address().to_owned());
+            return Err(NodeSetError::SameServer { first, second }.into());
+        }
     }
     match marker(new).filter(|marker| marker.floor.is_some()).map(|marker| marker.charter.fleet) {
         Some(fleet) if members.iter().filter_map(marker).all(|member| member.charter.fleet != fleet) => {

@@ -1,12 +1,13 @@
 //! `redlock nodes` on real servers.
 
 mod periods;
+mod plans;
 mod steps;
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use redlock::testing::servers::RedisFleet;
+use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{AcquireError, BuildError, Locks, LocksBuilder};
 
 use crate::support::{Finished, finish, redlock, until};
@@ -40,6 +41,12 @@ fn command(fleet: &RedisFleet, nodes: &[usize], number: u64, words: &[&str]) -> 
 
 fn run(fleet: &RedisFleet, nodes: &[usize], number: u64, words: &[&str]) -> Finished {
     finish(command(fleet, nodes, number, words))
+}
+
+fn markers(fleet: &RedisFleet) -> Vec<Option<String>> {
+    let marker =
+        |server: &RedisServer| server.command(&["GET", "#redlock:marker"]).unwrap().text().map(str::to_owned);
+    fleet.iter().map(marker).collect()
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The records of `--once-per` during a change of the node set.
 
-use redlock::testing::servers::{MemcachedServer, RedisServer};
+use redlock::testing::servers::MemcachedServer;
 
 use super::*;
 

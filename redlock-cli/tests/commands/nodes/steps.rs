@@ -8,13 +8,6 @@ fn summary(ran: &Finished) -> (Vec<&str>, Vec<&str>) {
     (after("nodeSet = "), after("this command again"))
 }
 
-fn markers(fleet: &RedisFleet) -> Vec<Option<String>> {
-    let marker = |server: &redlock::testing::servers::RedisServer| {
-        server.command(&["GET", "#redlock:marker"]).unwrap().text().map(str::to_owned)
-    };
-    fleet.iter().map(marker).collect()
-}
-
 #[test]
 fn each_run_prints_only_the_next_list() {
     let fleet = start(3, 1);

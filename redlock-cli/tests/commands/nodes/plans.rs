@@ -1,0 +1,160 @@
+//! Changes that differ from the one begun, wrong addresses, and `--abandon`.
+
+use super::*;
+
+/// The URL of a server under another host name.
+fn second_name(server: &RedisServer) -> String {
+    server.url().replace("127.0.0.1", "localhost")
+}
+
+/// Kills a run while it waits for the quarantine of an added node. Its plan is stored, and no old node is open.
+fn interrupt(mut command: Command, old: &RedisServer, number: u64) {
+    let mut child = command.stdout(Stdio::null()).spawn().unwrap();
+    until("the plan is stored", || {
+        let roster = old.command(&["GET", "#redlock:aux:roster"]).unwrap();
+        roster.text().is_some_and(|text| text.contains(&format!("plan {number} ")))
+    });
+    child.kill().unwrap();
+    child.wait().unwrap();
+}
+
+#[test]
+fn other_new_node_is_refused_in_the_last_step() {
+    let fleet = start(3, 2);
+    let replace = |new| {
+        run(&fleet, &[0, 1, 2], 0, &["replace", &fleet.server(2).url(), &fleet.server(new).url(), "--yes"])
+    };
+    replace(3).exits(75);
+    replace(3).exits(75);
+    let before = markers(&fleet);
+    let refused = replace(4).exits(78).reports("has opened node set 2").reports(&fleet.server(3).address());
+    assert_eq!((refused.stdout.as_str(), markers(&fleet)), ("", before));
+    replace(3).exits(0);
+    replace(4).exits(78).reports(&fleet.server(3).address());
+}
+
+#[test]
+fn other_changes_are_refused_while_one_is_open() {
+    let fleet = start(3, 2);
+    let [a, b, c, d, e] = [0, 1, 2, 3, 4].map(|node| fleet.server(node).url());
+    let change = |words: &[&str]| run(&fleet, &[0, 1, 2], 0, &[words, &["--yes"]].concat());
+    for (begun, others) in [
+        ("node set 1", [&["remove", &b][..], &["add", &d], &["replace", &b, &d], &["replace", &a, &e]]),
+        ("node set 2", [&["remove", &b][..], &["add", &d], &["replace", &b, &d], &["replace", &c, &e]]),
+    ] {
+        change(&["replace", &c, &d]).exits(75);
+        let before = markers(&fleet);
+        for words in others {
+            change(words).exits(78).reports(begun);
+        }
+        assert_eq!(markers(&fleet), before);
+    }
+    change(&["replace", &c, &d]).exits(0);
+}
+
+#[test]
+fn other_addition_is_refused_with_either_list() {
+    let fleet = start(3, 2);
+    let [c, d, e] = [2, 3, 4].map(|node| fleet.server(node).url());
+    run(&fleet, &[0, 1, 2], 0, &["add", &d, "--yes"]).exits(75);
+    let before = markers(&fleet);
+    for (nodes, number, words) in [
+        (&[0, 1, 2][..], 0, &["add", &e, "--yes"][..]),
+        (&[0, 1, 2, 4], 1, &["add", &e, "--yes"]),
+        (&[0, 1, 2], 0, &["replace", &c, &d, "--yes"]),
+    ] {
+        run(&fleet, nodes, number, words).exits(78).reports(&fleet.server(3).address());
+    }
+    run(&fleet, &[0, 1, 2, 3], 1, &["add", &e, "--yes"]).exits(78).reports("has not been finished");
+    assert_eq!(markers(&fleet), before);
+}
+
+#[test]
+fn mistyped_address_is_refused() {
+    let fleet = start(4, 2);
+    let [b, removed, spare, typo] = [1, 3, 4, 5].map(|node| fleet.server(node).url());
+    for code in [75, 0] {
+        run(&fleet, &[0, 1, 2, 3], 0, &["remove", &removed, "--yes"]).exits(code);
+    }
+    let before = markers(&fleet);
+    for is_up in [true, false] {
+        if !is_up {
+            fleet.server(5).kill();
+        }
+        for (words, message) in [
+            (&["remove", &typo, "--yes"][..], "is not one of the nodes"),
+            (&["replace", &typo, &spare, "--yes"], "is not one of the nodes"),
+            (&["replace", &typo, &b, "--yes"], "is one of the nodes already"),
+            (&["add", &b, "--yes"], "is one of the nodes already"),
+        ] {
+            run(&fleet, &[0, 1, 2], 1, words).exits(78).reports(message);
+        }
+        run(&fleet, &[0, 1, 5], 1, &["add", &spare, "--yes"]).exits(78).reports(&fleet.server(2).address());
+    }
+    fleet.server(5).restart().unwrap();
+    assert_eq!(markers(&fleet), before);
+}
+
+#[test]
+fn second_name_of_a_member_is_refused() {
+    let fleet = start(2, 2);
+    for code in [75, 0] {
+        run(&fleet, &[0, 1], 0, &["add", &fleet.server(2).url(), "--yes"]).exits(code);
+    }
+    let (alias, member, spare) = (second_name(fleet.server(0)), fleet.server(1).url(), fleet.server(3).url());
+    let before = markers(&fleet);
+    for words in [
+        &["add", &alias, "--yes"][..],
+        &["remove", &alias, "--yes"],
+        &["replace", &member, &alias, "--yes"],
+        &["replace", &alias, &spare, "--yes"],
+    ] {
+        let same = format!("is the same server as {}", fleet.server(0).address());
+        run(&fleet, &[0, 1, 2], 1, words).exits(78).reports(&same);
+    }
+    assert_eq!(markers(&fleet), before);
+}
+
+#[test]
+fn abandoned_plan_admits_another_change() {
+    let fleet = start(1, 2);
+    let (first, second) = (fleet.server(1).url(), fleet.server(2).url());
+    let add = |words: &[&str]| run(&fleet, &[0], 0, &[&["add", &second], words].concat());
+    interrupt(command(&fleet, &[0], 0, &["add", &first, "--yes"]), fleet.server(0), 1);
+    add(&["--abandon"]).exits(64).reports("no other redlock nodes command");
+    add(&["--abandon", "--step", "1", "--yes"]).exits(64);
+    add(&["--yes"]).exits(78).reports(&fleet.server(1).address()).reports("--abandon");
+    add(&["--abandon", "--yes"]).exits(0).prints("The plan for node set 1 is deleted");
+    add(&["--abandon", "--yes"]).exits(0).prints("No plan for node set 1");
+    add(&["--yes"]).exits(75);
+    add(&["--abandon", "--yes"]).exits(78).reports("node set 1 is open");
+    add(&["--yes"]).exits(0);
+}
+
+#[test]
+fn replace_abandons_its_unfinished_half() {
+    let fleet = start(2, 2);
+    let (old, first, second) = (fleet.server(1).url(), fleet.server(2).url(), fleet.server(3).url());
+    let replace =
+        |words: &[&str]| run(&fleet, &[0, 1], 0, &[&["replace", &old, &second, "--yes"], words].concat());
+    replace(&["--abandon"]).exits(0).prints("No plan for node set 1");
+    replace(&[]).exits(75);
+    replace(&["--abandon"]).exits(78).reports("node set 1 is open");
+    interrupt(command(&fleet, &[0, 1], 0, &["replace", &old, &first, "--yes"]), fleet.server(0), 2);
+    replace(&[]).exits(78).reports(&fleet.server(2).address()).reports("--abandon");
+    replace(&["--abandon"]).exits(0).prints("The plan for node set 2 is deleted");
+    replace(&["--step", "2"]).exits(75).prints(&fleet.server(3).address());
+    replace(&["--abandon"]).exits(78).reports("node set 2 is open");
+}
+
+#[test]
+fn abandon_needs_every_old_node() {
+    let fleet = start(3, 0);
+    let dead = fleet.server(2).address();
+    fleet.server(2).kill();
+    let abandon = |words: &[&str]| {
+        run(&fleet, &[0, 1, 2], 0, &[&["remove", &dead, "--abandon", "--yes"], words].concat())
+    };
+    abandon(&[]).exits(69).reports(&dead).reports("--gone");
+    abandon(&["--gone", &dead]).exits(0);
+}
