@@ -4,7 +4,8 @@ use redlock::node::{AcquireRequest, LockMode, QueuePlace, ReleaseRequest, Reply,
 use redlock::testing::servers::ClockStep;
 use redlock::{AcquireError, LockName};
 use redlock_testkit::asking::{RETENTION, counter, extension, fenced, name, owner, ttl};
-use redlock_testkit::clock_shim;
+use redlock_testkit::redis_kind::RedisKind;
+use redlock_testkit::{clock_shim, on_every_redis};
 
 use super::*;
 
@@ -21,8 +22,12 @@ struct Move {
 
 /// Runs a test twice: the second master's clock is ahead of the first one's, then behind it.
 fn in_both_directions(test: impl Fn(&Move)) {
+    in_both_directions_on(RedisKind::Installed, test);
+}
+
+fn in_both_directions_on(redis: RedisKind, test: impl Fn(&Move)) {
     for ahead in [1, 0] {
-        let cluster = RedisCluster::start_with(2, &RedisServer::options().clock_shim(clock_shim())).unwrap();
+        let cluster = RedisCluster::start_with(2, &redis.options().clock_shim(clock_shim())).unwrap();
         cluster.master(ahead).step_clock(ClockStep::Forward(SKEW)).unwrap();
         let node = connected(of_cluster(&cluster));
         let lock = names(&cluster).swap_remove(0);
@@ -112,9 +117,10 @@ fn moved_readers_are_shown_with_their_time() {
     });
 }
 
-#[test]
-fn moved_reader_renews() {
-    in_both_directions(|test| {
+on_every_redis!(moved_reader_renews);
+
+fn moved_reader_renews(redis: RedisKind) {
+    in_both_directions_on(redis, |test| {
         assert!(is_granted(&test.read(1, 59_000)) && is_granted(&test.read(2, 179_000)));
         test.migrate();
         assert!(is_granted(&test.renew(1)));
