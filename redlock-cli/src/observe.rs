@@ -17,7 +17,7 @@ use crate::source::LockSource;
 ///
 /// The first line shows the present state. Each line is a leader with its epoch and the text of --value, or that there is no leader, or
 /// that the leader is not known. "disconnected" means that no majority of the nodes replies. "unknown" means that a majority replies
-/// but cannot rule out a leader, for example after a restart. In both cases the last leader may still lead. A leader that has died is
+/// but cannot rule out a leader, for example after a restart or during a change of the node set. In both cases the last leader may still lead. A leader that has died is
 /// shown until its lock has expired.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

@@ -12,6 +12,7 @@ pub(crate) mod lease;
 pub(crate) mod lease_guard;
 pub(crate) mod look;
 pub(crate) mod monitor;
+mod objection;
 pub(crate) mod period;
 pub(crate) mod queue;
 pub(crate) mod readiness;

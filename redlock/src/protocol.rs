@@ -3,6 +3,7 @@
 //! There is no I/O, clock, random source or async code here. Time and answers are arguments, and decisions
 //! are results. So tests can try every order of answers, and simulations run the same code as production.
 
+pub(crate) mod admit;
 mod backoff;
 mod clocks;
 mod failure;

@@ -11,11 +11,13 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use crate::engine::core::Core;
+use crate::engine::driver::Doubt;
 use crate::engine::holder::HolderInfo;
 use crate::engine::look::{Holding, LockView, NodeView, look_at_all, look_with_retries};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Incarnation, Instant, LockName, OwnerToken, Ttl};
 use crate::node::{Description, Effect, LockMode, MemoryStatus, NodeError, OwnerId, Reply, RevokeRequest};
+use crate::protocol::admit::Objection;
 
 pub use error::RevokeError;
 
@@ -35,11 +37,30 @@ pub(crate) async fn revoke(core: &Core, name: LockName) -> Result<Option<Holding
     if let Some(node) = driver.nodes().iter().find(|node| !node.can_revoke()) {
         return Err(RevokeError::Unsupported { node: node.address().into() });
     }
-    let (needed, timeout) = (driver.quorum.blocking(), settings.node_timeout(settings.ttl));
-    let view = look_with_retries(driver, name.clone(), timeout).await;
+    let timeout = settings.node_timeout(settings.ttl);
+    let mut view = look_with_retries(driver, name, timeout).await;
+    let mut planned = plan(core, &view, timeout);
+    // A look ends when one holder is certain. Ruling out further readers may need the other replies.
+    if matches!(planned, Err(RevokeError::TooFewNodes { .. }))
+        && view.nodes.iter().any(|node| !node.is_awaited)
+    {
+        view = look_at_all(driver, view.name, timeout).await;
+        planned = plan(core, &view, timeout);
+    }
+    let Some((holding, revocations)) = planned? else { return Ok(None) };
+    run(core, revocations, view, timeout).await.map(|()| Some(holding))
+}
+
+/// The holder, and a revocation for each of its owners. `None` if nobody holds the lock.
+fn plan<'a>(
+    core: &'a Core,
+    view: &LockView,
+    timeout: Duration,
+) -> Result<Option<(Holding, Vec<Revocation<'a>>)>, RevokeError> {
     if view.is_held_by_nobody() {
         return Ok(None);
     }
+    let (name, needed) = (view.name.clone(), view.quorum.blocking());
     let holder = view.holder();
     let readers: Vec<OwnerId> = view.possible_readers().collect();
     let (mode, owners) = if readers.is_empty() || holder.as_ref().is_some_and(|holder| holder.readers == 0) {
@@ -49,26 +70,32 @@ pub(crate) async fn revoke(core: &Core, name: LockName) -> Result<Option<Holding
     };
     // Write only if the nodes that have replied can stop each owner, and confirm its end.
     let can_be_stopped = |&owner: &OwnerId| {
-        let takes_part = |node: &&NodeView| {
-            node.has_lease_of(owner)
-                || (!node.forgot && node.answer.as_ref().is_ok_and(|answer| !answer.held))
-        };
-        view_of(&view, owner, mode).nodes.iter().filter(takes_part).count() >= needed
+        let takes_part = |node: &&NodeView| node.has_lease_of(owner) || node.is_vacant();
+        view_of(view, owner, mode).nodes.iter().filter(takes_part).count() >= needed
     };
     let may_miss_reader = mode == LockMode::Shared && view.could_hold(None);
-    let Some(&first) = owners.first().filter(|_| !may_miss_reader && owners.iter().all(can_be_stopped))
-    else {
-        return Err(RevokeError::TooFewNodes { name, reached: 0, needed, nodes: view.doubts() });
+    // The holder of another node set is revoked with the list of that set.
+    let may_be_in_this_set =
+        |&owner: &OwnerId| view_of(view, owner, mode).possible_votes(Some(owner)) >= view.quorum.size();
+    let can_revoke =
+        !may_miss_reader && owners.iter().all(can_be_stopped) && owners.iter().any(may_be_in_this_set);
+    let Some(&first) = owners.first().filter(|_| can_revoke) else {
+        return Err(RevokeError::TooFewNodes {
+            name,
+            reached: 0,
+            needed: view.witnesses,
+            nodes: view.doubts(),
+        });
     };
     let revocations = owners.iter().map(|owner| Some(Revocation::new(core, owner.token()?, mode, timeout)));
     let Some(revocations) = revocations.collect() else { return Err(RevokeError::Foreign { name }) };
     let holding = match mode {
-        LockMode::Exclusive => holder.unwrap_or_else(|| Holding::of(&view, first)),
+        LockMode::Exclusive => holder.unwrap_or_else(|| Holding::of(view, first)),
         LockMode::Shared => {
             Holding { readers: owners.len(), ..holder.unwrap_or_else(|| view.describe_reader(first)) }
         }
     };
-    run(core, revocations, view, timeout).await.map(|()| Some(holding))
+    Ok(Some((holding, revocations)))
 }
 
 /// The part of a view that concerns one owner.
@@ -93,7 +120,7 @@ async fn run(
         has_written |= open.iter().any(|revocation| revocation.effect == Effect::Unknown);
         let pauses = steps.into_iter().collect::<Result<Vec<_>, _>>().map_err(|error| match error {
             RevokeError::Unconfirmed { name, nodes } if !has_written => {
-                RevokeError::TooFewNodes { name, reached: 0, needed: view.quorum.blocking(), nodes }
+                RevokeError::TooFewNodes { name, reached: 0, needed: view.witnesses, nodes }
             }
             error => error,
         })?;
@@ -197,17 +224,20 @@ impl<'a> Revocation<'a> {
     /// Whether the owner cannot be valid any more, and nothing of it keeps others out.
     fn has_ended(&self, view: &LockView) -> bool {
         let is_clear =
-            |node: &NodeView| node.answer.is_ok() && !self.has_key(node) && !self.has_tombstone(node);
+            |node: &NodeView| node.reply().is_some() && !self.has_key(node) && !self.has_tombstone(node);
         let confirming = view.nodes.iter().zip(&self.had_key).filter(|&(node, &had_key)| {
-            is_clear(node) && (!node.forgot || (had_key.is_some() && had_key == incarnation(node)))
+            let has_not_lost_key = |doubt: &Doubt| {
+                doubt.objection == Objection::Forgetful && had_key.is_some() && had_key == incarnation(node)
+            };
+            is_clear(node) && node.doubt.as_ref().is_none_or(has_not_lost_key)
         });
         let granting = view.nodes.iter().filter(|node| is_clear(node) && node.may_grant());
         // Half of an even number of nodes can stop the owner, while the other half still keeps others out.
         let clear = view.nodes.iter().filter(|node| is_clear(node));
-        view.quorum.blocked_by(confirming.count())
+        confirming.count() >= view.witnesses
             && clear.count() >= view.quorum.size()
             && (granting.count() >= view.quorum.size()
-                || view.nodes.iter().all(|node| is_clear(node) || node.answer.is_err()))
+                || view.nodes.iter().all(|node| is_clear(node) || node.reply().is_none()))
     }
 
     /// How long so many nodes keep the tombstone that nobody gets a quorum.
@@ -231,7 +261,10 @@ impl<'a> Revocation<'a> {
         let (driver, settings) = (&self.core.driver, &self.core.settings);
         let now = driver.env.now();
         let left = self.expires.saturating_since(now);
-        let needs_one = |node: &NodeView| self.has_key(node) || (node.owner().is_none() && left >= MIN_PAUSE);
+        let needs_one = |node: &NodeView| {
+            let is_void = node.answer.is_ok() && node.reply().is_none();
+            self.has_key(node) || (node.owner().is_none() && !is_void && left >= MIN_PAUSE)
+        };
         let nodes = (0..view.nodes.len()).filter(|&node| needs_one(&view.nodes[node])).collect();
         let ttl = Ttl::new(left.max(Ttl::MIN)).unwrap_or(settings.max_ttl);
         let mut request =
@@ -251,7 +284,7 @@ impl<'a> Revocation<'a> {
 }
 
 fn remaining(node: &NodeView) -> Option<Duration> {
-    node.answer.as_ref().ok()?.remaining
+    node.reply()?.remaining
 }
 
 fn incarnation(node: &NodeView) -> Option<Incarnation> {

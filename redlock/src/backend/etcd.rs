@@ -44,9 +44,9 @@ use crate::backend::shared::tls_files::TlsProfile;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
-    Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Inspection,
-    LateRequests, NamePage, Node, NodeFuture, PeriodRecord, PeriodRequest, RaiseRequest, ReleaseRequest,
-    Released, Reply, RevokeRequest, Watch,
+    Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
+    Inspection, LateRequests, NamePage, Node, NodeFuture, PeriodRecord, PeriodRequest, RaiseRequest,
+    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 
@@ -280,6 +280,10 @@ impl Node for EtcdNode {
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         let until = self.core.env.now().saturating_add(LOOK_LIMIT);
         self.run(None, until, Core::examine)
+    }
+
+    fn incarnation(&self) -> Option<Incarnation> {
+        self.core.incarnation()
     }
 
     fn clock(&self) -> Option<ClockReading> {

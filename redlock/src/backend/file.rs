@@ -59,9 +59,9 @@ use crate::backend::shared::watchers::Watchers;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
-    Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Inspection,
-    LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest,
-    RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
+    Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord,
+    PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 use carry::carried;
@@ -440,6 +440,10 @@ impl Node for FileNode {
             self.opening.for_query().await.map_err(failed)?;
             Ok(Examination::new(vec![self.opening.root().lifetime().map_err(failed)?]))
         })
+    }
+
+    fn incarnation(&self) -> Option<Incarnation> {
+        self.opening.incarnation()
     }
 
     fn clock(&self) -> Option<ClockReading> {

@@ -41,9 +41,10 @@ pub(crate) mod tls_files;
 pub(crate) mod url;
 pub(crate) mod watchers;
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::node::{Refusal, RefusalReason, Reply};
+use crate::node::{Incarnation, Refusal, RefusalReason, Reply};
 
 /// Locks a mutex, even after a panic. No lock is held across a step that can fail half-way, so the data stays
 /// usable.
@@ -60,4 +61,9 @@ pub(crate) fn refused(reason: RefusalReason) -> Reply {
 pub(crate) fn version_numbers(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.split(['.', '-']).map(|number| number.parse().ok());
     Some((numbers.next()??, numbers.next()??))
+}
+
+/// The incarnation of a store without a marker, from the values that identify it. It is valid only in this process.
+pub(crate) fn incarnation_of(identity: impl Hash) -> Incarnation {
+    Incarnation::new(BuildHasherDefault::<DefaultHasher>::default().hash_one(identity))
 }

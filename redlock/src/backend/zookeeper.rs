@@ -30,14 +30,15 @@ use std::sync::Arc;
 pub use config::{ZooKeeperConfig, ZooKeeperConfigError};
 
 use crate::backend::shared::dial::Dialer;
+use crate::backend::shared::incarnation_of;
 use crate::backend::shared::task::Task;
 use crate::backend::shared::tls_files::TlsProfile;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
-    Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Inspection,
-    LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest,
-    RaiseRequest, ReleaseRequest, Released, Reply, Watch,
+    Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
+    Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord,
+    PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, Watch,
 };
 use crate::protections::Protections;
 use change::{LockRequest, RequestKind};
@@ -278,6 +279,10 @@ impl Node for ZooKeeperNode {
             let session = shared.session().await?;
             examine::examine(&shared, &session).await
         })
+    }
+
+    fn incarnation(&self) -> Option<Incarnation> {
+        self.shared.identity().instance.map(incarnation_of)
     }
 
     fn clock(&self) -> Option<ClockReading> {

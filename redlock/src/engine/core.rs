@@ -41,7 +41,10 @@ impl Core {
     /// Starts the background work: renewal, and the monitoring of the nodes.
     pub(crate) fn start(driver: Arc<Driver>, settings: Settings) -> Arc<Self> {
         let renewal = Renewal::start(&driver);
-        NodeMonitor::start(&driver, Arc::clone(&renewal));
+        // The monitor writes markers.
+        if !settings.only_looks {
+            NodeMonitor::start(&driver, Arc::clone(&renewal));
+        }
         let by = settings.describe_holder.then(HolderInfo::of_this_process);
         Arc::new(Self {
             has_wait_queue: settings.wait_queue && driver.has_queue(),

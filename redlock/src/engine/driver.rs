@@ -4,6 +4,7 @@ mod connecting;
 mod latecomers;
 mod submit;
 mod survey;
+mod validation;
 mod watching;
 
 use std::sync::Arc;
@@ -25,6 +26,8 @@ use crate::telemetry::Meters;
 use connecting::Outages;
 use latecomers::Latecomers;
 pub(crate) use survey::reply_within;
+use validation::Duplicates;
+pub(crate) use validation::{Doubt, Inquiry};
 pub(crate) use watching::Watching;
 
 #[derive(Debug)]
@@ -41,6 +44,7 @@ pub(crate) struct Driver {
     pub(crate) health: Option<NodeHealth>,
     pub(crate) latecomers: Latecomers,
     outages: Outages,
+    duplicates: Duplicates,
     pub(crate) meters: Meters,
     /// Leases that are being released, and may have left something.
     unsettled: AtomicUsize,
@@ -65,6 +69,7 @@ impl Driver {
             quorum,
             drift,
             protections,
+            duplicates: Duplicates::new(nodes.len()),
             nodes,
             addresses,
             health,
@@ -152,24 +157,6 @@ impl Driver {
         let clocks = &mut all[..count];
         clocks.sort_unstable();
         clocks.get(count / 2).copied().unwrap_or(0)
-    }
-
-    /// Judges an answer: a grant of a node that cannot be relied on becomes an error.
-    pub(crate) fn validate_vote(&self, node: usize, answer: &mut Result<Reply, NodeError>) {
-        let why = self.health.as_ref().and_then(|health| {
-            let reading = self.nodes[node].clock();
-            health.validate_vote(node, &self.addresses[node], reading, self.env.now(), answer)
-        });
-        if let Some(why) = why {
-            *answer = Err(why);
-        } else if matches!(answer, Ok(Reply::Granted(_))) && self.latecomers.contains(node) {
-            self.latecomers.knock();
-            *answer = Err(self.latecomers.error(node, &self.addresses[node]));
-        }
-        if answer.is_ok() {
-            self.outages.end(node);
-        }
-        self.meters.voted(node, answer);
     }
 
     /// How many times our own clock was found wrong.

@@ -10,13 +10,14 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::driver::{Answered, Driver};
+use crate::engine::driver::{Answered, Doubt, Driver, Inquiry};
 use crate::engine::report::{NodeReport, NodeVote};
-use crate::id::{Instant, LockName};
+use crate::id::LockName;
 use crate::node::{
     Inspection, MemoryStatus, Node, NodeError, NodeErrorKind, OwnerId, Refusal, RefusalReason,
 };
 use crate::protocol::Quorum;
+use crate::protocol::admit::Purpose;
 
 pub use fleet::{FleetView, NodeState};
 pub use holding::Holding;
@@ -43,6 +44,8 @@ pub struct LockView {
     pub at: u64,
     /// Whether all nodes keep a wait queue.
     has_queue: bool,
+    /// The number of nodes that must lack an owner to rule it out, whichever node set it has.
+    pub(crate) witnesses: usize,
 }
 
 /// What one node says about a lock.
@@ -57,8 +60,10 @@ pub struct NodeView {
     /// not wait for nodes whose answer cannot change the result. They are shown with an error of the kind
     /// [`NodeErrorKind::Timeout`](crate::node::NodeErrorKind::Timeout).
     pub answer: Result<Inspection, NodeError>,
-    /// Whether the node may have lost a lock that is still valid.
-    pub(crate) forgot: bool,
+    /// The reason why its reply does not count.
+    pub(crate) doubt: Option<Doubt>,
+    /// Whether the look has waited for its reply.
+    pub(crate) is_awaited: bool,
 }
 
 /// Whether somebody holds a lock: yes, no or unknown. From [`LockView::occupancy`].
@@ -87,13 +92,25 @@ impl LockView {
         }
     }
 
-    /// The nodes that cannot rule out a holder, with the reasons: they have not replied, or have lost their data.
+    /// The nodes that cannot rule out a holder, with the reasons. They have not replied, have lost their data, or
+    /// do not count for this client. Or they have the key of an owner that may hold the lock in another node set.
     pub fn doubts(&self) -> Vec<NodeError> {
-        let doubt = |node: &NodeView| match &node.answer {
-            Err(error) => Some(error.clone()),
-            Ok(_) => node.forgot.then(|| forgetful(&node.address)),
+        let doubt = |node: &NodeView| match (&node.answer, &node.doubt) {
+            (Err(error), _) | (_, Some(Doubt { error, .. })) => Some(error.clone()),
+            (Ok(reply), None) => self.may_hold_in_another_set(reply).then(|| of_another_set(node)),
         };
         self.nodes.iter().filter_map(doubt).collect()
+    }
+
+    /// Whether the reply names an owner that has too few votes for this client's quorum, but not for every quorum.
+    fn may_hold_in_another_set(&self, reply: &Inspection) -> bool {
+        let is_between = |votes: usize| votes < self.quorum.size() && self.may_suffice(votes);
+        match reply.readers.as_slice() {
+            [] => reply.owner.is_some_and(|owner| is_between(self.possible_votes(Some(owner)))),
+            readers => readers
+                .iter()
+                .any(|reader| is_between(self.of_reader(reader.owner).possible_votes(Some(reader.owner)))),
+        }
     }
 
     /// The holder: one owner on a quorum of nodes. `None` if nobody holds the lock, or if that is unknown:
@@ -136,7 +153,10 @@ impl LockView {
 
     /// Whether it is certain that nobody holds the lock: no owner can have a quorum, whatever the nodes
     /// without an answer have stored. A node that has lost its data counts as one without an answer, because
-    /// the holder may restore the lock there.
+    /// the holder may restore the lock there. So does a node whose vote would not count for this client.
+    ///
+    /// With an even number of nodes that keep markers, half of them rule out no owner. The other half may be part of
+    /// a quorum of the previous or the next [node set](crate::LocksBuilder::change_nodes).
     pub fn is_held_by_nobody(&self) -> bool {
         !self.owners().map(Some).chain([None]).any(|owner| self.could_hold(owner))
             && self.possible_readers().next().is_none()
@@ -144,14 +164,24 @@ impl LockView {
 
     /// Whether this owner may have a quorum. `None` stands for an owner that no reply names.
     pub(crate) fn could_hold(&self, owner: Option<OwnerId>) -> bool {
+        self.may_suffice(self.possible_votes(owner))
+    }
+
+    /// Whether the votes of this many nodes may be part of a quorum, in any node set.
+    fn may_suffice(&self, votes: usize) -> bool {
+        self.quorum.nodes().saturating_sub(votes) < self.witnesses
+    }
+
+    /// The number of nodes that may have granted to this owner.
+    pub(crate) fn possible_votes(&self, owner: Option<OwnerId>) -> usize {
         let could_vote =
             |node: &&NodeView| node.is_inconclusive() || owner.is_some_and(|owner| node.has_lease_of(owner));
-        self.nodes.iter().filter(could_vote).count() >= self.quorum.size()
+        self.nodes.iter().filter(could_vote).count()
     }
 
     /// Whether a quorum of nodes has answered. The [holder](LockView::occupancy) can be unknown all the same.
     pub fn is_known(&self) -> bool {
-        self.answers().count() >= self.quorum.size()
+        self.nodes.iter().filter(|node| node.answer.is_ok()).count() >= self.quorum.size()
     }
 
     /// Whether `more` further answers could change neither the holder nor whether the lock is free.
@@ -168,15 +198,29 @@ impl LockView {
         self.nodes.iter().filter_map(NodeView::owner)
     }
 
-    fn answers(&self) -> impl Iterator<Item = &Inspection> {
-        self.nodes.iter().filter_map(|node| node.answer.as_ref().ok())
+    /// The replies whose keys count.
+    pub(crate) fn answers(&self) -> impl Iterator<Item = &Inspection> {
+        self.nodes.iter().filter_map(NodeView::reply)
     }
 }
 
 impl NodeView {
+    /// The reply, if its keys count.
+    pub(crate) fn reply(&self) -> Option<&Inspection> {
+        self.answer
+            .as_ref()
+            .ok()
+            .filter(|_| self.doubt.as_ref().is_none_or(|doubt| doubt.objection.keeps_keys()))
+    }
+
+    /// Whether the reply proves that nobody has the lock on this node.
+    pub(crate) fn is_vacant(&self) -> bool {
+        self.doubt.is_none() && matches!(&self.answer, Ok(answer) if !answer.held)
+    }
+
     /// The exclusive owner that the node names.
     pub(crate) fn owner(&self) -> Option<OwnerId> {
-        self.answer.as_ref().ok().filter(|answer| answer.held && answer.readers.is_empty())?.owner
+        self.reply().filter(|answer| answer.held && answer.readers.is_empty())?.owner
     }
 
     /// Whether the node has the key of this owner, or its tombstone.
@@ -186,16 +230,19 @@ impl NodeView {
 
     /// Whether an owner that the reply does not name could have this node's vote.
     fn is_inconclusive(&self) -> bool {
-        self.forgot || !self.answer.as_ref().is_ok_and(|answer| !answer.held || answer.owner.is_some())
+        self.doubt.is_some()
+            || !self.answer.as_ref().is_ok_and(|answer| !answer.held || answer.owner.is_some())
     }
 
     /// The vote of a node that did not answer in time during a round, as this later look shows it.
     pub(crate) fn vote_after(&self, round: &NodeReport) -> NodeVote {
-        match &self.answer {
+        match (&self.answer, &self.doubt) {
             _ if !round.is_silent() => round.vote.clone(),
-            Err(error) => NodeVote::Failed(error.clone()),
-            Ok(_) if self.may_grant() => NodeVote::Pending,
-            Ok(_) => NodeVote::Refused(Refusal::new(RefusalReason::Quarantined, None)),
+            _ if !self.is_awaited => NodeVote::Pending,
+            (Err(error), _) => NodeVote::Failed(error.clone()),
+            (_, Some(doubt)) if !doubt.objection.keeps_keys() => NodeVote::Failed(doubt.error.clone()),
+            _ if self.may_grant() => NodeVote::Pending,
+            _ => NodeVote::Refused(Refusal::new(RefusalReason::Quarantined, None)),
         }
     }
 
@@ -210,7 +257,7 @@ impl NodeView {
 
     /// Whether nobody has the lock on this node, and the node may grant it.
     fn is_free(&self) -> bool {
-        self.may_grant() && matches!(&self.answer, Ok(answer) if !answer.held)
+        self.may_grant() && self.is_vacant()
     }
 }
 
@@ -222,40 +269,29 @@ fn is_same_lease(one: OwnerId, other: OwnerId) -> bool {
         })
 }
 
-/// Whether the node may have lost locks that are still valid. Those have all expired when its quarantine is over,
-/// even if no client has admitted the node yet.
-fn may_have_forgotten(node: &dyn Node, now: Instant) -> bool {
-    match node.standing() {
-        MemoryStatus::Unguarded => false,
-        MemoryStatus::Marked(marker) => {
-            marker.floor.is_none() && node.clock().is_none_or(|clock| clock.at(now) < marker.until)
-        }
-        MemoryStatus::Unmarked(_) | MemoryStatus::Unknown => true,
-    }
-}
-
-fn forgetful(address: &Arc<str>) -> NodeError {
-    let detail = "new, restarted or flushed, so it may have lost locks that are still held";
-    NodeError::without_effect(address, NodeErrorKind::NotReady, detail)
+fn of_another_set(node: &NodeView) -> NodeError {
+    let detail = "it has the key of an owner that may hold the lock with one node more or less, as during a change of \
+                  the node set; ask with the other list of nodes, or when the change is finished";
+    NodeError::without_effect(&node.address, NodeErrorKind::NotReady, detail)
 }
 
 /// Looks at a name on every node, and waits for all of them.
 pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
-    let asked = driver.env.now();
+    let inquiry = driver.inquiry(Purpose::Query);
     let answers = driver.inspect(&name, timeout, |_| false).await;
-    view(driver, name, answers, asked)
+    view(driver, name, answers, &inquiry)
 }
 
 /// Looks at a name on every node, and returns as soon as the holder is certain.
 pub(crate) async fn look(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
-    let asked = driver.env.now();
+    let inquiry = driver.inquiry(Purpose::Query);
     let is_enough = |answers: &[Answered<Inspection>]| {
         let more = driver.nodes().len() - answers.len();
         answers.len() >= driver.quorum.size()
-            && view(driver, name.clone(), answers.to_vec(), asked).is_settled(more)
+            && view(driver, name.clone(), answers.to_vec(), &inquiry).is_settled(more)
     };
     let answers = driver.inspect(&name, timeout, is_enough).await;
-    view(driver, name, answers, asked)
+    view(driver, name, answers, &inquiry)
 }
 
 /// As [`look`], and repeats it a few times while the result is unknown.
@@ -270,7 +306,13 @@ pub(crate) async fn look_with_retries(driver: &Driver, name: LockName, timeout: 
     look(driver, name, timeout).await
 }
 
-fn view(driver: &Driver, name: LockName, mut answers: Vec<Answered<Inspection>>, asked: Instant) -> LockView {
+fn view(
+    driver: &Driver,
+    name: LockName,
+    mut answers: Vec<Answered<Inspection>>,
+    inquiry: &Inquiry<'_>,
+) -> LockView {
+    let mut doubts = inquiry.doubts(&answers);
     let at = driver.env.wall_micros() / 1_000;
     let node = |(index, node): (usize, &Arc<dyn Node>)| {
         let address: Arc<str> = node.address().into();
@@ -282,8 +324,16 @@ fn view(driver: &Driver, name: LockName, mut answers: Vec<Answered<Inspection>>,
                 "not awaited: the other replies decide the result",
             ))
         });
-        NodeView { address, standing: node.standing(), answer, forgot: may_have_forgotten(&**node, asked) }
+        let (doubt, is_awaited) = (doubts[index].take(), answered.is_some());
+        NodeView { address, standing: node.standing(), answer, doubt, is_awaited }
     };
     let nodes = driver.nodes().iter().enumerate().map(node).collect();
-    LockView { name, quorum: driver.quorum, nodes, at, has_queue: driver.has_queue() }
+    LockView {
+        name,
+        quorum: driver.quorum,
+        nodes,
+        at,
+        has_queue: driver.has_queue(),
+        witnesses: inquiry.witnesses(),
+    }
 }

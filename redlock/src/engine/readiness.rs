@@ -13,6 +13,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::engine::objection::same_server;
 use crate::node::{Finding, FindingKind, MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 pub(crate) use outlook::{NodeOutlook, Outlook, Usage};
@@ -197,6 +198,10 @@ impl Obstacle {
 
     /// The obstacle that follows from a finding, if it keeps the node from granting.
     pub(crate) fn found(finding: &Finding) -> Option<Self> {
+        if let FindingKind::SameServer { first, second } = &finding.kind {
+            let error = NodeError::without_effect(second, NodeErrorKind::Foreign, same_server(first));
+            return Some(Self::failed(&error));
+        }
         let node = finding.node.as_ref()?;
         let full = "memory is full (maxmemory)";
         let (kind, detail) = match &finding.kind {

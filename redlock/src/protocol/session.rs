@@ -11,11 +11,13 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::admit::{Evidence, Objection, Servers, admit};
 use super::{Fencing, LostReason, NodeSet, Quorum, Vote, VoteTally};
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
 pub(crate) use account::Leftover;
 use account::NodeAccount;
+use release::Releases;
 pub(crate) use release::{ReleaseEvent, ReleaseReply, ReleaseState};
 use round::{Kind, Round};
 
@@ -34,7 +36,7 @@ pub(crate) struct LockSession {
     end: Option<End>,
     release: ReleaseState,
     /// The replies to releases, once a caller waits for them.
-    releases: Option<VoteTally>,
+    releases: Option<Box<Releases>>,
 }
 
 /// Which round a vote belongs to.
@@ -127,7 +129,14 @@ impl LockSession {
         self.begun = self.begun.wrapping_add(1);
         let id = RoundId(self.begun);
         let votes = VoteTally::new(self.quorum);
-        self.rounds.push(Round { id, votes, valid_until, open: self.quorum.nodes(), kind });
+        self.rounds.push(Round {
+            id,
+            votes,
+            servers: Servers::default(),
+            valid_until,
+            open: self.quorum.nodes(),
+            kind,
+        });
         id
     }
 
@@ -135,6 +144,14 @@ impl LockSession {
     pub(crate) fn record_leftover(&mut self, node: usize, left: Leftover) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.answered(left);
+        }
+    }
+
+    /// Decides whether a vote or a raise counts for its round. A round counts each server once.
+    pub(crate) fn admit(&mut self, round: RoundId, node: usize, reply: &Evidence) -> Result<(), Objection> {
+        match self.rounds.iter_mut().find(|open| open.id == round) {
+            Some(round) => admit(node, reply, &mut round.servers, &self.on),
+            None => admit(node, &Evidence { server: None, ..*reply }, &mut Servers::default(), &self.on),
         }
     }
 

@@ -39,8 +39,8 @@ impl LocksBuilder {
         // Slow nodes get as much time to connect as in a start that needs a quorum.
         start::introductions(&*env, &nodes, quorum, false).await;
         let settings = self.check_start(&env, &nodes).await?;
-        // Only the monitor writes markers.
-        let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, None);
+        let health = self.guard(quorum, &settings, &env, &nodes);
+        let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, health);
         Ok(Inspector(Locks::start(driver, settings)))
     }
 
@@ -130,14 +130,14 @@ impl LocksBuilder {
         refuse_duplicates(&nodes)?;
         let identities = join_all(nodes.iter().map(|node| Arc::clone(node).probe())).await;
         let settings = self.agreed_settings(settings, &nodes)?;
-        let guard = self.guard(quorum, &settings, &env, &nodes);
-        let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, None);
+        let health = self.guard(quorum, &settings, &env, &nodes);
+        let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, health);
         let timeout = settings.node_timeout(settings.ttl).max(VIEW_TIMEOUT);
         let locks =
             futures::stream::iter(names.to_vec()).map(|name| look::look_at_all(&driver, name, timeout));
         let locks: Vec<_> = locks.buffered(MAX_LOOKS).collect().await;
-        if let Some(guard) = &guard {
-            guard.usage.observe_locks(&locks);
+        if let Some(health) = &driver.health {
+            health.usage.observe_locks(&locks);
         }
         let has_periods = driver.nodes().iter().all(|node| node.has_periods());
         let jobs = names.iter().filter(|name| has_periods && name.permit().is_none()).cloned().collect();
@@ -152,8 +152,8 @@ impl LocksBuilder {
         let criteria = Criteria::new(quorum, &settings);
         let report =
             preflight::run_on_probed(&driver.env, driver.nodes(), identities.clone(), criteria).await;
-        let report = match &guard {
-            Some(guard) => report.hindered_by(guard.assess(&*driver.env, driver.nodes()).await),
+        let report = match &driver.health {
+            Some(health) => report.hindered_by(health.assess(&*driver.env, driver.nodes()).await),
             None => report,
         };
         let readiness = self.with_start_error(report, &driver.env, driver.nodes()).await.readiness();

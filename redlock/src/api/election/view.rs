@@ -90,7 +90,7 @@ pub(super) enum LeaderStatus {
 
 impl LeaderStatus {
     pub(super) fn of(view: &LockView) -> Self {
-        let answers = || view.nodes.iter().filter_map(|node| node.answer.as_ref().ok());
+        let answers = || view.answers();
         let of = |owner: OwnerId| answers().filter(move |answer| answer.owner == Some(owner));
         let mut owners = answers().filter_map(|answer| answer.owner);
         match owners.find(|&owner| of(owner).count() >= view.quorum.size()) {

@@ -14,7 +14,7 @@ use super::txn::{self, Lock, NameState};
 use crate::backend::shared::lock;
 use crate::backend::shared::task::{sleep, until};
 use crate::env::Env;
-use crate::id::{Instant, LockName, OwnerToken};
+use crate::id::{Incarnation, Instant, LockName, OwnerToken};
 use crate::node::{Effect, OwnerId, Refusal, RefusalReason, Reply};
 use crate::protections::Protections;
 
@@ -45,6 +45,8 @@ pub(super) struct Core {
     granting: tokio::sync::Mutex<()>,
     /// Names that were held at the last request. They are looked at first, so that no lease is made in vain.
     held_names: Mutex<HashSet<LockName>>,
+    /// The id of the cluster that has run the latest transaction.
+    cluster: Mutex<Option<Incarnation>>,
 }
 
 struct SharedLease {
@@ -152,7 +154,21 @@ impl Core {
     ) -> Arc<Self> {
         let (leases, counters, held_names) = (Leases::default(), Mutex::default(), Mutex::default());
         let granting = tokio::sync::Mutex::default();
-        Arc::new(Self { env, ensemble, prefix, protections, leases, counters, granting, held_names })
+        Arc::new(Self {
+            env,
+            ensemble,
+            prefix,
+            protections,
+            leases,
+            counters,
+            granting,
+            held_names,
+            cluster: Mutex::default(),
+        })
+    }
+
+    pub(super) fn incarnation(&self) -> Option<Incarnation> {
+        *lock(&self.cluster)
     }
 
     /// Runs a transaction, perhaps twice.
@@ -166,7 +182,11 @@ impl Core {
             let txn = txn.clone();
             async move { client.kv_client().txn(txn).await }
         };
-        self.ensemble.call_counted(until, request).await
+        let (reply, asked) = self.ensemble.call_counted(until, request).await?;
+        if let Some(header) = reply.header() {
+            *lock(&self.cluster) = Some(Incarnation::new(header.cluster_id()));
+        }
+        Ok((reply, asked))
     }
 
     /// Reads a name.

@@ -11,9 +11,9 @@ use super::directory::{Access, OpenDirectory, Root};
 use super::failure::{Result, cannot};
 use super::machine::Machine;
 use crate::backend::shared::failure::Failure;
-use crate::backend::shared::lock;
+use crate::backend::shared::{incarnation_of, lock};
 use crate::env::Env;
-use crate::node::NodeErrorKind;
+use crate::node::{Incarnation, NodeErrorKind};
 
 /// A directory that is opened when it is needed.
 #[derive(Debug)]
@@ -56,6 +56,11 @@ impl LazyDirectory {
             return Ok(false);
         }
         Ok(matches!(self.root.path.try_exists(), Ok(false)) || self.for_query().await?.is_none())
+    }
+
+    /// Identifies the directory that was opened last.
+    pub(super) fn incarnation(&self) -> Option<Incarnation> {
+        lock(&self.place).as_ref().map(|place| incarnation_of(&place.instance))
     }
 
     pub(super) fn root(&self) -> &Root {

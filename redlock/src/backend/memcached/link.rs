@@ -17,6 +17,7 @@ use super::{canary, keys};
 use crate::backend::shared::credentials::Credentials;
 use crate::backend::shared::dial::Stream;
 use crate::backend::shared::failure::Failure;
+use crate::backend::shared::incarnation_of;
 use crate::backend::shared::marker_text;
 use crate::backend::shared::reconnect::{ConnectionState, ControlRequest, keep_connected, until_silent};
 use crate::env::random_number;
@@ -185,7 +186,8 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
     let (marker, id) =
         shard.dialer.step(READ_MARKER, read_marker(shard, connection, process, quirks)).await?;
     let (connection, number) = (Arc::clone(connection), shard.next_connection());
-    Ok(Session { connection, number, process, version, quirks, id, marker })
+    let process_at_address = incarnation_of((&shard.node, process.pid, process.started));
+    Ok(Session { connection, number, process, process_at_address, version, quirks, id, marker })
 }
 
 /// What the statistics say under this name.

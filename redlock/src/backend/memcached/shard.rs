@@ -54,6 +54,8 @@ pub(super) struct Session {
     /// Counts connections. A marker that is read again makes a new session on the same connection.
     pub(super) number: u64,
     pub(super) process: Process,
+    /// Identifies the process. It includes the address, because servers in containers share pid and start time.
+    pub(super) process_at_address: Incarnation,
     pub(super) version: String,
     pub(super) quirks: Quirks,
     /// A random number that the server keeps. Only the restart guard stores one.
@@ -63,8 +65,7 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn incarnation(&self) -> Option<Incarnation> {
-        let Process { pid, started } = self.process;
-        self.marker.incarnation(|| Some(Incarnation::new(started.rotate_left(32) ^ pid)))
+        self.marker.incarnation(|| Some(self.process_at_address))
     }
 
     /// Where fencing counters begin.

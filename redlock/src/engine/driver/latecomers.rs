@@ -1,8 +1,8 @@
 //! Nodes that had not answered when the start went on with a quorum: their votes count once they were judged.
 
 use std::collections::BTreeMap;
+use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 
 use tokio::sync::{Mutex, MutexGuard, Notify};
 
@@ -47,14 +47,13 @@ impl Latecomers {
         self.causes.lock().unwrap_or_else(PoisonError::into_inner).insert(node, (kind, why.to_owned()));
     }
 
-    /// The error that replaces a grant of this node.
-    pub(super) fn error(&self, node: usize, address: &Arc<str>) -> NodeError {
-        let detail = "its vote counts once it has passed the preflight checks";
+    /// Adds the result of the node's latest check to the error that replaces its grant.
+    pub(super) fn with_cause(&self, node: usize, error: NodeError) -> NodeError {
         match self.causes.lock().unwrap_or_else(PoisonError::into_inner).get(&node) {
             Some((kind, why)) => {
-                NodeError::with_unknown_effect(address, *kind, format!("{detail} (last result: {why})"))
+                NodeError { kind: *kind, detail: format!("{} (last result: {why})", error.detail), ..error }
             }
-            None => NodeError::with_unknown_effect(address, NodeErrorKind::NotReady, detail),
+            None => error,
         }
     }
 

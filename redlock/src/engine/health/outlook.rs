@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use super::NodeHealth;
+use crate::engine::objection;
 use crate::engine::readiness::{NodeOutlook, Obstacle, ObstacleKind, Outlook, Usage};
 use crate::env::Env;
 use crate::id::{Instant, MemoryStatus};
-use crate::node::{Grant, Node, Reply};
+use crate::node::{Grant, Node};
 use crate::protocol::Trust;
+use crate::protocol::admit::{Evidence, Purpose, Servers, admit};
 
 impl NodeHealth {
     /// The nodes that would not grant now, and the state from which their return is predicted. Changes nothing.
@@ -55,6 +57,7 @@ impl NodeHealth {
     pub(crate) fn obstacles(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Vec<Obstacle> {
         self.observe_clocks(nodes);
         let foreign = self.foreign(nodes);
+        let mut counted = Servers::default();
         let kind = |(index, node): (usize, &Arc<dyn Node>)| {
             let address: Arc<str> = node.address().into();
             let (standing, reading) = (node.standing(), node.clock());
@@ -70,8 +73,10 @@ impl NodeHealth {
                         MemoryStatus::Marked(marker) => Some(marker.charter),
                         _ => None,
                     };
-                    let grant = Ok(Reply::Granted(Grant::default().under(charter)));
-                    ObstacleKind::Failed(self.validate_vote(index, &address, reading, now, &grant)?)
+                    let mut evidence = Evidence::new(Purpose::Vote, node.incarnation());
+                    self.examine_grant(index, &Grant::default().under(charter), reading, now, &mut evidence);
+                    let found = admit(index, &evidence, &mut counted, &self.protections).err()?;
+                    ObstacleKind::Failed(objection::error(found, Purpose::Vote, index, nodes, Some(self)))
                 }
             };
             Some(Obstacle { node: address, kind })

@@ -1,96 +1,78 @@
-//! Validates each grant against what is known of its node's marker and clock.
+//! Adds the known state of a node's marker and clock to the evidence about its reply.
 
 use std::sync::Arc;
 
-use super::{NodeHealth, Shift};
-use crate::id::Instant;
-use crate::node::{ClockReading, NodeError, NodeErrorKind, RefusalReason, Reply};
-use crate::protocol::{Clocks, Trust, restart};
-
-/// The reference for the clock of a node.
-const MEDIAN: &str = "the median of the nodes' clocks";
+use super::NodeHealth;
+use crate::id::{Instant, MemoryStatus};
+use crate::node::{ClockReading, Grant, Node, NodeError, NodeErrorKind, RefusalReason, Reply};
+use crate::protocol::Clocks;
+use crate::protocol::admit::{Evidence, Objection};
 
 impl NodeHealth {
-    /// Returns an error if a grant of this node must not count, because the node cannot be trusted. Problems
-    /// also wake the background task.
-    pub(crate) fn validate_vote(
+    /// Completes the evidence about a grant.
+    pub(crate) fn examine_grant(
         &self,
         node: usize,
-        address: &Arc<str>,
+        grant: &Grant,
         reading: Option<ClockReading>,
         now: Instant,
-        reply: &Result<Reply, NodeError>,
-    ) -> Option<NodeError> {
-        let is_fenced = match reply {
-            Ok(Reply::Granted(grant)) => {
-                // Use the marker that came with the grant. The known marker may be older or newer.
-                let has_epochs = self.protections.node_set_epoch();
-                let mismatch_except_fleet = grant
-                    .charter
-                    .and_then(|theirs| restart::mismatch_except_fleet(&theirs, &self.wanted, has_epochs));
-                if let Some(mismatch) = mismatch_except_fleet {
-                    self.wake.notify_one();
-                    let detail = mismatch.to_string();
-                    return Some(NodeError::with_unknown_effect(address, NodeErrorKind::Foreign, detail));
-                }
-                grant.counter.is_some()
-            }
-            Ok(Reply::Refused(refusal)) => {
-                if refusal.reason == RefusalReason::Quarantined {
-                    self.wake.notify_one();
-                }
-                return None;
-            }
-            Err(error) => {
-                if error.kind == NodeErrorKind::NotReady {
-                    self.wake.notify_one();
-                }
-                return None;
-            }
-        };
+        evidence: &mut Evidence,
+    ) {
+        // Use the marker that came with the grant. The known marker may be older or newer.
+        evidence.charters = grant.charter.map(|theirs| (theirs, self.wanted));
         let mut state = self.state();
-        if let Some(mismatch) = state.nodes.get(node).and_then(|known| known.mismatch) {
-            return Some(NodeError::with_unknown_effect(
-                address,
-                NodeErrorKind::Foreign,
-                mismatch.to_string(),
-            ));
-        }
-        if !self.is_watched(node) {
-            return None;
+        evidence.mismatch = state.nodes.get(node).and_then(|known| known.mismatch);
+        if evidence.mismatch.is_some() || !self.is_watched(node) {
+            return;
         }
         if let Some(reading) = reading {
             state.clocks.observe(node, reading.least, reading.most, reading.taken);
         }
-        let trust = state.clocks.trust(node, now);
-        let clock_too_far = if is_fenced { self.clock_too_far(&state.clocks, node, now) } else { None };
-        drop(state);
-        let detail = match trust {
-            Trust::Trusted => match clock_too_far {
-                None => return None,
-                Some(by) => format!(
-                    "its clock is {}, which is more than maxExpiration; its vote does not count with fencing tokens: \
-                     synchronise the clocks",
-                    Shift(by).relative_to(MEDIAN)
-                ),
-            },
-            Trust::Moved(moved) => {
-                self.wake.notify_one();
-                format!(
-                    "its clock has moved and is {}; its vote does not count",
-                    Shift(moved.by).relative_to("what it was")
-                )
+        evidence.clock = state.clocks.trust(node, now);
+        evidence.clock_too_far = grant.counter.and_then(|_| self.clock_too_far(&state.clocks, node, now));
+    }
+
+    /// Completes the evidence about the replies of all nodes to a query. Changes nothing, so it needs no monitor.
+    pub(crate) fn examine_replies(&self, nodes: &[Arc<dyn Node>], now: Instant, evidence: &mut [Evidence]) {
+        let exclusions = self.exclusions(nodes);
+        // Use a copy, because only a monitor clears a jump that was recorded.
+        let mut clocks = self.state().clocks.clone();
+        let readings = nodes.iter().enumerate().filter(|&(index, _)| self.is_watched(index));
+        let readings: Vec<_> = readings.filter_map(|(index, node)| Some((index, node.clock()?))).collect();
+        // One slow reply makes the median imprecise. That must not put the other clocks in doubt.
+        let error = readings.iter().map(|(_, reading)| reading.error()).max().unwrap_or_default();
+        let error = i64::try_from(error.as_micros()).unwrap_or(i64::MAX);
+        for (index, ClockReading { least, most, taken, .. }) in readings {
+            clocks.observe(index, least.saturating_sub(error), most.saturating_add(error), taken);
+        }
+        for (index, ((node, mismatch), evidence)) in nodes.iter().zip(exclusions).zip(evidence).enumerate() {
+            evidence.mismatch = mismatch;
+            if let MemoryStatus::Marked(marker) = node.standing() {
+                evidence.charters = Some((marker.charter, self.wanted));
             }
-            Trust::Unwatched(distance) => {
-                let window = self.quarantine;
-                let why = match distance {
-                    Some(distance) => format!("is {}", Shift(distance).relative_to(MEDIAN)),
-                    None => "cannot be compared with those of a quorum of nodes yet".to_owned(),
-                };
-                format!("its clock {why}; its vote counts once the clock was watched for {window:.1?}")
+            if self.is_watched(index) {
+                evidence.clock = clocks.trust(index, now);
             }
+        }
+    }
+
+    /// Wakes the monitor if a vote shows a problem that it can handle.
+    pub(crate) fn notify_of_vote(
+        &self,
+        reply: &Result<Reply, NodeError>,
+        evidence: &Evidence,
+        objection: Option<Objection>,
+    ) {
+        let is_problem = match (reply, objection) {
+            (_, Some(Objection::Foreign(mismatch))) => evidence.mismatch != Some(mismatch),
+            (_, Some(Objection::ClockMoved(_))) => true,
+            (Ok(Reply::Granted(_)), _) => false,
+            (Ok(Reply::Refused(refusal)), _) => refusal.reason == RefusalReason::Quarantined,
+            (Err(error), _) => error.kind == NodeErrorKind::NotReady,
         };
-        Some(NodeError::with_unknown_effect(address, NodeErrorKind::Clock, detail))
+        if is_problem {
+            self.wake.notify_one();
+        }
     }
 
     /// How far the clock of a node is from the others, if that is too far for fencing tokens.

@@ -16,6 +16,7 @@ use crate::node::{
     Effect, NodeError, NodeRequest, Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo,
 };
 use crate::protocol::LostReason;
+use crate::protocol::admit::{Evidence, Objection, Purpose};
 use crate::protocol::session::{Leftover, NextRequest, ReleaseEvent, ReleaseReply, RoundId};
 
 /// The context of an acquire or an extension.
@@ -44,7 +45,8 @@ impl Lease {
         if let Some(entries) = self.queue.as_ref().filter(|_| !is_extension) {
             entries.on_reply(node, &reply);
         }
-        self.driver.validate_vote(node, &mut reply);
+        self.driver
+            .validate_vote(node, &mut reply, |evidence| self.inner().session.admit(round, node, evidence));
         if is_extension && is_revocation(&reply, &self.owner) {
             self.lose(LostReason::Revoked);
         }
@@ -62,7 +64,13 @@ impl Lease {
         }
     }
 
-    fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, reply: Result<Reply, NodeError>) {
+    fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, mut reply: Result<Reply, NodeError>) {
+        // The address may lead to another server than at the time of its grant.
+        let evidence = self.driver.identify(node, &reply);
+        let verdict = self.inner().session.admit(round, node, &evidence);
+        if let Err(objection) = verdict {
+            reply = Err(self.driver.reject(node, &evidence, objection));
+        }
         self.update(|inner, _| {
             inner.session.on_raise(round, node, counter_of(&reply));
             // This replaces the grant: a node that does not store the token is of no use.
@@ -71,8 +79,13 @@ impl Lease {
     }
 
     fn on_release(self: &Arc<Self>, node: usize, reply: Result<Released, NodeError>) {
+        let rejection = reply.as_ref().ok().and_then(|released| self.validate_release(node, released).err());
         self.update(|inner, _| match reply {
             Ok(Released { was_held, settled }) => {
+                if let Some(error) = rejection {
+                    inner.session.discount_release(node);
+                    inner.publish(Topic::Release, node, NodeVote::Failed(error));
+                }
                 inner.session.on_release(node, ReleaseReply::Done { was_held, settled })
             }
             Err(error) => {
@@ -80,6 +93,18 @@ impl Lease {
                 inner.publish(Topic::Release, node, NodeVote::Failed(error));
             }
         });
+    }
+
+    /// Fails if the reply to a release must not count for its outcome.
+    fn validate_release(&self, node: usize, released: &Released) -> Result<(), NodeError> {
+        let evidence = Evidence::new(Purpose::Vote, self.driver.nodes()[node].incarnation());
+        let verdict = if released.was_held {
+            self.inner().session.admit_release(node, &evidence)
+        } else {
+            // The release through the other address may have removed the key, even if its reply comes later.
+            self.driver.twin_of(node).map_or(Ok(()), |twin| Err(Objection::SameServer(twin)))
+        };
+        verdict.map_err(|objection| self.driver.reject(node, &evidence, objection))
     }
 
     /// Changes the session under the mutex. Then wakes the subscribers, and sends the requests that are due.

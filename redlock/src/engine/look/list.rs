@@ -7,12 +7,11 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
-use super::{
-    LockView, Occupancy, RETRY_PAUSES, forgetful, in_one_line, look_with_retries, may_have_forgotten,
-};
+use super::{LockView, Occupancy, RETRY_PAUSES, in_one_line, look_with_retries};
 use crate::engine::driver::Driver;
 use crate::id::LockName;
 use crate::node::{NodeError, NodeErrorKind};
+use crate::protocol::admit::Purpose;
 
 /// How long a node may take for one page of its names.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -23,7 +22,7 @@ const MAX_LOOKS: usize = 64;
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub struct ListError {
-    /// How many nodes have listed their locks. Nodes that have lost their data do not count.
+    /// How many nodes have listed their locks. Nodes that have lost their data, or belong to another set, do not count.
     pub listed: usize,
     /// How many are needed: so many that each lock that is held is on one of them.
     pub needed: usize,
@@ -56,23 +55,20 @@ fn unknown(views: &[LockView]) -> impl Iterator<Item = &LockView> {
 
 /// All locks that somebody holds.
 pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockView>, ListError> {
-    let needed = driver.quorum.blocking();
-    let (mut names, mut listed, mut nodes) = (BTreeSet::new(), 0, Vec::new());
-    let asked = driver.env.now();
+    let inquiry = driver.inquiry(Purpose::Query);
+    let needed = inquiry.witnesses();
+    let (mut names, mut replies) = (BTreeSet::new(), Vec::new());
     let ask = |node| async move { (node, names_of(driver, node).await) };
     let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
-    while listed < needed
+    while inquiry.count(&replies) < needed
         && let Some((node, reply)) = lists.next().await
     {
-        let node = &*driver.nodes()[node];
-        match &reply {
-            Ok(_) if may_have_forgotten(node, asked) => nodes.push(forgetful(&node.address().into())),
-            Ok(_) => listed += 1,
-            Err(error) => nodes.push(error.clone()),
-        }
-        names.extend(reply.into_iter().flatten());
+        replies.push((node, reply.map(|found| names.extend(found))));
     }
     drop(lists);
+    inquiry.validate(&mut replies);
+    let listed = replies.iter().filter(|(_, reply)| reply.is_ok()).count();
+    let mut nodes: Vec<NodeError> = replies.into_iter().filter_map(|(_, reply)| reply.err()).collect();
     let looks = futures::stream::iter(names).map(|name| look_with_retries(driver, name, timeout));
     let looks = looks.buffered(MAX_LOOKS).filter(|view| std::future::ready(!view.is_held_by_nobody()));
     let found: Vec<LockView> = looks.collect().await;

@@ -54,6 +54,7 @@ impl LockView {
         let node = |node: &NodeView| NodeView {
             address: node.address.clone(),
             answer: node.answer.as_ref().map(narrow).map_err(Clone::clone),
+            doubt: node.doubt.clone(),
             ..*node
         };
         Self { name: self.name.clone(), nodes: self.nodes.iter().map(node).collect(), ..*self }

@@ -1,13 +1,26 @@
 use super::*;
 use crate::id::{FencingToken, OwnerToken};
 use crate::node::Description;
+use crate::protocol::admit::Objection;
 
 fn view(answers: Vec<Result<Inspection, NodeError>>) -> LockView {
     let quorum = Quorum::majority(answers.len()).unwrap();
-    let node =
-        |answer| NodeView { address: "n".into(), standing: MemoryStatus::Unguarded, answer, forgot: false };
+    let node = |answer| NodeView {
+        address: "n".into(),
+        standing: MemoryStatus::Unguarded,
+        answer,
+        doubt: None,
+        is_awaited: true,
+    };
     let nodes = answers.into_iter().map(node).collect();
-    LockView { name: LockName::new("x").unwrap(), quorum, nodes, at: 10_000, has_queue: false }
+    LockView {
+        name: LockName::new("x").unwrap(),
+        quorum,
+        nodes,
+        at: 10_000,
+        has_queue: false,
+        witnesses: quorum.blocking(),
+    }
 }
 
 fn held(by: &[u8], left: u64, counter: u64) -> Result<Inspection, NodeError> {
@@ -22,6 +35,34 @@ fn free() -> Result<Inspection, NodeError> {
 
 fn silent() -> Result<Inspection, NodeError> {
     Err(NodeError::without_effect(&"n".into(), NodeErrorKind::Unreachable, "gone"))
+}
+
+fn doubt(objection: Objection) -> Option<Doubt> {
+    Some(Doubt { objection, error: silent().unwrap_err() })
+}
+
+#[test]
+fn void_reply_proves_neither_a_holder_nor_its_absence() {
+    for reply in [free(), held(b"a", 1, 1)] {
+        let mut view = view(vec![reply.clone(), reply, silent()]);
+        view.nodes[1].doubt = doubt(Objection::SameServer(0));
+        assert_eq!((view.occupancy(), view.is_free()), (Occupancy::Unknown, false));
+    }
+}
+
+#[test]
+fn node_that_was_not_awaited_is_not_blamed_for_an_outage() {
+    let mut view = view(vec![silent()]);
+    let round = NodeReport {
+        node: "n".into(),
+        vote: NodeVote::Pending,
+        quorum: view.quorum,
+        quarantine: None,
+        outlook: None,
+    };
+    assert!(matches!(view.nodes[0].vote_after(&round), NodeVote::Failed(_)));
+    view.nodes[0].is_awaited = false;
+    assert_eq!(view.nodes[0].vote_after(&round), NodeVote::Pending);
 }
 
 #[test]
@@ -64,7 +105,7 @@ fn a_look_is_over_when_no_further_answer_could_change_what_it_says() {
     assert!(settled(vec![a(), b(), held(b"c", 1, 1), free(), not_yet()], 1), "one each, and one free");
     let mut forgetful = view(vec![free(), free(), free(), not_yet(), not_yet()]);
     forgetful.nodes[0].standing = MemoryStatus::Unmarked(None);
-    forgetful.nodes[0].forgot = true;
+    forgetful.nodes[0].doubt = doubt(Objection::Forgetful);
     assert!(!forgetful.is_held_by_nobody() && !forgetful.is_settled(2), "what it forgot may be given back");
     forgetful.nodes[3].answer = free();
     assert!(forgetful.is_held_by_nobody() && forgetful.is_settled(1));

@@ -16,6 +16,7 @@ use crate::engine::look::in_one_line;
 use crate::engine::report::NodeVote;
 use crate::id::{InvalidName, LockName, PeriodRecord};
 use crate::node::{Description, NodeError};
+use crate::protocol::admit::Purpose;
 use crate::protocol::period::Reading;
 
 /// The timeout for one page of a node's names.
@@ -87,6 +88,7 @@ pub(crate) async fn look(
     name: LockName,
     timeout: Duration,
 ) -> Result<Option<Period>, PeriodError> {
+    driver.confirm_markers(timeout).await.map_err(|nodes| PeriodError::Unavailable { nodes })?;
     let register = Register::new(driver, name, timeout);
     Ok(Period::of(&register.name, &register.read().await?))
 }
@@ -108,6 +110,7 @@ pub(crate) async fn look_at_each(
 
 /// All running periods, sorted by name.
 pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<Period>, PeriodError> {
+    driver.confirm_markers(timeout).await.map_err(|nodes| PeriodError::Unavailable { nodes })?;
     let (names, responsive) = names(driver, timeout).await?;
     look_at_each(driver, names, &responsive, timeout).await
 }
@@ -132,24 +135,23 @@ async fn names(
     timeout: Duration,
 ) -> Result<(BTreeSet<LockName>, Vec<usize>), PeriodError> {
     let ask = |node| names_on(driver, node, Scope::OwnPrefix);
+    let inquiry = driver.inquiry(Purpose::Record);
     let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
-    let (mut names, mut listed, mut nodes) = (BTreeSet::new(), Vec::new(), Vec::new());
+    let (mut names, mut replies) = (BTreeSet::new(), Vec::new());
     let mut deadline = None;
     while let Some(Some((node, reply))) = before(&*driver.env, deadline, lists.next()).await {
-        match reply {
-            Ok(found) => {
-                names.extend(found);
-                listed.push(node);
-            }
-            Err(error) => nodes.push(error),
-        }
+        replies.push((node, reply.map(|found| names.extend(found))));
         // Each record is on one of so many nodes, unless they have lost it. The others get one more timeout.
-        if listed.len() == driver.quorum.blocking() {
+        if inquiry.count(&replies) >= inquiry.witnesses() {
             deadline.get_or_insert(driver.env.now().saturating_add(timeout));
         }
     }
+    inquiry.validate(&mut replies);
+    let replies = replies.into_iter();
     match deadline {
-        Some(_) => Ok((names, listed)),
-        None => Err(PeriodError::Unavailable { nodes }),
+        Some(_) => Ok((names, replies.filter_map(|(node, reply)| reply.is_ok().then_some(node)).collect())),
+        None => {
+            Err(PeriodError::Unavailable { nodes: replies.filter_map(|(_, reply)| reply.err()).collect() })
+        }
     }
 }

@@ -7,6 +7,7 @@ use crate::engine::driver::{Answered, Driver};
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::id::{LockName, PeriodRecord};
 use crate::node::{NodeError, NodeErrorKind, PeriodRequest, PeriodWrite};
+use crate::protocol::admit::Purpose;
 use crate::protocol::period::Reading;
 
 /// The pauses before a round without a quorum is repeated.
@@ -90,32 +91,29 @@ impl Register {
 
     /// Copies a record to nodes that lack it. Returns the errors of those that have failed.
     pub(super) async fn repair(&self, record: &PeriodRecord, nodes: &[usize]) -> Vec<NodeError> {
-        let replies = self.ask(nodes, Some(record), |_| false).await;
+        let replies = self.ask(nodes, Some(record), nodes).await;
         replies.into_iter().filter_map(|(_, reply)| reply.err()).collect()
     }
 
     async fn ask_quorum(&self, record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
         let (env, all) = (&self.driver.env, self.all_nodes());
-        let is_enough = |replies: &[Answered<Option<PeriodRecord>>]| {
-            self.has_quorum(replies)
-                && awaited.iter().all(|node| replies.iter().any(|(from, _)| from == node))
-        };
         for pause in RETRY_PAUSES {
-            let replies = self.ask(&all, record, is_enough).await;
+            let replies = self.ask(&all, record, awaited).await;
             if self.has_quorum(&replies) || self.driver.was_left_by_fork() {
                 return replies;
             }
             env.sleep_until(env.now().saturating_add(pause)).await;
         }
-        self.ask(&all, record, is_enough).await
+        self.ask(&all, record, awaited).await
     }
 
-    async fn ask(
-        &self,
-        nodes: &[usize],
-        record: Option<&PeriodRecord>,
-        is_enough: impl Fn(&[Answered<Option<PeriodRecord>>]) -> bool,
-    ) -> Replies {
+    /// Asks `nodes`, until a quorum and the `awaited` ones have replied. Replies that do not count become errors.
+    async fn ask(&self, nodes: &[usize], record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
+        let inquiry = self.driver.inquiry(Purpose::Record);
+        let is_enough = |replies: &[Answered<Option<PeriodRecord>>]| {
+            awaited.iter().all(|node| replies.iter().any(|(from, _)| from == node))
+                && inquiry.count(replies) >= self.driver.quorum.size()
+        };
         let write = record.map(|record| PeriodWrite { record: record.clone(), now: self.now() });
         let request = PeriodRequest { name: self.name.clone(), write };
         let call = |&node: &usize| {
@@ -126,7 +124,9 @@ impl Register {
             }
         };
         let calls: Vec<_> = nodes.iter().map(call).collect();
-        self.driver.ask_until(calls.into_iter(), self.timeout, is_enough).await
+        let mut replies = self.driver.ask_until(calls.into_iter(), self.timeout, is_enough).await;
+        inquiry.validate(&mut replies);
+        replies
     }
 
     fn has_quorum(&self, replies: &[Answered<Option<PeriodRecord>>]) -> bool {

@@ -5,6 +5,7 @@
 use super::account::NodeAccount;
 use super::{End, LockSession};
 use crate::id::Instant;
+use crate::protocol::admit::{Evidence, Objection, Servers, admit};
 use crate::protocol::{ReleaseOutcome, Vote, VoteTally};
 
 /// The progress of a release. It only moves forward.
@@ -40,6 +41,13 @@ pub(crate) enum ReleaseReply {
     Failed,
 }
 
+/// The count of the replies to releases.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Releases {
+    votes: VoteTally,
+    servers: Servers,
+}
+
 impl LockSession {
     /// Begins to release everywhere. From now on no request can create a key.
     pub(crate) fn close(&mut self) {
@@ -53,13 +61,27 @@ impl LockSession {
     pub(crate) fn release(&mut self, now: Instant) {
         self.close();
         self.retry_releases();
-        let releases = self.releases.get_or_insert(VoteTally::new(self.quorum));
+        let new = || Box::new(Releases { votes: VoteTally::new(self.quorum), servers: Servers::default() });
+        let releases = &mut self.releases.get_or_insert_with(new).votes;
         releases.forget_unknown();
         // A node that is certain to hold nothing is not asked.
         for (index, node) in self.nodes.iter().enumerate() {
             if !node.is_due(now) && !node.is_being_released() {
                 releases.record(index, Vote::NotGranted);
             }
+        }
+    }
+
+    /// Decides whether the reply to a release counts for the outcome. Each server counts once.
+    pub(crate) fn admit_release(&mut self, node: usize, reply: &Evidence) -> Result<(), Objection> {
+        let Some(releases) = &mut self.releases else { return Ok(()) };
+        admit(node, reply, &mut releases.servers, &self.on)
+    }
+
+    /// Leaves the next reply of a node out of the outcome. That reply still settles the node's account.
+    pub(crate) fn discount_release(&mut self, node: usize) {
+        if let Some(releases) = &mut self.releases {
+            releases.votes.record(node, Vote::Unknown);
         }
     }
 
@@ -79,7 +101,7 @@ impl LockSession {
             node.forget_unknown();
         }
         if let Some(releases) = &mut self.releases {
-            releases.record(index, vote);
+            releases.votes.record(index, vote);
         }
     }
 
@@ -109,12 +131,12 @@ impl LockSession {
 
     /// The outcome for the caller of [`release`](Self::release), so far.
     pub(crate) fn release_outcome(&self) -> ReleaseOutcome {
-        self.releases.as_ref().map_or(ReleaseOutcome::Pending, VoteTally::release_outcome)
+        self.releases.as_ref().map_or(ReleaseOutcome::Pending, |releases| releases.votes.release_outcome())
     }
 
     /// One node's reply to [`release`](Self::release).
     pub(crate) fn release_vote(&self, node: usize) -> Option<Vote> {
-        self.releases.as_ref()?.vote(node)
+        self.releases.as_ref()?.votes.vote(node)
     }
 
     /// Whether the release has begun.

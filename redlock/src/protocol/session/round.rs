@@ -3,6 +3,7 @@
 use super::{Conclusion, NextRequest, RoundId};
 use crate::id::Instant;
 use crate::protections::Protections;
+use crate::protocol::admit::Servers;
 use crate::protocol::{Fencing, LostReason, NodeSet, VoteTally};
 
 /// A round of votes that is under way.
@@ -10,6 +11,7 @@ use crate::protocol::{Fencing, LostReason, NodeSet, VoteTally};
 pub(super) struct Round {
     pub(super) id: RoundId,
     pub(super) votes: VoteTally,
+    pub(super) servers: Servers,
     /// The validity that a quorum gives.
     pub(super) valid_until: Instant,
     /// Requests without an answer.

@@ -7,5 +7,6 @@ mod fencing;
 mod groups;
 mod interop;
 mod lock_api;
+mod queries;
 mod shared;
 mod wakeups;

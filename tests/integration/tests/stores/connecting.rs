@@ -4,6 +4,7 @@ mod builder;
 mod moves;
 mod resolver;
 mod rotation;
+mod same_server;
 mod slow;
 mod tokens;
 

@@ -18,6 +18,7 @@ use redlock::{
     ReleaseError,
 };
 use redlock_testkit::clock_shim;
+use redlock_testkit::network::Network;
 use redlock_testkit::support::{self, eventually};
 
 use crate::observability::stage::Stage;
@@ -46,6 +47,7 @@ pub(crate) const ALL: &[Scenario] = &[
     a_node_becomes_foreign,
     a_latecomer_cannot_be_a_node,
     two_latecomers_are_one_server,
+    duplicate_server_is_reported_once,
     the_clock_of_a_node_jumps,
     our_clock_jumps,
     a_marker_cannot_be_changed,
@@ -457,6 +459,29 @@ fn two_latecomers_are_one_server(stage: &Stage) {
     eventually("one of them is refused", || said() > 0);
     drop(block_on(locks.lock(stage.name("twice")).acquire()).unwrap());
     assert_eq!(said(), 1);
+}
+
+fn duplicate_server_is_reported_once(stage: &Stage) {
+    let fleet = fleet(3);
+    let addresses: Vec<String> = fleet.iter().map(RedisServer::address).collect();
+    let network = Network::start(&addresses, 1).unwrap();
+    let reached_at = network.reached_at(0);
+    let urls = reached_at.iter().map(|address| format!("redis://{address}"));
+    let locks = stage.build(Locks::builder().restart_guard(false).nodes(urls));
+    network.way(0, 0).lead_to(&addresses[1]);
+    network.way(0, 0).reset();
+    let reports = || {
+        reached_at
+            .iter()
+            .flat_map(|node| stage.events("node cannot be used", "node", node))
+            .collect::<Vec<_>>()
+    };
+    let acquires =
+        || block_on(locks.lock(stage.name("duplicate")).try_acquire()).is_ok_and(|guard| guard.is_some());
+    eventually("it is reported", || acquires() && !reports().is_empty());
+    (0..10).for_each(|_| eventually("the two other servers grant", acquires));
+    let reports = reports();
+    assert!(matches!(&reports[..], [one] if one.field("reason").contains("same server")), "{reports:?}");
 }
 
 /// Nodes with wall clocks of their own, and a client that has watched them for long enough.

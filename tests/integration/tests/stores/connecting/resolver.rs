@@ -1,5 +1,6 @@
 //! The real environment with a fake resolver, which gives every name the addresses that the test has set.
 
+use std::collections::HashMap;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,6 +18,8 @@ pub(super) struct Resolver {
     real: Arc<dyn Env>,
     delay: Duration,
     addresses: Mutex<Vec<SocketAddr>>,
+    /// The hosts that have an address of their own.
+    hosts: Mutex<HashMap<String, SocketAddr>>,
     lookups: AtomicUsize,
 }
 
@@ -26,8 +29,13 @@ impl Resolver {
     }
 
     pub(super) fn slow(delay: Duration, addresses: &[&str]) -> Arc<Self> {
-        let resolver =
-            Self { real: real_env().unwrap(), delay, addresses: Mutex::default(), lookups: 0.into() };
+        let resolver = Self {
+            real: real_env().unwrap(),
+            delay,
+            addresses: Mutex::default(),
+            hosts: Mutex::default(),
+            lookups: 0.into(),
+        };
         resolver.set(addresses);
         Arc::new(resolver)
     }
@@ -35,6 +43,10 @@ impl Resolver {
     /// Without addresses the lookups fail.
     pub(super) fn set(&self, addresses: &[&str]) {
         *self.addresses.lock().unwrap() = addresses.iter().map(|address| address.parse().unwrap()).collect();
+    }
+
+    pub(super) fn set_host(&self, host: &str, address: &str) {
+        self.hosts.lock().unwrap().insert(host.to_owned(), address.parse().unwrap());
     }
 
     /// Sets the addresses, and waits until the client has acted on them.
@@ -66,9 +78,10 @@ impl Env for Resolver {
         self.real.spawn(task);
     }
 
-    fn resolve(&self, _: &str, _: u16) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
+    fn resolve(&self, host: &str, _: u16) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
         self.lookups.fetch_add(1, Ordering::SeqCst);
-        let addresses = self.addresses.lock().unwrap().clone();
+        let own = self.hosts.lock().unwrap().get(host).copied();
+        let addresses = own.map_or_else(|| self.addresses.lock().unwrap().clone(), |own| vec![own]);
         let delay = self.sleep_until(self.now().saturating_add(self.delay));
         Box::pin(async move {
             delay.await;

@@ -1,0 +1,180 @@
+//! Two addresses of a running client come to lead to one server, which must count once.
+
+use redlock::backend::redis::RedisConfig;
+use redlock::testing::servers::{MemcachedServer, RedisCluster, RedisFleet, ZooKeeperEnsemble};
+use redlock::{Occupancy, ReleaseError};
+
+use super::resolver::{Resolver, closed_port};
+use super::*;
+
+const HOSTS: [&str; 3] = ["a.test", "b.test", "c.test"];
+/// Short, so that the client resolves often.
+const TTL: Duration = Duration::from_secs(6);
+const DUPLICATE: &str = "it is the same server as";
+
+/// A client whose nodes are the first of the [`HOSTS`], at these addresses.
+fn resolving(scheme: &str, addresses: &[String]) -> (LocksBuilder, Arc<Resolver>) {
+    let resolver = Resolver::new(&[]);
+    HOSTS.iter().zip(addresses).for_each(|(host, address)| resolver.set_host(host, address));
+    let urls = HOSTS[..addresses.len()].iter().map(|host| format!("{scheme}://{host}"));
+    (short(without_nodes()).env(resolver.clone()).nodes(urls), resolver)
+}
+
+fn short(builder: LocksBuilder) -> LocksBuilder {
+    builder.ttl(TTL).max_ttl(TTL).node_timeout(TTL / 3)
+}
+
+fn addresses(fleet: &RedisFleet) -> Vec<String> {
+    fleet.iter().map(RedisServer::address).collect()
+}
+
+/// Waits until the first two nodes are one server.
+fn await_move(locks: &Locks) {
+    eventually("the first node is the second server", || {
+        let [first, second] = [0, 1].map(|node| probe(&locks.nodes()[node]).ok().flatten());
+        first.is_some() && first == second
+    });
+}
+
+/// Checks that a quorum needs more than the server behind the first two nodes.
+#[track_caller]
+fn assert_votes_once(locks: &Locks) {
+    await_move(locks);
+    eventually("the error names the duplicate", || {
+        let error = block_on(locks.lock("free").try_acquire()).expect_err("one server is no quorum");
+        error.to_string().contains(DUPLICATE)
+    });
+    let readiness = block_on(locks.readiness());
+    assert!(!readiness.is_ready() && readiness.to_string().contains(DUPLICATE), "{readiness}");
+}
+
+/// As [`assert_votes_once`], and checks that the second reply to a query does not count either.
+#[track_caller]
+fn assert_counts_once(locks: &Locks) {
+    assert_votes_once(locks);
+    eventually("the query names the duplicate", || {
+        let view = block_on(locks.look("unused")).unwrap();
+        assert!(!view.is_free());
+        view.doubts().iter().any(|doubt| doubt.detail.contains(DUPLICATE))
+    });
+}
+
+#[test]
+fn redis_counts_once_with_and_without_a_marker() {
+    for has_marker in [true, false] {
+        let fleet = RedisFleet::start(3).unwrap();
+        let (builder, resolver) = resolving("redis", &addresses(&fleet));
+        let locks = block_on(builder.restart_guard(has_marker).init()).unwrap();
+        resolver.set_host(HOSTS[0], &fleet.server(1).address());
+        await_move(&locks);
+        // Two distinct servers are still a quorum.
+        eventually("a lock is acquired", || matches!(block_on(locks.lock("a").try_acquire()), Ok(Some(_))));
+        fleet.server(2).kill();
+        assert_counts_once(&locks);
+        assert_eq!(block_on(locks.look("unused")).unwrap().occupancy(), Occupancy::Unknown);
+        let errors = [
+            block_on(locks.list()).unwrap_err().to_string(),
+            block_on(locks.revoke("unused")).unwrap_err().to_string(),
+            block_on(locks.period("unused")).unwrap_err().to_string(),
+            block_on(locks.periods()).unwrap_err().to_string(),
+        ];
+        assert!(errors.iter().all(|error| error.contains(DUPLICATE)), "{errors:?}");
+    }
+}
+
+/// A lock on three servers, whose holder then reaches the second one twice.
+fn hold_and_move(fleet: &RedisFleet) -> (Locks, LockGuard) {
+    let (builder, resolver) = resolving("redis", &addresses(fleet));
+    let locks = block_on(builder.build()).unwrap();
+    let guard = block_on(locks.lock("job").acquire()).unwrap();
+    eventually("all servers have the lock", || {
+        block_on(guard.extend()).is_ok() && fleet.lock_keys().unwrap().iter().all(|keys| keys.len() == 1)
+    });
+    resolver.set_host(HOSTS[0], &fleet.server(1).address());
+    await_move(&locks);
+    assert_renews(&guard);
+    (locks, guard)
+}
+
+#[test]
+fn one_server_neither_extends_nor_confirms_a_release() {
+    let fleet = RedisFleet::start(3).unwrap();
+    let (locks, guard) = hold_and_move(&fleet);
+    fleet.server(2).kill();
+    let error = block_on(guard.extend()).unwrap_err();
+    assert!(error.to_string().contains(DUPLICATE), "{error}");
+    assert_eq!(block_on(locks.look("job")).unwrap().occupancy(), Occupancy::Unknown);
+    let error = block_on(guard.release()).unwrap_err();
+    assert!(matches!(error, ReleaseError::Unconfirmed { .. }), "{error}");
+}
+
+#[test]
+fn one_server_is_no_majority_for_a_loss() {
+    let fleet = RedisFleet::start(3).unwrap();
+    let (_locks, guard) = hold_and_move(&fleet);
+    fleet.server(1).command(&["SET", "redlock:job", "another"]).unwrap();
+    let error = block_on(guard.extend()).unwrap_err();
+    assert!(guard.is_valid(), "{error}");
+    let error = block_on(guard.release()).unwrap_err();
+    assert!(matches!(error, ReleaseError::Unconfirmed { .. }), "{error}");
+}
+
+#[test]
+fn memcached_counts_once() {
+    let servers = [(); 2].map(|()| MemcachedServer::start().unwrap());
+    let (builder, resolver) = resolving("memcached", &servers.each_ref().map(MemcachedServer::address));
+    let locks = block_on(builder.restart_guard(true).init()).unwrap();
+    resolver.set_host(HOSTS[0], &servers[1].address());
+    assert_counts_once(&locks);
+}
+
+#[cfg(feature = "etcd")]
+#[test]
+fn etcd_counts_once() {
+    let ensembles = [(); 2].map(|()| redlock::testing::servers::EtcdEnsemble::start(1).unwrap());
+    let addresses = ensembles.each_ref().map(|ensemble| ensemble.addresses().remove(0));
+    let (builder, resolver) = resolving("etcd", &addresses);
+    let locks = block_on(builder.restart_guard(true).build()).unwrap();
+    resolver.set_host(HOSTS[0], &addresses[1]);
+    assert_counts_once(&locks);
+}
+
+#[test]
+fn zookeeper_counts_once() {
+    use redlock::backend::zookeeper::ZooKeeperConfig;
+    let ensembles = [(); 2].map(|()| ZooKeeperEnsemble::start(1).unwrap());
+    let [old, new] = ensembles.each_ref().map(|ensemble| ensemble.addresses().remove(0));
+    // The client library gets the addresses of the fake resolver only if there are several.
+    let (closed, resolver) = (closed_port(), Resolver::new(&[&*old; 2]));
+    let moving = format!("localhost:{}", closed.local_addr().unwrap().port());
+    let config = |address: &str| ZooKeeperConfig::new([address]).unwrap();
+    let builder = without_nodes().env(resolver.clone()).zookeeper(config(&moving)).zookeeper(config(&new));
+    let locks = block_on(short(builder).build()).unwrap();
+    resolver.set(&[&*new; 2]);
+    assert_counts_once(&locks);
+}
+
+#[test]
+fn cluster_votes_once() {
+    let clusters = [(); 2].map(|()| RedisCluster::start(1).unwrap());
+    let resolver = Resolver::new(&[]);
+    let mut builder = short(without_nodes()).env(resolver.clone());
+    for (host, cluster) in HOSTS.into_iter().zip(&clusters) {
+        resolver.set_host(host, &cluster.addresses()[0]);
+        builder = builder.redis(RedisConfig::cluster([host]).unwrap());
+    }
+    let locks = block_on(builder.build()).unwrap();
+    resolver.set_host(HOSTS[0], &clusters[1].addresses()[0]);
+    assert_votes_once(&locks);
+}
+
+#[test]
+fn directory_counts_once() {
+    let root = tempfile::tempdir().unwrap();
+    let [first, second] = ["first", "second"].map(|name| root.path().join(name));
+    let urls = [&first, &second].map(|path| format!("file://{}", path.display()));
+    let locks = block_on(short(without_nodes()).nodes(urls).build()).unwrap();
+    std::fs::remove_dir_all(&first).unwrap();
+    std::os::unix::fs::symlink(&second, &first).unwrap();
+    assert_counts_once(&locks);
+}
