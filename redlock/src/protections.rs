@@ -156,6 +156,8 @@ protections! {
     node_set_wait,
     /// When a change of the node set is completed, the fencing counters start above those of the old set.
     node_set_floor,
+    /// A server that is reached under two addresses counts once.
+    distinct_servers,
     /// A server without a valid marker becomes a member only at an address in the roster.
     roster,
     /// A server that returns to an address, after another one has served there, gets a quarantine.
@@ -164,4 +166,8 @@ protections! {
     node_set_plan,
     /// A node is admitted one longest TTL after its quarantine during a change of the node set, too.
     late_admission_in_change,
+    /// A query rules out a holder only with replies that count, and that meet the quorums of neighbouring node sets.
+    query_sets,
+    /// A change of the node set copies the period records of all prefixes.
+    copy_all_periods,
 }

@@ -189,8 +189,9 @@ impl NodeSetChange {
     }
 
     fn progress_of(&self, view: &View<'_>) -> Result<Progress, NodeSetError> {
+        self.validate_addresses(view)?;
         let progress = view.progress()?;
-        self.validate(view, progress)?;
+        self.validate_lists(view, progress)?;
         Ok(progress)
     }
 

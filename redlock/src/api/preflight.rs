@@ -61,9 +61,12 @@ struct NodeAnswer {
 
 /// Asks all nodes who they are and how they are configured.
 pub(crate) async fn run(env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>], criteria: Criteria) -> Report {
-    let probes = nodes.iter().map(|node| in_time(env, node, Arc::clone(node).probe()));
-    let identities = join_all(probes).await;
-    run_on_probed(env, nodes, identities, criteria).await
+    run_on_probed(env, nodes, probe(env, nodes).await, criteria).await
+}
+
+/// Asks all nodes who they are.
+pub(crate) async fn probe(env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>]) -> Vec<Result<Identity, NodeError>> {
+    join_all(nodes.iter().map(|node| in_time(env, node, Arc::clone(node).probe()))).await
 }
 
 /// As [`run`], for nodes that have identified themselves already.

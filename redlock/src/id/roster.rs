@@ -126,7 +126,6 @@ impl Roster {
     }
 
     /// Whether the roster knows members, and this address is none of them in any set.
-    #[cfg(feature = "redis")]
     pub(crate) fn excludes(&self, address: &str) -> bool {
         !self.sets.is_empty() && !self.sets.values().any(|members| members.has(address))
     }

@@ -106,7 +106,8 @@ pub(crate) fn admit(
     on: &Protections,
 ) -> Result<(), Objection> {
     let by_marker = |(theirs, ours)| mismatch_except_fleet(&theirs, &ours, on.node_set_epoch());
-    if let Some(mismatch) = reply.charters.and_then(by_marker).or(reply.mismatch) {
+    let compares_sets = reply.purpose == Purpose::Vote || on.query_sets();
+    if let Some(mismatch) = reply.charters.and_then(by_marker).or(reply.mismatch).filter(|_| compares_sets) {
         return Err(Objection::Foreign(mismatch));
     }
     if reply.earlier_server.zip(reply.server).is_some_and(|(before, after)| before != after) {
@@ -126,7 +127,9 @@ pub(crate) fn admit(
         (Purpose::Query, _) => reply.may_have_forgotten.then_some(Objection::Forgetful),
         (Purpose::Record, _) => None,
     };
-    if let Some(first) = reply.server.and_then(|server| counted.insert(server, node)) {
+    if let Some(first) =
+        reply.server.filter(|_| on.distinct_servers()).and_then(|server| counted.insert(server, node))
+    {
         return Err(Objection::SameServer(first));
     }
     objection.map_or(Ok(()), Err)

@@ -93,7 +93,7 @@ pub(crate) fn judge(wanted: NodeSetConfig, list: &[Entry<'_>], on: &Protections)
     let is_unlisted = |entry: &Entry<'_>| applying.is_some_and(|members| !members.has(entry.address));
     let is_stranger = |entry: &Entry<'_>| is_unlisted(entry) && lacks_admission(entry.seen.standing);
     for (node, entry) in list.iter().enumerate() {
-        if is_stranger(entry) || is_duplicate(node, &seen) {
+        if is_stranger(entry) || (on.distinct_servers() && is_duplicate(node, &seen)) {
             seen[node] = UNREACHABLE;
         }
     }

@@ -10,8 +10,11 @@ pub const ON_REAL_SERVERS: &[&str] = &[
     "settle_everywhere",
     "sentinel_majority",
     "preflight",
+    "distinct_servers",
     "roster",
     "returned_server",
     "node_set_plan",
     "late_admission_in_change",
+    "query_sets",
+    "copy_all_periods",
 ];

@@ -97,8 +97,7 @@ impl LocksBuilder {
         self.validate_probes(quorum, &nodes, &answers)?;
         let settings = self.agreed_settings(settings, &nodes)?;
         let late: Vec<usize> = (0..nodes.len()).filter(|&node| answers[node].is_err()).collect();
-        let health = self.guard(quorum, &settings, &env, &nodes);
-        health.iter().for_each(|health| health.note_probes(&answers));
+        let health = self.guard(quorum, &settings, &env, &nodes, &answers);
         if self.protections.preflight() {
             let mut report =
                 preflight::run_on_probed(&env, &nodes, answers, Criteria::new(quorum, &settings)).await;

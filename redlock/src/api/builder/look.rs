@@ -17,7 +17,7 @@ use crate::engine::period;
 use crate::engine::settings::Settings;
 use crate::env::{Env, random_number};
 use crate::id::LockName;
-use crate::node::Node;
+use crate::node::{Identity, Node, NodeError};
 use crate::protocol::Quorum;
 
 /// How long a node may take to reply to [`LocksBuilder::view`], unless the node timeout is longer.
@@ -37,9 +37,9 @@ impl LocksBuilder {
         let (quorum, env) = (self.quorum_of(self.nodes.len())?, self.environment()?);
         let nodes = self.start_nodes(&env, &self.read_only_settings()?)?;
         // Slow nodes get as much time to connect as in a start that needs a quorum.
-        start::introductions(&*env, &nodes, quorum, false).await;
+        let identities = start::introductions(&*env, &nodes, quorum, false).await;
         let settings = self.check_start(&env, &nodes).await?;
-        let health = self.guard(quorum, &settings, &env, &nodes);
+        let health = self.guard(quorum, &settings, &env, &nodes, &identities);
         let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, health);
         Ok(Inspector(Locks::start(driver, settings)))
     }
@@ -102,10 +102,13 @@ impl LocksBuilder {
         let settings = self.agreed_settings(self.checked_settings()?, nodes)?;
         let quorum = self.quorum_of(nodes.len())?;
         let env = self.environment()?;
-        let mut report = preflight::run(&env, nodes, Criteria::new(quorum, &settings)).await;
+        let identities = preflight::probe(&env, nodes).await;
+        let health = self.guard(quorum, &settings, &env, nodes, &identities);
+        let mut report =
+            preflight::run_on_probed(&env, nodes, identities, Criteria::new(quorum, &settings)).await;
         self.add_look_alike_warnings(&mut report);
-        if let Some(health) = self.guard(quorum, &settings, &env, nodes) {
-            for error in health.foreign(nodes) {
+        if let Some(health) = health {
+            for error in health.excluded(nodes) {
                 report.add(Finding::new(Some(Arc::clone(&error.node)), FindingKind::Unusable { error }));
             }
             report = report.hindered_by(health.assess(&*env, nodes).await);
@@ -130,7 +133,7 @@ impl LocksBuilder {
         refuse_duplicates(&nodes)?;
         let identities = join_all(nodes.iter().map(|node| Arc::clone(node).probe())).await;
         let settings = self.agreed_settings(settings, &nodes)?;
-        let health = self.guard(quorum, &settings, &env, &nodes);
+        let health = self.guard(quorum, &settings, &env, &nodes, &identities);
         let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, health);
         let timeout = settings.node_timeout(settings.ttl).max(VIEW_TIMEOUT);
         let locks =
@@ -169,9 +172,9 @@ impl LocksBuilder {
         settings: &Settings,
         env: &Arc<dyn Env>,
         nodes: &[Arc<dyn Node>],
+        identities: &[Result<Identity, NodeError>],
     ) -> Option<NodeHealth> {
-        settings
-            .restart_guard
-            .then(|| NodeHealth::new(quorum, settings, self.protections, nodes, random_number(&**env)))
+        let health = || NodeHealth::new(quorum, settings, self.protections, nodes, random_number(&**env));
+        settings.restart_guard.then(health).inspect(|health| health.note_probes(identities))
     }
 }

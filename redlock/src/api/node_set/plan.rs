@@ -46,8 +46,8 @@ impl NodeSetChange {
         Ok(!planned.is_empty())
     }
 
-    /// Fails unless both lists are those that the nodes know.
-    pub(super) fn validate(&self, view: &View<'_>, progress: Progress) -> Result<(), NodeSetError> {
+    /// Fails if one server has two addresses, or if the node to be removed was never a member.
+    pub(super) fn validate_addresses(&self, view: &View<'_>) -> Result<(), NodeSetError> {
         if !self.driver.protections.node_set_plan() {
             return Ok(());
         }
@@ -55,6 +55,23 @@ impl NodeSetChange {
         if let Some((first, second)) = view.duplicate() {
             return Err(NodeSetError::SameServer { first: address(first), second: address(second) });
         }
+        match self.plan.members {
+            Members::Leaves(node)
+                if !self.has_old_list
+                    && self.proposal(view)?.never_had(&self.old_nodes(view), &address(node)) =>
+            {
+                Err(NodeSetError::NotIn { node: address(node) })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails unless both lists are those that the nodes know.
+    pub(super) fn validate_lists(&self, view: &View<'_>, progress: Progress) -> Result<(), NodeSetError> {
+        if !self.driver.protections.node_set_plan() {
+            return Ok(());
+        }
+        let address = |node: usize| self.nodes()[node].address().to_owned();
         let (proposal, nodes) = (self.proposal(view)?, self.old_nodes(view));
         // A mistyped or repeated address looks like a change that is finished already.
         let wrong_node = match self.plan.members {

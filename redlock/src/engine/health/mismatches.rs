@@ -12,7 +12,7 @@ impl NodeHealth {
     /// The nodes that prevent a start, as the monitor last saw them.
     pub(crate) fn mismatches(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
         let mismatches: Vec<_> = self.state().nodes.iter().map(|known| known.mismatch).collect();
-        self.errors(nodes, &mismatches)
+        self.start_errors(nodes, &mismatches)
     }
 
     /// Replaces the vote of a node that waits for a marker or an admission, if this client will never give it one.
@@ -35,7 +35,18 @@ impl NodeHealth {
     /// The nodes that this client cannot use in their current state, with the reasons. Asks and changes
     /// nothing.
     pub(crate) fn foreign(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
-        self.errors(nodes, &self.exclusions(nodes))
+        self.start_errors(nodes, &self.exclusions(nodes))
+    }
+
+    /// As [`foreign`](Self::foreign), and also addresses that are no members, although they prevent no start.
+    pub(crate) fn excluded(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
+        let mut exclusions = self.exclusions(nodes);
+        if self.is_tolerated(&exclusions) {
+            for exclusion in &mut exclusions {
+                exclusion.take_if(|mismatch| matches!(mismatch, ConfigMismatch::Behind { .. }));
+            }
+        }
+        errors(nodes, &exclusions)
     }
 
     /// For each node, why this client must not count its replies. Asks and changes nothing.
@@ -45,22 +56,26 @@ impl NodeHealth {
         self.with_list(nodes, &seen.collect::<Vec<_>>(), judge).exclusions
     }
 
-    /// Nodes that only lose their vote are no error while the others are a quorum.
-    fn errors(&self, nodes: &[Arc<dyn Node>], mismatches: &[Option<ConfigMismatch>]) -> Vec<NodeError> {
+    fn start_errors(&self, nodes: &[Arc<dyn Node>], mismatches: &[Option<ConfigMismatch>]) -> Vec<NodeError> {
+        if self.is_tolerated(mismatches) { Vec::new() } else { errors(nodes, mismatches) }
+    }
+
+    /// Nodes that only lose their vote prevent no start while the others are a quorum.
+    fn is_tolerated(&self, mismatches: &[Option<ConfigMismatch>]) -> bool {
         use ConfigMismatch::{Behind, Returned, Stranger};
         let found = || mismatches.iter().flatten();
-        let only_lose_votes =
-            found().all(|mismatch| matches!(mismatch, Behind { .. } | Stranger { .. } | Returned));
-        if only_lose_votes && !self.quorum.blocked_by(found().count()) {
-            return Vec::new();
-        }
-        let errors = nodes.iter().zip(mismatches).filter_map(|(node, &mismatch)| {
-            Some(NodeError::without_effect(
-                &node.address().into(),
-                NodeErrorKind::Foreign,
-                mismatch?.to_string(),
-            ))
-        });
-        errors.collect()
+        found().all(|mismatch| matches!(mismatch, Behind { .. } | Stranger { .. } | Returned))
+            && !self.quorum.blocked_by(found().count())
     }
+}
+
+pub(super) fn errors(nodes: &[Arc<dyn Node>], mismatches: &[Option<ConfigMismatch>]) -> Vec<NodeError> {
+    let error = |(node, mismatch): (&Arc<dyn Node>, &Option<ConfigMismatch>)| {
+        Some(NodeError::without_effect(
+            &node.address().into(),
+            NodeErrorKind::Foreign,
+            mismatch.as_ref()?.to_string(),
+        ))
+    };
+    nodes.iter().zip(mismatches).filter_map(error).collect()
 }

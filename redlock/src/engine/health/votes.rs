@@ -7,6 +7,7 @@ use crate::id::{Instant, MemoryStatus};
 use crate::node::{ClockReading, Grant, Node, NodeError, NodeErrorKind, RefusalReason, Reply};
 use crate::protocol::Clocks;
 use crate::protocol::admit::{Evidence, Objection};
+use crate::protocol::restart::ConfigMismatch;
 
 impl NodeHealth {
     /// Completes the evidence about a grant.
@@ -21,7 +22,13 @@ impl NodeHealth {
         // Use the marker that came with the grant. The known marker may be older or newer.
         evidence.charters = grant.charter.map(|theirs| (theirs, self.wanted));
         let mut state = self.state();
-        evidence.mismatch = state.nodes.get(node).and_then(|known| known.mismatch);
+        evidence.mismatch = state.nodes.get(node).and_then(|known| {
+            // The monitor may not have seen yet that this server has returned.
+            let is_former = grant.incarnation.is_some_and(|server| known.history.is_former(server));
+            known
+                .mismatch
+                .or((is_former && self.protections.returned_server()).then_some(ConfigMismatch::Returned))
+        });
         if evidence.mismatch.is_some() || !self.is_watched(node) {
             return;
         }
@@ -64,6 +71,7 @@ impl NodeHealth {
         objection: Option<Objection>,
     ) {
         let is_problem = match (reply, objection) {
+            (_, Some(Objection::Foreign(ConfigMismatch::Returned))) => true,
             (_, Some(Objection::Foreign(mismatch))) => evidence.mismatch != Some(mismatch),
             (_, Some(Objection::ClockMoved(_))) => true,
             (Ok(Reply::Granted(_)), _) => false,

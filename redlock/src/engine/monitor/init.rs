@@ -39,7 +39,7 @@ impl NodeMonitor<'_> {
         Err(unfinished)
     }
 
-    /// Makes this client's list the only one of the fleet, if markers were changed or a change of the node set is left.
+    /// Makes this client's list the only one of the fleet, if it has new members or a change of the node set is left.
     async fn start_roster(&self, has_changed_markers: bool) -> Result<(), Vec<NodeError>> {
         let nodes = self.driver.nodes();
         let fleet = nodes.iter().find_map(|node| match node.standing() {
@@ -48,14 +48,18 @@ impl NodeMonitor<'_> {
         });
         let Some(fleet) = fleet else { return Ok(()) };
         let number = self.health.wanted.epoch;
-        let is_changing = |roster: &Roster| roster.plan.is_some() || roster.latest() > Some(number);
-        let has_change =
-            self.health.state().nodes.iter().filter_map(|node| node.roster.roster()).any(is_changing);
-        if !has_changed_markers && !has_change {
+        let list = Members::of(nodes.iter().map(|node| node.address()));
+        let copies: Vec<Roster> =
+            self.health.state().nodes.iter().filter_map(|node| node.roster.roster().cloned()).collect();
+        let known = Roster::merged(fleet, &copies);
+        let has_change = known.latest() > Some(number) || copies.iter().any(|copy| copy.plan.is_some());
+        let has_new_members =
+            has_changed_markers && !known.set(number).is_some_and(|members| members.covers(&list));
+        if !has_change && !has_new_members {
             return Ok(());
         }
         let mut roster = Roster::empty(fleet);
-        roster.add(number, &Members::of(nodes.iter().map(|node| node.address())));
+        roster.add(number, &list);
         let failed = self.write_rosters(0..nodes.len(), TIMEOUT, |_| roster.clone()).await;
         if failed.is_empty() { Ok(()) } else { Err(failed.into_iter().map(|(_, error)| error).collect()) }
     }

@@ -49,8 +49,10 @@ pub(crate) async fn copy_all(
     };
     // Each node may have another prefix. The same name then has different keys.
     let own = copy(Scope::OwnPrefix).await;
-    let all = copy(Scope::AllPrefixes).await;
-    own.and(all)
+    if !driver.protections.copy_all_periods() {
+        return own;
+    }
+    own.and(copy(Scope::AllPrefixes).await)
 }
 
 /// Tries every record, so that a damaged or forbidden one stops no other. Returns the first error.

@@ -50,6 +50,13 @@ impl Proposal {
         self.known(nodes).set(self.old_number()).is_some()
     }
 
+    /// Whether the roster goes back two changes, as far as a replacement does, and never had this address.
+    pub(crate) fn never_had(&self, nodes: &[OldNode<'_>], address: &str) -> bool {
+        let known = self.known(nodes);
+        let before_replacement = known.latest().and_then(|latest| known.set(latest.checked_sub(2)?));
+        before_replacement.is_some() && known.excludes(address)
+    }
+
     /// Whether any list has been opened under the new number.
     pub(crate) fn is_open(&self, nodes: &[OldNode<'_>]) -> bool {
         let is_marked = |node: &OldNode<'_>| {

@@ -186,6 +186,22 @@ impl Client {
     pub(super) async fn mark(&self, request: MarkRequest) -> Verdict<MemoryStatus> {
         Ok(self.answer("a change of the marker", self.node().mark(request)).await?.value)
     }
+
+    pub(super) async fn roster(&self) -> Verdict<Option<Vec<u8>>> {
+        Ok(self.answer("a probe", self.node().probe()).await?.value.roster)
+    }
+
+    /// `None` if the node keeps no roster.
+    pub(super) async fn swap_roster(&self, expected: &[u8], new: &[u8]) -> Verdict<Option<Vec<u8>>> {
+        let swap = self.node().swap_roster(expected.to_vec(), new.to_vec());
+        let optional = Box::pin(async move {
+            match swap.await {
+                Err(error) if error.kind == crate::node::NodeErrorKind::Unsupported => Ok(None),
+                stored => stored.map(Some),
+            }
+        });
+        Ok(self.answer("a change of the roster", optional).await?.value)
+    }
 }
 
 impl Timed<Reply> {

@@ -27,6 +27,8 @@ checks! {
     counters_begin_above_the_floor [Marker, Fencing]: "Fencing counters begin above the floor, which is never lowered.";
     a_node_that_forgot_grants_nothing [Marker, Forgetting]:
         "A node without a marker of its present memory grants nothing.";
+    roster_is_swapped_atomically [Marker]:
+        "A node that keeps a roster replaces only the expected one, and shows it to every client.";
     locks_outlive_a_restart [Durable, Restarting]:
         "A durable store keeps locks and counters over a restart of its processes.";
 }
@@ -82,6 +84,18 @@ async fn another_clients_mark_is_seen(bench: Bench) -> Verdict {
     let claim = bench.claim()?;
     bench.other().acquire(&claim, bench.long()).await?.granted("what is asked behind another's mark")?;
     bench.other().release(&claim).await.map(drop)
+}
+
+async fn roster_is_swapped_atomically(bench: Bench) -> Verdict {
+    let Some(before) = bench.one().roster().await? else { return Ok(()) };
+    let new = [&before[..], b"\nmore"].concat();
+    let Some(stored) = bench.one().swap_roster(&before, &new).await? else { return Ok(()) };
+    demand!(stored == new, "the new roster"; "{stored:?}");
+    let stored = bench.other().swap_roster(&before, b"outdated").await?;
+    demand!(stored.as_ref() == Some(&new), "no change of a roster that is not the expected one"; "{stored:?}");
+    let shown = bench.other().roster().await?;
+    demand!(shown.as_ref() == Some(&new), "the stored roster in a probe"; "{shown:?}");
+    bench.one().swap_roster(&new, &before).await.map(drop)
 }
 
 async fn a_grant_names_the_memory_that_holds_it(bench: Bench) -> Verdict {

@@ -6,10 +6,11 @@ use futures::executor::block_on;
 use redlock::node::MemoryStatus;
 use redlock::{LockGuard, Locks, NodeSetError};
 use redlock_testkit::network::Direction;
+use redlock_testkit::support::LIMIT;
 
 use super::node_sets::{OPERATOR, added, begun, is_admitted, removed, step};
-use super::scene::{NAME, built};
-use super::{Finding, Result, Scenario, Scene, bad, scenario};
+use super::scene::{KEY, NAME, built};
+use super::{Finding, Result, Scenario, Scene, bad, bad_if, scenario};
 use crate::fleet::Action;
 
 const SOURCE: &str = "docs/protocol.md: membership";
@@ -21,6 +22,10 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about(EDITED)
         .source(SOURCE)
         .on("memcached").nodes(4).ttl(1_000).kills(&["roster"]),
+    scenario("address-moves-to-member", address_moves_to_member)
+        .about("the address of one node leads to another member, which then is a majority alone")
+        .source(SOURCE)
+        .ttl(2_000).kills(&["distinct_servers"]),
     scenario("server-returns", server_returns)
         .about("an address leads to a new server and back, and the first one grants a lock that it has never seen")
         .source(SOURCE)
@@ -33,6 +38,14 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("one of two nodes restarts while the node set changes, and waits for the removed node for ever")
         .source(SOURCE)
         .ttl(1_000).kills(&["late_admission_in_change"]),
+    scenario("query-during-change", query_during_change)
+        .about("a query with the old list says that nobody holds what a client with the new list holds")
+        .source(SOURCE)
+        .ttl(2_000).kills(&["query_sets"]),
+    scenario("period-of-other-prefix", period_of_other_prefix)
+        .about("a change of the node set drops the periods of a program with another prefix, whose job then runs twice")
+        .source(SOURCE)
+        .nodes(2).ttl(1_000).kills(&["copy_all_periods"]),
 ];
 
 const THREE: &[usize] = &[0, 1, 2];
@@ -86,6 +99,18 @@ fn edited_list(scene: &Scene) -> Result {
         MemoryStatus::Marked(_) => bad("a server at an unknown address has got a marker"),
         _ => Ok(Finding::Good),
     }
+}
+
+fn address_moves_to_member(scene: &Scene) -> Result {
+    let (holder, other) = (scene.locks(0)?, scene.locks(1)?);
+    scene.token(&other)?;
+    scene.way(0, 1).cut(Direction::Both);
+    let held = scene.acquire(&holder)?;
+    rebind(scene, 1, 0, 1)?;
+    if overlaps(scene, &held, &other, scene.ttl() * 3)? {
+        return bad("one server has voted twice, and two clients hold the lock");
+    }
+    Ok(Finding::Good)
 }
 
 fn server_returns(scene: &Scene) -> Result {
@@ -148,4 +173,34 @@ fn restart_during_change(scene: &Scene) -> Result {
         Ok(_) => Ok(Finding::Good),
         Err(error) => bad(format!("all nodes are up, and no lock can be acquired: {error}")),
     }
+}
+
+fn query_during_change(scene: &Scene) -> Result {
+    let list = &[0, 1];
+    begun(scene, list)?;
+    let addition = added(scene, list, 0, 2)?;
+    step(scene, || block_on(addition.open()))?;
+    let (old, new) = (built(scene.builder_of(0, list, 0)?)?, built(scene.builder_of(1, THREE, 1)?)?);
+    all_admitted(scene, &new)?;
+    scene.way(1, 0).cut(Direction::Both);
+    let held = scene.acquire(&new)?;
+    let is_vacant = block_on(old.look(NAME))?.is_held_by_nobody();
+    bad_if(is_vacant && held.is_valid(), "a query says that nobody holds a lock that is held")
+}
+
+fn period_of_other_prefix(scene: &Scene) -> Result {
+    let key = "#redlock:aux:period:{billing:monthly}";
+    begun(scene, &[0])?;
+    (0..2).try_for_each(|node| scene.command(node, &["ACL", "SETUSER", "locker", "+scan"]).map(drop))?;
+    let locks = built(scene.builder_of(0, &[0], 0)?)?;
+    drop(block_on(locks.lock(NAME).once_per(LIMIT * 100).wait_at_most(LIMIT).acquire())?);
+    scene.command(0, &["RENAME", &format!("#redlock:aux:period:{{{KEY}}}"), key])?;
+    let addition = added(scene, &[0], 0, 1)?;
+    step(scene, || block_on(addition.open()))?;
+    step(scene, || block_on(addition.finish()))?;
+    scene.eventually("the records are copied", || Ok(block_on(addition.copy_periods()).is_ok()))?;
+    bad_if(
+        scene.command(1, &["EXISTS", key])?.as_u64() != Some(1),
+        "the new node lacks the record of another prefix",
+    )
 }

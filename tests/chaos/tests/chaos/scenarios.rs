@@ -106,9 +106,12 @@ scenarios! {
     memcached_replaced_node [node_set_epoch]: native;
     edited_list [roster];
     memcached_edited_list [roster]: native;
+    address_moves_to_member [distinct_servers];
     server_returns [returned_server];
     two_plans [node_set_plan];
     restart_during_change [late_admission_in_change];
+    query_during_change [query_sets];
+    period_of_other_prefix [copy_all_periods];
     clock_jump [clock_guard]: native;
     clocks_jump_together [own_clock]: native;
     fast_nodes [drift_allowance]: native;

@@ -7,9 +7,11 @@ mod absences;
 mod aof;
 mod init;
 mod markers;
+mod plans;
 mod reconnect;
 mod replay;
 mod replicas;
+mod roster;
 mod switched;
 
 use std::sync::Arc;

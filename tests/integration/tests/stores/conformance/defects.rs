@@ -407,6 +407,8 @@ fn remembering() -> Vec<Defect> {
     defects! {
         store "lacks marker_check" finds [a_node_that_forgot_grants_nothing]
             wrong().lacking("marker_check");
+        store "shows no stored roster" finds [roster_is_swapped_atomically]
+            wrong().says::<Probe>(|it| it.roster = Some(Vec::new()));
         store "ignores a floor that is raised" finds [
             another_clients_mark_is_seen counters_begin_above_the_floor
         ]

@@ -104,6 +104,10 @@ macro_rules! requests {
                 Arc::clone(&self.place.node).list_periods()
             }
 
+            fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
+                Arc::clone(&self.place.node).swap_roster(expected, new)
+            }
+
             fn has_queue(&self) -> bool {
                 self.place.node.has_queue()
             }

@@ -1,0 +1,114 @@
+//! Each number of a node set has one list, whatever operators type.
+
+use std::time::Duration;
+
+use futures::executor::block_on;
+use redlock::testing::servers::RedisFleet;
+use redlock::{NodeChange, NodeSetChange, NodeSetError, Progress};
+use redlock_testkit::rivals::builder_of;
+
+use super::roster::{ROSTER, roster, urls};
+use super::start;
+
+const MAX_TTL: Duration = Duration::from_secs(1);
+
+/// Five servers, of which the first `members` are node set 0.
+fn fleet_of(members: usize) -> RedisFleet {
+    let fleet = start(5);
+    block_on(builder_of(fleet.urls()[..members].to_vec(), MAX_TTL).init()).unwrap();
+    fleet
+}
+
+fn change(fleet: &RedisFleet, list: &[usize], number: u64, change: NodeChange) -> NodeSetChange {
+    block_on(builder_of(urls(fleet, list), MAX_TTL).node_set(number).change_nodes(change)).unwrap()
+}
+
+fn add(fleet: &RedisFleet, node: usize) -> NodeChange {
+    NodeChange::Add(fleet.server(node).url())
+}
+
+fn remove(fleet: &RedisFleet, node: usize) -> NodeChange {
+    NodeChange::Remove(fleet.server(node).url())
+}
+
+/// Leaves the plan of an interrupted removal of node 2 on one node.
+fn leave_plan(fleet: &RedisFleet, node: usize) {
+    let (server, [first, second]) = (fleet.server(node), [0, 1].map(|node| fleet.server(node).address()));
+    server.command(&["SET", ROSTER, &format!("{}\nplan 1 2 {first} {second}", roster(server))]).unwrap();
+}
+
+#[test]
+fn other_plan_blocks_until_abandoned() {
+    let fleet = fleet_of(3);
+    leave_plan(&fleet, 1);
+    let addition = change(&fleet, &[0, 1, 2], 0, add(&fleet, 3));
+    let refused = block_on(addition.open()).unwrap_err();
+    assert!(
+        matches!(&refused, NodeSetError::OtherPlan { number: 1, nodes } if nodes.len() == 2),
+        "{refused}"
+    );
+    assert!(block_on(addition.abandon()).unwrap());
+    assert!(!block_on(addition.abandon()).unwrap());
+    block_on(addition.open()).unwrap();
+    assert!(matches!(block_on(addition.abandon()), Err(NodeSetError::AlreadyOpen { number: 1 })));
+}
+
+#[test]
+fn same_plan_continues() {
+    let fleet = fleet_of(3);
+    leave_plan(&fleet, 1);
+    let removal = change(&fleet, &[2, 1, 0], 0, remove(&fleet, 2));
+    block_on(removal.open()).unwrap();
+    assert_eq!(block_on(removal.progress()).unwrap(), Progress::Open);
+    assert!(!roster(fleet.server(1)).contains("plan"));
+}
+
+#[test]
+fn abandon_needs_every_old_node() {
+    let fleet = fleet_of(3);
+    leave_plan(&fleet, 0);
+    fleet.server(2).kill();
+    let removal = change(&fleet, &[0, 1, 2], 0, remove(&fleet, 2));
+    assert!(matches!(block_on(removal.abandon()), Err(NodeSetError::TooFew { needed: 3, found: 2, .. })));
+    assert!(block_on(removal.without(&fleet.server(2).address()).unwrap().abandon()).unwrap());
+}
+
+#[test]
+fn half_of_the_nodes_decide_only_if_the_others_are_gone() {
+    let fleet = fleet_of(4);
+    [2, 3].into_iter().for_each(|node| fleet.server(node).kill());
+    let removal = change(&fleet, &[0, 1, 2, 3], 0, remove(&fleet, 3));
+    assert!(matches!(block_on(removal.open()), Err(NodeSetError::TooFew { needed: 3, found: 2, .. })));
+    block_on(removal.without(&fleet.server(2).address()).unwrap().open()).unwrap();
+}
+
+#[test]
+fn edited_old_list_is_refused() {
+    let fleet = fleet_of(3);
+    let refused = block_on(change(&fleet, &[0, 1, 3], 0, add(&fleet, 4)).open()).unwrap_err();
+    assert!(matches!(refused, NodeSetError::OtherList { number: 0, .. }), "{refused}");
+    assert!(refused.to_string().contains(&fleet.server(2).address()), "{refused}");
+}
+
+#[test]
+fn second_name_of_a_member_is_refused() {
+    let fleet = fleet_of(3);
+    let alias = fleet.server(1).url().replace("127.0.0.1", "localhost");
+    let refused = block_on(change(&fleet, &[0, 1, 2], 0, NodeChange::Add(alias)).open()).unwrap_err();
+    assert!(matches!(refused, NodeSetError::SameServer { .. }), "{refused}");
+}
+
+#[test]
+fn wrong_node_is_no_finished_change() {
+    let fleet = fleet_of(3);
+    let removal = change(&fleet, &[0, 1, 2], 0, remove(&fleet, 2));
+    block_on(removal.open()).unwrap();
+    block_on(removal.finish()).unwrap();
+    let progress = |what| block_on(change(&fleet, &[0, 1], 1, what).progress());
+    assert_eq!(progress(remove(&fleet, 2)).unwrap(), Progress::Done);
+    assert!(matches!(progress(remove(&fleet, 4)), Err(NodeSetError::NotIn { .. })));
+    assert!(matches!(progress(add(&fleet, 1)), Err(NodeSetError::AlreadyIn { .. })));
+    // A fleet of version 0.2.0 has no roster.
+    fleet.iter().for_each(|server| drop(server.command(&["DEL", ROSTER]).unwrap()));
+    assert!(matches!(progress(remove(&fleet, 4)), Err(NodeSetError::NotIn { .. })));
+}
