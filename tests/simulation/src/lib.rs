@@ -6,15 +6,4 @@ pub mod model;
 pub mod simulation;
 
 /// Nodes in memory have nothing to do with these: they are missed on real servers alone.
-pub const ON_REAL_SERVERS: &[&str] = &[
-    "settle_everywhere",
-    "sentinel_majority",
-    "preflight",
-    "distinct_servers",
-    "roster",
-    "returned_server",
-    "node_set_plan",
-    "late_admission_in_change",
-    "query_sets",
-    "copy_all_periods",
-];
+pub const ON_REAL_SERVERS: &[&str] = &["settle_everywhere", "sentinel_majority", "preflight"];

@@ -8,13 +8,17 @@
 //! | `plans/` | draw a `Setting`, and play its faults. Four of five seeds have the plan `mixed` |
 //! | `workload/` | calls the public API, and reports each request and result (`call.rs`) |
 //! | `troubles.rs`, `network.rs` | inject faults |
+//! | `operators/` | change the node set, edit lists and move addresses |
+//! | `recovery.rs` | follows the advice in messages once the faults have ended |
+//! | `address.rs` | connects a process to the server behind an address |
 //! | `spy.rs`, `watched.rs` | report requests at the client and at the node |
-//! | `scene.rs`, `health.rs` | keep the truth |
+//! | `scene.rs`, `health.rs`, `sets.rs`, `members.rs` | keep the truth |
 //! | `invariants/` | judge each event; `ledger.rs` calls them |
 //! | `situations.rs` | counts the cases that a set of runs must reach |
 //!
 //! docs/testing.md says how to add a feature, and lists the limits.
 
+mod address;
 mod call;
 mod event;
 mod health;
@@ -22,9 +26,12 @@ mod invariants;
 mod journal;
 mod ledger;
 mod many;
+mod members;
 mod network;
+mod operators;
 mod outcome;
 mod plans;
+mod recovery;
 mod run;
 mod scene;
 mod script;

@@ -4,11 +4,14 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use redlock::node::{Inspection, LockMode, Mark, NodeError, Reply};
+use redlock::node::{Inspection, LockMode, Mark, NodeError, NodeSetConfig, Reply};
 use redlock::testing::faulty::Op;
-use redlock::{Instant, LockName, LostReason, OwnerToken, Ttl};
+use redlock::{Instant, LockName, LostReason, NodeSetError, OwnerToken, Ttl};
 
 use super::call::CallResult;
+use super::operators::Step;
+use super::recovery::Advice;
+use super::sets::{Change, List};
 use super::spy::Group;
 
 /// Something that happened now.
@@ -48,8 +51,14 @@ pub(crate) enum Event<'a> {
     Marked {
         node: usize,
         mark: Mark,
+        charter: NodeSetConfig,
         was_admitted: bool,
         is_admitted: bool,
+    },
+    /// A node was asked to change its roster, and now has this one.
+    RosterWritten {
+        node: usize,
+        roster: &'a [u8],
     },
     Forgot {
         node: usize,
@@ -78,6 +87,52 @@ pub(crate) enum Event<'a> {
     Stood {
         client: usize,
         until: Instant,
+    },
+    /// A call says that a quorum will grant within this time.
+    Promised {
+        call: usize,
+        time: Duration,
+    },
+    ClockSet {
+        node: usize,
+        micros: i64,
+    },
+    /// An operator starts a command.
+    Commanded {
+        change: &'a Change,
+        step: Step,
+    },
+    /// A command has ended. It has no result if it was interrupted.
+    Operated {
+        change: &'a Change,
+        step: Step,
+        result: Option<&'a Result<(), NodeSetError>>,
+    },
+    /// A command has deleted a stored plan.
+    Abandoned,
+    /// A copy has reached every node. The old set had these versions of period records when it began.
+    Copied {
+        change: &'a Change,
+        since: Instant,
+        records: &'a [(LockName, u64)],
+    },
+    /// The list of a client was edited by hand.
+    Edited {
+        client: usize,
+        list: &'a List,
+    },
+    /// An address leads to another server.
+    Moved {
+        address: usize,
+        from: usize,
+        to: usize,
+        /// The server has its old memory, and another one has granted locks in its place.
+        is_outdated: bool,
+    },
+    /// After the faults, an operator follows a message of this client.
+    Advised {
+        client: usize,
+        advice: Advice,
     },
     /// A fault, described for the journal.
     Fault(fmt::Arguments<'a>),
@@ -137,7 +192,19 @@ impl Event<'_> {
             | Self::Marking { .. }
             | Self::Fault(_)
             | Self::Tick
+            | Self::Promised { .. }
+            | Self::ClockSet { .. }
+            | Self::Commanded { .. }
+            | Self::Copied { .. }
+            | Self::Abandoned
+            | Self::RosterWritten { .. }
+            | Self::Advised { .. }
             | Self::ShutOut => {}
+            Self::Operated { change, result, .. } => {
+                (16, change.address, result.map(Result::is_ok)).hash(trace)
+            }
+            Self::Edited { client, list } => (17, client, &list.addresses).hash(trace),
+            Self::Moved { address, to, .. } => (18, address, to).hash(trace),
             Self::Ran(ran) => {
                 let name = ran.name.as_bytes();
                 (1, ran.node, ran.op as u8, name, ran.granted(), ran.after.counter, ran.after.remaining)

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use redlock::Instant;
+use redlock::node::{NodeSetConfig, Stage};
 
 use super::call::Call;
 use super::scene::Scene;
+use super::troubles::Trouble;
 
 /// The time that a running process may need to notice that a fault is over: one probe that times out, and
 /// the pause before the next one. A process that starts after the fault gets no such time.
@@ -31,6 +33,12 @@ pub(crate) struct Health {
     links: Vec<Vec<(Link, Instant)>>,
     /// By node: whether it may grant, and since when that is so.
     admitted: Vec<(bool, Instant)>,
+    /// By node: the latest time at which it lost its memory or its admission.
+    pub(crate) lost: Vec<Instant>,
+    /// By node: the number and stage of the node set in its latest marker.
+    stages: Vec<(u64, Stage)>,
+    /// The latest time at which an address moved, or a node entered another stage.
+    pub(crate) reconfigured: Instant,
     /// A client has founded a new fleet on a majority that had forgotten, while it could not reach the rest.
     /// The library then refuses the mixture until an operator acts.
     pub(crate) has_second_fleet: bool,
@@ -41,6 +49,9 @@ impl Health {
         Self {
             links: vec![vec![(Link::Good, now); nodes]; clients],
             admitted: vec![(false, now); nodes],
+            lost: vec![now; nodes],
+            stages: vec![(0, Stage::Settled); nodes],
+            reconfigured: now,
             has_second_fleet: false,
         }
     }
@@ -60,6 +71,13 @@ impl Health {
         self.admitted[node] = (is_admitted, now);
     }
 
+    pub(crate) fn set_stage(&mut self, node: usize, charter: NodeSetConfig, now: Instant) {
+        let stage = (charter.epoch, charter.stage);
+        if std::mem::replace(&mut self.stages[node], stage) != stage {
+            self.reconfigured = now;
+        }
+    }
+
     /// Whether the connection has been in this state from `since` until now.
     pub(crate) fn link_was(&self, client: usize, node: usize, link: Link, since: Instant) -> bool {
         let (state, began) = self.links[client][node];
@@ -76,14 +94,16 @@ impl Health {
 impl Scene {
     /// Whether a process that marks a node for `fleet` cannot know the different fleet of the admitted nodes.
     pub(crate) fn founds_second_fleet(&self, process: usize, fleet: u64) -> bool {
+        let (quorum, mut admitted) = (self.quorum_of(process), self.members_of(process));
+        admitted.retain(|&node| self.health.admitted[node].0);
         let process = &self.processes[process];
-        let admitted: Vec<_> = self.nodes().filter(|&node| self.health.admitted[node].0).collect();
         let is_hidden = |&node: &usize| {
             self.fleet_of(node) != Some(fleet)
                 && !self.health.link_was(process.client, node, Link::Good, process.started)
         };
         self.setting.tracks_health
-            && (1..self.quorum).contains(&admitted.len())
+            && self.setting.suffers(Trouble::Forget)
+            && (1..quorum).contains(&admitted.len())
             && admitted.iter().all(is_hidden)
     }
 
@@ -93,9 +113,8 @@ impl Scene {
     }
 
     /// Whether nothing has kept the process from using the node from `since` until now.
-    pub(crate) fn is_healthy(&self, process: usize, node: usize, since: Instant) -> bool {
-        let process = &self.processes[process];
-        let since = since.saturating_sub(RECOVERY).max(process.started.min(since));
+    pub(crate) fn is_healthy(&self, id: usize, node: usize, since: Instant) -> bool {
+        let (process, since) = (&self.processes[id], self.with_recovery(id, since));
         let (is_admitted, changed) = self.health.admitted[node];
         self.setting.tracks_health
             && !self.health.has_second_fleet
@@ -103,6 +122,16 @@ impl Scene {
             && changed <= since
             && self.had_cpu(process.client, since)
             && self.health.link_was(process.client, node, Link::Good, since)
+            && self.has_right_clock(node)
+            && (self.setting.chores.is_empty()
+                || (self.has_steady_list(id, since)
+                    && self.serves(node, &process.list)
+                    && self.members_of(id).contains(&node)))
+    }
+
+    /// The time from which a process must have met no fault, to be unaffected from `since` on.
+    pub(crate) fn with_recovery(&self, process: usize, since: Instant) -> Instant {
+        since.saturating_sub(RECOVERY).max(self.processes[process].started.min(since))
     }
 
     /// Whether the call was always polled, and met no fault but a node that is down for everybody.
@@ -113,10 +142,16 @@ impl Scene {
             true => self.health.link_was(call.client, node, Link::Cut, settled),
             false => self.is_healthy(call.process, node, call.began),
         };
-        call.stalled_until.is_none() && self.nodes().all(is_steady)
+        call.stalled_until.is_none()
+            && self.members_of(call.process).into_iter().all(is_steady)
+            && self.has_settled_list(call.process, call.began)
     }
 
     pub(crate) fn healthy_nodes(&self, process: usize, since: Instant) -> usize {
         self.nodes().filter(|&node| self.is_healthy(process, node, since)).count()
+    }
+
+    pub(crate) fn has_healthy_quorum(&self, process: usize, since: Instant) -> bool {
+        self.healthy_nodes(process, since) >= self.quorum_of(process)
     }
 }

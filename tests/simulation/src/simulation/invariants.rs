@@ -3,10 +3,12 @@
 mod effects;
 mod holds;
 mod leaders;
+mod members;
 mod nodes;
 mod order;
 mod periods;
 mod progress;
+mod promises;
 mod queries;
 
 use super::event::Event;
@@ -22,6 +24,10 @@ pub(crate) type Rule = Box<dyn FnMut(&Scene, &Event<'_>) -> Verdict + Send>;
 pub(crate) fn before() -> Vec<(&'static str, Rule)> {
     vec![
         ("exclusion", Box::new(holds::exclusion)),
+        ("members", Box::new(members::quorum_of_members)),
+        ("one list", Box::new(members::one_list)),
+        ("periods copied", Box::new(members::periods_copied)),
+        ("promised time", promises::promised_time()),
         ("as requested", Box::new(holds::as_requested)),
         ("tokens", holds::tokens()),
         ("validity", Box::new(holds::validity)),

@@ -12,7 +12,16 @@ pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
     let caller = |call: usize| format!("client {}  call {call}", scene.calls[call].client);
     let holder = |hold: usize| caller(scene.holds[hold].call);
     Some(match event {
-        Event::Began { call } => format!("{}: {}", caller(*call), scene.calls[*call].action),
+        Event::Began { call: number } => {
+            let call = &scene.calls[*number];
+            let list = Some(scene.list_of(call.process)).filter(|_| !scene.setting.chores.is_empty());
+            format!(
+                "{}: {}{}",
+                caller(*number),
+                call.action,
+                list.map(|list| format!(" on {list}")).unwrap_or_default()
+            )
+        }
         Event::Stalled { call, time } => format!("{} is not polled for {time:.1?}", caller(*call)),
         Event::Ended { call, result } => format!("{} returns {result:?}", caller(*call)),
         Event::Acquired { hold: number } => {
@@ -37,8 +46,28 @@ pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
         Event::Released { node, name, owner: token, was_held: true } => {
             format!("  node {node}  Release {name:?} of {}", owner(scene, *token))
         }
-        Event::Marked { node, mark, is_admitted, .. } => {
-            format!("  node {node}  {mark:?}: {}", if *is_admitted { "admitted" } else { "in quarantine" })
+        Event::Marked { node, mark, charter, is_admitted, .. } => {
+            let state = if *is_admitted { "admitted" } else { "in quarantine" };
+            format!("  node {node}  {mark:?} for set {} {:?}: {state}", charter.epoch, charter.stage)
+        }
+        Event::RosterWritten { node, roster } => {
+            format!("  node {node}  roster {:?}", String::from_utf8_lossy(roster))
+        }
+        Event::Promised { call, time } => format!("{} promises a quorum in {time:.1?}", caller(*call)),
+        Event::Commanded { change, step } => format!("operator  {step:?} {change}"),
+        Event::Operated { change, step, result } => match result {
+            Some(Ok(())) => format!("operator  {step:?} {change} succeeds"),
+            Some(Err(error)) => format!("operator  {step:?} {change} fails: {error}"),
+            None => format!("operator  {step:?} {change} is interrupted"),
+        },
+        Event::Copied { change, .. } => format!("operator  has copied the periods from {change}"),
+        Event::Edited { client, list } => format!("operator  edits the list of client {client}: {list}"),
+        Event::Moved { address, from, to, .. } => {
+            format!("operator  moves host-{address} from node {from} to node {to}")
+        }
+        Event::Advised { client, advice } => format!("operator  follows client {client}: {advice:?}"),
+        Event::ClockSet { node, micros } => {
+            format!("fault     the clock of node {node} moves by {micros} us")
         }
         Event::Fault(text) => format!("fault     {text}"),
         Event::Forgot { node } => format!("fault     node {node} loses its memory"),

@@ -17,7 +17,7 @@ use super::situations::Record;
 
 /// The judge of a run; its nodes and clients share it.
 pub(crate) struct Ledger {
-    env: Arc<dyn Env>,
+    pub(crate) env: Arc<dyn Env>,
     state: Mutex<State>,
 }
 

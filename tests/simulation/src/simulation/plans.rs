@@ -7,15 +7,16 @@ mod erosion;
 mod growth;
 mod heirlooms;
 mod mixed;
+mod operators;
 mod setback;
-mod sets;
 mod swaps;
 
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, select};
 use redlock::testing::virtual_env::VirtualEnv;
 
 use super::setting::{Network, Profile, Setting};
@@ -33,14 +34,17 @@ pub(crate) struct Plan {
 }
 
 /// Plans for faults that need a script, or that suspend some promises.
-const SPECIAL: [&Plan; 10] = [
+const SPECIAL: [&Plan; 13] = [
+    &operators::RIVALS,
+    &operators::RETURNS,
+    &operators::OVERLAP,
+    &operators::MISTAKES,
     &clocks::JUMPS,
     &clocks::RATES,
     &erosion::PLAN,
     &deletions::PLAN,
     &setback::PLAN,
     &heirlooms::PLAN,
-    &sets::PLAN,
     &swaps::PLAN,
     &growth::PLAN,
     &absences::PLAN,
@@ -65,9 +69,9 @@ pub(crate) fn seeds_of(plan: &str) -> impl Fn(u64) -> u64 + Sync + use<> {
     move |number| number / first.len() as u64 * cycle + first[number as usize % first.len()]
 }
 
-/// The course of most plans: troubles, as the setting lists them.
+/// The course of most plans: troubles and chores, as the setting lists them.
 fn troubles(world: Arc<World>) -> BoxFuture<'static, ()> {
-    Box::pin(async move { world.trouble().await })
+    Box::pin(async move { drop(select(pin!(world.trouble()), pin!(world.operate())).await) })
 }
 
 pub(crate) struct Dice<'a>(pub(crate) &'a VirtualEnv);
@@ -114,6 +118,8 @@ fn quiet(dice: &Dice<'_>, nodes: usize, longest_ttl: Duration, clients: Vec<Prof
     Setting {
         nodes,
         spare: 0,
+        chores: Vec::new(),
+        wrong_clocks: Vec::new(),
         names: 2,
         operations: vec![(1, Operation::Acquire)],
         features: vec![Feature::Cancel],

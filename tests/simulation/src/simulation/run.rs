@@ -70,6 +70,7 @@ fn play(world: &Arc<World>, plan: &Plan) {
     let all = join(join_all(lives), async {
         (plan.course)(Arc::clone(world)).await;
         world.calm();
+        world.recover().await;
         drop(faults_end);
     });
     if let Either::Left(_) = world.sim.block_on(select(pin!(all), pin!(tick_until_violation(world)))) {

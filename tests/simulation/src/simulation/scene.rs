@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use redlock::backend::memory::MemoryNode;
 use redlock::env::Env;
-use redlock::node::{LockMode, Mark, MemoryStatus, Node};
+use redlock::node::{Incarnation, LockMode, Mark, Node};
 use redlock::testing::faulty::Op;
 use redlock::testing::virtual_env::{ClientEnv, VirtualEnv};
 use redlock::{Held, Instant, LockName, OwnerToken, Term};
@@ -15,6 +15,8 @@ use redlock::{Held, Instant, LockName, OwnerToken, Term};
 use super::call::{Action, Call, Request, Target};
 use super::event::{Asked, Event, Ran};
 use super::health::Health;
+use super::operators::{Chore, Step};
+use super::sets::{List, Resolver, Sets};
 use super::setting::Setting;
 use super::spy::Group;
 
@@ -23,7 +25,14 @@ use super::spy::Group;
 pub(crate) struct Scene {
     pub(crate) now: Instant,
     pub(crate) setting: Setting,
-    pub(crate) quorum: usize,
+    pub(crate) sets: Sets,
+    pub(crate) resolver: Arc<Resolver>,
+    /// The address that leads to another member, and its own server.
+    pub(crate) alias: Option<(usize, usize)>,
+    /// The number of requests so far that write a marker or a roster.
+    pub(crate) writes: u64,
+    /// The latest time at which an address moved.
+    pub(crate) moved: Option<Instant>,
     pub(crate) health: Health,
     pub(crate) processes: Vec<ProcessState>,
     pub(crate) calls: Vec<Call>,
@@ -34,11 +43,17 @@ pub(crate) struct Scene {
     pub(crate) leases: HashMap<OwnerToken, Lease>,
 
     // By node.
-    nodes: Vec<Arc<MemoryNode>>,
+    pub(super) nodes: Vec<Arc<MemoryNode>>,
     pub(crate) promises: Vec<BTreeMap<LockName, Vec<Promise>>>,
     pub(crate) counters: Vec<BTreeMap<LockName, u64>>,
     /// The latest loss of memory.
     pub(crate) forgot: Vec<Option<Instant>>,
+    /// The same, or the latest time at which the node took the place of another. No excuse resets it.
+    pub(crate) emptied: Vec<Option<Instant>>,
+    /// The memory that the node had when its address returned to it.
+    pub(super) outdated: Vec<Option<Incarnation>>,
+    /// The sum of all steps of the clock.
+    clock_errors: Vec<Duration>,
 
     // By client.
     envs: Vec<Arc<ClientEnv>>,
@@ -57,8 +72,11 @@ pub(crate) struct Scene {
 #[derive(Debug)]
 pub(crate) struct ProcessState {
     pub(crate) client: usize,
+    pub(crate) list: List,
     pub(crate) role: Role,
     pub(crate) phase: Phase,
+    /// Its `Locks` is gone, with or without a shutdown.
+    pub(crate) is_dropped: bool,
     pub(crate) started: Instant,
     pub(crate) last_request: Option<Instant>,
 }
@@ -89,6 +107,7 @@ pub(crate) struct Lease {
     pub(crate) group: Group,
     pub(crate) name: LockName,
     pub(crate) sent: Instant,
+    /// The members that have granted it.
     pub(crate) granted_by: BTreeSet<usize>,
     /// The fencing counters that came with those grants.
     pub(crate) counters: Vec<u64>,
@@ -114,7 +133,7 @@ pub(crate) struct Hold {
     pub(crate) owners: Vec<OwnerToken>,
     /// The number of earlier holds of the same lease.
     pub(crate) handed: usize,
-    /// The number of nodes that the call could reach throughout.
+    /// The number of members that the call could reach throughout.
     pub(crate) good_links: usize,
     pub(crate) acquired: Instant,
     /// The validity that was left when the caller got the lock.
@@ -148,12 +167,21 @@ pub(crate) struct Promise {
 }
 
 impl Scene {
-    pub(crate) fn new(setting: Setting, nodes: Vec<Arc<MemoryNode>>, envs: Vec<Arc<ClientEnv>>) -> Self {
+    pub(crate) fn new(
+        setting: Setting,
+        nodes: Vec<Arc<MemoryNode>>,
+        envs: Vec<Arc<ClientEnv>>,
+        resolver: Arc<Resolver>,
+    ) -> Self {
         let (now, clients) = (VirtualEnv::START, envs.len());
         Self {
             now,
+            sets: Sets::new(setting.nodes, clients),
             setting,
-            quorum: nodes.len() / 2 + 1,
+            resolver,
+            alias: None,
+            writes: 0,
+            moved: None,
             health: Health::new(clients, nodes.len(), now),
             processes: Vec::new(),
             calls: Vec::new(),
@@ -164,6 +192,9 @@ impl Scene {
             promises: vec![BTreeMap::new(); nodes.len()],
             counters: vec![BTreeMap::new(); nodes.len()],
             forgot: vec![None; nodes.len()],
+            emptied: vec![None; nodes.len()],
+            outdated: vec![None; nodes.len()],
+            clock_errors: vec![Duration::ZERO; nodes.len()],
             nodes,
             envs,
             crashed: vec![false; clients],
@@ -179,10 +210,16 @@ impl Scene {
     }
 
     pub(crate) fn fleet_of(&self, node: usize) -> Option<u64> {
-        match self.nodes[node].standing() {
-            MemoryStatus::Marked(marker) => Some(marker.charter.fleet),
-            _ => None,
-        }
+        Some(self.marker(node)?.charter.fleet)
+    }
+
+    pub(crate) fn has_right_clock(&self, node: usize) -> bool {
+        self.clock_errors[node].is_zero()
+    }
+
+    /// The most by which two readings of the nodes' clocks can be wrong together.
+    pub(crate) fn clock_error(&self) -> Duration {
+        self.clock_errors.iter().sum()
     }
 
     /// The promises for a name that bind a node now: to one writer, or to readers.
@@ -211,10 +248,14 @@ impl Scene {
         self.stored().filter_map(|(node, _, owner)| Some((node, owner, self.leases.get(&owner)?)))
     }
 
-    /// The number of nodes that keep others out for this owner, also by its tombstone.
+    /// Whether a node keeps others out for this owner, also by its tombstone.
+    pub(crate) fn keeps(&self, node: usize, name: &LockName, owner: OwnerToken) -> bool {
+        self.promised(node, name).any(|promise| promise.owner == owner || promise.owner == owner.tombstone())
+    }
+
+    /// The number of nodes that do.
     pub(crate) fn nodes_of(&self, name: &LockName, owner: OwnerToken) -> usize {
-        let is_own = |promise: Promise| promise.owner == owner || promise.owner == owner.tombstone();
-        self.nodes().filter(|&node| self.promised(node, name).any(is_own)).count()
+        self.nodes().filter(|&node| self.keeps(node, name, owner)).count()
     }
 
     /// Whether no node has the key.
@@ -277,8 +318,16 @@ impl Scene {
 
     /// Adds a process, and returns its number.
     pub(crate) fn spawn(&mut self, client: usize, role: Role) -> usize {
-        let (phase, started) = (Phase::Running, self.now);
-        self.processes.push(ProcessState { client, role, phase, started, last_request: None });
+        let (phase, started, list) = (Phase::Running, self.now, self.sets.configured[client].clone());
+        self.processes.push(ProcessState {
+            client,
+            list,
+            role,
+            phase,
+            started,
+            is_dropped: false,
+            last_request: None,
+        });
         self.processes.len() - 1
     }
 
@@ -314,7 +363,7 @@ impl Scene {
         self.calls[call].holds += 1;
         let Call { process, client, began, .. } = self.calls[call];
         let is_good = |&node: &usize| self.health.link_was(client, node, super::health::Link::Good, began);
-        let good_links = self.nodes().filter(is_good).count();
+        let good_links = self.members_of(process).into_iter().filter(is_good).count();
         self.open.push(number);
         self.holds.push(Hold {
             is_shared: !self.calls[call].writes(&name),
@@ -337,6 +386,7 @@ impl Scene {
     }
 
     pub(crate) fn take_in(&mut self, event: &Event<'_>) {
+        self.writes += u64::from(matches!(event, Event::Marked { .. } | Event::RosterWritten { .. }));
         match event {
             Event::Asked(asked) => self.on_request(asked),
             Event::Ran(ran) if ran.granted() => self.on_grant(ran),
@@ -348,11 +398,35 @@ impl Scene {
             Event::Deleted { node, name } => {
                 self.promises[*node].remove(name);
             }
-            // Clients must learn of a final floor too. A repeated `init` must not disturb them.
-            Event::Marked { node, was_admitted, is_admitted, mark }
-                if was_admitted != is_admitted || matches!(mark, Mark::Admit { .. }) =>
-            {
-                self.health.set_admitted(*node, *is_admitted, self.now);
+            Event::Marked { node, was_admitted, is_admitted, mark, charter } => {
+                // Clients must learn of a final floor too. A repeated `init` must not disturb them.
+                if was_admitted != is_admitted || matches!(mark, Mark::Admit { .. } | Mark::Raise { .. }) {
+                    self.health.set_admitted(*node, *is_admitted, self.now);
+                }
+                let charter = self.marker(*node).map_or(*charter, |marker| marker.charter);
+                self.health.set_stage(*node, charter, self.now);
+                if *was_admitted && !is_admitted {
+                    self.health.lost[*node] = self.now;
+                }
+            }
+            Event::ClockSet { node, micros } => {
+                self.clock_errors[*node] += Duration::from_micros(micros.unsigned_abs());
+            }
+            Event::Commanded { change, .. } if !self.sets.proposed.contains(change) => {
+                self.sets.proposed.push((*change).clone());
+            }
+            Event::Operated { change, step: step @ (Step::Open | Step::Finish), result: Some(Ok(())) } => {
+                self.sets.issue(change);
+                if *step == Step::Finish {
+                    self.sets.finished = self.sets.finished.max(change.to().number);
+                }
+            }
+            Event::Copied { change, .. } if !self.has_later_marker(&change.to()) => {
+                self.sets.copied.push(change.to().number);
+            }
+            Event::Edited { client, list } => self.sets.configured[*client] = (*list).clone(),
+            Event::Moved { address, from, to, is_outdated } => {
+                self.on_move(*address, *from, *to, *is_outdated)
             }
             Event::Marking { process, fleet, .. } => {
                 self.health.has_second_fleet |= self.founds_second_fleet(*process, *fleet);
@@ -361,6 +435,8 @@ impl Scene {
                 self.promises[*node].clear();
                 self.counters[*node].clear();
                 self.forgot[*node] = Some(self.now);
+                self.emptied[*node] = Some(self.now);
+                self.health.lost[*node] = self.now;
                 self.health.set_admitted(*node, false, self.now);
             }
             Event::Stalled { call, time } => self.calls[*call].stalled_until = Some(self.now + *time),
@@ -375,6 +451,16 @@ impl Scene {
             }
             _ => {}
         }
+    }
+
+    fn on_move(&mut self, address: usize, from: usize, to: usize, is_outdated: bool) {
+        let is_member = self.resolver.nodes_of(self.sets.latest()).contains(&to);
+        self.alias = is_member.then_some((address, from));
+        self.resolver.bind(address, to);
+        self.outdated[to] = self.nodes[to].incarnation().filter(|_| is_outdated);
+        self.emptied[to] = Some(self.now);
+        self.moved = Some(self.now);
+        self.health.reconfigured = self.now;
     }
 
     fn on_end(&mut self, number: usize) {
@@ -427,10 +513,12 @@ impl Scene {
         if ran.op == Op::Raise {
             return;
         }
+        let is_stranger = self.setting.has_chore(Chore::EditList) && ran.node == self.setting.stand_in();
+        let is_member = !is_stranger && !self.has_returned(ran.node);
         if ran.op == Op::Acquire
             && let Some(lease) = self.leases.get_mut(&ran.owner)
         {
-            lease.granted_by.insert(ran.node);
+            lease.granted_by.extend(is_member.then_some(ran.node));
             lease.counters.extend(ran.after.counter);
         }
         // A node reports its time in microseconds.

@@ -1,228 +1,143 @@
-//! Node sets that change, the operator who changes them, and the clients that are restarted for it.
+//! The truth about membership: the lists that operators have issued, and the servers behind their addresses.
 
-use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::fmt;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use futures::future::{Either, select};
-use redlock::env::Env;
-use redlock::node::Node;
-use redlock::testing::faulty::{Fault, FaultyNode};
-use redlock::testing::virtual_env::{ClientClock, ClientEnv};
-use redlock::{Locks, NodeChange, NodeSetChange, NodeSetError};
-
-use super::setting::Network;
-use super::world::World;
-
-/// The node sets, one after the other, and which of them each client is configured with.
-pub(crate) struct Sets(Mutex<State>);
-
-struct State {
-    /// The nodes of each set, by its number.
-    lists: Vec<Vec<usize>>,
-    /// The number in the configuration of each client.
-    configured: Vec<usize>,
-    /// The number that its process began with.
-    running: Vec<usize>,
-    /// A node that no operator reaches.
-    beyond: Option<usize>,
+/// A list of nodes with its number, as in the configuration of a client.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct List {
+    pub(crate) number: usize,
+    pub(crate) addresses: Vec<usize>,
 }
 
-/// A change from one set to the next one.
-#[derive(Debug, Clone)]
+impl List {
+    pub(crate) fn quorum(&self) -> usize {
+        self.addresses.len() / 2 + 1
+    }
+}
+
+impl fmt::Display for List {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "set {} {:?}", self.number, self.addresses)
+    }
+}
+
+/// Adds an address to a list, or removes it.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Change {
-    number: usize,
-    list: Vec<usize>,
-    /// The one that is added or removed.
-    node: usize,
+    pub(crate) from: List,
+    pub(crate) address: usize,
+}
+
+impl Change {
+    pub(crate) fn adds(&self) -> bool {
+        !self.from.addresses.contains(&self.address)
+    }
+
+    pub(crate) fn to(&self) -> List {
+        let others = self.from.addresses.iter().copied().filter(|&known| known != self.address);
+        let addresses = others.chain(self.adds().then_some(self.address)).collect();
+        List { number: self.from.number + 1, addresses }
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} to {}", self.from, self.to())
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Sets {
+    /// By number: the lists that a command has told its operator to use.
+    pub(crate) issued: Vec<List>,
+    /// By old number: the changes between those lists.
+    pub(crate) changes: Vec<Change>,
+    /// Every change that any operator has tried.
+    pub(crate) proposed: Vec<Change>,
+    /// The number of changes that are known to be finished.
+    pub(crate) finished: usize,
+    /// The sets that got all period records before the next change was opened.
+    pub(crate) copied: Vec<usize>,
+    /// By client: the list of its next process.
+    pub(crate) configured: Vec<List>,
 }
 
 impl Sets {
     pub(crate) fn new(nodes: usize, clients: usize) -> Self {
-        let lists = vec![(0..nodes).collect()];
-        let (configured, running) = (vec![0; clients], vec![0; clients]);
-        Self(Mutex::new(State { lists, configured, running, beyond: None }))
+        let first = List { number: 0, addresses: (0..nodes).collect() };
+        Self {
+            configured: vec![first.clone(); clients],
+            issued: vec![first],
+            changes: Vec::new(),
+            proposed: Vec::new(),
+            finished: 0,
+            copied: Vec::new(),
+        }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn latest(&self) -> &List {
+        &self.issued[self.changes.len()]
+    }
+
+    pub(crate) fn is_issued(&self, list: &List) -> bool {
+        self.issued[list.number] == *list
+    }
+
+    pub(crate) fn issue(&mut self, change: &Change) {
+        if change.from == *self.latest() {
+            self.issued.push(change.to());
+            self.changes.push(change.clone());
+        }
+    }
+
+    /// The changes that were tried from this list.
+    pub(crate) fn proposed_from(&self, list: &List) -> impl Iterator<Item = &Change> {
+        self.proposed.iter().filter(move |change| change.from == *list)
+    }
+}
+
+/// The server behind an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Binding {
+    pub(crate) node: usize,
+    /// The number of times that the address has moved.
+    pub(crate) moves: usize,
+}
+
+/// Resolves addresses. At first, address `n` leads to node `n`.
+#[derive(Debug)]
+pub(crate) struct Resolver(Mutex<Vec<Binding>>);
+
+impl Resolver {
+    pub(crate) fn new(nodes: usize) -> Self {
+        Self(Mutex::new((0..nodes).map(|node| Binding { node, moves: 0 }).collect()))
+    }
+
+    fn bindings(&self) -> MutexGuard<'_, Vec<Binding>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What a process of this client that begins now is configured with.
-    pub(crate) fn configured(&self, client: usize) -> (u64, Vec<usize>) {
-        let mut state = self.state();
-        let number = state.configured[client];
-        state.running[client] = number;
-        (number as u64, state.lists[number].clone())
+    pub(crate) fn resolve(&self, address: usize) -> Binding {
+        self.bindings()[address]
     }
 
-    /// Has a client be restarted with the latest list.
-    pub(crate) fn restart(&self, client: usize) {
-        let mut state = self.state();
-        state.configured[client] = state.lists.len() - 1;
+    pub(crate) fn bind(&self, address: usize, node: usize) {
+        let binding = &mut self.bindings()[address];
+        *binding = Binding { node, moves: binding.moves + 1 };
     }
 
-    /// From now on no operator reaches this node.
-    pub(crate) fn hide(&self, node: usize) {
-        self.state().beyond = Some(node);
-    }
-
-    /// Operators reach every node again.
-    pub(crate) fn hide_none(&self) {
-        self.state().beyond = None;
-    }
-
-    pub(crate) fn is_outdated(&self, client: usize) -> bool {
-        let state = self.state();
-        state.running[client] != state.configured[client]
-    }
-
-    fn latest(&self) -> (usize, Vec<usize>) {
-        let state = self.state();
-        (state.lists.len() - 1, state.lists[state.lists.len() - 1].clone())
+    /// The distinct servers behind a list.
+    pub(crate) fn nodes_of(&self, list: &List) -> Vec<usize> {
+        let bindings = self.bindings();
+        let mut nodes: Vec<_> = list.addresses.iter().map(|&address| bindings[address].node).collect();
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes
     }
 }
 
-struct Operator {
-    env: Arc<ClientEnv>,
-    ways: Vec<Arc<FaultyNode>>,
-}
-
-/// More tries than any course of troubles takes.
-const TRIES: usize = 60;
-
-impl World {
-    /// Adds this node, or removes it, while locks are held; clients are restarted, but not always all of them.
-    pub(crate) async fn change_set(self: &Arc<Self>, node: usize) {
-        let Some(change) = self.open_set(node).await else { return };
-        let forgotten = (self.below(3) == 0).then(|| self.any_client());
-        for client in 0..self.clients.len() {
-            if Some(client) != forgotten {
-                self.sim.sleep(self.millis(60)).await;
-                self.sets.restart(client);
-            }
-        }
-        self.sim.sleep(self.millis(600)).await;
-        self.finish_set(&change).await;
-    }
-
-    /// Opens the set with this node more, or less; `None`: it could not be.
-    pub(crate) async fn open_set(self: &Arc<Self>, node: usize) -> Option<Change> {
-        let (number, mut list) = self.sets.latest();
-        match list.iter().position(|&known| known == node) {
-            Some(place) => drop(list.remove(place)),
-            None => list.push(node),
-        }
-        let change = Change { number, list, node };
-        if !self.operate(&change, false).await {
-            self.ledger.violate("node sets", format!("set {} could not be opened", number + 1));
-            return None;
-        }
-        self.sets.state().lists.push(change.list.clone());
-        Some(change)
-    }
-
-    /// Shuts out the clients of the set before, and puts the new one into force.
-    pub(crate) async fn finish_set(self: &Arc<Self>, change: &Change) {
-        if !self.operate(change, true).await {
-            self.ledger.violate("node sets", format!("the change to set {} did not end", change.number + 1));
-        }
-    }
-
-    /// Opens, or finishes; whoever is interrupted begins again. Says whether it came to an end.
-    async fn operate(self: &Arc<Self>, change: &Change, finish: bool) -> bool {
-        for attempt in 0..TRIES {
-            let work = Arc::clone(self).operator(attempt, change.clone(), finish);
-            let patience = match self.below(3) {
-                0 => self.millis(2_000),
-                _ => Duration::from_secs(20),
-            };
-            match select(pin!(work), pin!(self.sim.sleep(patience))).await {
-                Either::Left((Ok(()), _)) => return true,
-                // Nodes are away, or the operator was interrupted.
-                Either::Left((Err(NodeSetError::TooFew { .. } | NodeSetError::StillServing { .. }), _))
-                | Either::Right(_) => {}
-                // Nodes have forgotten that they were opened, and are of the set before again.
-                Either::Left((Err(NodeSetError::NotOpen), _)) if finish => {
-                    Box::pin(self.operate(change, false)).await;
-                }
-                // Nodes that were away when it was finished have come back; the operator does what the error says.
-                Either::Left((Err(NodeSetError::Unfinished { .. }), _)) if change.number > 0 && !finish => {
-                    Box::pin(self.finish_again(change.number - 1)).await;
-                }
-                Either::Left((Err(error), _)) => {
-                    self.ledger.violate("node sets", format!("the operator was told: {error}"));
-                    return false;
-                }
-            }
-            self.sim.sleep(Duration::from_millis(200)).await;
-        }
-        false
-    }
-
-    /// Finishes the change from this set to the next one once more.
-    async fn finish_again(self: &Arc<Self>, number: usize) {
-        let (before, list) = {
-            let state = self.sets.state();
-            (state.lists[number].clone(), state.lists[number + 1].clone())
-        };
-        let (longer, shorter) = if before.len() > list.len() { (&before, &list) } else { (&list, &before) };
-        let Some(&node) = longer.iter().find(|node| !shorter.contains(node)) else { return };
-        if !self.operate(&Change { number, list, node }, true).await {
-            self.ledger.violate("node sets", format!("the change to set {} did not end", number + 1));
-        }
-    }
-
-    async fn operator(
-        self: Arc<Self>,
-        attempt: usize,
-        change: Change,
-        finish: bool,
-    ) -> Result<(), NodeSetError> {
-        let operator = self.new_operator(attempt);
-        let change = self.prepare(&operator, &change).await?;
-        if finish { change.finish().await } else { change.open().await }
-    }
-
-    fn new_operator(&self, attempt: usize) -> Operator {
-        let offset = Duration::from_secs(self.below(100_000));
-        let env = self.sim.client(ClientClock { rate_ppm: 0, offset });
-        let (ms, beyond) = (Duration::from_millis, self.sets.state().beyond);
-        let way = |node: &Arc<super::watched::Watched>| {
-            let way = FaultyNode::new(Arc::clone(node) as Arc<dyn Node>, self.sim.env());
-            let slow = || Fault::delay(ms(0)..ms(3), ms(0)..ms(3));
-            if Some(node.index) == beyond {
-                way.set(Fault::refuse());
-            } else if self.setting.network != Network::Bad {
-                way.set(slow());
-            } else if attempt < TRIES / 2 {
-                // Its messages get lost, too, until it has had enough of it.
-                way.set_random([(90, slow()), (5, Fault::drop_reply()), (5, Fault::refuse())]);
-            }
-            way
-        };
-        Operator { env, ways: self.nodes.iter().map(way).collect() }
-    }
-
-    async fn prepare(
-        &self,
-        operator: &Operator,
-        &Change { number, ref list, node }: &Change,
-    ) -> Result<NodeSetChange, NodeSetError> {
-        let mut builder = Locks::builder()
-            .env(Arc::clone(&operator.env) as Arc<dyn Env>)
-            .protections(self.protections)
-            .ttl(self.setting.longest_ttl)
-            .max_ttl(self.setting.longest_ttl);
-        let address = self.nodes[node].address().to_owned();
-        let adds = list.contains(&node);
-        // As it was with a node that is removed, and as it will be with one that is added: both lists do.
-        let number = if adds { number + 1 } else { number };
-        for &known in list.iter().chain((!adds).then_some(&node)) {
-            let way = Arc::clone(&operator.ways[known]) as Arc<dyn Node>;
-            builder = builder.node(operator.env.reach(way));
-        }
-        let change = if adds { NodeChange::Add(address) } else { NodeChange::Remove(address) };
-        builder.node_set(number as u64).change_nodes(change).await
-    }
+/// The text of an address.
+pub(crate) fn name_of(address: usize) -> String {
+    format!("host-{address}")
 }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
+use super::operators::Chore;
 use super::troubles::Trouble;
 use super::workload::{Feature, Operation};
 
@@ -13,6 +14,9 @@ pub(crate) struct Setting {
     pub(crate) nodes: usize,
     /// So many more are there, which no client has in its list until the set changes.
     pub(crate) spare: usize,
+    pub(crate) chores: Vec<Chore>,
+    /// If not empty, only the clocks of these nodes are set: ahead for an even node, and back for an odd one.
+    pub(crate) wrong_clocks: Vec<usize>,
     pub(crate) names: usize,
     /// The operations that tasks draw from, with their weights.
     pub(crate) operations: Vec<(u64, Operation)>,
@@ -58,12 +62,34 @@ impl Setting {
         self.troubles.iter().any(|(_, known)| *known == trouble)
     }
 
+    pub(crate) fn has_chore(&self, chore: Chore) -> bool {
+        self.chores.contains(&chore)
+    }
+
+    /// The number of servers.
+    pub(crate) fn servers(&self) -> usize {
+        let has_stand_in = self.has_chore(Chore::EditList) || self.has_chore(Chore::MoveAddress);
+        self.stand_in() + usize::from(has_stand_in)
+    }
+
+    /// The server whose own address is in no list that a command issues.
+    pub(crate) fn stand_in(&self) -> usize {
+        self.nodes + self.spare
+    }
+
+    /// The size below which operators do not shrink a list. Wrong clocks must stay a minority.
+    pub(crate) fn fewest_nodes(&self) -> usize {
+        (2 * self.wrong_clocks.len() + 1).max(self.nodes.min(2))
+    }
+
     /// The names of the operations, features and faults that are on.
     pub(crate) fn switches(&self) -> Vec<String> {
         let operations = self.operations.iter().map(|(_, operation)| format!("{operation:?}"));
         let features = self.features.iter().map(|feature| format!("{feature:?}"));
         let faults = self.troubles.iter().map(|(_, trouble)| format!("{trouble:?}"));
-        operations.chain(features).chain(faults).chain([format!("{:?}Network", self.network)]).collect()
+        let chores = self.chores.iter().map(|chore| format!("{chore:?}"));
+        let network = format!("{:?}Network", self.network);
+        operations.chain(features).chain(faults).chain(chores).chain([network]).collect()
     }
 }
 

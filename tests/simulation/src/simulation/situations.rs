@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use redlock::node::{LockMode, Mark, RefusalReason, Reply};
+use redlock::node::{LockMode, Mark, RefusalReason, Reply, Stage};
 use redlock::testing::faulty::Op;
-use redlock::{LockState, LostReason};
+use redlock::{LockState, LostReason, NodeSetError};
 
 use super::call::{Action, CallResult, Claim, Method};
 use super::event::{Event, Ran};
-use super::scene::Scene;
+use super::operators::{Chore, Step};
+use super::scene::{Role, Scene};
+use super::sets::Change;
 
 const ALL: &[&str] = &[
     "split vote",
@@ -47,6 +49,22 @@ const ALL: &[&str] = &[
     "a query without a result",
     "a revocation completed",
     "other settings rejected",
+    "a change finished",
+    "a change without a node that is gone",
+    "a command interrupted",
+    "a step repeated",
+    "another plan refused",
+    "a plan abandoned",
+    "periods copied",
+    "acquired during a change",
+    "a query during a change",
+    "a call with an edited list",
+    "an address at a new server",
+    "an address at another member",
+    "an address back at a server with old data",
+    "acquired beside a wrong clock",
+    "a time promised",
+    "advice followed",
 ];
 
 /// How often each situation came up, in one run or in many.
@@ -100,6 +118,10 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
             {
                 "readers side by side"
             }
+            new if is_in_change(scene, new.process) => "acquired during a change",
+            _ if scene.setting.wrong_clocks.iter().any(|&node| !scene.has_right_clock(node)) => {
+                "acquired beside a wrong clock"
+            }
             new if new.term.is_some() => "elected",
             new if new.owners.len() > 1 => "held in two groups",
             new if scene.calls[new.call].holds > 1 => "several locks held",
@@ -115,6 +137,17 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
             _ => return None,
         },
         Event::Ended { call, result } => return of_result(scene, *call, result),
+        Event::Operated { change, step, result } => return of_command(scene, change, *step, *result),
+        Event::Began { call } if !scene.sets.is_issued(scene.list_of(scene.calls[*call].process)) => {
+            "a call with an edited list"
+        }
+        Event::Abandoned => "a plan abandoned",
+        Event::Copied { records, .. } if !records.is_empty() => "periods copied",
+        Event::Moved { is_outdated: true, .. } => "an address back at a server with old data",
+        Event::Moved { to, .. } if scene.marker(*to).is_none() => "an address at a new server",
+        Event::Moved { .. } if scene.alias.is_none() => "an address at another member",
+        Event::Promised { .. } => "a time promised",
+        Event::Advised { .. } => "advice followed",
         Event::ShutOut => "shut out with an old node set",
         _ => return None,
     })
@@ -125,7 +158,7 @@ fn of_result(scene: &Scene, call: usize, result: &CallResult) -> Option<&'static
     match (&call.action, result) {
         (Action::Acquire(request), CallResult::Busy) if request.method == Method::Try => {
             let rivals = scene.calls.iter().filter(|other| other.began == call.began).count() - 1;
-            let is_healthy = scene.healthy_nodes(call.process, call.began) >= scene.quorum;
+            let is_healthy = scene.has_healthy_quorum(call.process, call.began);
             (rivals > 0 && is_healthy).then_some("a race lost on healthy nodes")
         }
         (Action::Acquire(_), CallResult::NotDue(_)) => Some("a job skipped"),
@@ -135,8 +168,13 @@ fn of_result(scene: &Scene, call: usize, result: &CallResult) -> Option<&'static
         (Action::Acquire(_), CallResult::Cancelled) => Some("an acquire cancelled"),
         (Action::Acquire(_), CallResult::Closed) => Some("an acquire ended by shutdown"),
         (Action::List | Action::Look(_), CallResult::Unavailable(_)) => Some("a query without a result"),
-        (Action::Build, CallResult::Rejected(_)) if scene.setting.spare == 0 => {
+        (Action::Build, CallResult::Rejected(_))
+            if scene.processes[call.process].role == Role::Misconfigured =>
+        {
             Some("other settings rejected")
+        }
+        (Action::Look(_) | Action::List | Action::Leader(_), _) if is_in_change(scene, call.process) => {
+            Some("a query during a change")
         }
         (_, CallResult::Claims(claims)) => match claims.first()? {
             Claim::Held(..) => Some("a holder seen"),
@@ -173,5 +211,33 @@ fn is_split(scene: &Scene, ran: &Ran) -> bool {
     let others = others.filter_map(|node| Some(scene.promised(node, &ran.name).next()?.owner));
     let owners: Vec<_> = others.chain([ran.owner]).collect();
     let of = |one| owners.iter().filter(|other| *other == one).count();
-    owners.len() >= scene.quorum && owners.iter().all(|one| of(one) < scene.quorum)
+    let quorum = scene.sets.latest().quorum();
+    owners.len() >= quorum && owners.iter().all(|one| of(one) < quorum)
+}
+
+/// Whether a node of the process is open to two sets.
+fn is_in_change(scene: &Scene, process: usize) -> bool {
+    let mut markers = scene.members_of(process).into_iter().filter_map(|node| scene.marker(node));
+    markers.any(|marker| matches!(marker.charter.stage, Stage::Open { .. }))
+}
+
+fn of_command(
+    scene: &Scene,
+    change: &Change,
+    step: Step,
+    result: Option<&Result<(), NodeSetError>>,
+) -> Option<&'static str> {
+    let issued = scene.sets.changes.get(change.from.number);
+    Some(match (step, result) {
+        (_, None) => "a command interrupted",
+        (_, Some(Err(NodeSetError::OtherPlan { .. } | NodeSetError::OtherChange { .. }))) => {
+            "another plan refused"
+        }
+        (Step::Open, Some(Ok(()))) if issued.is_some() => "a step repeated",
+        (Step::Finish, Some(Ok(()))) if scene.setting.has_chore(Chore::Gone) => {
+            "a change without a node that is gone"
+        }
+        (Step::Finish, Some(Ok(()))) => "a change finished",
+        _ => return None,
+    })
 }

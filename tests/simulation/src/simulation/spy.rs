@@ -1,7 +1,6 @@
-//! A process's end of its connection to a node. Reports the requests that write, and their replies.
+//! A node as a process sees it: an address with a key prefix. Reports the requests that write, and their replies.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use redlock::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation,
@@ -9,8 +8,9 @@ use redlock::node::{
     QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use redlock::testing::faulty::Op;
-use redlock::{LockName, OwnerToken};
+use redlock::{Instant, LockName, OwnerToken};
 
+use super::address::Address;
 use super::event::{Asked, Event};
 use super::ledger::Ledger;
 
@@ -25,43 +25,75 @@ pub(crate) enum Group {
 
 const OLD_PREFIX: &[u8] = b"old/";
 
+impl Group {
+    pub(crate) fn key(self, name: &LockName) -> LockName {
+        match self {
+            Self::Main => name.clone(),
+            Self::Old => LockName::new([OLD_PREFIX, name.as_bytes()].concat()).expect("a short name"),
+        }
+    }
+
+    /// The names of those keys that belong to this group.
+    fn names(self, keys: impl IntoIterator<Item = LockName>) -> Vec<LockName> {
+        let own = |key: LockName| match (self, key.as_bytes().strip_prefix(OLD_PREFIX)) {
+            (Self::Main, None) => Some(key),
+            (Self::Old, Some(name)) => LockName::new(name).ok(),
+            _ => None,
+        };
+        let mut names: Vec<_> = keys.into_iter().filter_map(own).collect();
+        // The order of the node's hash table does not follow from the seed.
+        names.sort();
+        names
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Spy {
-    pub(crate) inner: Arc<dyn Node>,
-    pub(crate) process: usize,
-    pub(crate) client: usize,
-    pub(crate) node: usize,
-    pub(crate) group: Group,
-    pub(crate) ledger: Arc<Ledger>,
-    /// A new process knows nothing about the node before its first reply.
-    pub(crate) is_connected: AtomicBool,
+    pub(crate) address: Arc<Address>,
+    /// `None` for an operator's program, whose requests are not reported.
+    process: Option<usize>,
+    group: Group,
+    ledger: Arc<Ledger>,
+    sightings: Mutex<Vec<Sighting>>,
+}
+
+/// The time in which the library has read one admitted memory at this address.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Sighting {
+    pub(crate) incarnation: Incarnation,
+    pub(crate) first: Instant,
+    pub(crate) last: Instant,
 }
 
 impl Spy {
-    fn key(&self, name: &LockName) -> LockName {
-        match self.group {
-            Group::Main => name.clone(),
-            Group::Old => LockName::new([OLD_PREFIX, name.as_bytes()].concat()).expect("a short name"),
+    pub(crate) fn new(
+        address: Arc<Address>,
+        process: Option<usize>,
+        group: Group,
+        ledger: &Arc<Ledger>,
+    ) -> Arc<Self> {
+        Arc::new(Self { address, process, group, ledger: Arc::clone(ledger), sightings: Mutex::default() })
+    }
+
+    pub(crate) fn process(&self) -> Option<usize> {
+        self.process
+    }
+
+    pub(crate) fn sightings(&self) -> Vec<Sighting> {
+        self.sightings.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn note_sighting(&self, incarnation: Incarnation) {
+        let now = self.ledger.env.now();
+        let mut sightings = self.sightings.lock().unwrap_or_else(PoisonError::into_inner);
+        match sightings.last_mut() {
+            Some(sighting) if sighting.incarnation == incarnation => sighting.last = now,
+            _ => sightings.push(Sighting { incarnation, first: now, last: now }),
         }
     }
 
     fn place(&self, place: &QueuePlace) -> QueuePlace {
-        QueuePlace::new(self.key(&place.queue), place.ticket)
-    }
-
-    fn connected(&self) -> Option<&dyn Node> {
-        self.is_connected.load(Ordering::Relaxed).then_some(&*self.inner)
-    }
-
-    fn inner(&self) -> Arc<dyn Node> {
-        Arc::clone(&self.inner)
-    }
-
-    fn connect<T: 'static>(self: Arc<Self>, request: NodeFuture<T>) -> NodeFuture<T> {
-        if self.connected().is_some() {
-            return request;
-        }
-        Box::pin(async move { request.await.inspect(|_| self.is_connected.store(true, Ordering::Relaxed)) })
+        QueuePlace::new(self.group.key(&place.queue), place.ticket)
     }
 
     fn report(
@@ -73,11 +105,16 @@ impl Spy {
     ) -> NodeFuture<Reply> {
         Box::pin(async move {
             // The first poll sends the request.
-            let Self { process, client, node, group, .. } = *self;
-            let sent = self.ledger.now().scene.now;
-            let asked = Asked { process, client, node, group, op, name, owner, sent };
-            self.ledger.tell(&Event::Asked(&asked));
-            let reply = Arc::clone(&self).connect(request).await;
+            let Some(process) = self.process else { return request.await };
+            let (node, group) = (self.address.binding().node, self.group);
+            let asked = {
+                let mut state = self.ledger.now();
+                let (client, sent) = (state.scene.processes[process].client, state.scene.now);
+                let asked = Asked { process, client, node, group, op, name, owner, sent };
+                state.tell(&Event::Asked(&asked));
+                asked
+            };
+            let reply = request.await;
             self.ledger.tell(&Event::Heard(&asked, &reply));
             reply
         })
@@ -89,8 +126,8 @@ macro_rules! reported {
     ($method:ident, $request:ty, $op:expr) => {
         fn $method(self: Arc<Self>, mut request: $request) -> NodeFuture<Reply> {
             let (name, owner) = (request.name.clone(), request.owner);
-            request.name = self.key(&name);
-            let request = self.inner().$method(request);
+            request.name = self.group.key(&name);
+            let request = self.address.send(|node| node.$method(request));
             self.report($op, name, owner, request)
         }
     };
@@ -99,9 +136,9 @@ macro_rules! reported {
 impl Node for Spy {
     fn acquire(self: Arc<Self>, mut request: AcquireRequest) -> NodeFuture<Reply> {
         let (name, owner) = (request.name.clone(), request.owner);
-        request.name = self.key(&name);
+        request.name = self.group.key(&name);
         request.place = request.place.map(|place| self.place(&place));
-        let request = self.inner().acquire(request);
+        let request = self.address.send(|node| node.acquire(request));
         self.report(Op::Acquire, name, owner, request)
     }
 
@@ -110,111 +147,117 @@ impl Node for Spy {
     reported!(revoke, RevokeRequest, Op::Mark);
 
     fn release(self: Arc<Self>, mut request: ReleaseRequest) -> NodeFuture<Released> {
-        request.name = self.key(&request.name);
-        self.inner().release(request)
+        request.name = self.group.key(&request.name);
+        self.address.send(|node| node.release(request))
     }
 
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
-        self.ledger.tell(&Event::Marking {
-            process: self.process,
-            node: self.node,
-            fleet: request.charter.fleet,
-        });
-        self.inner().mark(request)
+        if let Some(process) = self.process {
+            let (node, fleet) = (self.address.binding().node, request.charter.fleet);
+            self.ledger.tell(&Event::Marking { process, node, fleet });
+        }
+        self.address.send(move |node| node.mark(request))
+    }
+
+    fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
+        self.address.send(|node| node.swap_roster(expected, new))
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
-        let request = self.inner().probe();
-        self.connect(request)
+        self.address.send(|node| node.probe())
     }
 
     fn has_periods(&self) -> bool {
-        self.inner.has_periods()
+        self.address.node().has_periods()
     }
 
     fn period(self: Arc<Self>, mut request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        request.name = self.key(&request.name);
-        let request = self.inner().period(request);
-        self.connect(request)
+        request.name = self.group.key(&request.name);
+        self.address.send(|node| node.period(request))
     }
 
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
-        assert_eq!(self.group, Group::Main, "only the main group is listed");
-        let request = self.inner().list_periods();
-        self.connect(request)
+        let request = self.address.send(|node| node.list_periods());
+        Box::pin(async move { Ok(NamePage::new(self.group.names(request.await?.names), None)) })
+    }
+
+    fn list_period_keys(self: Arc<Self>) -> NodeFuture<NamePage> {
+        self.address.send(|node| node.list_period_keys())
+    }
+
+    fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        self.address.send(|node| node.period_by_key(request))
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
-        let request = self.inner().inspect(self.key(&name));
-        self.connect(request)
+        let key = self.group.key(&name);
+        self.address.send(|node| node.inspect(key))
     }
 
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
-        let request = self.inner().list();
-        Box::pin(async move {
-            let keys = Arc::clone(&self).connect(request).await?;
-            let own = |key: LockName| match (self.group, key.as_bytes().strip_prefix(OLD_PREFIX)) {
-                (Group::Main, None) => Some(key),
-                (Group::Old, Some(name)) => LockName::new(name).ok(),
-                _ => None,
-            };
-            let mut names: Vec<_> = keys.into_iter().filter_map(own).collect();
-            // The order of the node's hash table does not follow from the seed.
-            names.sort();
-            Ok(names)
-        })
+        let request = self.address.send(|node| node.list());
+        Box::pin(async move { Ok(self.group.names(request.await?)) })
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
-        self.inner().watch(self.key(&name))
+        let key = self.group.key(&name);
+        self.address.send(|node| node.watch(key))
     }
 
     fn can_share(&self) -> bool {
-        self.inner.can_share()
+        self.address.node().can_share()
     }
 
     fn has_queue(&self) -> bool {
-        self.inner.has_queue()
+        self.address.node().has_queue()
     }
 
     fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
-        self.inner().leave_queue(self.place(&place))
+        let place = self.place(&place);
+        self.address.send(|node| node.leave_queue(place))
     }
 
     fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
-        self.inner().watch_blocker(match blocker {
-            Blocker::Holder(name) => Blocker::Holder(self.key(&name)),
-            Blocker::Writer(name) => Blocker::Writer(self.key(&name)),
+        let blocker = match blocker {
+            Blocker::Holder(name) => Blocker::Holder(self.group.key(&name)),
+            Blocker::Writer(name) => Blocker::Writer(self.group.key(&name)),
             Blocker::Waiter(place) => Blocker::Waiter(self.place(&place)),
             other => panic!("no key is defined for {other:?}"),
-        })
+        };
+        self.address.send(|node| node.watch_blocker(blocker))
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
-        self.inner().examine()
+        self.address.send(|node| node.examine())
     }
 
     fn address(&self) -> &str {
-        self.inner.address()
+        &self.address.name
     }
 
     fn abilities(&self) -> Abilities {
-        self.inner.abilities()
+        self.address.node().abilities()
     }
 
     fn can_revoke(&self) -> bool {
-        self.inner.can_revoke()
+        self.address.node().can_revoke()
     }
 
     fn clock(&self) -> Option<ClockReading> {
-        self.connected()?.clock()
+        self.address.known()?.clock()
     }
 
     fn standing(&self) -> MemoryStatus {
-        self.connected().map_or(MemoryStatus::Unknown, Node::standing)
+        let standing = self.address.known().map_or(MemoryStatus::Unknown, |node| node.standing());
+        if let MemoryStatus::Marked(marker) = standing
+            && marker.floor.is_some()
+        {
+            self.note_sighting(marker.incarnation);
+        }
+        standing
     }
 
     fn incarnation(&self) -> Option<Incarnation> {
-        self.connected()?.incarnation()
+        self.address.known()?.incarnation()
     }
 }

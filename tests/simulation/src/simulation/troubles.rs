@@ -6,6 +6,8 @@ use redlock::Instant;
 
 use super::event::Event;
 use super::network::Cut;
+use super::operators::Chore;
+use super::sets::{Change, List};
 use super::world::World;
 
 /// Something that goes wrong.
@@ -21,7 +23,7 @@ pub(crate) enum Trouble {
     Break,
     /// Some clients and some nodes do not hear of each other any more, in one direction or both.
     Partition,
-    /// A node is down for a while, and comes back with what it knew.
+    /// A node is down for a while, and restarts with all its data.
     Outage,
     /// All that hangs, is parted or is down is mended.
     Mend,
@@ -37,6 +39,10 @@ pub(crate) enum Trouble {
     SetBack,
     /// The clock of a node is slewed.
     Slew,
+    /// One of [`Setting::wrong_clocks`](super::setting::Setting::wrong_clocks) is set.
+    WrongClock,
+    /// One of them is slewed.
+    SlewWrongClock,
     /// A quorum of clocks is set at once.
     SetMost,
     /// A client is killed for good, once in a run. A holder is preferred.
@@ -75,6 +81,7 @@ impl World {
             Trouble::Break => (0..self.nodes.len()).for_each(|node| self.reset(client, node)),
             Trouble::Partition => self.part(),
             Trouble::Outage => {
+                self.nodes[node].restart();
                 for client in 0..self.clients.len() {
                     self.reset(client, node);
                     self.cut(client, node, Cut::Refused);
@@ -82,10 +89,17 @@ impl World {
             }
             Trouble::Mend => self.mend(),
             Trouble::Forget => self.forget(node),
-            Trouble::ForgetOne => {
-                let in_order = |other: &usize| *other != node && self.nodes[*other].is_admitted();
-                if (0..self.nodes.len()).filter(in_order).count() >= self.quorum() {
-                    self.forget(node);
+            Trouble::ForgetOne if self.may_lose(node) => self.forget(node),
+            Trouble::ForgetOne => {}
+            Trouble::WrongClock => {
+                let millis = 50 + self.below(self.dice().one_of(&[400, 4_000])) as i64;
+                self.turn_wrong_clock(dials, self.dice().one_of(&self.setting.wrong_clocks), millis);
+            }
+            Trouble::SlewWrongClock => {
+                let (node, step) = (self.dice().one_of(&self.setting.wrong_clocks), 1 + self.below(3) as i64);
+                for _ in 0..25 {
+                    self.turn_wrong_clock(dials, node, step);
+                    self.sim.sleep(Duration::from_millis(20)).await;
                 }
             }
             Trouble::StandStill => self.stand_still(client).await,
@@ -157,12 +171,46 @@ impl World {
         }
     }
 
-    pub(crate) fn forget(&self, node: usize) {
+    /// Whether the promises still hold if this node loses its memory now.
+    pub(crate) fn may_lose(&self, node: usize) -> bool {
+        let scene = &self.ledger.now().scene;
+        let next = scene.sets.proposed_from(scene.sets.latest()).map(Change::to);
+        let survives = |list: List| {
+            let (members, count) = (self.resolver.nodes_of(&list), list.addresses.len());
+            let others = || members.iter().copied().filter(|&other| other != node);
+            let is_gone =
+                |other| self.setting.has_chore(Chore::Gone) && self.setting.dead_node == Some(other);
+            let remembers = |&other: &usize| {
+                self.nodes[other].is_admitted() && !scene.has_returned(other) && !is_gone(other)
+            };
+            if !members.contains(&node) {
+                true
+            } else if members.iter().any(|&member| scene.refuses(member, &list)) {
+                // Nodes that were never closed, and those that have forgotten it, could serve this old list.
+                others().filter(|&other| scene.refuses(other, &list) && !is_gone(other)).count()
+                    + list.quorum()
+                    > count
+            } else if self.setting.spare > 0 {
+                // A change passes through lists of even length, where half of the nodes are no majority.
+                2 * others().filter(remembers).count() >= count
+            } else {
+                others().filter(remembers).count() >= list.quorum()
+            }
+        };
+        scene.alias.is_none() && scene.sets.issued.iter().cloned().chain(next).all(survives)
+    }
+
+    pub(crate) fn flush(&self, node: usize) {
         self.ledger.tell(&Event::Forgot { node });
+        self.nodes[node].node.flush();
+    }
+
+    pub(crate) fn forget(&self, node: usize) {
         if self.below(2) == 0 {
-            self.nodes[node].node.flush();
-            return;
+            return self.flush(node);
         }
+        self.ledger.tell(&Event::Forgot { node });
+        self.nodes[node].restart();
         self.nodes[node].node.crash_losing_memory();
         (0..self.clients.len()).for_each(|client| self.reset(client, node));
     }
@@ -198,8 +246,13 @@ impl World {
         lately + 1 < self.quorum()
     }
 
+    /// Each clock moves in one direction only. A step that is undone between two readings cannot be seen.
+    fn turn_wrong_clock(&self, dials: &mut Dials, node: usize, millis: i64) {
+        self.turn(dials, node, if node % 2 == 0 { 1_000 * millis } else { -1_000 * millis });
+    }
+
     fn turn(&self, dials: &mut Dials, node: usize, micros: i64) {
-        self.ledger.tell(&Event::Fault(format_args!("the clock of node {node} moves by {micros} us")));
+        self.ledger.tell(&Event::ClockSet { node, micros });
         self.nodes[node].node.step_clock(micros);
         dials.ahead[node] += micros;
         dials.set[node] = Some(self.sim.now());

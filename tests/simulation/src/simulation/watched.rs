@@ -1,6 +1,7 @@
 //! A node that is looked at: what it runs, and what it answers.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use redlock::backend::memory::MemoryNode;
 use redlock::node::{
@@ -23,6 +24,7 @@ pub(crate) struct Watched {
     pub(crate) ledger: Arc<Ledger>,
     /// Whether it tells when a lock becomes free; otherwise waiters poll.
     pub(crate) tells: bool,
+    pub(crate) restarts: AtomicU64,
 }
 
 struct About {
@@ -36,6 +38,11 @@ struct About {
 }
 
 impl Watched {
+    /// Gives the server a new process.
+    pub(crate) fn restart(&self) {
+        self.restarts.fetch_add(1, Ordering::Relaxed);
+    }
+
     pub(crate) fn is_admitted(&self) -> bool {
         self.floor().is_some()
     }
@@ -103,7 +110,11 @@ impl Node for Watched {
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
-        Arc::clone(&self.node).probe()
+        Box::pin(async move {
+            let mut identity = Arc::clone(&self.node).probe().await?;
+            identity.instance = Some(format!("{}.{}", self.index, self.restarts.load(Ordering::Relaxed)));
+            Ok(identity)
+        })
     }
 
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
@@ -199,12 +210,21 @@ impl Node for Watched {
         }
     }
 
+    fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
+        Box::pin(async move {
+            let roster = Arc::clone(&self.node).swap_roster(expected, new).await?;
+            self.ledger.tell(&Event::RosterWritten { node: self.index, roster: &roster });
+            Ok(roster)
+        })
+    }
+
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
         Box::pin(async move {
             let (node, mark, was_admitted) = (self.index, request.mark, self.is_admitted());
+            let charter = request.charter;
             let standing = Arc::clone(&self.node).mark(request).await?;
             let is_admitted = self.is_admitted();
-            self.ledger.tell(&Event::Marked { node, mark, was_admitted, is_admitted });
+            self.ledger.tell(&Event::Marked { node, mark, charter, was_admitted, is_admitted });
             Ok(standing)
         })
     }

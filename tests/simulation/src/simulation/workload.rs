@@ -11,6 +11,7 @@ mod queries;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::future::{Shared, join_all};
 
@@ -22,7 +23,7 @@ use super::call::{Action, Method};
 use super::setting::Lifetime;
 use super::world::World;
 
-/// Completes when the faults have ended.
+/// Completes when the faults have ended, and the nodes have returned.
 pub(crate) type Calm = Shared<oneshot::Receiver<()>>;
 
 impl World {
@@ -40,11 +41,14 @@ impl World {
         loop {
             let tasks = rounds.iter().map(|&left| env.run(Arc::clone(&process).work(left)));
             rounds = join_all(tasks).await.into_iter().flatten().collect();
+            if self.is_calm() {
+                rounds.fill(0);
+            }
             if rounds.iter().all(|&left| left == 0) {
                 // Idle clients are restarted too, because only clients of a new set admit its nodes.
-                match self.setting.spare {
-                    0 => drop(calm.clone().await),
-                    _ => process.rest(Duration::from_millis(300)).await,
+                match self.setting.spare == 0 && self.setting.chores.is_empty() {
+                    true => drop(calm.clone().await),
+                    false => process.rest(Duration::from_millis(300)).await,
                 }
             }
             if process.must_restart() || profile.lifetime == Lifetime::OneOperation {
@@ -53,7 +57,7 @@ impl World {
                 self.rest(client, self.millis(profile.think)).await;
                 process = self.start(client).await;
             }
-            if self.is_calm() && !process.must_restart() {
+            if calm.clone().now_or_never().is_some() && !process.must_restart() {
                 break;
             }
         }
@@ -93,10 +97,14 @@ impl Process {
             Operation::Period => self.look_at_period().await,
             Operation::Look => self.look().await,
             Operation::List => self.list().await,
-            Operation::Readiness => self.readiness().await,
+            Operation::Readiness => drop(self.readiness().await),
             Operation::View => self.view().await,
             Operation::Revoke => self.revoke().await,
-            Operation::Init => drop(world.try_start(self.client, Action::Init).await),
+            Operation::Init => {
+                if let Some(_turn) = world.turn_for_init(self.client).await {
+                    world.try_start(self.client, Action::Init).await;
+                }
+            }
             Operation::Misconfigure => world.start_misconfigured(self.client).await,
             Operation::Shutdown => self.shut_down_while_busy().await,
         }

@@ -14,10 +14,12 @@ use redlock::{Instant, LockName, Protections};
 
 use super::event::Event;
 use super::ledger::Ledger;
+use super::operators::{Chore, Console};
 use super::plans::{Dice, Plan};
 use super::scene::{Scene, time_of};
-use super::sets::Sets;
+use super::sets::Resolver;
 use super::setting::Setting;
+use super::spy::Spy;
 use super::watched::Watched;
 use super::workload::{Feature, Process};
 
@@ -29,7 +31,10 @@ pub(crate) struct World {
     pub(crate) names: Vec<LockName>,
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) clients: Vec<Client>,
-    pub(crate) sets: Sets,
+    pub(crate) resolver: Arc<Resolver>,
+    pub(crate) console: Console,
+    /// The nodes of all processes of clients.
+    spies: Mutex<Vec<Weak<Spy>>>,
     /// Of those clients that were there at the beginning, for plans with a script.
     first_processes: Mutex<Vec<Weak<Process>>>,
     /// Clocks of nodes need not be turned any longer.
@@ -51,19 +56,21 @@ impl World {
         let sim = VirtualEnv::new(seed);
         let setting = (plan.setting)(&Dice(&sim));
         let node = |index| MemoryNode::guarded(format!("node-{index}"), sim.env(), protections);
-        let nodes: Vec<_> = (0..setting.nodes + setting.spare).map(node).collect();
+        let nodes: Vec<_> = (0..setting.servers()).map(node).collect();
         let envs = setting.clients.iter().map(|profile| {
             let offset = Duration::from_secs(sim.random() % 100_000);
             sim.client(ClientClock { rate_ppm: profile.rate_ppm, offset })
         });
         let envs: Vec<_> = envs.collect();
-        let scene = Scene::new(setting.clone(), nodes.clone(), envs.clone());
+        let resolver = Arc::new(Resolver::new(nodes.len()));
+        let scene = Scene::new(setting.clone(), nodes.clone(), envs.clone(), Arc::clone(&resolver));
         let ledger = Ledger::new(&sim, scene);
         let nodes: Vec<_> = nodes
             .into_iter()
             .enumerate()
             .map(|(index, node)| {
-                Arc::new(Watched { node, index, ledger: Arc::clone(&ledger), tells: setting.tells })
+                let (ledger, tells) = (Arc::clone(&ledger), setting.tells);
+                Arc::new(Watched { node, index, ledger, tells, restarts: 0.into() })
             })
             .collect();
         let clients = envs.into_iter().map(|env| {
@@ -71,7 +78,6 @@ impl World {
             Client { env, ways: nodes.iter().map(way).collect() }
         });
         let clients: Vec<_> = clients.collect();
-        let sets = Sets::new(setting.nodes, clients.len());
         let names =
             ["a", "b", "c"][..setting.names].iter().map(|name| LockName::new(name).expect("a valid name"));
         let (names, (first_processes, over, calm)) = (names.collect(), Default::default());
@@ -81,7 +87,9 @@ impl World {
             names,
             ledger,
             clients,
-            sets,
+            resolver,
+            console: Console::default(),
+            spies: Mutex::default(),
             first_processes,
             over,
             calm,
@@ -147,6 +155,15 @@ impl World {
         self.first_processes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn add_spy(&self, spy: &Arc<Spy>) {
+        self.spies.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(spy));
+    }
+
+    /// The nodes of those processes that still exist.
+    pub(crate) fn spies(&self) -> Vec<Arc<Spy>> {
+        self.spies.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect()
+    }
+
     /// Completes after this time by a client's clock.
     pub(crate) fn rest(&self, client: usize, time: Duration) -> BoxFuture<'static, ()> {
         let env = &self.clients[client].env;
@@ -174,6 +191,11 @@ impl World {
         self.calm.store(true, Ordering::SeqCst);
         self.synchronise();
         self.clients.iter().for_each(|client| client.env.resume());
+        self.console.hide(None);
+        if let Some(gone) = self.setting.dead_node.filter(|_| self.setting.has_chore(Chore::Gone)) {
+            // A node that is gone for good never returns with its data.
+            self.flush(gone);
+        }
         self.heal();
         if self.ledger.now().scene.health.has_second_fleet {
             // The operator empties all nodes, so that they form one fleet again.
@@ -189,7 +211,10 @@ impl World {
         let (Some(&first), Some(&last)) = (times.iter().min(), times.iter().max()) else { return };
         if last - first >= self.setting.longest_ttl.as_micros() as i64 / 2 {
             self.ledger.now().scene.excuse();
-            self.nodes.iter().zip(times).for_each(|(node, time)| node.node.step_clock(last - time));
+            for (node, time) in times.into_iter().enumerate() {
+                self.ledger.tell(&Event::ClockSet { node, micros: last - time });
+                self.nodes[node].node.step_clock(last - time);
+            }
         }
     }
 

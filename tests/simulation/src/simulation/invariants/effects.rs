@@ -27,8 +27,9 @@ pub(super) fn nothing_left(scene: &Scene, event: &Event<'_>) -> Verdict {
         let client = scene.processes[lease.process].client;
         let is_held = lease.hold.is_some_and(|hold| scene.holds[hold].let_go.is_none_or(|at| at >= recently));
         let since = lease.sent.max(scene.now.saturating_sub(RETRY_TIME));
-        let can_release =
-            scene.had_cpu(client, since) && scene.health.link_was(client, node, Link::Good, since);
+        let can_release = scene.had_cpu(client, since)
+            && scene.health.link_was(client, node, Link::Good, since)
+            && is_within_reach(scene, node, lease);
         let wants = |call: &Call| {
             // A cancelled start keeps its locks during the rollback, which faults can delay.
             let is_rolling_back = call.request().is_some_and(|request| request.once_per.is_some())
@@ -45,6 +46,11 @@ pub(super) fn nothing_left(scene: &Scene, event: &Event<'_>) -> Verdict {
         )?;
     }
     Ok(())
+}
+
+/// Whether a release ends the key for good. An address may have left the node, and a wrong clock accepts late requests.
+fn is_within_reach(scene: &Scene, node: usize, lease: &Lease) -> bool {
+    scene.has_right_clock(node) && scene.moved < Some(lease.sent)
 }
 
 /// Whether a caller got the lease with `hold_at_least`, so that it stays after its release.
@@ -106,7 +112,10 @@ pub(super) fn shutdown(scene: &Scene, event: &Event<'_>) -> Verdict {
             let is_left = |lease: &Lease| lease.process == process && lease.hold.is_none();
             // A node whose clock was set back keeps a key for longer than any client knows.
             let is_clean = report.open_guards + report.unsettled == 0 && scene.setting.tracks_health;
-            match scene.stored_leases().find(|(_, _, lease)| is_clean && is_left(lease)) {
+            match scene
+                .stored_leases()
+                .find(|&(node, _, lease)| is_clean && is_left(lease) && is_within_reach(scene, node, lease))
+            {
                 Some((node, owner, lease)) => Err(format!(
                     "call {call} reports a clean shutdown, and node {node} keeps {:?} for {}",
                     lease.name,

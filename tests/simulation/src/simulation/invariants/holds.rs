@@ -149,7 +149,8 @@ pub(super) fn heard() -> Rule {
                 if sent.get(&round).is_some_and(is_one) {
                     let refused = refused.entry(round).or_default();
                     refused.insert(asked.node);
-                    if refused.len() > scene.promises.len() - scene.quorum {
+                    let list = scene.list_of(asked.process);
+                    if refused.len() + list.quorum() > list.addresses.len() {
                         let own = scene.open_holds().filter(|(_, hold)| hold.owner == asked.owner);
                         must_end.extend(own.map(|(hold, _)| (scene.now, hold)));
                     }
@@ -170,9 +171,8 @@ pub(super) fn deletion() -> Rule {
     Box::new(move |scene, event| {
         if let Event::Deleted { name, .. } = event {
             for (number, hold) in scene.open_holds().filter(|(_, hold)| hold.name == **name) {
-                let left = scene.nodes_of(name, hold.owner);
-                if hold.held.is_valid() && left + scene.quorum <= scene.promises.len() && left < scene.quorum
-                {
+                let (left, quorum) = (scene.nodes_of(name, hold.owner), scene.quorum_of(hold.process));
+                if hold.held.is_valid() && left + quorum <= scene.promises.len() && left < quorum {
                     let ttl = hold.held.ttl().get();
                     must_end
                         .push((scene.now.saturating_add(ttl + ttl / 50 + Duration::from_millis(5)), number));

@@ -27,7 +27,7 @@ pub(super) fn work() -> Rule {
                 _ => {}
             }
             let next = begun(scene, event).filter(|(next, new)| *next != number && new.name == hold.name);
-            works(next.is_some(), "beside the next holder")?;
+            works(next.is_some() && !scene.is_excused(hold), "beside the next holder")?;
         }
         Ok(())
     })

@@ -79,8 +79,9 @@ pub(super) fn stored(scene: &Scene, event: &Event<'_>) -> Verdict {
         return Ok(());
     }
     let mut held = scene.open_holds().map(|(_, hold)| hold).filter(|hold| hold.held.is_valid());
-    let is_lost =
-        |hold: &&_| !scene.is_excused(hold) && scene.nodes_of(&hold.name, hold.owner) < scene.quorum;
+    let is_lost = |hold: &&_| {
+        !scene.is_excused(hold) && scene.nodes_of(&hold.name, hold.owner) < scene.quorum_of(hold.process)
+    };
     match held.find(is_lost) {
         None => Ok(()),
         Some(hold) => Err(format!("client {} holds {:?}, and no quorum knows it", hold.client, hold.name)),
@@ -95,7 +96,7 @@ pub(super) fn stored_tokens(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some(token) = hold.held.fencing_token() else { return Ok(()) };
     let counters = scene.counters.iter().map(|counters| counters.get(&hold.name).copied().unwrap_or(0));
     let stored = counters.filter(|counter| *counter >= token.get()).count();
-    forbid(scene.setting.nodes_keep && hold.held.is_valid() && stored < scene.quorum, || {
+    forbid(scene.setting.nodes_keep && hold.held.is_valid() && stored < scene.quorum_of(hold.process), || {
         format!("client {} got {:?} with token {token}, which {stored} nodes store", hold.client, hold.name)
     })
 }

@@ -13,7 +13,15 @@ use crate::simulation::workload::Operation;
 
 /// The error of two readings of the nodes' clocks.
 fn tolerance(scene: &Scene, calls: [&Call; 2]) -> Duration {
-    if calls.iter().all(|call| scene.is_undisturbed(call)) { 2 * MAX_ROUND_TRIP } else { 10 * MAX_ROUND_TRIP }
+    let round_trips = if calls.iter().all(|call| scene.is_undisturbed(call)) { 2 } else { 10 };
+    round_trips * MAX_ROUND_TRIP + 2 * scene.clock_error()
+}
+
+/// Whether a record that one call has written must be on the nodes of the other. The quorums of two sets in a
+/// row intersect. Any set between two others must have got a copy.
+fn is_passed_on(scene: &Scene, calls: [&Call; 2]) -> bool {
+    let [one, other] = calls.map(|call| scene.list_of(call.process).number);
+    (one.min(other) + 1..one.max(other)).all(|number| scene.sets.copied.contains(&number))
 }
 
 fn is_reset(call: &Call, name: &LockName) -> bool {
@@ -37,15 +45,18 @@ pub(super) fn once_per_period(scene: &Scene, event: &Event<'_>) -> Verdict {
     let forbids = |start: &&Hold| {
         let Some(period) = scene.request_of(start).once_per else { return false };
         let (starter, since) = (&scene.calls[start.call], scene.leases[&start.owner].sent);
-        let lacks = |&node: &usize| scene.forgot[node] >= Some(since);
+        let lacks = |&node: &usize| scene.emptied[node] >= Some(since);
         let lost = scene.nodes().filter(lacks).count();
+        let list = scene.list_of(call.process);
+        let is_same_list = scene.list_of(starter.process) == list;
         start.name == *name
             && start.call != number
             && (call.request().is_some() || start.acquired < call.began)
             && scene.now + tolerance(scene, [call, starter]) < since + period
             && !scene.calls.iter().any(|other| is_reset(other, name) && other.lasted_until(start.acquired))
             // Every quorum includes a node that has kept the record.
-            && (lost == 0 || lost + scene.nodes().len() < scene.quorum + start.good_links)
+            && (lost == 0 || (is_same_list && lost + list.addresses.len() < list.quorum() + start.good_links))
+            && is_passed_on(scene, [call, starter])
     };
     match scene.holds.iter().find(forbids) {
         Some(start) => Err(format!("{name:?} is due for call {number} in the period of call {}", start.call)),
@@ -73,7 +84,8 @@ pub(super) fn no_false_skip() -> Rule {
                     && !starter.lasted_until(reset.began)
                     && !reset.lasted_until(call.began)
                     && (is_grouped(reset) || !is_grouped(call))
-                    && scene.forgot.iter().all(|&forgot| forgot < Some(starter.began))
+                    && scene.emptied.iter().all(|&emptied| emptied < Some(starter.began))
+                    && is_passed_on(scene, [call, reset])
             })
         };
         let explains = |(other, starter): (usize, &Call)| {

@@ -103,7 +103,13 @@ impl Race {
         let winners = calls().filter(|call| call.holds > 0).count();
         let is_healthy = |&node: &usize| calls().all(|call| scene.is_healthy(call.process, node, self.began));
         let expected = self.calls.len().min(self.free.len());
-        forbid(winners < expected && scene.nodes().filter(is_healthy).count() >= scene.quorum, || {
+        // Callers with different lists may each have a majority for the other one.
+        let list = scene.list_of(scene.calls[self.calls[0]].process);
+        let is_fair = || {
+            calls().all(|call| scene.list_of(call.process) == list)
+                && scene.nodes().filter(is_healthy).count() >= list.quorum()
+        };
+        forbid(winners < expected && is_fair(), || {
             format!("calls {:?} asked for {:?}, which nobody had, and {winners} won", self.calls, self.free)
         })
     }
@@ -141,7 +147,7 @@ pub(super) fn no_idle_waiter() -> Rule {
                     scene.calls.iter().filter(|other| other.process == call.process && other.wants(key));
                 let is_wrong = is_idle
                     && queue.all(|other| other.stalled_until < Some(since))
-                    && scene.healthy_nodes(call.process, call.began) >= scene.quorum;
+                    && scene.has_healthy_quorum(call.process, call.began);
                 forbid(is_wrong, || {
                     format!("call {number} waits, and {key:?} has been free for {idle:.0?}")
                 })?;
@@ -165,7 +171,7 @@ pub(super) fn no_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
     let is_healthy = leases().all(|lease| {
         let healthy =
             lease.granted_by.iter().filter(|&&node| scene.is_healthy(hold.process, node, lease.sent));
-        healthy.count() >= scene.quorum
+        healthy.count() >= scene.quorum_of(hold.process)
     });
     forbid(is_healthy && !is_intended && !had_no_time, || {
         format!("call {} lost {:?} on healthy nodes: {reason}", hold.call, hold.name)
@@ -178,17 +184,28 @@ pub(super) fn available(scene: &Scene, event: &Event<'_>) -> Verdict {
         return Ok(());
     };
     let call = &scene.calls[*number];
+    let is_query = !matches!(call.action, Action::Acquire(_) | Action::Readiness | Action::Build);
     let is_wrong = match call.action {
         // New nodes are in order for `init`.
         Action::Init => {
             let is_good = |node| scene.health.link_was(call.client, node, Link::Good, call.began);
-            scene.had_cpu(call.client, call.began) && scene.nodes().all(is_good)
+            scene.had_cpu(call.client, call.began)
+                && scene.members_of(call.process).iter().copied().all(is_good)
         }
+        // During a change, a holder may have a quorum that the caller's list cannot exclude.
+        _ if is_query && !scene.has_settled_list(call.process, call.began) => false,
         // A single missing reply can leave it open whether somebody has a majority.
         Action::List | Action::View | Action::Revoke(_) => {
-            scene.healthy_nodes(call.process, call.began) == scene.nodes().len()
+            scene.healthy_nodes(call.process, call.began) == scene.list_of(call.process).addresses.len()
         }
-        _ => scene.healthy_nodes(call.process, call.began) >= scene.quorum,
+        // A new process validates its slow nodes in the background. A caller that stalls until its deadline
+        // gets the result of a round from before that.
+        _ if call.stalled_until.is_some()
+            && call.began < scene.processes[call.process].started + 10 * MAX_ROUND_TRIP =>
+        {
+            false
+        }
+        _ => scene.has_healthy_quorum(call.process, call.began),
     };
     forbid(is_wrong, || format!("call {number} ({}) failed on healthy nodes: {message}", call.action))
 }
@@ -199,11 +216,13 @@ pub(super) fn one_fleet(scene: &Scene, event: &Event<'_>) -> Verdict {
     let call = &scene.calls[*number];
     match (scene.processes[call.process].role, result) {
         (Role::Misconfigured, CallResult::Ok) => {
-            let is_wrong = scene.healthy_nodes(call.process, call.began) >= scene.quorum;
+            let is_wrong = scene.has_healthy_quorum(call.process, call.began);
             forbid(is_wrong, || format!("call {number} was accepted with another max_ttl"))
         }
         (Role::Member | Role::Reader, CallResult::Rejected(message)) => {
-            forbid(scene.setting.spare == 0 && !scene.health.has_second_fleet, || {
+            let is_right =
+                scene.has_settled_list(call.process, scene.with_recovery(call.process, call.began));
+            forbid(is_right && !scene.health.has_second_fleet, || {
                 format!("call {number} was rejected: {message}")
             })
         }

@@ -70,11 +70,16 @@ impl Truth<'_> {
     fn had_quorum(&self, name: &LockName, owner: OwnerId) -> Verdict {
         let own = self.stored.iter().filter(|(_, key, token)| key == name && OwnerId::from(token) == owner);
         let nodes: BTreeSet<_> = own.map(|(node, ..)| node).collect();
-        forbid(nodes.len() < self.scene.quorum, || format!("only nodes {nodes:?} had that owner"))
+        // The owner may have the list of another set.
+        let lease = self.scene.leases.iter().find(|(token, _)| OwnerId::from(*token) == owner);
+        let processes = lease.map(|(_, lease)| lease.process).into_iter().chain([self.call.process]);
+        let quorum = processes.map(|process| self.scene.quorum_of(process)).min();
+        forbid(Some(nodes.len()) < quorum, || format!("only nodes {nodes:?} had that owner"))
     }
 
     fn had_no_holder(&self, name: &LockName, counts: impl Fn(&Hold) -> bool) -> Verdict {
-        let mut holds = self.scene.open_holds().map(|(_, hold)| hold).filter(|hold| hold.name == *name);
+        let holds = self.scene.open_holds().map(|(_, hold)| hold);
+        let mut holds = holds.filter(|hold| hold.name == *name && !self.scene.is_excused(hold));
         match holds.find(|hold| hold.acquired <= self.call.began && hold.held.is_valid() && counts(hold)) {
             Some(hold) => Err(format!("call {} held it all the time", hold.call)),
             None => Ok(()),
@@ -100,8 +105,11 @@ impl Truth<'_> {
             let is_stopping = hold.held.state() == LockState::Lost(LostReason::Revoked) && !hold.is_past();
             let may_act = hold.let_go.is_none() && (is_stopping || hold.held.is_valid());
             forbid(may_act, || format!("call {} still has time left", hold.call))?;
-            let nodes = self.scene.nodes_of(name, hold.owner);
-            forbid(nodes + self.scene.quorum > self.scene.nodes().len(), || {
+            let list = self.scene.list_of(self.call.process);
+            let keeps =
+                |&node: &usize| self.scene.has_right_clock(node) && self.scene.keeps(node, name, hold.owner);
+            let nodes = self.scene.members_of(self.call.process).into_iter().filter(keeps).count();
+            forbid(nodes + list.quorum() > list.addresses.len(), || {
                 format!("{nodes} nodes still keep it for call {}", hold.call)
             })
         })
@@ -126,11 +134,13 @@ impl Truth<'_> {
     }
 
     fn was_ready(&self) -> Verdict {
-        let (health, Call { client, began, .. }) = (&self.scene.health, self.call);
+        let (health, Call { client, process, began, .. }) = (&self.scene.health, self.call);
         let was_usable = |&node: &usize| {
             health.was_ever_admitted(node, *began) && !health.link_was(*client, node, Link::Cut, *began)
         };
-        let usable = self.scene.nodes().filter(was_usable).count();
-        forbid(usable < self.scene.quorum, || format!("only {usable} nodes could grant"))
+        let usable = self.scene.members_of(*process).into_iter().filter(was_usable).count();
+        forbid(usable < self.scene.quorum_of(*process) && self.scene.moved < Some(*began), || {
+            format!("only {usable} nodes could grant")
+        })
     }
 }

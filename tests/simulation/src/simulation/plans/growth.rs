@@ -34,19 +34,19 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
         let [cut_off, forgets, stays] = [0, 1, 2].map(|next| (first + next) % 3);
         world.see(OLD, &[cut_off, forgets]);
         world.see(NEW, &[stays, 3, 4]);
-        world.sets.hide(cut_off);
+        world.console.hide(Some(cut_off));
         let longest = world.setting.longest_ttl;
         let operator = Arc::clone(&world);
         let changes = async move {
             for node in [3, 4] {
                 let Some(change) = operator.open_set(node).await else { return };
-                operator.sets.restart(NEW);
+                operator.reconfigure(NEW);
                 operator.finish_set(&change).await;
             }
         };
         let comes_back = async {
             world.sim.sleep(longest * 12 + world.millis(2_000)).await;
-            world.sets.hide_none();
+            world.console.hide(None);
         };
         let troubles = async {
             world.sim.sleep(longest * 5 + world.millis(3_000)).await;
@@ -55,6 +55,5 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
         join(changes, join(comes_back, troubles)).await;
         world.sim.sleep(longest * 4).await;
         world.mend();
-        (0..world.clients.len()).for_each(|client| world.sets.restart(client));
     })
 }

@@ -3,11 +3,25 @@
 use std::time::Duration;
 
 use super::{Dice, Plan, quiet, troubles};
+use crate::simulation::operators::Chore;
 use crate::simulation::setting::{Lifetime, Network, Profile, Setting};
 use crate::simulation::troubles::Trouble;
 use crate::simulation::workload::{Feature, Operation};
 
-pub(super) const PLAN: Plan = Plan { name: "mixed", setting, course: troubles };
+pub(super) const PLAN: Plan =
+    Plan { name: "mixed", setting: |dice| setting(dice, &draw_chores(dice)), course: troubles };
+
+/// The chores of operators, with the percentage of their seeds that have them.
+const CHORES: [(u64, Chore); 6] = [
+    (60, Chore::ChangeSet),
+    (50, Chore::Rival),
+    (50, Chore::Gone),
+    (25, Chore::EditList),
+    (30, Chore::MoveAddress),
+    (50, Chore::Alias),
+];
+
+const CLOCK_FAULTS: [(u64, Trouble); 2] = [(2, Trouble::WrongClock), (1, Trouble::SlewWrongClock)];
 
 /// The faults to choose from, with their weights.
 const FAULTS: [(u64, Trouble); 9] = [
@@ -22,9 +36,20 @@ const FAULTS: [(u64, Trouble); 9] = [
     (1, Trouble::Crash),
 ];
 
-fn setting(dice: &Dice<'_>) -> Setting {
+fn setting(dice: &Dice<'_>, chores: &[Chore]) -> Setting {
+    let has_wrong_clocks = dice.below(8) == 0;
+    let mut setting = draft(dice, chores.is_empty() && !has_wrong_clocks);
+    if has_wrong_clocks && setting.nodes > 2 {
+        add_wrong_clocks(dice, &mut setting);
+    }
+    complete(dice, setting, chores)
+}
+
+/// Draws nodes, operations, features and faults. A long TTL suits only runs without quarantines.
+pub(super) fn draft(dice: &Dice<'_>, allows_long_ttl: bool) -> Setting {
     let features = Feature::ALL.into_iter().filter(|(percent, _)| dice.below(100) < *percent);
-    let features: Vec<_> = features.map(|(_, feature)| feature).collect();
+    let mut features: Vec<_> = features.map(|(_, feature)| feature).collect();
+    features.retain(|feature| allows_long_ttl || *feature != Feature::LongTtl);
     let max_ttl = Duration::from_secs(if features.contains(&Feature::LongTtl) { 60 } else { 1 });
     let mut setting = Setting {
         names: dice.one_of(&[2, 3]),
@@ -55,10 +80,84 @@ fn setting(dice: &Dice<'_>) -> Setting {
     let percent = dice.one_of(&[0, 20, 40, 70]);
     setting.troubles = FAULTS.into_iter().filter(|_| dice.below(100) < percent).collect();
     setting.troubles.push((dice.one_of(&[3, 10]), Trouble::Mend));
+    setting
+}
+
+/// Adds operators and clients to a draft.
+pub(super) fn complete(dice: &Dice<'_>, mut setting: Setting, chores: &[Chore]) -> Setting {
+    if !chores.is_empty() {
+        add_operators(dice, &mut setting, chores);
+    }
     keep_within_promises(&mut setting);
-    setting.nodes_keep = !setting.suffers(Trouble::Forget) && !setting.suffers(Trouble::ForgetOne);
+    setting.nodes_keep = !setting.suffers(Trouble::Forget) && !may_lose_one(&setting);
     setting.clients = clients(dice, &setting);
     setting
+}
+
+/// Exclusion is promised if a minority of clocks is wrong, and round trips are short enough to show it.
+fn add_wrong_clocks(dice: &Dice<'_>, setting: &mut Setting) {
+    let first = dice.below(setting.nodes as u64) as usize;
+    let count = 1 + dice.below((setting.nodes as u64 - 1) / 2) as usize;
+    setting.wrong_clocks = (first..first + count).map(|node| node % setting.nodes).collect();
+    setting.troubles.extend(CLOCK_FAULTS);
+    setting.features.retain(|feature| *feature != Feature::Distances);
+    forget_minorities_only(setting);
+}
+
+/// One seed of six has operators.
+fn draw_chores(dice: &Dice<'_>) -> Vec<Chore> {
+    if dice.below(6) > 0 {
+        return Vec::new();
+    }
+    let chores = CHORES.into_iter().filter(|(percent, _)| dice.below(100) < *percent);
+    let mut chores: Vec<_> = chores.map(|(_, chore)| chore).collect();
+    if chores.iter().all(|chore| [Chore::Rival, Chore::Gone].contains(chore)) {
+        chores.push(Chore::ChangeSet);
+    }
+    chores
+}
+
+fn add_operators(dice: &Dice<'_>, setting: &mut Setting, chores: &[Chore]) {
+    let has = |chore| chores.contains(&chore);
+    if has(Chore::ChangeSet) && has(Chore::Gone) && setting.nodes > 2 && dice.coin() {
+        setting.dead_node = Some(dice.below(setting.nodes as u64) as usize);
+    }
+    let is_possible = |chore: &Chore| match chore {
+        Chore::ChangeSet | Chore::EditList => true,
+        Chore::Rival => has(Chore::ChangeSet),
+        Chore::Gone => has(Chore::ChangeSet) && setting.dead_node.is_some(),
+        // A wrong clock at two addresses is no minority. An empty server and a stranger can found a fleet.
+        Chore::MoveAddress => {
+            setting.wrong_clocks.is_empty() && setting.dead_node.is_none() && !has(Chore::EditList)
+        }
+        // A command cannot close a server that no address leads to.
+        Chore::Alias => setting.wrong_clocks.is_empty() && !has(Chore::ChangeSet),
+    };
+    setting.chores = chores.iter().copied().filter(is_possible).collect();
+    setting.spare = if setting.has_chore(Chore::ChangeSet) { 2 } else { 0 };
+    setting.steps = dice.one_of(&[24, 40]);
+    if setting.spare > 0 && !setting.has(Feature::OncePer) && dice.coin() {
+        // Both groups store period records, under different prefixes.
+        setting.features.retain(|feature| *feature != Feature::Groups);
+        setting.features.extend([Feature::OncePer, Feature::Groups]);
+    }
+    forget_minorities_only(setting);
+    if setting.has_chore(Chore::EditList) {
+        // A node that has forgotten its roster, and a stranger, are a majority of empty nodes.
+        setting.troubles.retain(|(_, trouble)| *trouble != Trouble::ForgetOne);
+    }
+}
+
+fn forget_minorities_only(setting: &mut Setting) {
+    let forgetting = setting.troubles.iter_mut().filter(|(_, trouble)| *trouble == Trouble::Forget);
+    forgetting.for_each(|(_, trouble)| *trouble = Trouble::ForgetOne);
+}
+
+/// Whether the keys behind one address can get lost.
+fn may_lose_one(setting: &Setting) -> bool {
+    setting.suffers(Trouble::ForgetOne)
+        || !setting.wrong_clocks.is_empty()
+        || [Chore::MoveAddress, Chore::Alias, Chore::Gone].into_iter().any(|chore| setting.has_chore(chore))
 }
 
 /// Removes the combinations for which the library promises nothing, or that would outlast the run.
@@ -76,7 +175,7 @@ fn keep_within_promises(setting: &mut Setting) {
         // On new nodes the first client decides the settings.
         setting.operations.retain(|(_, operation)| *operation != Operation::Misconfigure);
     }
-    if may_all_be_new || setting.suffers(Trouble::ForgetOne) {
+    if may_all_be_new || may_lose_one(setting) {
         // The caller of `init` states that no node has forgotten a lock.
         setting.operations.retain(|(_, operation)| *operation != Operation::Init);
     }
@@ -88,7 +187,7 @@ fn clients(dice: &Dice<'_>, setting: &Setting) -> Vec<Profile> {
         wait_queue: setting.has(Feature::WaitQueue),
         hold: dice.one_of(&[(10, 300), (100, 600), (300, 1_500)]),
         think: dice.one_of(&[50, 200, 600]),
-        rounds: 12,
+        rounds: if setting.chores.is_empty() { 12 } else { 14 },
         // The tolerance for clocks follows from this TTL, and the age of their readings from the longest one.
         usual_ttl: (setting.longest_ttl / 2).min(Duration::from_secs(10)),
         ..Profile::new(if setting.has(Feature::LongTtl) { 50_000..60_000 } else { 60..1_000 })
@@ -117,6 +216,11 @@ fn clients(dice: &Dice<'_>, setting: &Setting) -> Vec<Profile> {
             client.renew_limit = dice.one_of(&[None, None, None, Some(400)]).map(Duration::from_millis);
             client.wait_queue &= dice.below(5) > 0;
             client.fencing = dice.below(8) > 0;
+        }
+        if !setting.wrong_clocks.is_empty() {
+            // A client tolerates steps up to the drift allowance of its usual TTL, so no lock may have less.
+            client.ttl.start = client.usual_ttl.as_millis() as u64;
+            client.drift_factor = base.drift_factor;
         }
     }
     clients

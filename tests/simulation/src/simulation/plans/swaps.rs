@@ -91,7 +91,6 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
         join(world.trouble(), world.change_both(sides.changed, hidden)).await;
         world.sim.sleep(4 * world.setting.longest_ttl).await;
         world.mend();
-        (0..world.clients.len()).for_each(|client| world.sets.restart(client));
     })
 }
 
@@ -101,12 +100,12 @@ impl World {
         let longest = self.setting.longest_ttl.as_millis() as u64;
         for node in nodes {
             if Some(node) == hidden {
-                self.sets.hide(node);
+                self.console.hide(hidden);
             }
             let Some(change) = self.open_set(node).await else { return };
             (0..self.clients.len())
                 .filter(|&client| client != OLD)
-                .for_each(|client| self.sets.restart(client));
+                .for_each(|client| self.reconfigure(client));
             // Now and then long enough for a new node to be admitted.
             self.sim.sleep(self.millis(if self.below(2) == 0 { 600 } else { 4 * longest })).await;
             self.finish_set(&change).await;

@@ -86,6 +86,11 @@ impl Caller<'_> {
         Some(self.world.sim.sleep(time))
     }
 
+    /// Reports the time within which the result says that a quorum will grant.
+    pub(super) fn promise(&self, time: Option<Duration>) {
+        time.into_iter().for_each(|time| self.world.ledger.tell(&Event::Promised { call: self.call, time }));
+    }
+
     /// Reports the result. Only the first one counts.
     pub(crate) fn end(&self, result: &CallResult) {
         let mut state = self.world.ledger.now();

@@ -105,7 +105,12 @@ impl Process {
         let guards = match caller.drive(Box::pin(self.acquire(&request))).await {
             Some(Ok(Some(guards))) => guards,
             Some(Ok(None)) => return caller.end(&CallResult::Busy),
-            Some(Err(error)) => return caller.end(&self.result_of(&error)),
+            Some(Err(error)) => {
+                // A node that had not replied may have lost its memory unnoticed.
+                let has_all_replies = error.readiness().is_some_and(|readiness| readiness.pending.is_empty());
+                caller.promise(error.retry_after().filter(|_| error.is_unavailable() && has_all_replies));
+                return caller.end(&self.result_of(&error));
+            }
             None => return,
         };
         assert_eq!(guards.len(), request.targets.len(), "one guard for each lock");
@@ -247,7 +252,7 @@ impl Process {
             AcquireError::ShutDown => CallResult::Closed,
             AcquireError::NodeSetChanged { .. } => {
                 self.world.ledger.tell(&Event::ShutOut);
-                self.world.sets.restart(self.client);
+                self.world.reconfigure(self.client);
                 CallResult::Rejected(error.to_string())
             }
             _ => panic!("a valid request has failed: {error}"),

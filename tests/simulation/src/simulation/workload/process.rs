@@ -10,6 +10,7 @@ use redlock::{BuildError, LockGroups, Locks, LocksBuilder, ShutdownReport};
 
 use super::Feature;
 use super::caller::Caller;
+use crate::simulation::address::Address;
 use crate::simulation::call::{Action, CallResult};
 use crate::simulation::scene::{Phase, Role};
 use crate::simulation::setting::{Lifetime, Profile};
@@ -46,15 +47,37 @@ impl World {
 
     /// Starts a process with [`Action::Build`] or [`Action::Init`].
     pub(crate) async fn try_start(self: &Arc<Self>, client: usize, action: Action) -> Option<Arc<Process>> {
-        let id = self.ledger.now().scene.spawn(client, Role::Member);
+        match self.start_once(client, action).await? {
+            Ok(process) => Some(process),
+            Err(BuildError::NodeSetChanged { .. }) => {
+                self.reconfigure(client);
+                None
+            }
+            Err(_) => None,
+        }
+    }
+
+    /// Returns `None` if the start times out.
+    pub(crate) async fn start_once(
+        self: &Arc<Self>,
+        client: usize,
+        action: Action,
+    ) -> Option<Result<Arc<Process>, BuildError>> {
+        let id = self.spawn(client, Role::Member);
         let caller = self.begin(id, action.clone());
         let built = self.within(client, START_TIMEOUT, Box::pin(self.build(id, client, &action))).await?;
         caller.end(&result_of(&built));
-        if matches!(built, Err(BuildError::NodeSetChanged { .. })) {
-            self.sets.restart(client);
-        }
-        let (locks, groups) = built.ok()?;
-        Some(Arc::new(Process { world: Arc::clone(self), id, client, locks, groups }))
+        Some(
+            built.map(|(locks, groups)| {
+                Arc::new(Process { world: Arc::clone(self), id, client, locks, groups })
+            }),
+        )
+    }
+
+    /// Adds a process, and returns its number.
+    pub(super) fn spawn(&self, client: usize, role: Role) -> usize {
+        self.flush_returned_nodes();
+        self.ledger.now().scene.spawn(client, role)
     }
 
     async fn build(
@@ -86,7 +109,7 @@ impl World {
         while !self.setting.nodes_keep && self.sim.now() < limit && !self.nodes.iter().any(is_unmarked) {
             self.rest(client, Duration::from_millis(5)).await;
         }
-        let id = self.ledger.now().scene.spawn(client, Role::Misconfigured);
+        let id = self.spawn(client, Role::Misconfigured);
         let max_ttl = self.setting.longest_ttl * self.dice().one_of(&[1, 4]) / 2;
         let build = self.builder(id, client, Group::Main).max_ttl(max_ttl).build();
         let caller = self.begin(id, Action::Build);
@@ -111,14 +134,14 @@ impl World {
         if profile.lifetime == Lifetime::Service {
             builder = builder.start_without_quorum();
         }
-        let (number, nodes) = self.sets.configured(client);
-        for node in nodes {
-            let inner = env.reach(Arc::clone(&self.clients[client].ways[node]) as Arc<dyn Node>);
-            let (ledger, is_connected) = (Arc::clone(&self.ledger), false.into());
-            let spy = Spy { inner, process, client, node, group, ledger, is_connected };
-            builder = builder.node(Arc::new(spy));
+        let list = self.ledger.now().scene.list_of(process).clone();
+        for address in list.addresses {
+            let address = Address::new(address, &self.resolver, env, &self.clients[client].ways);
+            let spy = Spy::new(address, Some(process), group, &self.ledger);
+            self.add_spy(&spy);
+            builder = builder.node(spy);
         }
-        builder.node_set(number)
+        builder.node_set(list.number as u64)
     }
 }
 
@@ -129,6 +152,12 @@ fn result_of<T>(built: &Result<T, BuildError>) -> CallResult {
             CallResult::Unavailable(error.to_string())
         }
         Err(error) => CallResult::Rejected(error.to_string()),
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.world.ledger.now().scene.processes[self.id].is_dropped = true;
     }
 }
 
@@ -150,11 +179,12 @@ impl Process {
     }
 
     pub(super) fn must_restart(&self) -> bool {
-        self.world.sets.is_outdated(self.client)
-            || self.world.ledger.now().scene.processes[self.id].phase != Phase::Running
+        let scene = &self.world.ledger.now().scene;
+        let state = &scene.processes[self.id];
+        state.list != scene.sets.configured[self.client] || state.phase != Phase::Running
     }
 
-    pub(super) async fn shut_down(&self, timeout: Duration) -> ShutdownReport {
+    pub(crate) async fn shut_down(&self, timeout: Duration) -> ShutdownReport {
         let caller = self.begin(Action::Shutdown);
         let report = self.groups.shutdown(timeout).await;
         caller.end(&CallResult::Report(report));

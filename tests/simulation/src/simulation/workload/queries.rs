@@ -63,15 +63,19 @@ impl Process {
         CallResult::Claims(views.iter().flat_map(claims_of).chain(omitted.map(Claim::NotHeld)).collect())
     }
 
-    pub(super) async fn readiness(&self) {
-        self.query(Action::Readiness, self.locks.readiness(), |readiness| result_of_readiness(&readiness))
-            .await;
+    /// Returns `None` if the caller cancels.
+    pub(crate) async fn readiness(&self) -> Option<Readiness> {
+        let caller = self.begin(Action::Readiness);
+        let readiness = caller.drive(Box::pin(self.locks.readiness())).await?;
+        caller.promise(readiness.ready_in().filter(|_| !readiness.is_ready()));
+        caller.end(&result_of_readiness(&readiness));
+        Some(readiness)
     }
 
     /// Inspects the fleet from a process of its own, as `redlock status` and `redlock list` do.
     pub(super) async fn view(&self) {
         let world = &self.world;
-        let reader = world.ledger.now().scene.spawn(self.client, Role::Reader);
+        let reader = world.spawn(self.client, Role::Reader);
         let builder = world.builder(reader, self.client, Group::Main);
         let caller = world.begin(reader, Action::View);
         let read = async {

@@ -1,0 +1,104 @@
+//! One address in the list of a process, and its connection to the server that the address leads to.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use redlock::node::{Node, NodeError, NodeErrorKind, NodeFuture};
+use redlock::testing::faulty::FaultyNode;
+use redlock::testing::virtual_env::ClientEnv;
+
+use super::sets::{Binding, Resolver, name_of};
+
+pub(crate) struct Address {
+    pub(crate) index: usize,
+    pub(crate) name: Arc<str>,
+    resolver: Arc<Resolver>,
+    env: Arc<ClientEnv>,
+    /// By node.
+    ways: Vec<Arc<FaultyNode>>,
+    connection: Mutex<Connection>,
+}
+
+struct Connection {
+    binding: Binding,
+    node: Arc<dyn Node>,
+    /// A new connection knows nothing about the server before its first reply.
+    has_reply: bool,
+}
+
+impl Connection {
+    fn open(binding: Binding, env: &Arc<ClientEnv>, ways: &[Arc<FaultyNode>]) -> Self {
+        let node = env.reach(Arc::clone(&ways[binding.node]) as Arc<dyn Node>);
+        Self { binding, node, has_reply: false }
+    }
+}
+
+impl Address {
+    pub(crate) fn new(
+        index: usize,
+        resolver: &Arc<Resolver>,
+        env: &Arc<ClientEnv>,
+        ways: &[Arc<FaultyNode>],
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            index,
+            name: name_of(index).into(),
+            connection: Mutex::new(Connection::open(resolver.resolve(index), env, ways)),
+            resolver: Arc::clone(resolver),
+            env: Arc::clone(env),
+            ways: ways.to_vec(),
+        })
+    }
+
+    /// Reconnects if the address has moved.
+    fn connection(&self) -> MutexGuard<'_, Connection> {
+        let mut connection = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let binding = self.resolver.resolve(self.index);
+        if connection.binding != binding {
+            *connection = Connection::open(binding, &self.env, &self.ways);
+        }
+        connection
+    }
+
+    pub(crate) fn binding(&self) -> Binding {
+        self.connection().binding
+    }
+
+    pub(crate) fn node(&self) -> Arc<dyn Node> {
+        Arc::clone(&self.connection().node)
+    }
+
+    /// The node, once it has replied.
+    pub(crate) fn known(&self) -> Option<Arc<dyn Node>> {
+        let connection = self.connection();
+        connection.has_reply.then(|| Arc::clone(&connection.node))
+    }
+
+    /// Sends a request with its first poll. The reply is lost if the address moves meanwhile.
+    pub(crate) fn send<T: Send + 'static>(
+        self: &Arc<Self>,
+        request: impl FnOnce(Arc<dyn Node>) -> NodeFuture<T> + Send + 'static,
+    ) -> NodeFuture<T> {
+        let address = Arc::clone(self);
+        Box::pin(async move {
+            let binding = address.binding();
+            let reply = request(address.node()).await;
+            let mut connection = address.connection();
+            if connection.binding != binding {
+                let (kind, detail) = (NodeErrorKind::Disconnected, "the address has moved");
+                return Err(NodeError::with_unknown_effect(&address.name, kind, detail));
+            }
+            connection.has_reply |= reply.is_ok();
+            reply.map_err(|mut error| {
+                error.node = Arc::clone(&address.name);
+                error
+            })
+        })
+    }
+}
+
+impl fmt::Debug for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}

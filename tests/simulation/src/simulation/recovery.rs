@@ -1,0 +1,137 @@
+//! After the faults: every node returns by itself, or a message names the action that brings it back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock::node::NodeErrorKind;
+use redlock::{Obstacle, ObstacleKind};
+
+use super::call::Action;
+use super::event::Event;
+use super::sets::{List, name_of};
+use super::world::World;
+
+/// More actions than the mistakes of one run need.
+const MAX_ACTIONS: usize = 6;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// An action that a message asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Advice {
+    /// Give the client the list that the command has issued.
+    CorrectList,
+    /// Give each address its own server.
+    SeparateServers,
+    /// Run `redlock nodes` to its end.
+    CompleteChange,
+}
+
+impl Advice {
+    fn of(message: &str) -> Option<Self> {
+        let phrases = [
+            ("restart it with the list", Self::CorrectList),
+            ("Restore the list", Self::CorrectList),
+            ("all clients must name the same nodes", Self::CorrectList),
+            ("separate server", Self::SeparateServers),
+            ("`redlock nodes", Self::CompleteChange),
+        ];
+        phrases.into_iter().find(|(phrase, _)| message.contains(phrase)).map(|(_, advice)| advice)
+    }
+}
+
+impl World {
+    /// Brings back every node of every client, and then completes the change that was left.
+    pub(crate) async fn recover(self: &Arc<Self>) {
+        self.recover_clients().await;
+        if self.setting.spare > 0 {
+            self.complete_changes().await;
+            (0..self.clients.len()).for_each(|client| self.reconfigure(client));
+            self.recover_clients().await;
+        }
+    }
+
+    async fn recover_clients(self: &Arc<Self>) {
+        for client in 0..self.clients.len() {
+            if !self.ledger.now().scene.crashed[client] {
+                self.recover_client(client).await;
+            }
+        }
+    }
+
+    async fn recover_client(self: &Arc<Self>, client: usize) {
+        let mut message = String::new();
+        for _ in 0..MAX_ACTIONS {
+            let Err(complaint) = self.await_nodes(client).await else { return };
+            message = complaint;
+            let Some(advice) = Advice::of(&message) else { break };
+            self.ledger.tell(&Event::Advised { client, advice });
+            match advice {
+                Advice::CorrectList => {
+                    // The rival may have opened a set without learning of it.
+                    if self.list_of(client) == self.latest_list() {
+                        self.complete_changes().await;
+                    }
+                    self.reconfigure(client);
+                }
+                Advice::SeparateServers => self.end_alias(),
+                Advice::CompleteChange => self.complete_changes().await,
+            }
+        }
+        let list = self.list_of(client);
+        self.ledger
+            .violate("nodes return", format!("a node of {list} stays out; client {client} says: {message}"));
+    }
+
+    pub(crate) fn list_of(&self, client: usize) -> List {
+        self.ledger.now().scene.sets.configured[client].clone()
+    }
+
+    /// Runs a process of the client until all its nodes serve it. Otherwise returns what it says about the others.
+    async fn await_nodes(self: &Arc<Self>, client: usize) -> Result<(), String> {
+        let list = self.list_of(client);
+        let is_done = || self.list_of(client) != list || self.ledger.now().scene.is_whole(&list);
+        if is_done() {
+            return Ok(());
+        }
+        let process = loop {
+            // Earlier requests may still hold up the connections.
+            if let Some(built) = self.start_once(client, Action::Build).await {
+                break built.map_err(|error| error.to_string())?;
+            }
+        };
+        // A quarantine, a late admission, and the same again after a clock was set.
+        let limit = self.sim.now() + 5 * self.setting.longest_ttl + Duration::from_secs(2);
+        loop {
+            let readiness = process.readiness().await;
+            if is_done() {
+                break;
+            }
+            let is_out = |obstacle: &&Obstacle| self.is_out(&list, obstacle);
+            let obstacles = readiness.iter().flat_map(|readiness| &readiness.obstacles).filter(is_out);
+            let (mut message, mut is_final) = (String::new(), false);
+            for obstacle in obstacles {
+                message += &format!("{obstacle}; ");
+                is_final |= matches!(&obstacle.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign);
+            }
+            let is_late = readiness.is_some() && self.sim.now() > limit;
+            if let Some(readiness) = readiness.filter(|readiness| is_late && !readiness.is_ready()) {
+                message = readiness.to_string();
+            }
+            if is_late || (is_final && Advice::of(&message).is_some()) {
+                process.shut_down(Duration::ZERO).await;
+                return Err(message);
+            }
+            self.sim.sleep(POLL_INTERVAL).await;
+        }
+        process.shut_down(Duration::ZERO).await;
+        // The client may have got another list meanwhile.
+        if self.list_of(client) == list { Ok(()) } else { Box::pin(self.await_nodes(client)).await }
+    }
+
+    fn is_out(&self, list: &List, obstacle: &Obstacle) -> bool {
+        let scene = &self.ledger.now().scene;
+        let is_named = |&&address: &&usize| *obstacle.node == name_of(address);
+        let node = list.addresses.iter().find(is_named).map(|&address| self.resolver.resolve(address).node);
+        node.is_none_or(|node| !scene.serves(node, list)) || scene.alias.is_some()
+    }
+}
