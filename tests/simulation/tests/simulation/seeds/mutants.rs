@@ -40,8 +40,8 @@ missed! {
     mixed ["Revoke"]: revoke_seen 500 @ 37;
     mixed ["Revoke", "Partition"]: revoke_keeps_out 1_000 @ 1550;
     mixed ["Alias"]: distinct_servers 100 @ 25;
-    mixed ["ChangeSet", "ForgetOne"]: late_admission_in_change 200 @ 117;
-    rivals []: node_set_plan 40 @ 4 copy_all_periods 100 @ 4;
+    mixed ["ChangeSet", "ForgetOne"]: late_admission_in_change 200 @ 193;
+    rivals []: node_set_plan 40 @ 69 copy_all_periods 100 @ 4;
     mistakes []: roster 40 @ 214;
     overlap []: query_sets 200 @ 274;
     returns []: returned_server 40 @ 139;
