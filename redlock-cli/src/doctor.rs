@@ -6,6 +6,7 @@ mod text;
 
 use std::io;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use redlock::Readiness;
 use redlock::preflight::{Finding, FindingKind, Report, Severity};
@@ -91,7 +92,16 @@ impl Args {
         let nodes = builder.look().await?;
         let mut report = builder.preflight(&nodes).await?;
         let readiness = report.readiness();
-        memory::findings(&nodes, readiness.is_new()).into_iter().for_each(|finding| report.add(finding));
+        // A node that this client cannot use gets no quarantine from it.
+        let is_unusable = |node: &Option<Arc<str>>| {
+            report
+                .findings()
+                .iter()
+                .any(|found| found.node == *node && matches!(found.kind, FindingKind::Unusable { .. }))
+        };
+        let mut findings = memory::findings(&nodes, readiness.is_new());
+        findings.retain(|finding| finding.severity() == Severity::Good || !is_unusable(&finding.node));
+        findings.into_iter().for_each(|finding| report.add(finding));
         let verdict = verdict(&report, &readiness, self.fail_on.into());
         let attempt = if self.tries { Some(Attempt::make(builder).await) } else { None };
         let out = io::stdout();

@@ -293,12 +293,14 @@ impl Args {
         // The nodes are asked only if somebody reads the answer.
         let view = if self.explains() { locks.look(name.as_bytes()).await.ok() } else { None };
         let is_reserved = view.as_ref().is_some_and(|view| view.is_free() && view.waiters() > Some(0));
+        let is_free = view.as_ref().is_some_and(|view| view.is_free());
         match view.and_then(|view| view.holder()) {
             Some(holding) if self.shared && (1..ReaderEntry::MAX_PER_NAME).contains(&holding.readers) => {
                 format!("{name} is {holding}, and a writer is waiting")
             }
             Some(holding) => format!("{name} is {holding}"),
             None if is_reserved => format!("{name} is free, but an earlier waiter is first in the queue"),
+            None if is_free => format!("{name} was not available, but has just become free"),
             None => format!("{name} is held by somebody else"),
         }
     }

@@ -30,6 +30,12 @@ impl Replacement {
         if removal.was_given_the_old_list() && !addition.was_given_the_old_list() {
             return Err(CliError::Usage("OLD and NEW are both among the nodes".to_owned()));
         }
+        // A mistyped OLD must not pass for a removal that is finished.
+        if !removal.was_given_the_old_list()
+            && let Err(error @ NodeSetError::NotIn { .. }) = removal.progress().await
+        {
+            return Err(error.into());
+        }
         for address in gone {
             let is_in_addition = has(&addition, address);
             if is_in_addition {

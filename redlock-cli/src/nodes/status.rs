@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-use redlock::node::{MemoryStatus, NodeSetConfig, Stage};
+use redlock::node::{MemoryStatus, NodeErrorKind, NodeSetConfig, Stage};
+use redlock::{Obstacle, ObstacleKind};
 
 use super::listing;
 use crate::exit::CliError;
@@ -18,7 +19,8 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) async fn run(&self) -> Result<ExitCode, CliError> {
-        let nodes = self.source.builder()?.look().await?;
+        let builder = self.source.builder()?;
+        let nodes = builder.look().await?;
         listing::print(&nodes);
         let charters = nodes.iter().filter_map(|node| match node.standing() {
             MemoryStatus::Marked(marker) => Some(marker.charter),
@@ -32,13 +34,19 @@ impl Args {
                 format!("the node set in force is unknown: {reached} of {} node{s} reached", nodes.len());
             return Err(CliError::Unavailable(why));
         }
-        output::line(summary(&charters));
+        output::line(summary(&charters, nodes.len()));
+        // These errors name the addresses of the right list.
+        let obstacles = builder.preflight(&nodes).await?.readiness().obstacles;
+        let is_refusal = |one: &&Obstacle| matches!(&one.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign);
+        for obstacle in obstacles.iter().filter(is_refusal) {
+            output::line(format_args!("This configuration cannot use {obstacle}"));
+        }
         Ok(ExitCode::SUCCESS)
     }
 }
 
-/// Describes the latest state that any marker has.
-fn summary(charters: &[NodeSetConfig]) -> String {
+/// Describes the latest state that any marker has. `listed` is the number of configured nodes.
+fn summary(charters: &[NodeSetConfig], listed: usize) -> String {
     let rank = |stage| match stage {
         Stage::Open { .. } => 0,
         Stage::Closed => 1,
@@ -53,6 +61,11 @@ fn summary(charters: &[NodeSetConfig]) -> String {
     let alike = charters.iter().filter(|charter| **charter == *latest).count();
     let before = epoch.saturating_sub(1);
     match stage {
+        // An added node may be open too, without being listed.
+        Stage::Open { .. } if alike + (nodes as usize).saturating_sub(listed) < quorum as usize => format!(
+            "Node set {epoch} ({nodes} node{s}) is being made, but only {alike} of the nodes here confirmed that, and its \
+             clients need {quorum}. Bring missing nodes back, and run the command that began the change again."
+        ),
         Stage::Open { .. } => format!(
             "Node set {epoch} ({nodes} node{s}) is being made: clients of node sets {before} and {epoch} work. Restart all clients \
              with node set {epoch}; then run the command that began the change again."
@@ -85,11 +98,12 @@ mod tests {
             (&[five; 2], "only 2 of its nodes can confirm it"),
             (&[five; 5], "Node set 0 (5 nodes) is in force"),
             (&[five, open, open, open, open], "clients of node sets 0 and 1 work"),
+            (&[five, open, open], "its clients need 3"),
             (&[five, four.at(Stage::Closed), four.at(Stage::Closed)], "node set 0 are being shut out"),
             (&[four.at(Stage::Closed), four.at(Stage::Closed), four], "node set 0 are being shut out"),
             (&[four; 3], "Node set 1 (4 nodes) is in force"),
         ] {
-            assert!(summary(charters).contains(expected), "{}", summary(charters));
+            assert!(summary(charters, 5).contains(expected), "{}", summary(charters, 5));
         }
     }
 }

@@ -32,8 +32,12 @@ impl Position {
     pub(super) async fn run(self, step: Option<u8>, yes: bool) -> Result<ExitCode, CliError> {
         let next = self.next_step();
         if let Some(step) = step.filter(|&step| step > next) {
+            let why = match self.progress {
+                Progress::Opening => ", because too few of the new set's nodes reply and are open",
+                _ => "",
+            };
             return Err(CliError::Usage(format!(
-                "nothing was changed: step {step} is too early; run this command with --step {next}"
+                "nothing was changed: step {step} is too early{why}; run this command with --step {next}"
             )));
         }
         listing::print(self.change.nodes());
@@ -102,9 +106,10 @@ impl Position {
             confirm(yes, &question, &advice)?;
         }
         if self.progress != Progress::Done {
-            for node in unreached_removed_nodes(change) {
+            for node in removed_nodes(change).filter(|node| node.standing() == MemoryStatus::Unknown) {
                 output::line(format_args!(
-                    "{node} cannot be reached: it must never come back with its data."
+                    "{} cannot be reached: it must never come back with its data.",
+                    node.address()
                 ));
             }
             output::line(format_args!(
@@ -117,6 +122,12 @@ impl Position {
         change.finish().await?;
         print_in_force(change);
         copy_periods(change).await;
+        for node in removed_nodes(change) {
+            output::line(format_args!(
+                "Shut {} down for good. If it restarts empty, it can serve forgotten clients again.",
+                node.address()
+            ));
+        }
         Ok(())
     }
 }
@@ -153,11 +164,8 @@ async fn copy_periods(change: &NodeSetChange) {
     }
 }
 
-/// The node that is removed, if it cannot be told so.
-fn unreached_removed_nodes(change: &NodeSetChange) -> impl Iterator<Item = &str> {
-    let is_removed = |node: &&Arc<dyn Node>| change.new_nodes().all(|new| new.address() != node.address());
-    let removed = change.nodes().iter().filter(is_removed);
-    removed.filter(|node| node.standing() == MemoryStatus::Unknown).map(|node| node.address())
+fn removed_nodes(change: &NodeSetChange) -> impl Iterator<Item = &Arc<dyn Node>> {
+    change.nodes().iter().filter(|node| change.new_nodes().all(|new| new.address() != node.address()))
 }
 
 fn print_in_force(change: &NodeSetChange) {

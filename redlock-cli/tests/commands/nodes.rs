@@ -81,6 +81,9 @@ fn a_dead_node_is_replaced_while_a_lock_is_held_in_three_runs_of_one_command() {
         replace().exits(0).prints("Node set 2 is in force");
     }
     run(&fleet, &[1, 2, 3], 2, &["status"]).exits(0).prints("Node set 2 (3 nodes) is in force");
+    run(&fleet, &[0, 1, 2], 0, &["status"]).exits(0).prints(&fleet.server(3).address());
+    let mistyped = fleet.server(0).url().replace("127.0.0.1", "127.0.0.2");
+    run(&fleet, &[1, 2, 3], 2, &["replace", &mistyped, &fleet.server(3).url(), "--yes"]).exits(78);
     drop(last.lock("a").wait_at_most(LIMIT).acquire().unwrap());
 }
 

@@ -266,7 +266,9 @@ impl NodeSetChange {
             if view.needs(node) {
                 self.store_plan(&view).await?;
                 // The plan can still be abandoned, because no client has its list.
-                self.write_charter(&view, node, self.plan.charter(fleet, self.plan.open()), 0).await;
+                if self.store_old_list(&view, node).await? {
+                    self.write_charter(&view, node, self.plan.charter(fleet, self.plan.open()), 0).await;
+                }
                 self.admit_joining(node).await?;
                 view = self.look().await?;
                 self.progress_of(&view)?;

@@ -4,8 +4,9 @@
 //! * `1 FLEET`: the version of this format, and the fleet
 //! * `set NUMBER NODES ADDRESS...`: a node set, its size, and every known address of its members
 //! * `plan NUMBER NODES ADDRESS...`: the set that `redlock nodes` is about to open
+//! * `outside NUMBER`: this very server is no member of that set, although its marker may serve it
 //!
-//! The sets only grow, so copies merge without versions. A plan is never copied.
+//! The sets only grow, so copies merge without versions. The other two lines are never copied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -72,6 +73,8 @@ pub(crate) struct Roster {
     sets: BTreeMap<u64, Members>,
     /// The number and the list of a set that is not open yet.
     pub(crate) plan: Option<(u64, Members)>,
+    /// The set that has removed this server, or the last one before it was added.
+    pub(crate) outside: Option<u64>,
 }
 
 impl Roster {
@@ -79,7 +82,7 @@ impl Roster {
     pub(crate) const MAX_BYTES: usize = 32_768;
 
     pub(crate) fn empty(fleet: u64) -> Self {
-        Self { fleet, sets: BTreeMap::new(), plan: None }
+        Self { fleet, sets: BTreeMap::new(), plan: None, outside: None }
     }
 
     /// The sets of all copies that belong to this fleet.
@@ -94,7 +97,9 @@ impl Roster {
     /// The roster that a node must store in the place of `stored`. Its plan stays until that set is open.
     pub(crate) fn added_to(&self, stored: Option<&Self>) -> Self {
         let mut merged = Self::merged(self.fleet, stored.into_iter().chain([self]));
-        let plan = stored.filter(|stored| stored.fleet == self.fleet).and_then(|stored| stored.plan.clone());
+        let stored = stored.filter(|stored| stored.fleet == self.fleet);
+        merged.outside = stored.and_then(|stored| stored.outside);
+        let plan = stored.and_then(|stored| stored.plan.clone());
         merged.plan = plan.filter(|&(number, _)| merged.latest().is_none_or(|latest| latest < number));
         merged
     }
@@ -146,6 +151,10 @@ impl Roster {
         let mut lines = str::from_utf8(text).ok()?.lines();
         let mut roster = Self::empty(u64::from_str_radix(lines.next()?.strip_prefix("1 ")?, 16).ok()?);
         for line in lines {
+            if let Some(number) = line.strip_prefix("outside ") {
+                roster.outside = Some(number.parse().ok()?);
+                continue;
+            }
             let mut words = line.split(' ');
             let (kind, number, nodes) =
                 (words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?);
@@ -171,7 +180,7 @@ impl fmt::Display for Roster {
             write!(f, "\n{kind} {number} {}", members.nodes)?;
             members.addresses.iter().try_for_each(|address| write!(f, " {address}"))?;
         }
-        Ok(())
+        self.outside.iter().try_for_each(|number| write!(f, "\noutside {number}"))
     }
 }
 
@@ -192,7 +201,8 @@ mod tests {
     fn stored_form_is_stable() {
         let mut one = roster(&[(0, &["b:1", "a:1"]), (0, &["/run/a b\n", "b:1"])]);
         one.plan = Some((1, Members::of(["a:1"])));
-        let text = "1 000000000000feed\nset 0 2 /run/a%20b%0A a:1 b:1\nplan 1 1 a:1";
+        one.outside = Some(1);
+        let text = "1 000000000000feed\nset 0 2 /run/a%20b%0A a:1 b:1\nplan 1 1 a:1\noutside 1";
         assert_eq!(one.to_string(), text);
         assert_eq!(Roster::parse(text.as_bytes()), Some(one));
     }

@@ -3,6 +3,8 @@
 //! The proofs assume that each address is one distinct server with a continuous memory. These rules check that:
 //! * A server without a valid marker becomes a member only at an address in the [`Roster`]. Otherwise one edited
 //!   address gives two lists whose quorums do not intersect. An admitted server votes under any address.
+//! * The marker of a server that a change adds or removes serves both sets. Its roster names the one that it is
+//!   outside of, and it never votes there.
 //! * A server that returns to an address, after another one has served there, gets a quarantine. It knows no lock
 //!   that was granted meanwhile.
 //! * A server with two addresses counts once for floors. `admit` does the same for votes.
@@ -44,6 +46,11 @@ impl RosterCopy {
             Self::Stored(_, roster) => roster.as_ref(),
             Self::Unread | Self::NotKept => None,
         }
+    }
+
+    /// Whether the server itself says that it is no member of this set.
+    pub(crate) fn is_outside(&self, fleet: u64, number: u64) -> bool {
+        self.roster().is_some_and(|roster| roster.fleet == fleet && roster.outside == Some(number))
     }
 
     /// Whether the node stores a text that lacks some of `known`.
@@ -91,7 +98,12 @@ pub(crate) fn judge(wanted: NodeSetConfig, list: &[Entry<'_>], on: &Protections)
     // A client behind proxies shares no address with the roster. Its restarted nodes could never return.
     let applying = members.filter(|members| list.iter().any(|entry| members.has(entry.address)));
     let is_unlisted = |entry: &Entry<'_>| applying.is_some_and(|members| !members.has(entry.address));
-    let is_stranger = |entry: &Entry<'_>| is_unlisted(entry) && lacks_admission(entry.seen.standing);
+    let is_outside = |entry: &Entry<'_>| {
+        let is_reached = entry.seen.standing != MemoryStatus::Unknown;
+        on.roster() && is_reached && entry.copy.is_outside(with_strangers.ours.fleet, wanted.epoch)
+    };
+    let is_stranger =
+        |entry: &Entry<'_>| is_outside(entry) || (is_unlisted(entry) && lacks_admission(entry.seen.standing));
     for (node, entry) in list.iter().enumerate() {
         if is_stranger(entry) || (on.distinct_servers() && is_duplicate(node, &seen)) {
             seen[node] = UNREACHABLE;

@@ -74,12 +74,13 @@ pub(crate) enum ConfigMismatch {
     Replaced { theirs: u64, ours: u64 },
     #[error(
         "it still belongs to node set {theirs}, and this client has node set {ours}; `redlock nodes` moves the nodes to \
-         the new set: run it, or run it again if this node was unreachable then"
+         the new set: run it, or run it again if this node was unreachable then. If the change has removed this node, \
+         correct the list"
     )]
     Behind { theirs: u64, ours: u64 },
     #[error(
-        "its address is not a member of node set {ours}, so it does not vote; was the list of nodes edited? \
-         Restore the list, and use `redlock nodes replace OLD NEW` to change an address"
+        "it is not a member of node set {ours}, so it does not vote; was the list of nodes edited? Use the list of \
+         that set, and `redlock nodes replace OLD NEW` to change an address"
     )]
     Stranger { ours: u64 },
     #[error(

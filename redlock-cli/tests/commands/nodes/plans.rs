@@ -84,7 +84,7 @@ fn mistyped_address_is_refused() {
         for (words, message) in [
             (&["remove", &typo, "--yes"][..], "is not one of the nodes"),
             (&["replace", &typo, &spare, "--yes"], "is not one of the nodes"),
-            (&["replace", &typo, &b, "--yes"], "is one of the nodes already"),
+            (&["replace", &typo, &b, "--yes"], "is not one of the nodes"),
             (&["add", &b, "--yes"], "is one of the nodes already"),
         ] {
             run(&fleet, &[0, 1, 2], 1, words).exits(78).reports(message);

@@ -171,6 +171,9 @@ fn list(nodes: &[NodeError]) -> String {
     match nodes {
         [] => "the others have lost their data, or are in quarantine until a client of their set admits them"
             .to_owned(),
-        nodes => nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "),
+        nodes => {
+            let errors: Vec<_> = nodes.iter().map(ToString::to_string).collect();
+            format!("{}; bring each back, if need be as an empty server at its address", errors.join("; "))
+        }
     }
 }

@@ -78,8 +78,11 @@ impl NodeSetChange {
             Members::Joins(node) => NodeSetError::AlreadyIn { node: address(node) },
             Members::Leaves(node) => NodeSetError::NotIn { node: address(node) },
         };
+        let was_removed_earlier =
+            matches!(self.plan.members, Members::Leaves(node) if proposal.had(&nodes, &address(node)));
+        let looks_finished = !self.has_old_list && progress == Progress::Done && !was_removed_earlier;
         match proposal.validate(&nodes) {
-            Err(Conflict::OldList(_)) if !self.has_old_list && progress == Progress::Done => Err(wrong_node),
+            Err(Conflict::OldList(_)) if looks_finished => Err(wrong_node),
             Err(conflict) => Err(self.error_of(conflict)),
             Ok(()) if !proposal.knows_old_set(&nodes) && self.removes_unknown_node(view) => Err(wrong_node),
             Ok(()) => Ok(()),
@@ -142,7 +145,31 @@ impl NodeSetChange {
             Err(_) if !self.driver.protections.node_set_plan() => Ok(proposal.added_to(&before, stored)),
             roster => roster,
         };
-        let failure = self.update(view, node, open).await?;
+        self.store_before_marker(view, node, open).await
+    }
+
+    /// Tells the node to be added that it is outside of the old set. Returns whether its marker may follow.
+    pub(super) async fn store_old_list(&self, view: &View<'_>, node: usize) -> Result<bool, NodeSetError> {
+        let before = self.proposal(view)?.roster_before(&self.old_nodes(view));
+        self.store_before_marker(view, node, |stored| Ok(before.added_to(stored))).await
+    }
+
+    async fn store_before_marker(
+        &self,
+        view: &View<'_>,
+        node: usize,
+        change: impl Fn(Option<&Roster>) -> Result<Roster, Conflict>,
+    ) -> Result<bool, NodeSetError> {
+        let outside = match self.plan.members {
+            Members::Joins(one) => (one == node).then(|| self.plan.number.saturating_sub(1)),
+            Members::Leaves(one) => (one == node).then_some(self.plan.number),
+        };
+        let change = |stored: Option<&Roster>| {
+            let mut roster = change(stored)?;
+            roster.outside = outside.or(roster.outside);
+            Ok(roster)
+        };
+        let failure = self.update(view, node, change).await?;
         failure.iter().for_each(crate::telemetry::events::marker_not_changed);
         Ok(failure.is_none())
     }

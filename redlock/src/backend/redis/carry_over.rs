@@ -30,9 +30,11 @@ pub(super) async fn carry_over(
                 if may_have_followed(connection, server, text.marker.charter.max_ttl).await? {
                     return Ok(false);
                 }
-            } else if !durable || !text.durable || server.was_promoted {
-                return Ok(false);
-            } else if is_copy(shared, connection, text).await? {
+            } else if !durable
+                || !text.durable
+                || server.was_promoted
+                || is_copy(shared, connection, text).await?
+            {
                 return Ok(false);
             } else if !log::is_replayed(connection, text).await? {
                 // Another client may have been first. The signature is removed when the marker has been

@@ -338,7 +338,8 @@ mod tests {
     #[test]
     fn a_batch_reads_clock_and_marker_once() {
         let batch = render(Script::Batch, &Protections::default());
-        assert_eq!(["'TIME'", "local marker ="].map(|text| batch.matches(text).count()), [1, 1]);
+        // Only a shared key that may have moved to another clock reads the time again.
+        assert_eq!(["local time =", "local marker ="].map(|text| batch.matches(text).count()), [1, 1]);
     }
 
     /// A safeguard is a line of its own, so its absence changes nothing else.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::NodeHealth;
 use crate::engine::report::NodeVote;
+use crate::id::Members;
 use crate::node::{Node, NodeError, NodeErrorKind, RefusalReason};
 use crate::protocol::membership::{self, Entry};
 use crate::protocol::restart::{ConfigMismatch, ObservedNode};
@@ -22,14 +23,8 @@ impl NodeHealth {
             NodeVote::Failed(error) => error.kind == NodeErrorKind::NotReady,
             NodeVote::Granted | NodeVote::Pending => false,
         };
-        match is_waiting.then(|| self.state().nodes.get(node)?.mismatch).flatten() {
-            Some(mismatch) => NodeVote::Failed(NodeError::without_effect(
-                address,
-                NodeErrorKind::Foreign,
-                mismatch.to_string(),
-            )),
-            None => vote,
-        }
+        let mismatch = is_waiting.then(|| self.state().nodes.get(node)?.mismatch).flatten();
+        mismatch.map_or(vote, |mismatch| NodeVote::Failed(self.error(address, mismatch)))
     }
 
     /// The nodes that this client cannot use in their current state, with the reasons. Asks and changes
@@ -46,7 +41,7 @@ impl NodeHealth {
                 exclusion.take_if(|mismatch| matches!(mismatch, ConfigMismatch::Behind { .. }));
             }
         }
-        errors(nodes, &exclusions)
+        self.errors(nodes, &exclusions)
     }
 
     /// For each node, why this client must not count its replies. Asks and changes nothing.
@@ -57,7 +52,7 @@ impl NodeHealth {
     }
 
     fn start_errors(&self, nodes: &[Arc<dyn Node>], mismatches: &[Option<ConfigMismatch>]) -> Vec<NodeError> {
-        if self.is_tolerated(mismatches) { Vec::new() } else { errors(nodes, mismatches) }
+        if self.is_tolerated(mismatches) { Vec::new() } else { self.errors(nodes, mismatches) }
     }
 
     /// Nodes that only lose their vote prevent no start while the others are a quorum.
@@ -67,15 +62,35 @@ impl NodeHealth {
         found().all(|mismatch| matches!(mismatch, Behind { .. } | Stranger { .. } | Returned))
             && !self.quorum.blocked_by(found().count())
     }
-}
 
-pub(super) fn errors(nodes: &[Arc<dyn Node>], mismatches: &[Option<ConfigMismatch>]) -> Vec<NodeError> {
-    let error = |(node, mismatch): (&Arc<dyn Node>, &Option<ConfigMismatch>)| {
-        Some(NodeError::without_effect(
-            &node.address().into(),
+    pub(super) fn errors(
+        &self,
+        nodes: &[Arc<dyn Node>],
+        mismatches: &[Option<ConfigMismatch>],
+    ) -> Vec<NodeError> {
+        let error = |(node, mismatch): (&Arc<dyn Node>, &Option<ConfigMismatch>)| {
+            Some(self.error(&node.address().into(), (*mismatch)?))
+        };
+        nodes.iter().zip(mismatches).filter_map(error).collect()
+    }
+
+    /// Words a mismatch, with the addresses of the set that the client should have.
+    fn error(&self, address: &Arc<str>, mismatch: ConfigMismatch) -> NodeError {
+        let number = match mismatch {
+            ConfigMismatch::Replaced { theirs, .. } => Some(theirs),
+            ConfigMismatch::Behind { ours, .. } | ConfigMismatch::Stranger { ours } => Some(ours),
+            _ => None,
+        };
+        let known = number.and_then(|number| {
+            let state = self.state();
+            let members = state.nodes.iter().filter_map(|node| node.roster.roster()?.set(number));
+            let addresses = members.map(Members::addresses).max_by_key(Vec::len)?;
+            Some(format!(" (addresses of node set {number}: {})", addresses.join(", ")))
+        });
+        NodeError::without_effect(
+            address,
             NodeErrorKind::Foreign,
-            mismatch.as_ref()?.to_string(),
-        ))
-    };
-    nodes.iter().zip(mismatches).filter_map(error).collect()
+            format!("{mismatch}{}", known.unwrap_or_default()),
+        )
+    }
 }

@@ -56,7 +56,7 @@ impl NodeHealth {
     /// state are left out.
     pub(crate) fn obstacles(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Vec<Obstacle> {
         self.observe_clocks(nodes);
-        let foreign = super::mismatches::errors(nodes, &self.exclusions(nodes));
+        let foreign = self.errors(nodes, &self.exclusions(nodes));
         let mut counted = Servers::default();
         let kind = |(index, node): (usize, &Arc<dyn Node>)| {
             let address: Arc<str> = node.address().into();

@@ -52,7 +52,8 @@ impl NodeMonitor<'_> {
         let copies: Vec<Roster> =
             self.health.state().nodes.iter().filter_map(|node| node.roster.roster().cloned()).collect();
         let known = Roster::merged(fleet, &copies);
-        let has_change = known.latest() > Some(number) || copies.iter().any(|copy| copy.plan.is_some());
+        let has_change = known.latest() > Some(number)
+            || copies.iter().any(|copy| copy.plan.is_some() || copy.outside == Some(number));
         let has_new_members =
             has_changed_markers && !known.set(number).is_some_and(|members| members.covers(&list));
         if !has_change && !has_new_members {

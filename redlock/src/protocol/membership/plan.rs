@@ -50,6 +50,12 @@ impl Proposal {
         self.known(nodes).set(self.old_number()).is_some()
     }
 
+    /// Whether any set in the roster has this address.
+    pub(crate) fn had(&self, nodes: &[OldNode<'_>], address: &str) -> bool {
+        let known = self.known(nodes);
+        known.latest().is_some() && !known.excludes(address)
+    }
+
     /// Whether the roster goes back two changes, as far as a replacement does, and never had this address.
     pub(crate) fn never_had(&self, nodes: &[OldNode<'_>], address: &str) -> bool {
         let known = self.known(nodes);
@@ -88,7 +94,9 @@ impl Proposal {
         {
             return Err(Conflict::Opened(new_set.cloned()));
         }
-        if has_other_size(self.old_number(), &self.old) || old_set.is_some_and(is_other_list) {
+        let has_outsider = nodes.iter().any(|node| node.copy.is_outside(self.fleet, self.old_number()));
+        if has_outsider || has_other_size(self.old_number(), &self.old) || old_set.is_some_and(is_other_list)
+        {
             return Err(Conflict::OldList(old_set.cloned()));
         }
         match nodes.iter().find_map(|node| self.other_plan(node.copy.roster()?)) {

@@ -71,6 +71,14 @@ fn member_returns_beside_edited_address() {
 }
 
 #[test]
+fn server_outside_the_set_is_excluded() {
+    let states = [1, 2, 3].map(admitted);
+    let (judgement, roster) = judged("xyz", states, &copy("set 0 3 a b c\noutside 0"));
+    assert_eq!((judgement.steps, roster), (vec![STRANGER; 3], None));
+    assert_eq!(judged("abc", states, &copy("set 0 3 a b c\noutside 1")).0.steps, [Step::Rest; 3]);
+}
+
+#[test]
 fn unknown_spelling_is_exempt() {
     for stored in
         [copy("set 0 3 x y z"), copy("set 1 3 a b x"), RosterCopy::of(Some(b"")), RosterCopy::NotKept]

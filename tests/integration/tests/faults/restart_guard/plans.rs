@@ -6,6 +6,7 @@ use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
 use redlock::{NodeChange, NodeSetChange, NodeSetError, Progress};
 use redlock_testkit::rivals::builder_of;
+use redlock_testkit::support::eventually;
 
 use super::roster::{ROSTER, roster, urls};
 use super::start;
@@ -111,4 +112,49 @@ fn wrong_node_is_no_finished_change() {
     // A fleet of version 0.2.0 has no roster.
     fleet.iter().for_each(|server| drop(server.command(&["DEL", ROSTER]).unwrap()));
     assert!(matches!(progress(remove(&fleet, 4)), Err(NodeSetError::NotIn { .. })));
+}
+
+/// Whether the last node of this list is reported as no member.
+fn excludes_last(fleet: &RedisFleet, list: &[usize], number: u64) -> bool {
+    let view = block_on(builder_of(urls(fleet, list), MAX_TTL).node_set(number).view(&[])).unwrap();
+    let last = fleet.server(list[list.len() - 1]).address();
+    view.readiness.obstacles.iter().any(|one| *one.node == last && one.to_string().contains("not a member"))
+}
+
+#[test]
+fn removed_server_has_no_vote_in_the_new_set() {
+    let fleet = fleet_of(2);
+    let removal = change(&fleet, &[0, 1], 0, remove(&fleet, 1));
+    block_on(removal.open()).unwrap();
+    block_on(removal.finish()).unwrap();
+    let refused = block_on(builder_of(urls(&fleet, &[1]), MAX_TTL).node_set(1).build()).unwrap_err();
+    let members = format!("addresses of node set 1: {}", fleet.server(0).address());
+    assert!(refused.to_string().contains(&members), "{refused}");
+    let laundering = change(&fleet, &[1], 1, add(&fleet, 2));
+    assert!(matches!(block_on(laundering.open()), Err(NodeSetError::OtherList { number: 1, .. })));
+    // It can be added again.
+    block_on(change(&fleet, &[0], 1, add(&fleet, 1)).open()).unwrap();
+    assert!(!excludes_last(&fleet, &[0, 1], 2));
+}
+
+#[test]
+fn added_server_has_no_vote_in_the_old_set() {
+    let fleet = fleet_of(3);
+    block_on(change(&fleet, &[0, 1, 2], 0, add(&fleet, 3)).open()).unwrap();
+    let new = block_on(builder_of(urls(&fleet, &[0, 1, 2, 3]), MAX_TTL).node_set(1).build()).unwrap();
+    eventually("the added node is admitted", || super::is_admitted(&new, 3));
+    assert!(excludes_last(&fleet, &[0, 1, 3], 0));
+}
+
+#[test]
+fn empty_server_stands_in_for_a_dead_one() {
+    let fleet = fleet_of(3);
+    let removal = change(&fleet, &[0, 1, 2], 0, remove(&fleet, 2));
+    block_on(removal.open()).unwrap();
+    fleet.server(1).kill();
+    let refused = block_on(removal.open()).unwrap_err().to_string();
+    assert!(refused.contains("empty server at its address"), "{refused}");
+    fleet.server(1).restart().unwrap();
+    eventually("the change is opened again", || block_on(removal.open()).is_ok());
+    block_on(removal.finish()).unwrap();
 }
