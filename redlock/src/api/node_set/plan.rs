@@ -136,7 +136,9 @@ impl NodeSetChange {
     pub(super) async fn store_list(&self, view: &View<'_>, node: usize) -> Result<bool, NodeSetError> {
         let proposal = self.proposal(view)?;
         let is_old = self.plan.is_old(node);
-        let is_foreign = view.marker(node).is_some_and(|marker| marker.charter.fleet != proposal.fleet);
+        let is_foreign = view
+            .marker(node)
+            .is_some_and(|marker| marker.charter.fleet != proposal.fleet && marker.floor.is_some());
         if view.standings[node] == MemoryStatus::Unknown || (is_old && is_foreign) {
             return Ok(false);
         }

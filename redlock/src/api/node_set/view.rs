@@ -254,7 +254,8 @@ impl<'a> View<'a> {
             _ => return None,
         };
         if theirs.fleet != charter.fleet {
-            return anew.filter(|_| joins);
+            // A node in quarantine may be left over from clients that founded the fleet at the same time.
+            return anew.filter(|_| joins || !self.is_admitted(node));
         }
         match theirs.epoch.cmp(&charter.epoch) {
             Ordering::Greater => None,

@@ -58,7 +58,7 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
     let inquiry = driver.inquiry(Purpose::Query);
     let needed = inquiry.witnesses();
     let (mut names, mut replies) = (BTreeSet::new(), Vec::new());
-    let ask = |node| async move { (node, names_of(driver, node).await) };
+    let ask = |node| async move { (node, names_and_clock_of(driver, node).await) };
     let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
     while inquiry.count(&replies) < needed
         && let Some((node, reply)) = lists.next().await
@@ -77,6 +77,15 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
         nodes = doubts;
     }
     Err(ListError { listed, needed, nodes, found })
+}
+
+/// A list does not show the node's time. So this reads the clock afterwards: if it was set forward, keys are missing.
+async fn names_and_clock_of(driver: &Driver, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
+    let names = names_of(driver, node).await?;
+    if driver.health.is_some() && driver.nodes()[node].abilities().settable_clock {
+        driver.survey([node], PAGE_TIMEOUT).await.into_iter().try_for_each(|(_, reply)| reply.map(drop))?;
+    }
+    Ok(names)
 }
 
 /// The names of one node. A node whose marker has just changed is asked again.

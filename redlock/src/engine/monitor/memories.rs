@@ -71,6 +71,9 @@ impl NodeMonitor<'_> {
         }
         if let Some(roster) = roster {
             self.spread(&roster, &judgement, &mut requests, timeout).await;
+            // A request replaces the marker that is known when it is sent. Another client may have changed that.
+            let standing = |node: usize| self.effective_standing(self.driver.nodes()[node].standing());
+            requests.retain(|&(node, _)| standing(node) == seen[node].standing);
         }
         for error in self.driver.mark(requests, timeout).await {
             events::marker_not_changed(&error);
