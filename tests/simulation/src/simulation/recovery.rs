@@ -30,9 +30,10 @@ impl Advice {
     fn of(message: &str) -> Option<Self> {
         let phrases = [
             ("restart it with the list", Self::CorrectList),
-            ("Restore the list", Self::CorrectList),
+            ("Use the list of that set", Self::CorrectList),
             ("all clients must name the same nodes", Self::CorrectList),
             ("separate server", Self::SeparateServers),
+            ("a server of its own", Self::SeparateServers),
             ("`redlock nodes", Self::CompleteChange),
         ];
         phrases.into_iter().find(|(phrase, _)| message.contains(phrase)).map(|(_, advice)| advice)

@@ -185,6 +185,8 @@ pub(super) fn available(scene: &Scene, event: &Event<'_>) -> Verdict {
     };
     let call = &scene.calls[*number];
     let is_query = !matches!(call.action, Action::Acquire(_) | Action::Readiness | Action::Build);
+    let has_loss = scene.members_of(call.process).iter().any(|&node| scene.health.lost[node] >= call.began);
+    let is_even = scene.list_of(call.process).addresses.len().is_multiple_of(2);
     let is_wrong = match call.action {
         // New nodes are in order for `init`.
         Action::Init => {
@@ -194,6 +196,8 @@ pub(super) fn available(scene: &Scene, event: &Event<'_>) -> Verdict {
         }
         // During a change, a holder may have a quorum that the caller's list cannot exclude.
         _ if is_query && !scene.has_settled_list(call.process, call.began) => false,
+        // An owner on exactly half of the nodes may have a quorum of a set with one node more or less.
+        _ if is_query && is_even && message.contains("one node more or less") => false,
         // A single missing reply can leave it open whether somebody has a majority.
         Action::List | Action::View | Action::Revoke(_) => {
             scene.healthy_nodes(call.process, call.began) == scene.list_of(call.process).addresses.len()
@@ -205,6 +209,8 @@ pub(super) fn available(scene: &Scene, event: &Event<'_>) -> Verdict {
         {
             false
         }
+        // A lock on a bare quorum is lost before delivery if one of those nodes forgets it.
+        _ if message.contains("the key is gone") && has_loss => false,
         _ => scene.has_healthy_quorum(call.process, call.began),
     };
     forbid(is_wrong, || format!("call {number} ({}) failed on healthy nodes: {message}", call.action))

@@ -101,7 +101,7 @@ impl Truth<'_> {
 
     /// The revoked holder has no time left to act, and its keys keep nobody out.
     fn has_ended(&self, name: &LockName) -> Verdict {
-        self.revoked(name).try_for_each(|hold| {
+        self.revoked(name).filter(|hold| !self.scene.is_excused(hold)).try_for_each(|hold| {
             let is_stopping = hold.held.state() == LockState::Lost(LostReason::Revoked) && !hold.is_past();
             let may_act = hold.let_go.is_none() && (is_stopping || hold.held.is_valid());
             forbid(may_act, || format!("call {} still has time left", hold.call))?;
