@@ -27,31 +27,31 @@ macro_rules! missed {
 
 missed! {
     mixed []: release_owner_check 100 @ 1 fence_quorum 100 @ 1;
-    mixed ["Forget"]: marker_check 100 @ 13 quarantine 100 @ 0 quarantine_from_marker 100 @ 0;
-    mixed ["BadNetwork"]: stale_deadline 100 @ 3 fence_once 100 @ 8;
+    mixed ["Forget"]: marker_check 100 @ 5 quarantine 100 @ 5 quarantine_from_marker 100 @ 5;
+    mixed ["BadNetwork"]: stale_deadline 100 @ 8 fence_once 100 @ 8;
     mixed ["BadNetwork", "LongTtl", "Break"]:
-        fresh_owner 200 @ 17 release_unknown 100 @ 243 adopt_stragglers 100 @ 17;
-    mixed ["PauseRenewing", "Stall"]: validity_check 500 @ 145 extend_in_time 500 @ 2287;
-    mixed ["Tasks"]: handoff_hold 100 @ 10 handoff_validity 500 @ 398 handoff_token 100 @ 10 handoff_bound 100 @ 21;
+        fresh_owner 200 @ 17 release_unknown 100 @ 930 adopt_stragglers 100 @ 17;
+    mixed ["PauseRenewing", "Stall"]: validity_check 500 @ 80 extend_in_time 500 @ 90;
+    mixed ["Tasks"]: handoff_hold 100 @ 6 handoff_validity 500 @ 93 handoff_token 100 @ 6 handoff_bound 100 @ 17;
     mixed ["Elect", "Stall"]: campaign_recheck 500 @ 27;
-    mixed ["Elect", "Partition"]: await_work 100 @ 5 stop_in_time 200 @ 180;
-    mixed ["TakeoverDelay", "Crash"]: takeover_delay 200 @ 47;
-    mixed ["HoldAtLeast"]: at_least 100 @ 2;
-    mixed ["Revoke"]: revoke_seen 500 @ 37;
-    mixed ["Revoke", "Partition"]: revoke_keeps_out 1_000 @ 1550;
+    mixed ["Elect", "Partition"]: await_work 100 @ 5 stop_in_time 200 @ 27;
+    mixed ["TakeoverDelay", "Crash"]: takeover_delay 200 @ 531;
+    mixed ["HoldAtLeast"]: at_least 100 @ 10;
+    mixed ["Revoke"]: revoke_seen 500 @ 48;
+    mixed ["Revoke", "Partition"]: revoke_keeps_out 1_000 @ 346;
     mixed ["Alias"]: distinct_servers 100 @ 25;
-    mixed ["ChangeSet", "ForgetOne"]: late_admission_in_change 200 @ 193;
+    mixed ["ChangeSet", "ForgetOne"]: late_admission_in_change 200 @ 86;
     rivals []: node_set_plan 40 @ 69 copy_all_periods 100 @ 4;
-    mistakes []: roster 40 @ 214;
+    mistakes []: roster 40 @ 19;
     overlap []: query_sets 200 @ 274;
-    returns []: returned_server 40 @ 139;
-    rates []: drift_allowance 40 @ 29 lost_ahead 10 @ 9;
-    deletions []: extend_owner_check 10 @ 169 lost_on_majority 10 @ 19 restore_new_only 100 @ 19;
-    clocks []: never_shorten 100 @ 4 fence_clamp 100 @ 154 clock_guard 100 @ 89 own_clock 300 @ 204;
-    erosion []: fence_extend 100 @ 34 restore 100 @ 14;
-    setback []: fence_floor 100 @ 44;
-    absences []: late_admission 40 @ 149 provisional_floor 40 @ 49 near_clocks 40 @ 99;
-    heirlooms []: fence_top 100 @ 1029;
+    returns []: returned_server 40 @ 9;
+    rates []: drift_allowance 40 @ 29 lost_ahead 10 @ 29;
+    deletions []: extend_owner_check 10 @ 169 lost_on_majority 10 @ 39 restore_new_only 100 @ 39;
+    clocks []: never_shorten 100 @ 4 fence_clamp 100 @ 154 clock_guard 100 @ 89 own_clock 300 @ 89;
+    erosion []: fence_extend 100 @ 34 restore 100 @ 34;
+    setback []: fence_floor 100 @ 174;
+    absences []: late_admission 40 @ 129 provisional_floor 40 @ 259 near_clocks 40 @ 64;
+    heirlooms []: fence_top 100 @ 959;
     swaps []: node_set_epoch 100 @ 184 node_set_wait 100 @ 3044 node_set_floor 100 @ 379;
     growth []: node_set_closed 40 @ 59;
 }
