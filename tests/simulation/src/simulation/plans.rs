@@ -71,7 +71,9 @@ pub(crate) fn seeds_of(plan: &str) -> impl Fn(u64) -> u64 + Sync + use<> {
 
 /// The course of most plans: troubles and chores, as the setting lists them.
 fn troubles(world: Arc<World>) -> BoxFuture<'static, ()> {
-    Box::pin(async move { drop(select(pin!(world.trouble()), pin!(world.operate())).await) })
+    Box::pin(async move {
+        select(pin!(world.trouble()), pin!(world.operate())).await;
+    })
 }
 
 pub(crate) struct Dice<'a>(pub(crate) &'a VirtualEnv);

@@ -248,7 +248,7 @@ impl World {
 
     /// Each clock moves in one direction only. A step that is undone between two readings cannot be seen.
     fn turn_wrong_clock(&self, dials: &mut Dials, node: usize, millis: i64) {
-        self.turn(dials, node, if node % 2 == 0 { 1_000 * millis } else { -1_000 * millis });
+        self.turn(dials, node, if node.is_multiple_of(2) { 1_000 * millis } else { -1_000 * millis });
     }
 
     fn turn(&self, dials: &mut Dials, node: usize, micros: i64) {

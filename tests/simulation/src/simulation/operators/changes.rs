@@ -159,9 +159,7 @@ impl World {
                     return;
                 }
                 Some(Err(error)) => {
-                    if self.wait_after(change, &error).await.is_none() {
-                        return;
-                    }
+                    let Some(()) = self.wait_after(change, &error).await else { return };
                 }
             }
         }
