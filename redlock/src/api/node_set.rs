@@ -17,7 +17,7 @@ use crate::env::random_number;
 use crate::id::{Incarnation, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::{Mark, MarkRequest, Node};
 use crate::protocol::Quorum;
-use crate::protocol::membership::RosterCopy;
+use crate::protocol::safety::membership::RosterCopy;
 
 use admission::Quarantines;
 pub use error::NodeSetError;

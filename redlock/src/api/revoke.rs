@@ -17,7 +17,7 @@ use crate::engine::look::{Holding, LockView, NodeView, look_at_all, look_with_re
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Incarnation, Instant, LockName, OwnerToken, Ttl};
 use crate::node::{Description, Effect, LockMode, MemoryStatus, NodeError, OwnerId, Reply, RevokeRequest};
-use crate::protocol::admit::Objection;
+use crate::protocol::safety::admit::Objection;
 
 pub use error::RevokeError;
 

@@ -26,7 +26,7 @@ use crate::engine::report::NodeReport;
 use crate::engine::wait_queue::QueueEntries;
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
 use crate::node::LockMode;
-use crate::protocol::session::{End, RoundId};
+use crate::protocol::safety::session::{End, RoundId};
 use crate::protocol::{LockSession, LostReason};
 use crate::telemetry::events;
 

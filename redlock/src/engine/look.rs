@@ -17,7 +17,7 @@ use crate::node::{
     Inspection, MemoryStatus, Node, NodeError, NodeErrorKind, OwnerId, Refusal, RefusalReason,
 };
 use crate::protocol::Quorum;
-use crate::protocol::admit::Purpose;
+use crate::protocol::safety::admit::Purpose;
 
 pub use fleet::{FleetView, NodeState};
 pub use holding::Holding;

@@ -1,6 +1,6 @@
 //! Monitors the nodes of one `Locks`: which nodes have lost their memory, and which clocks are wrong.
 //!
-//! Pure code in `protocol::membership`, `protocol::restart` and `protocol::clocks` decides what to do. This module does it, in one
+//! Pure code in `protocol::safety::membership`, `protocol::safety::restart` and `protocol::safety::clocks` decides what to do. This module does it, in one
 //! background task. The task looks at the nodes regularly, and at once when a vote shows a problem.
 
 mod clocks;
@@ -19,7 +19,7 @@ use crate::engine::renewal::Renewal;
 use crate::env::{jitter, random_number};
 use crate::id::{Incarnation, Instant, Marker, MemoryStatus};
 use crate::node::ClockReading;
-use crate::protocol::restart::ObservedNode;
+use crate::protocol::safety::restart::ObservedNode;
 use crate::telemetry::events;
 
 /// Fencing counters are at most one second ahead of their node's time, unless the node has recorded a higher

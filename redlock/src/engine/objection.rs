@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::engine::health::{NodeHealth, Shift};
 use crate::node::{Effect, Node, NodeError, NodeErrorKind};
-use crate::protocol::admit::{Objection, Purpose};
+use crate::protocol::safety::admit::{Objection, Purpose};
 
 /// The reference for the clock of a node.
 const MEDIAN: &str = "the median of the nodes' clocks";

@@ -1,4 +1,4 @@
-//! Starts and resets periods under a lock, by the rules of `protocol::period`.
+//! Starts and resets periods under a lock, by the rules of `protocol::safety::period`.
 
 mod copy;
 mod query;
@@ -14,7 +14,7 @@ use crate::engine::driver::Driver;
 use crate::engine::lease::{Hold, LockState};
 use crate::id::{LockName, PeriodRecord};
 use crate::protocol::LostReason;
-use crate::protocol::period::{Reading, cancellation};
+use crate::protocol::safety::period::{Reading, cancellation};
 
 pub(crate) use copy::copy_all;
 pub use query::{Period, PeriodError};

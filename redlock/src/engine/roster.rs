@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::engine::driver::{Driver, reply_within};
 use crate::id::Roster;
 use crate::node::{NodeError, NodeErrorKind};
-use crate::protocol::membership::RosterCopy;
+use crate::protocol::safety::membership::RosterCopy;
 
 /// The attempts of a write that meets concurrent ones.
 const MAX_ATTEMPTS: usize = 8;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::engine::driver::Driver;
 use crate::id::Instant;
 use crate::node::{Effect, NodeError, QueuePlace, RefusalReason, Reply};
-use crate::protocol::NodeSet;
+use crate::protocol::NodeMask;
 
 /// The pause before a failed leave is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -27,7 +27,7 @@ pub(crate) struct QueueEntries {
 #[derive(Debug, Default)]
 struct State {
     /// The nodes that may have an entry.
-    entered: NodeSet,
+    entered: NodeMask,
     was_granted: bool,
     has_left: bool,
 }
@@ -85,7 +85,7 @@ impl QueueEntries {
     /// Leaves the queue on every node that may have an entry.
     pub(crate) fn leave_all(self: &Arc<Self>) {
         let mut state = self.state();
-        let entered = if state.has_left { NodeSet::default() } else { state.entered };
+        let entered = if state.has_left { NodeMask::default() } else { state.entered };
         state.has_left = true;
         drop(state);
         (0..self.driver.nodes().len())

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use crate::id::Instant;
 use crate::protections::Protections;
-use crate::protocol::session::{Conclusion, Leftover, NextRequest, ReleaseReply, RoundId, RoundRequest};
+use crate::protocol::safety::session::{
+    Conclusion, Leftover, NextRequest, ReleaseReply, RoundId, RoundRequest,
+};
 use crate::protocol::{LockSession, Quorum, ReleaseOutcome, Vote};
 
 const END: Instant = Instant::from_nanos(10_000_000_000);

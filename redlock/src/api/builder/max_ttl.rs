@@ -6,7 +6,7 @@ use super::{BuildError, LocksBuilder};
 use crate::engine::settings::{DEFAULT_MAX_TTL, MaxTtlSource, Settings};
 use crate::id::Ttl;
 use crate::node::Node;
-use crate::protocol::restart;
+use crate::protocol::safety::restart;
 
 impl LocksBuilder {
     /// Takes [`max_ttl`](LocksBuilder::max_ttl) from the nodes when it connects, or 30 s if none of those that

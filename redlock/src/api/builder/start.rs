@@ -16,7 +16,8 @@ use crate::engine::driver::Driver;
 use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::node::{Identity, Node, NodeError, NodeErrorKind};
-use crate::protocol::{Quorum, restart};
+use crate::protocol::Quorum;
+use crate::protocol::safety::restart;
 use crate::telemetry::events;
 
 /// Once a quorum has answered, the other nodes get as much time again, and at least this long. Healthy nodes

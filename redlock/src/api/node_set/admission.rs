@@ -7,7 +7,7 @@ use super::view::View;
 use super::{Members, NodeSetChange, NodeSetError, Progress};
 use crate::id::{Incarnation, Instant, Marker, Stage};
 use crate::node::{Mark, MarkRequest};
-use crate::protocol::restart::{self, Agreed, ObservedNode};
+use crate::protocol::safety::restart::{self, Agreed, ObservedNode};
 
 /// Nodes in quarantine, with the time since which we have watched them. The end of a quarantine is checked by
 /// our clock too, because the node's own clock may have been set.

@@ -1,11 +1,11 @@
-//! Stores the plan and the lists of a change on the nodes, by the rules of `protocol::membership::plan`.
+//! Stores the plan and the lists of a change on the nodes, by the rules of `protocol::safety::membership::plan`.
 
 use super::view::View;
 use super::{Members, NodeSetChange, NodeSetError, PATIENCE, Progress};
 use crate::engine::roster::{self, RosterError};
 use crate::id::{self, MemoryStatus, Roster, Stage};
 use crate::node::NodeError;
-use crate::protocol::membership::plan::{Conflict, OldNode, Proposal, is_decided};
+use crate::protocol::safety::membership::plan::{Conflict, OldNode, Proposal, is_decided};
 
 impl NodeSetChange {
     /// Deletes the plan that an interrupted [`open`](NodeSetChange::open) has left for the new number, whichever

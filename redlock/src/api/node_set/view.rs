@@ -7,7 +7,7 @@ use super::{Members, Memories, Plan, Progress};
 use crate::api::node_set::NodeSetError;
 use crate::id::{Marker, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::{Node, NodeError};
-use crate::protocol::membership::RosterCopy;
+use crate::protocol::safety::membership::RosterCopy;
 
 /// The state of all nodes at one look.
 pub(super) struct View<'a> {

@@ -13,7 +13,7 @@ use crate::id::LockName;
 use crate::node::{
     Identity, Inspection, MarkRequest, NamePage, NodeError, NodeErrorKind, NodeFuture, Reply, RevokeRequest,
 };
-use crate::protocol::membership::RosterCopy;
+use crate::protocol::safety::membership::RosterCopy;
 
 /// How often the timeout of one request begins again because the caller was not running.
 const MAX_RESTARTS: usize = 2;

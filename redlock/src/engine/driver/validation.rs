@@ -1,4 +1,4 @@
-//! Collects the evidence about replies, and applies the verdict of `protocol::admit`.
+//! Collects the evidence about replies, and applies the verdict of `protocol::safety::admit`.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use crate::engine::objection;
 use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::node::{Node, NodeError, NodeErrorKind, NodeFuture, Reply};
 use crate::protocol::Vote;
-use crate::protocol::admit::{self, Evidence, Objection, Purpose, Servers};
+use crate::protocol::safety::admit::{self, Evidence, Objection, Purpose, Servers};
 use crate::telemetry::events;
 
 /// The pauses in which a node can read a changed marker.

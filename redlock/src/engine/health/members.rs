@@ -1,11 +1,11 @@
-//! Records the roster and the servers of each node, and passes them to `protocol::membership`.
+//! Records the roster and the servers of each node, and passes them to `protocol::safety::membership`.
 
 use std::sync::Arc;
 
 use super::NodeHealth;
 use crate::node::{Identity, Node, NodeError};
-use crate::protocol::membership::{Entry, RosterCopy};
-use crate::protocol::restart::ObservedNode;
+use crate::protocol::safety::membership::{Entry, RosterCopy};
+use crate::protocol::safety::restart::ObservedNode;
 
 impl NodeHealth {
     /// Records the rosters in the replies to a probe of every node.

@@ -6,8 +6,8 @@ use super::NodeHealth;
 use crate::engine::report::NodeVote;
 use crate::id::Members;
 use crate::node::{Node, NodeError, NodeErrorKind, RefusalReason};
-use crate::protocol::membership::{self, Entry};
-use crate::protocol::restart::{ConfigMismatch, ObservedNode};
+use crate::protocol::safety::membership::{self, Entry};
+use crate::protocol::safety::restart::{ConfigMismatch, ObservedNode};
 
 impl NodeHealth {
     /// The nodes that prevent a start, as the monitor last saw them.

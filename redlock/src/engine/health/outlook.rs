@@ -9,7 +9,7 @@ use crate::env::Env;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Grant, Node};
 use crate::protocol::Trust;
-use crate::protocol::admit::{Evidence, Purpose, Servers, admit};
+use crate::protocol::safety::admit::{Evidence, Purpose, Servers, admit};
 
 impl NodeHealth {
     /// The nodes that would not grant now, and the state from which their return is predicted. Changes nothing.

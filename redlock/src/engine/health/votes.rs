@@ -6,8 +6,8 @@ use super::NodeHealth;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{ClockReading, Grant, Node, NodeError, NodeErrorKind, RefusalReason, Reply};
 use crate::protocol::Clocks;
-use crate::protocol::admit::{Evidence, Objection};
-use crate::protocol::restart::ConfigMismatch;
+use crate::protocol::safety::admit::{Evidence, Objection};
+use crate::protocol::safety::restart::ConfigMismatch;
 
 impl NodeHealth {
     /// Completes the evidence about a grant.

@@ -13,7 +13,7 @@ use crate::engine::undelivered::UndeliveredLease;
 use crate::engine::wait_queue::QueueEntries;
 use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl};
 use crate::node::{AcquireRequest, Fence, LockMode, NodeRequest, OwnerId, RefusalReason};
-use crate::protocol::session::{Conclusion, RoundRequest};
+use crate::protocol::safety::session::{Conclusion, RoundRequest};
 use crate::protocol::{Ballot, RoundFailure, classify_failure};
 
 /// The terms on which a lock is held.

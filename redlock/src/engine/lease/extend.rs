@@ -9,7 +9,7 @@ use crate::engine::error::{ExtendError, renewal_end};
 use crate::engine::report::{NodeReport, Nodes};
 use crate::id::{FencingToken, Instant, Ttl};
 use crate::node::{ExtendRequest, NodeRequest, Raise};
-use crate::protocol::session::{Conclusion, RoundRequest};
+use crate::protocol::safety::session::{Conclusion, RoundRequest};
 use crate::telemetry::events;
 
 impl Lease {

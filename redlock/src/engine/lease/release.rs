@@ -9,7 +9,7 @@ use crate::engine::report::{NodeReport, NodeVote};
 use crate::env::jitter;
 use crate::id::Instant;
 use crate::node::{Refusal, RefusalReason};
-use crate::protocol::session::ReleaseState;
+use crate::protocol::safety::session::ReleaseState;
 use crate::protocol::{Backoff, ReleaseOutcome, RoundFailure, Vote};
 
 /// The first pause before a failed release is repeated.

@@ -16,8 +16,8 @@ use crate::node::{
     Effect, NodeError, NodeRequest, Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo,
 };
 use crate::protocol::LostReason;
-use crate::protocol::admit::{Evidence, Objection, Purpose};
-use crate::protocol::session::{Leftover, NextRequest, ReleaseEvent, ReleaseReply, RoundId};
+use crate::protocol::safety::admit::{Evidence, Objection, Purpose};
+use crate::protocol::safety::session::{Leftover, NextRequest, ReleaseEvent, ReleaseReply, RoundId};
 
 /// The context of an acquire or an extension.
 #[derive(Clone, Copy)]

@@ -7,8 +7,8 @@ use smallvec::SmallVec;
 use super::{Inner, Lease};
 use crate::engine::report::NodeVote;
 use crate::id::Instant;
-use crate::protocol::session::{Conclusion, RoundId};
-use crate::protocol::{NodeSet, ReleaseOutcome};
+use crate::protocol::safety::session::{Conclusion, RoundId};
+use crate::protocol::{NodeMask, ReleaseOutcome};
 
 /// The subject of a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(super) struct Subscriber {
 /// The replies of the nodes. Usually all have granted, and nothing is allocated.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Replies {
-    granted: NodeSet,
+    granted: NodeMask,
     others: Vec<(usize, NodeVote)>,
 }
 

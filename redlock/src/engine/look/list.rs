@@ -11,7 +11,7 @@ use super::{LockView, Occupancy, RETRY_PAUSES, in_one_line, look_with_retries};
 use crate::engine::driver::Driver;
 use crate::id::LockName;
 use crate::node::{NodeError, NodeErrorKind};
-use crate::protocol::admit::Purpose;
+use crate::protocol::safety::admit::Purpose;
 
 /// How long a node may take for one page of its names.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);

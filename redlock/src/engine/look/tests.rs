@@ -1,7 +1,7 @@
 use super::*;
 use crate::id::{FencingToken, OwnerToken};
 use crate::node::Description;
-use crate::protocol::admit::Objection;
+use crate::protocol::safety::admit::Objection;
 
 fn view(answers: Vec<Result<Inspection, NodeError>>) -> LockView {
     let quorum = Quorum::majority(answers.len()).unwrap();

@@ -9,7 +9,7 @@ use crate::engine::renewal::Renewal;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{ClockReading, Mark, MarkRequest};
 use crate::protocol::LostReason;
-use crate::protocol::restart::ObservedNode;
+use crate::protocol::safety::restart::ObservedNode;
 use crate::protocol::{ClockFault, Moved};
 use crate::telemetry::events;
 

@@ -6,7 +6,7 @@ use super::{NodeMonitor, new_incarnation};
 use crate::engine::driver::Driver;
 use crate::id::{Members, MemoryStatus, Roster};
 use crate::node::{Mark, MarkRequest, NodeError, NodeErrorKind};
-use crate::protocol::restart::{InitStep, init_step};
+use crate::protocol::safety::restart::{InitStep, init_step};
 
 /// The timeout of each request.
 const TIMEOUT: Duration = Duration::from_secs(5);

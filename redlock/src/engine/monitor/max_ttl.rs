@@ -6,7 +6,7 @@ use super::NodeMonitor;
 use crate::engine::renewal::Renewal;
 use crate::id::MemoryStatus;
 use crate::protocol::LostReason;
-use crate::protocol::restart::ObservedNode;
+use crate::protocol::safety::restart::ObservedNode;
 
 /// Locks are given up this long before such a quarantine ends. Until then the markers may be repaired, and
 /// locks with a short TTL expire in the usual way.

@@ -6,8 +6,9 @@ use super::{NodeMonitor, micros, new_incarnation};
 use crate::engine::health::LoggedState;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Mark, MarkRequest};
-use crate::protocol::restart::{self, Agreed, ConfigMismatch, ObservedNode, Step};
-use crate::protocol::{Trust, membership};
+use crate::protocol::Trust;
+use crate::protocol::safety::membership;
+use crate::protocol::safety::restart::{self, Agreed, ConfigMismatch, ObservedNode, Step};
 use crate::telemetry::events;
 
 impl NodeMonitor<'_> {

@@ -9,7 +9,7 @@ use super::NodeMonitor;
 use crate::engine::roster::{self, RosterError};
 use crate::id::{MemoryStatus, Roster};
 use crate::node::{MarkRequest, NodeError, NodeErrorKind};
-use crate::protocol::membership::Judgement;
+use crate::protocol::safety::membership::Judgement;
 use crate::telemetry::events;
 
 impl NodeMonitor<'_> {

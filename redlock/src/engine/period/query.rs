@@ -16,8 +16,8 @@ use crate::engine::look::in_one_line;
 use crate::engine::report::NodeVote;
 use crate::id::{InvalidName, LockName, PeriodRecord};
 use crate::node::{Description, NodeError};
-use crate::protocol::admit::Purpose;
-use crate::protocol::period::Reading;
+use crate::protocol::safety::admit::Purpose;
+use crate::protocol::safety::period::Reading;
 
 /// The timeout for one page of a node's names.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);

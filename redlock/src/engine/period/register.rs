@@ -7,8 +7,8 @@ use crate::engine::driver::{Answered, Driver};
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::id::{LockName, PeriodRecord};
 use crate::node::{NodeError, NodeErrorKind, PeriodRequest, PeriodWrite};
-use crate::protocol::admit::Purpose;
-use crate::protocol::period::Reading;
+use crate::protocol::safety::admit::Purpose;
+use crate::protocol::safety::period::Reading;
 
 /// The pauses before a round without a quorum is repeated.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];

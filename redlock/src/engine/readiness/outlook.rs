@@ -7,7 +7,7 @@ use super::{Obstacle, ObstacleKind};
 use crate::id::{Marker, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::NodeErrorKind;
 use crate::protocol::Quorum;
-use crate::protocol::restart::{self, ObservedNode, Step};
+use crate::protocol::safety::restart::{self, ObservedNode, Step};
 
 /// Whether the nodes were in use before their present state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::quorum;
 use crate::id::{Incarnation, Marker, MemoryStatus, NodeSetConfig};
 use crate::protocol::Quorum;
-use crate::protocol::restart::{Agreed, ObservedNode, floor};
+use crate::protocol::safety::restart::{Agreed, ObservedNode, floor};
 
 const TOKEN: u64 = 1_000;
 

@@ -12,7 +12,9 @@ use proptest::prelude::*;
 use super::quorum;
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
-use crate::protocol::session::{Conclusion, End, Leftover, NextRequest, ReleaseReply, RoundId, RoundRequest};
+use crate::protocol::safety::session::{
+    Conclusion, End, Leftover, NextRequest, ReleaseReply, RoundId, RoundRequest,
+};
 use crate::protocol::{LockSession, LostReason, Quorum, Vote};
 
 fn at(millis: u64) -> Instant {

@@ -1,6 +1,6 @@
 //! Counts votes. Only the first vote of each node counts.
 
-use super::{NodeSet, Quorum};
+use crate::protocol::{NodeMask, Quorum};
 
 /// The answer of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -19,10 +19,10 @@ pub(crate) enum Vote {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct VoteTally {
     quorum: Quorum,
-    granted: NodeSet,
-    taken: NodeSet,
-    not_granted: NodeSet,
-    unknown: NodeSet,
+    granted: NodeMask,
+    taken: NodeMask,
+    not_granted: NodeMask,
+    unknown: NodeMask,
 }
 
 /// What the answers say about a release.
@@ -40,7 +40,7 @@ pub(crate) enum ReleaseOutcome {
 
 impl VoteTally {
     pub(crate) fn new(quorum: Quorum) -> Self {
-        let [granted, taken, not_granted, unknown] = [NodeSet::default(); 4];
+        let [granted, taken, not_granted, unknown] = [NodeMask::default(); 4];
         Self { quorum, granted, taken, not_granted, unknown }
     }
 
@@ -62,7 +62,7 @@ impl VoteTally {
         [Vote::Granted, Vote::Taken, Vote::NotGranted, Vote::Unknown].into_iter().find(of)
     }
 
-    fn cast(&self, vote: Vote) -> NodeSet {
+    fn cast(&self, vote: Vote) -> NodeMask {
         match vote {
             Vote::Granted => self.granted,
             Vote::Taken => self.taken,
@@ -73,7 +73,7 @@ impl VoteTally {
 
     /// Lets the nodes vote again whose vote was unknown.
     pub(crate) fn forget_unknown(&mut self) {
-        self.unknown = NodeSet::default();
+        self.unknown = NodeMask::default();
     }
 
     /// Whether a quorum has granted.

@@ -15,8 +15,8 @@ mod turn;
 use std::time::Duration;
 
 use super::backoff::{pause_after_overflow, pause_after_split, pause_for_load};
-use super::{Backoff, Ballot, Quorum, RoundFailure, classify_failure};
 use crate::id::Instant;
+use crate::protocol::{Backoff, Ballot, Quorum, RoundFailure, classify_failure};
 use sightings::Sightings;
 pub(crate) use slots::SlotState;
 use slots::Slots;

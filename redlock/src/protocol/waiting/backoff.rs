@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::RoundFailure;
 use crate::id::Instant;
+use crate::protocol::RoundFailure;
 
 /// The pauses of one acquisition. All use full jitter, because waiters with a fixed pause stay in step and
 /// are about 7 times slower.

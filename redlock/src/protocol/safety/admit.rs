@@ -4,9 +4,9 @@
 mod tests;
 
 use super::restart::{ConfigMismatch, mismatch_except_fleet};
-use super::{Quorum, Trust};
 use crate::id::{Incarnation, MemoryStatus, NodeSetConfig};
 use crate::protections::Protections;
+use crate::protocol::{Quorum, Trust};
 
 /// The use of a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

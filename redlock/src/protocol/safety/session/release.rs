@@ -5,7 +5,7 @@
 use super::account::NodeAccount;
 use super::{End, LockSession};
 use crate::id::Instant;
-use crate::protocol::admit::{Evidence, Objection, Servers, admit};
+use crate::protocol::safety::admit::{Evidence, Objection, Servers, admit};
 use crate::protocol::{ReleaseOutcome, Vote, VoteTally};
 
 /// The progress of a release. It only moves forward.

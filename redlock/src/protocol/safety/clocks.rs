@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use crate::id::{Instant, Ttl};
 
-use super::{DriftFactor, Quorum};
+use crate::protocol::{DriftFactor, Quorum};
 
 /// The number of slots into which the readings of one window are grouped.
 const SLOTS: u32 = 16;

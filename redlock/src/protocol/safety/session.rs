@@ -12,9 +12,9 @@ use std::time::Duration;
 use smallvec::SmallVec;
 
 use super::admit::{Evidence, Objection, Servers, admit};
-use super::{Fencing, LostReason, NodeSet, Quorum, Vote, VoteTally};
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
+use crate::protocol::{Fencing, LostReason, NodeMask, Quorum, Vote, VoteTally};
 pub(crate) use account::Leftover;
 use account::NodeAccount;
 use release::Releases;
@@ -100,7 +100,7 @@ impl LockSession {
     pub(crate) fn acquire(&mut self, times: &RoundRequest, is_fenced: bool) -> RoundId {
         self.nodes.iter_mut().for_each(|node| node.asked(times.deadline, times.keeps_for));
         let fencing = is_fenced.then(|| Fencing::new(self.quorum));
-        self.begin(times.valid_until, Kind::Acquire { fencing, raised: NodeSet::default() })
+        self.begin(times.valid_until, Kind::Acquire { fencing, raised: NodeMask::default() })
     }
 
     /// Begins to extend: every node is to be asked. The deadline is the end of the validity. `memories` are those that nodes have now.
@@ -109,10 +109,10 @@ impl LockSession {
         &mut self,
         times: &RoundRequest,
         memories: &[Option<Incarnation>],
-    ) -> (RoundId, NodeSet) {
+    ) -> (RoundId, NodeMask) {
         // A release that is on its way must not be followed by a new key.
         let may_restore = self.on.restore() && !self.is_closing();
-        let mut restored = NodeSet::default();
+        let mut restored = NodeMask::default();
         for ((index, node), &memory) in self.nodes.iter_mut().enumerate().zip(memories) {
             let is_new = node.may_restore(memory) || !self.on.restore_new_only();
             if is_new && may_restore {

@@ -3,8 +3,8 @@
 use super::{Conclusion, NextRequest, RoundId};
 use crate::id::Instant;
 use crate::protections::Protections;
-use crate::protocol::admit::Servers;
-use crate::protocol::{Fencing, LostReason, NodeSet, VoteTally};
+use crate::protocol::safety::admit::Servers;
+use crate::protocol::{Fencing, LostReason, NodeMask, VoteTally};
 
 /// A round of votes that is under way.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(super) enum Kind {
     Acquire {
         fencing: Option<Fencing>,
         /// The nodes that were asked to raise their counters.
-        raised: NodeSet,
+        raised: NodeMask,
     },
     Extend {
         /// The end of the validity that is prolonged: a quorum that comes later is none.

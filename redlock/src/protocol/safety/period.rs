@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use super::Quorum;
 use crate::id::{FencingToken, PeriodRecord};
+use crate::protocol::Quorum;
 
 /// A reset is kept at least this long, to outrank a record that no replying node had.
 const RESET_RETENTION: Duration = Duration::from_secs(7 * 86_400);

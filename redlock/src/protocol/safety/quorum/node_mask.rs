@@ -1,12 +1,12 @@
 //! A set of node indices in one machine word, so that counting votes needs no allocation.
 
-use super::Quorum;
+use crate::protocol::Quorum;
 
 /// A set of nodes, by their indices.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub(crate) struct NodeSet(u64);
+pub(crate) struct NodeMask(u64);
 
-impl NodeSet {
+impl NodeMask {
     /// Adds a node. `false` if it is in the set already, or if its index is too large.
     pub(crate) fn insert(&mut self, node: usize) -> bool {
         let is_new = node < Quorum::MAX_NODES && !self.contains(node);
@@ -31,7 +31,7 @@ mod tests {
 
     #[test]
     fn a_set_has_every_node_that_a_quorum_can_have_once_and_no_other() {
-        let mut set = NodeSet::default();
+        let mut set = NodeMask::default();
         for node in 0..Quorum::MAX_NODES {
             assert!(!set.contains(node));
             assert!(set.insert(node) && set.contains(node));

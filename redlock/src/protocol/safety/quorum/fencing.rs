@@ -4,7 +4,7 @@
 //! granted stores at least that value. Every later quorum shares a node with them, and that node continues
 //! from there.
 
-use super::Quorum;
+use crate::protocol::Quorum;
 
 /// The counters that the nodes have stored.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -1,5 +1,5 @@
 use super::*;
-use crate::protocol::failure::ballots;
+use crate::protocol::waiting::failure::ballots;
 
 const RANDOM: u64 = 0x9e37_79b9_7f4a_7c15;
 

@@ -12,7 +12,7 @@ mod tests;
 
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
 
-use super::Quorum;
+use crate::protocol::Quorum;
 
 pub(crate) use init::{InitStep, init_step};
 use settings::Support;

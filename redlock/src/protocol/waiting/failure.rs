@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Quorum;
+use crate::protocol::Quorum;
 
 /// One node's reply to an acquire. `O` identifies an owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub(crate) fn classify_failure<O: Copy + Eq>(ballots: &[Ballot<O>], quorum: Quor
 /// Ballots from a text with one character for each node: `+` granted, `.` pending, `!` unusable, `?` an unnamed
 /// owner, `<` queued, or the letter of an owner.
 #[cfg(test)]
-pub(super) fn ballots(text: &str) -> Vec<Ballot<char>> {
+pub(crate) fn ballots(text: &str) -> Vec<Ballot<char>> {
     let ballot = |node| match node {
         '+' => Ballot::Granted,
         '.' => Ballot::Pending,
