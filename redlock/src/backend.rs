@@ -15,4 +15,4 @@ pub mod redis;
 #[cfg(feature = "zookeeper")]
 pub mod zookeeper;
 
-pub(crate) mod shared;
+pub(crate) mod common;

@@ -38,9 +38,9 @@ use list::Listed;
 use member::Member;
 use wake::Wakeups;
 
-use crate::backend::shared::dial::Dialer;
-use crate::backend::shared::dispatch::Dispatch;
-use crate::backend::shared::tls_files::TlsProfile;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::dispatch::Dispatch;
+use crate::backend::common::tls_files::TlsProfile;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{

@@ -52,10 +52,10 @@ use rustix::io::Errno;
 
 pub use config::{FileConfig, FileConfigError};
 
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::lock;
-use crate::backend::shared::rules::{Decision, Record, Rules};
-use crate::backend::shared::watchers::Watchers;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::lock;
+use crate::backend::common::rules::{Decision, Record, Rules};
+use crate::backend::common::watchers::Watchers;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{

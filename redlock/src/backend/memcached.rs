@@ -30,8 +30,8 @@ pub use config::{MemcachedConfig, MemcachedConfigError, TlsFiles};
 
 use shard::Shard;
 
-use crate::backend::shared::dispatch::Dispatch;
-use crate::backend::shared::task::Task;
+use crate::backend::common::dispatch::Dispatch;
+use crate::backend::common::task::Task;
 use crate::env::Env;
 use crate::id::LockName;
 use crate::node::{

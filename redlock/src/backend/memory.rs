@@ -13,9 +13,9 @@ use std::sync::{Arc, Mutex};
 
 use futures::future::select;
 
-use crate::backend::shared::rules::{Decision, Record, Rules};
-use crate::backend::shared::watchers::Watchers;
-use crate::backend::shared::{lock, refused};
+use crate::backend::common::rules::{Decision, Record, Rules};
+use crate::backend::common::watchers::Watchers;
+use crate::backend::common::{lock, refused};
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{

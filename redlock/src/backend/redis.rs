@@ -50,10 +50,10 @@ pub use connection::fuzz;
 use link::{Session, Shared};
 use wake::{Until, Wakeups};
 
-use crate::backend::shared::dial::Dialer;
-use crate::backend::shared::lock;
-use crate::backend::shared::reconnect::{ConnectionState, Connectivity};
-use crate::backend::shared::task::Task;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::lock;
+use crate::backend::common::reconnect::{ConnectionState, Connectivity};
+use crate::backend::common::task::Task;
 use crate::env::{Env, Process};
 use crate::id::{Instant, LockName};
 use crate::node::clock::NodeClock;

@@ -29,10 +29,10 @@ use std::sync::Arc;
 
 pub use config::{ZooKeeperConfig, ZooKeeperConfigError};
 
-use crate::backend::shared::dial::Dialer;
-use crate::backend::shared::incarnation_of;
-use crate::backend::shared::task::Task;
-use crate::backend::shared::tls_files::TlsProfile;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::incarnation_of;
+use crate::backend::common::task::Task;
+use crate::backend::common::tls_files::TlsProfile;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{

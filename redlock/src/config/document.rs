@@ -10,8 +10,8 @@ use toml::de::DeTable;
 use super::duration;
 use super::value::{Integer, Item, Lines, Value};
 use super::{ConfigError, ConfigErrorKind};
-use crate::backend::shared::login::Password;
-use crate::backend::shared::spelling;
+use crate::backend::common::login::Password;
+use crate::backend::common::spelling;
 
 /// The source of a configuration.
 pub(super) struct Document<'a> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::backend::shared::spelling;
+use crate::backend::common::spelling;
 
 /// The accepted format, for error messages.
 pub(super) const EXPECTED: &str = "a duration such as \"3s\" or \"500ms\" (units ns, us, ms, s, m, h, d)";

@@ -11,9 +11,9 @@ use super::{ConfigError, ConfigErrorKind};
 use crate::api::builder::NodeConfig;
 #[cfg(feature = "redis")]
 use crate::api::builder::backend_of;
+use crate::backend::common::login::Password;
 #[cfg(feature = "redis")]
 use crate::backend::redis::RedisConfig;
-use crate::backend::shared::login::Password;
 
 const CONFIG: &str = "REDLOCK_CONFIG";
 const MAX_EXPIRATION: &str = "REDLOCK_MAX_EXPIRATION";

@@ -6,8 +6,8 @@ use super::access;
 use super::document::{Entry, Table};
 use super::tls;
 use super::{ConfigError, ConfigErrorKind};
+use crate::backend::common::login::Login;
 use crate::backend::etcd::{EtcdConfig, EtcdConfigError};
-use crate::backend::shared::login::Login;
 
 /// The default prefix of due.
 const DUE_PREFIX: &str = "due:lock";

@@ -9,8 +9,8 @@ use super::document::{Entry, Table};
 use super::tls;
 use super::{ConfigError, ConfigErrorKind};
 use crate::api::builder::NodeConfig;
+use crate::backend::common::login::Login;
 use crate::backend::redis::{RedisConfig, RedisConfigError};
-use crate::backend::shared::login::Login;
 
 /// The default prefix of due.
 const DUE_PREFIX: &str = "due:lock";

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::document::{Entry, Table, quoted};
 use super::{ConfigError, ConfigErrorKind};
-use crate::backend::shared::tls_files::TlsFiles;
+use crate::backend::common::tls_files::TlsFiles;
 
 /// `None` if no file is named. A named file must be readable, so that TLS is never silently omitted.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<Option<TlsFiles>, ConfigError> {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::access;
 use super::document::{Entry, Table};
 use super::{ConfigError, ConfigErrorKind};
-use crate::backend::shared::login::Login;
+use crate::backend::common::login::Login;
 use crate::backend::zookeeper::{ZooKeeperConfig, ZooKeeperConfigError};
 
 /// The default prefix, as in the other tables of a single store.

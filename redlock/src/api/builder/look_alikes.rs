@@ -4,7 +4,7 @@
 
 use super::{LocksBuilder, NodeConfig};
 use crate::api::preflight::{Finding, FindingKind, Report, Severity};
-use crate::backend::shared::spelling;
+use crate::backend::common::spelling;
 
 impl LocksBuilder {
     pub(super) fn add_look_alike_warnings(&self, report: &mut Report) {

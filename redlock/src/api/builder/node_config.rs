@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use super::error::BuildError;
-use crate::backend::shared::access::Access;
-use crate::backend::shared::login::{Login, Password};
-use crate::backend::shared::url::{ServerUrl, decode};
+use crate::backend::common::access::Access;
+use crate::backend::common::login::{Login, Password};
+use crate::backend::common::url::{ServerUrl, decode};
 use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::node::Node;

@@ -10,9 +10,9 @@ use tokio::sync::watch;
 use tonic::transport::Uri;
 
 use super::failure::{Failure, Result};
-use crate::backend::shared::dial::Dialer;
-use crate::backend::shared::endpoint::Endpoint;
-use crate::backend::shared::failure::Failure as DialFailure;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure as DialFailure;
 use crate::node::NodeErrorKind;
 
 /// How often a connection is tested while a request or a watch waits on it. etcd closes connections that are

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::url;
-use crate::backend::shared::access::{Access, DEFAULT_CONNECT_TIMEOUT};
-use crate::backend::shared::endpoint::{self, Endpoint, ListError};
-use crate::backend::shared::login::Password;
-pub use crate::backend::shared::tls_files::TlsFiles;
+use crate::backend::common::access::{Access, DEFAULT_CONNECT_TIMEOUT};
+use crate::backend::common::endpoint::{self, Endpoint, ListError};
+use crate::backend::common::login::Password;
+pub use crate::backend::common::tls_files::TlsFiles;
 
 /// How to reach one etcd ensemble.
 ///
@@ -218,4 +218,4 @@ pub enum EtcdConfigError {
     },
 }
 
-crate::backend::shared::tls_files::impl_from_tls_problem!(EtcdConfigError);
+crate::backend::common::tls_files::impl_from_tls_problem!(EtcdConfigError);

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use super::failure::{Failure, Result};
 use super::member::Member;
-use crate::backend::shared::task::sleep;
+use crate::backend::common::task::sleep;
 use crate::env::Env;
 use crate::id::Instant;
 use crate::node::{Effect, NodeErrorKind};

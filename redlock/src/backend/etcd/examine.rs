@@ -9,8 +9,8 @@ use super::failure::{Failure, Result};
 use super::keys::TOP;
 use super::member::Member;
 use super::txn;
-use crate::backend::shared::task::within;
-use crate::backend::shared::version_numbers;
+use crate::backend::common::task::within;
+use crate::backend::common::version_numbers;
 use crate::id::Instant;
 use crate::node::{Effect, Examination, FindingKind, Identity, NodeErrorKind, Severity};
 

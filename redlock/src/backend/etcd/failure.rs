@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use etcd_client::Error;
 
-use crate::backend::shared::failure::Failure as DialFailure;
+use crate::backend::common::failure::Failure as DialFailure;
 use crate::node::{Effect, NodeError, NodeErrorKind};
 
 pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -177,7 +177,7 @@ fn of_transport(text: &str, causes: &str, tls: bool) -> Failure {
         || has("alert")
     {
         #[cfg(feature = "_tls")]
-        return Failure::unreachable(NodeErrorKind::Tls, crate::backend::shared::handshake::failed(causes));
+        return Failure::unreachable(NodeErrorKind::Tls, crate::backend::common::handshake::failed(causes));
         #[cfg(not(feature = "_tls"))]
         return Failure::unreachable(NodeErrorKind::Tls, format!("TLS failed: {causes}"));
     }

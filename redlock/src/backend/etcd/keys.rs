@@ -3,7 +3,7 @@
 //! The main key of a lock is `prefix:name`. All other keys begin with a lead of their own. A main key that
 //! would begin so is escaped.
 
-use crate::backend::shared::main_key;
+use crate::backend::common::main_key;
 use crate::id::LockName;
 
 const AUXILIARY: &[u8] = b"#redlock:aux:";

@@ -8,9 +8,9 @@ use tokio::sync::{Notify, watch};
 
 use super::channel::{self, Peer};
 use super::failure::{Failure, Result};
-use crate::backend::shared::dial::Dialer;
-use crate::backend::shared::endpoint::Endpoint;
-use crate::backend::shared::reconnect::longest_pause;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::reconnect::longest_pause;
 use crate::env::{Env, jitter};
 use crate::id::Instant;
 use crate::node::NodeErrorKind;

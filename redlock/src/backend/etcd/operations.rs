@@ -20,7 +20,7 @@ use super::failure::{Failure, Result};
 use super::keys::Keys;
 use super::leases::Lease;
 use super::txn::{self, Change, Changed, Count, Counter, Created, Least, Lock, NameState};
-use crate::backend::shared::refused;
+use crate::backend::common::refused;
 use crate::id::{FencingToken, Instant, LockName};
 use crate::node::fence::{keep_for, next_counter};
 use crate::node::{

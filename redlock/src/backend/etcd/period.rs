@@ -8,7 +8,7 @@ use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp, TxnOpResponse};
 use super::core::Core;
 use super::failure::{Failure, Result};
 use super::keys;
-use crate::backend::shared::period::parse;
+use crate::backend::common::period::parse;
 use crate::id::Instant;
 use crate::node::{PeriodRecord, PeriodRequest};
 

@@ -1,7 +1,7 @@
 //! `etcd://` URLs, which name several hosts.
 
 use super::config::{EtcdConfig, EtcdConfigError, TlsFiles};
-use crate::backend::shared::url::{ServerUrl, UrlError, decode};
+use crate::backend::common::url::{ServerUrl, UrlError, decode};
 
 /// No error repeats the input: whatever is misplaced in it may be a password.
 pub(super) fn parse(text: &str) -> Result<EtcdConfig, EtcdConfigError> {

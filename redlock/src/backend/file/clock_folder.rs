@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use super::failure::{Result, cannot, cannot_io};
 use super::file_system::FileSystem;
 use super::machine::{FOLDER, Machine};
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 use crate::node::NodeErrorKind;
 
 /// The folders of a directory of locks.

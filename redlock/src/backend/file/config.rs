@@ -7,7 +7,7 @@ use std::path::Path;
 use std::path::PathBuf;
 
 use super::machine::Machine;
-use crate::backend::shared::url::percent_decode;
+use crate::backend::common::url::percent_decode;
 
 /// Which directory, and how its locks are named.
 #[derive(Debug, Clone, PartialEq)]

@@ -33,7 +33,7 @@ use super::failure::{Result, cannot, cannot_io, damaged};
 use super::file_system::FileSystem;
 use super::machine::Machine;
 use super::record::{decode_number, encode_number};
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 use crate::id::FencingToken;
 use crate::node::fence::LARGEST_LEAD;
 use crate::node::{FindingKind, NodeErrorKind};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 use crate::node::NodeErrorKind;
 
 pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::failure::Result;
 #[cfg(target_os = "linux")]
 use super::failure::cannot;
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 use crate::node::{FindingKind, NodeErrorKind, Severity};
 
 /// File systems that other machines may share. flock(2) and the clock are not common to all of them.

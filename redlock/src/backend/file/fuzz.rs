@@ -2,7 +2,7 @@
 
 use super::name::{Key, hash, name_of};
 use super::record::{decode_number, encode_number};
-use crate::backend::shared::rules::Record;
+use crate::backend::common::rules::Record;
 use crate::node::Description;
 
 /// Panics unless an accepted record survives being written again, also with any description.

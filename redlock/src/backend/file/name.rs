@@ -1,7 +1,7 @@
 //! From the name of a lock to the name of its file.
 
-use crate::backend::shared::main_key;
-use crate::backend::shared::url::percent_decode;
+use crate::backend::common::main_key;
+use crate::backend::common::url::percent_decode;
 use crate::id::LockName;
 
 /// The longest file name. File systems allow 255 bytes.

@@ -11,9 +11,9 @@ use rustix::fs::inotify::{self, CreateFlags, Reader, WatchFlags};
 use rustix::io::Errno;
 use tokio::io::unix::AsyncFd;
 
-use crate::backend::shared::lock;
-use crate::backend::shared::task::Task;
-use crate::backend::shared::watchers::Watchers;
+use crate::backend::common::lock;
+use crate::backend::common::task::Task;
+use crate::backend::common::watchers::Watchers;
 use crate::env::Env;
 use crate::id::LockName;
 

@@ -10,8 +10,8 @@ use super::carry::carried;
 use super::directory::{Access, OpenDirectory, Root};
 use super::failure::{Result, cannot};
 use super::machine::Machine;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::{incarnation_of, lock};
+use crate::backend::common::failure::Failure;
+use crate::backend::common::{incarnation_of, lock};
 use crate::env::Env;
 use crate::node::{Incarnation, NodeErrorKind};
 

@@ -11,7 +11,7 @@ use super::FileNode;
 use super::directory::{lock_whole, make_folder, replace};
 use super::failure::{Result, cannot_io, damaged};
 use super::name::{Key, name_of};
-use crate::backend::shared::period::{parse, sweep_sample};
+use crate::backend::common::period::{parse, sweep_sample};
 use crate::node::{NamePage, PeriodRecord, PeriodRequest};
 
 const FOLDER: &str = "periods";

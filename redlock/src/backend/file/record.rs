@@ -2,7 +2,7 @@
 //! replaces all of it.
 
 use super::name::{Key, hash};
-use crate::backend::shared::rules::Record;
+use crate::backend::common::rules::Record;
 use crate::id::{Instant, OwnerToken};
 use crate::node::Description;
 

@@ -21,9 +21,9 @@ use rustix::io::Errno;
 use super::directory::{OpenDirectory, allow};
 use super::failure::{Result, cannot, cannot_io, damaged};
 use super::name::Key;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::lock;
-use crate::backend::shared::rules::Record;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::lock;
+use crate::backend::common::rules::Record;
 use crate::id::Instant;
 use crate::node::{Effect, NodeErrorKind};
 

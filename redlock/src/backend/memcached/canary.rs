@@ -19,8 +19,8 @@ use super::failure::protocol_error;
 use super::keys;
 use super::link::{call, number};
 use super::shard::{Session, Shard};
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::marker_text::Text;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::marker_text::Text;
 
 impl Session {
     /// The key of the canary that vouches for the judged memory. `None`: the marker alone is enough.

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::url;
-use crate::backend::shared::access::Access;
-use crate::backend::shared::dial::Dialer;
-use crate::backend::shared::endpoint::{self, Endpoint, ListError};
-use crate::backend::shared::login::Login;
-use crate::backend::shared::spelling;
-pub use crate::backend::shared::tls_files::TlsFiles;
-use crate::backend::shared::tls_files::TlsProfile;
+use crate::backend::common::access::Access;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::endpoint::{self, Endpoint, ListError};
+use crate::backend::common::login::Login;
+use crate::backend::common::spelling;
+pub use crate::backend::common::tls_files::TlsFiles;
+use crate::backend::common::tls_files::TlsProfile;
 use crate::env::Env;
 
 /// How to reach one memcached, or several over which locks are spread as due spreads them. Neither errors nor
@@ -179,7 +179,7 @@ impl MemcachedConfig {
     pub(super) fn dialer(&self, env: &Arc<dyn Env>) -> Result<Arc<Dialer>, MemcachedConfigError> {
         #[cfg(feature = "_tls")]
         for server in self.servers.iter().filter(|_| self.access.tls.is_some()) {
-            crate::backend::shared::tls::server_name(&server.host)?;
+            crate::backend::common::tls::server_name(&server.host)?;
         }
         // A memcached that verifies clients sets no session id context, and so refuses resumed sessions.
         Ok(Dialer::new(&self.access, TlsProfile { no_resumption: true, ..TlsProfile::default() }, env)?)
@@ -280,4 +280,4 @@ pub enum MemcachedConfigError {
     },
 }
 
-crate::backend::shared::tls_files::impl_from_tls_problem!(MemcachedConfigError);
+crate::backend::common::tls_files::impl_from_tls_problem!(MemcachedConfigError);

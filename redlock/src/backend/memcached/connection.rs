@@ -13,9 +13,9 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::codec::{Answer, Decoder, Pipeline};
 use super::failure;
-use crate::backend::shared::dial::Stream;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::reconnect::Control;
+use crate::backend::common::dial::Stream;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::reconnect::Control;
 use crate::env::Env;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;

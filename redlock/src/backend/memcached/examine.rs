@@ -7,7 +7,7 @@ use super::failure::protocol_error;
 use super::keys;
 use super::link::{call, field, number};
 use super::shard::{Session, Shard};
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 use crate::node::{Examination, FindingKind, Severity, is_this_machine};
 
 type Stats = [(String, String)];

@@ -3,8 +3,8 @@
 use std::io;
 
 use super::codec::SETTINGS;
-use crate::backend::shared::failure::{Failure, io_message};
-use crate::backend::shared::handshake;
+use crate::backend::common::failure::{Failure, io_message};
+use crate::backend::common::handshake;
 use crate::node::NodeErrorKind;
 
 const HINT: &str = "is it memcached 1.6 or later, and do both sides agree on TLS?";

@@ -7,7 +7,7 @@
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use sha2::{Digest, Sha256};
 
-use crate::backend::shared::main_key::{ESCAPED, LEAD, plain};
+use crate::backend::common::main_key::{ESCAPED, LEAD, plain};
 use crate::id::{Incarnation, LockName};
 
 const HASHED: &[u8] = b"#redlock:sha:";

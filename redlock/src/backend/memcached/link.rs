@@ -14,12 +14,12 @@ use super::failure::protocol_error;
 use super::shard::{Marker, Session, Shard};
 use super::version::{self, Quirks};
 use super::{canary, keys};
-use crate::backend::shared::credentials::Credentials;
-use crate::backend::shared::dial::Stream;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::incarnation_of;
-use crate::backend::shared::marker_text;
-use crate::backend::shared::reconnect::{ConnectionState, ControlRequest, keep_connected, until_silent};
+use crate::backend::common::credentials::Credentials;
+use crate::backend::common::dial::Stream;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::incarnation_of;
+use crate::backend::common::marker_text;
+use crate::backend::common::reconnect::{ConnectionState, ControlRequest, keep_connected, until_silent};
 use crate::env::random_number;
 use crate::node::NodeErrorKind;
 

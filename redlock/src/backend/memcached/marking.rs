@@ -7,9 +7,9 @@ use super::codec::{Answer, Pipeline};
 use super::link::number;
 use super::shard::{Marker, Session, Shard};
 use super::{canary, counter, keys};
-use crate::backend::shared::marker_change::changed;
-use crate::backend::shared::marker_text;
-use crate::backend::shared::reconnect::ControlRequest;
+use crate::backend::common::marker_change::changed;
+use crate::backend::common::marker_text;
+use crate::backend::common::reconnect::ControlRequest;
 use crate::node::{Effect, Identity, MarkRequest, MemoryStatus, NodeError};
 
 impl Shard {

@@ -8,8 +8,8 @@ use super::counter::{Count, Counter};
 use super::keys;
 use super::shard::{Marker, Session, Shard};
 use super::vote::{Holder, Look, TRIES, Vote, remaining};
-use crate::backend::shared::reconnect::ControlRequest;
-use crate::backend::shared::refused;
+use crate::backend::common::reconnect::ControlRequest;
+use crate::backend::common::refused;
 use crate::id::{LockName, OwnerToken};
 use crate::node::{
     AcquireRequest, Effect, ExtendRequest, Inspection, NodeError, NodeErrorKind, OwnerId, Raise,

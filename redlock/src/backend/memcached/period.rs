@@ -6,7 +6,7 @@ use super::clock::LATEST_END;
 use super::codec::{Answer, Pipeline};
 use super::keys;
 use super::shard::Shard;
-use crate::backend::shared::period::parse;
+use crate::backend::common::period::parse;
 use crate::node::{Effect, NodeError, NodeErrorKind, PeriodRecord, PeriodRequest};
 
 /// The attempts of a write that meets concurrent ones.

@@ -1,10 +1,10 @@
 //! `memcached://` URLs.
 
 use super::config::{MemcachedConfig, MemcachedConfigError, TlsFiles};
-use crate::backend::shared::access::Access;
-use crate::backend::shared::endpoint::Endpoint;
-use crate::backend::shared::login::Login;
-use crate::backend::shared::url::{ServerUrl, decode};
+use crate::backend::common::access::Access;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::login::Login;
+use crate::backend::common::url::{ServerUrl, decode};
 
 /// No error repeats the input: whatever is misplaced in it may be a password.
 pub(super) fn parse(text: &str) -> Result<MemcachedConfig, MemcachedConfigError> {

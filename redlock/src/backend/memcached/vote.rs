@@ -20,7 +20,7 @@ use super::counter::{self, Count, Counter};
 use super::keys;
 use super::link;
 use super::shard::{Marker, Sent, Session, Shard};
-use crate::backend::shared::refused;
+use crate::backend::common::refused;
 use crate::id::{Instant, LockName, OwnerToken, millis_up};
 use crate::node::{
     Description, Effect, Grant, NodeError, NodeErrorKind, OwnerId, Refusal, RefusalReason, Reply,

@@ -4,7 +4,7 @@
 //! refused by the ordinary rules. For a reader, the same rules run on a record that shows only its own entry.
 
 use super::{MemoryNode, Table};
-use crate::backend::shared::rules::{Decision, Record, Rules};
+use crate::backend::common::rules::{Decision, Record, Rules};
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::description::SHARED_OWNER;
 use crate::node::{AcquireRequest, Description, LockMode, OwnerId, ReaderEntry, Refusal, RefusalReason};

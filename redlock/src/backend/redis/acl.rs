@@ -2,7 +2,7 @@
 
 use super::RedisConfig;
 use super::keys;
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 
 /// What every node runs.
 const COMMANDS: [&str; 11] = [

@@ -6,8 +6,8 @@ use fred::types::{RespVersion, Value};
 use super::client::Running;
 use super::config::RedisConfig;
 use super::connection::Peer;
-use crate::backend::shared::dial::Dialer;
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::failure::Failure;
 
 /// Connects, logs in, sends the command and closes. An error reply is a failure.
 pub(super) async fn ask(

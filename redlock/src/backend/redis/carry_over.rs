@@ -9,8 +9,8 @@ use super::link::{self, Marker, Shared};
 use super::marking::arguments;
 use super::scripts::{Guard, Script};
 use super::{log, reply, roster};
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::marker_text::{self, Text};
+use crate::backend::common::failure::Failure;
+use crate::backend::common::marker_text::{self, Text};
 use crate::id::Roster;
 
 /// Writes the server's present ids into its marker. The incarnation stays, so all clients go on with it. Also

@@ -19,9 +19,9 @@ use tokio::sync::Notify;
 use super::config::RedisConfig;
 use super::connection::{MAX_PENDING, Outcome, Peer};
 use super::{failure, login, reply};
-use crate::backend::shared::dial::Dialer;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::reconnect::{Control, ControlRequest};
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::reconnect::{Control, ControlRequest};
 use crate::node::NodeErrorKind;
 
 pub(super) struct Client {

@@ -17,9 +17,9 @@ use tokio::sync::Notify;
 use super::config::{RedisConfig, RedisConfigError};
 use super::topology::Topology;
 use super::{RedisNode, keys};
-use crate::backend::shared::endpoint::Endpoint;
-use crate::backend::shared::lock;
-use crate::backend::shared::task::{Task, within};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::lock;
+use crate::backend::common::task::{Task, within};
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{

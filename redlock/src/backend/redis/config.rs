@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use super::topology::Topology;
 use super::{acl, url};
-use crate::backend::shared::access::{Access, DEFAULT_CONNECT_TIMEOUT};
-use crate::backend::shared::dial::Dialer;
-use crate::backend::shared::endpoint::{Endpoint, join};
-use crate::backend::shared::login::{Login, Password, PasswordFile};
-use crate::backend::shared::spelling;
-pub use crate::backend::shared::tls_files::TlsFiles;
-use crate::backend::shared::tls_files::TlsProfile;
+use crate::backend::common::access::{Access, DEFAULT_CONNECT_TIMEOUT};
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::endpoint::{Endpoint, join};
+use crate::backend::common::login::{Login, Password, PasswordFile};
+use crate::backend::common::spelling;
+pub use crate::backend::common::tls_files::TlsFiles;
+use crate::backend::common::tls_files::TlsProfile;
 use crate::env::Env;
 pub use error::RedisConfigError;
 

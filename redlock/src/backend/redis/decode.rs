@@ -6,8 +6,8 @@ use super::link::Session;
 use super::reply::{Answer, ProtocolError, ScriptReply};
 use super::scripts::Script;
 use super::{RedisNode, acl};
-use crate::backend::shared::lock;
-use crate::backend::shared::reconnect::ControlRequest;
+use crate::backend::common::lock;
+use crate::backend::common::reconnect::ControlRequest;
 use crate::node::{NodeError, NodeErrorKind};
 
 /// Reads the reply of one kind of script.

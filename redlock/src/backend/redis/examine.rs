@@ -17,7 +17,7 @@ use super::failure::not_redis;
 use super::identity::Server;
 use super::link::{Session, Shared};
 use super::reply;
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 use crate::id::Instant;
 use crate::node::{ClockReading, Examination};
 use check::CheckResult;

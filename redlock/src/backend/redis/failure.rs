@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use fred::error::{Error, ErrorKind};
 
-use crate::backend::shared::failure::{Failure, io_message};
-use crate::backend::shared::handshake;
+use crate::backend::common::failure::{Failure, io_message};
+use crate::backend::common::handshake;
 use crate::node::{NodeError, NodeErrorKind};
 
 /// A failed connection attempt of fred. `tls`: whether it used TLS.

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 use crate::node::{Identity, NodeErrorKind};
 
 /// The oldest version that is accepted.

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use fred::util::redis_keyslot;
 
-pub(super) use crate::backend::shared::main_key::{escaped, main, name_of, unescaped, write_main};
+pub(super) use crate::backend::common::main_key::{escaped, main, name_of, unescaped, write_main};
 use crate::node::Ticket;
 
 const AUXILIARY: &[u8] = b"#redlock:aux:{";
@@ -106,7 +106,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::backend::shared::main_key::LEAD;
+    use crate::backend::common::main_key::LEAD;
     use crate::id::LockName;
 
     fn name(bytes: impl AsRef<[u8]>) -> LockName {

@@ -15,15 +15,15 @@ use super::identity::Server;
 use super::scripts::{Guard, Hashes, Script};
 use super::topology::Topology;
 use super::{acl, keys, log, login, reply, sentinel};
-use crate::backend::shared::credentials::Credentials;
-use crate::backend::shared::dial::Dialer;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::lock;
-use crate::backend::shared::marker_text::{self, MarkerState, Text};
-use crate::backend::shared::reconnect::{
+use crate::backend::common::credentials::Credentials;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::lock;
+use crate::backend::common::marker_text::{self, MarkerState, Text};
+use crate::backend::common::reconnect::{
     ConnectionState, Connectivity, ControlRequest, keep_connected, until_silent,
 };
-use crate::backend::shared::task::Task;
+use crate::backend::common::task::Task;
 use crate::env::Env;
 use crate::id::{Incarnation, Instant};
 use crate::node::NodeErrorKind;

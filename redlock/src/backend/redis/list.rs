@@ -10,7 +10,7 @@ use super::connection::Connection;
 use super::failure::not_redis;
 use super::link::Session;
 use super::{RedisNode, acl, keys};
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 use crate::id::LockName;
 use crate::node::{NamePage, NodeErrorKind, NodeFuture};
 

@@ -21,9 +21,9 @@ use super::connection::Connection;
 use super::identity::{Server, field};
 use super::link::{Shared, load};
 use super::{keys, reply};
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::marker_text::Text;
-use crate::backend::shared::task::sleep;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::marker_text::Text;
+use crate::backend::common::task::sleep;
 
 const MIN_SIGN_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_SIGN_INTERVAL: Duration = Duration::from_secs(10);

@@ -8,10 +8,10 @@ use fred::types::Value;
 
 use super::config::RedisConfig;
 use super::failure::NO_PASSWORD;
-use crate::backend::shared::credentials::Credentials;
-use crate::backend::shared::dial::Dialer;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::task::sleep;
+use crate::backend::common::credentials::Credentials;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::sleep;
 use crate::telemetry::events;
 
 /// The shortest pause between two logins. A provider may return its cached token until that expires.

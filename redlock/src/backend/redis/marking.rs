@@ -11,9 +11,9 @@ use super::link::{self, Marker, Session};
 use super::reply::Answer;
 use super::scripts::Script;
 use super::{RedisNode, keys, log, roster};
-use crate::backend::shared::marker_change::changed;
-use crate::backend::shared::marker_text;
-use crate::backend::shared::reconnect::ControlRequest;
+use crate::backend::common::marker_change::changed;
+use crate::backend::common::marker_text;
+use crate::backend::common::reconnect::ControlRequest;
 use crate::id::LockName;
 use crate::node::{Identity, Inspection, MarkRequest, MemoryStatus, NodeError, NodeErrorKind};
 

@@ -7,8 +7,8 @@ use fred::types::Value;
 
 use super::failure::not_redis;
 use super::{RedisNode, acl, keys, link};
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::period::parse;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::period::parse;
 use crate::id::millis_up;
 use crate::node::{Effect, NodeError, PeriodRecord, PeriodRequest};
 

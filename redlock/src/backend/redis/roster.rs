@@ -8,7 +8,7 @@ use fred::types::Value;
 use super::connection::Connection;
 use super::failure::not_redis;
 use super::{keys, link};
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 use crate::node::{Effect, NodeErrorKind};
 
 /// The stored roster. `None` if the user may not read it, which preflight reports.

@@ -25,7 +25,7 @@ use fred::bytes_utils::Str;
 
 use super::readers::Action;
 use super::{keys, readers};
-use crate::backend::shared::marker_text::{self, MarkerState};
+use crate::backend::common::marker_text::{self, MarkerState};
 use crate::node::{Marker, QueuePlace, ReaderEntry, Ticket};
 use crate::protections::Protections;
 use assemble::Assembler;

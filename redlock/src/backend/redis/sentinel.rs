@@ -16,8 +16,8 @@ use super::failure::not_redis;
 use super::link::Shared;
 use super::reply;
 use super::topology::Topology;
-use crate::backend::shared::endpoint::{Endpoint, join};
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::endpoint::{Endpoint, join};
+use crate::backend::common::failure::Failure;
 use crate::env::jitter;
 use crate::node::NodeErrorKind;
 

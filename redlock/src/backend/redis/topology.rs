@@ -1,7 +1,7 @@
 //! Where the server of a node is found: at one address, by asking sentinels, or by asking the members of a Cluster.
 
 use super::config::RedisConfigError;
-use crate::backend::shared::endpoint::{Endpoint, ListError};
+use crate::backend::common::endpoint::{Endpoint, ListError};
 
 /// How the server is found.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,10 +7,10 @@ use std::path::Path;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::config::{RedisConfig, RedisConfigError, TlsFiles};
-use crate::backend::shared::access::Access;
-use crate::backend::shared::endpoint::{Endpoint, MISSING_HOST};
-use crate::backend::shared::login::{Login, Password};
-use crate::backend::shared::url::{self, ServerUrl};
+use crate::backend::common::access::Access;
+use crate::backend::common::endpoint::{Endpoint, MISSING_HOST};
+use crate::backend::common::login::{Login, Password};
+use crate::backend::common::url::{self, ServerUrl};
 
 /// No error repeats the input: whatever is misplaced in it may be a password.
 pub(super) fn parse(text: &str) -> Result<RedisConfig, RedisConfigError> {

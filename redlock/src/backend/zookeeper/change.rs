@@ -12,8 +12,8 @@ use super::paths::NamePaths;
 use super::record::{Counter, Holder};
 use super::session::{NameState, Session, StoredLock};
 use super::shared::Shared;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::refused;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::refused;
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
 use crate::node::fence::{keep_for, next_counter};
 use crate::node::{

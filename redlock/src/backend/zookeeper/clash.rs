@@ -8,7 +8,7 @@ use super::paths::NamePaths;
 use super::record::Counter;
 use super::session::{NameState, found};
 use super::shared::Shared;
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 use crate::node::{NodeError, NodeErrorKind};
 
 /// The znode above a name that could be taken for a lock.

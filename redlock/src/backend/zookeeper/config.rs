@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::url;
-use crate::backend::shared::access::Access;
-use crate::backend::shared::endpoint::{self, Endpoint, ListError};
-use crate::backend::shared::login::Login;
-use crate::backend::shared::tls_files::TlsProblem;
+use crate::backend::common::access::Access;
+use crate::backend::common::endpoint::{self, Endpoint, ListError};
+use crate::backend::common::login::Login;
+use crate::backend::common::tls_files::TlsProblem;
 
 /// How to reach a ZooKeeper ensemble: all its members are one node. `Debug` shows no password.
 #[derive(Clone, PartialEq)]

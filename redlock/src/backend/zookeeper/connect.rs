@@ -7,11 +7,11 @@ use zookeeper_client::{Client, Error};
 
 use super::session::found;
 use super::shared::Shared;
-use crate::backend::shared::credentials::Credentials;
-use crate::backend::shared::dial::Dialer;
-use crate::backend::shared::endpoint::Endpoint;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::task::within;
+use crate::backend::common::credentials::Credentials;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::within;
 use crate::node::NodeErrorKind;
 
 /// The addresses of each member. A member whose name does not resolve has none.
@@ -99,7 +99,7 @@ async fn reach(dialer: &Dialer, member: &Endpoint) -> Result<(), Failure> {
     let (_stream, _) = dialer.open_tcp(dialer.resolve(member).await?).await?;
     #[cfg(feature = "_tls")]
     if let Some(tls) = dialer.current_tls().await {
-        let handshake = crate::backend::shared::tls::handshake(tls.config.clone(), &member.host, _stream);
+        let handshake = crate::backend::common::tls::handshake(tls.config.clone(), &member.host, _stream);
         let refused = |failure| Failure { kind: NodeErrorKind::Tls, ..failure };
         dialer.step("the TLS handshake", async { handshake.await.map_err(refused) }).await?;
     }

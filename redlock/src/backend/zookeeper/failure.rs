@@ -2,7 +2,7 @@
 
 use zookeeper_client::Error;
 
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 use crate::node::{Effect, NodeErrorKind};
 
 impl From<Error> for Failure {

@@ -3,8 +3,8 @@
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::shared::Shared;
-use crate::backend::shared::endpoint::Endpoint;
-use crate::backend::shared::task::within;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::task::within;
 
 /// Longer answers are cut off.
 const LONGEST: u64 = 64 * 1_024;

@@ -10,9 +10,9 @@ use super::connect::{resolve, until_moved};
 use super::opening::open;
 use super::session::Session;
 use super::shared::Shared;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::reconnect::{ConnectionState, keep_connected};
-use crate::backend::shared::task::{sleep, within};
+use crate::backend::common::failure::Failure;
+use crate::backend::common::reconnect::{ConnectionState, keep_connected};
+use crate::backend::common::task::{sleep, within};
 use crate::node::{Effect, NodeErrorKind};
 use crate::telemetry::Link;
 

@@ -9,7 +9,7 @@ use super::connect::{self, Addresses};
 use super::heartbeats::Heartbeats;
 use super::session::{Session, found};
 use super::shared::Shared;
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 use crate::env::fresh_owner;
 use crate::id::Instant;
 use crate::node::{Identity, NodeError, NodeErrorKind};

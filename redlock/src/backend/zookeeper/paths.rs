@@ -1,6 +1,6 @@
 //! Where things lie in the tree, and how names become parts of paths.
 
-use crate::backend::shared::url::percent_decode;
+use crate::backend::common::url::percent_decode;
 use crate::id::LockName;
 
 /// Znodes of the library itself begin like this. A lock's name that does is escaped.

@@ -12,9 +12,9 @@ use super::failure::is_conflict;
 use super::paths::escape;
 use super::session::{Session, found};
 use super::shared::Shared;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::period::{parse, sweep_sample};
-use crate::backend::shared::url::percent_decode;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::period::{parse, sweep_sample};
+use crate::backend::common::url::percent_decode;
 use crate::id::LockName;
 use crate::node::{NamePage, NodeError, NodeErrorKind, PeriodRecord, PeriodRequest, PeriodWrite};
 

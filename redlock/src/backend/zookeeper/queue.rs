@@ -13,9 +13,9 @@ use super::paths::NamePaths;
 use super::record::Counter;
 use super::session::Session;
 use super::shared::Shared;
-use crate::backend::shared::lock;
-use crate::backend::shared::reconnect::ConnectionState;
-use crate::backend::shared::task::{sleep, within};
+use crate::backend::common::lock;
+use crate::backend::common::reconnect::ConnectionState;
+use crate::backend::common::task::{sleep, within};
 use crate::id::LockName;
 use crate::node::{NodeError, NodeErrorKind, Watch};
 

@@ -11,7 +11,7 @@ use super::failure::is_conflict;
 use super::record::Holder;
 use super::session::StoredLock;
 use super::shared::Shared;
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::failure::Failure;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{Inspection, NodeError, NodeErrorKind, OwnerId, Released};
 

@@ -11,8 +11,8 @@ use super::clash::Above;
 use super::heartbeats::Heartbeats;
 use super::paths::NamePaths;
 use super::record::{Counter, Holder};
-use crate::backend::shared::lock;
-use crate::backend::shared::task::within;
+use crate::backend::common::lock;
+use crate::backend::common::task::within;
 use crate::env::Env;
 use crate::id::Instant;
 

@@ -13,8 +13,8 @@ use super::paths::NamePaths;
 use super::record::Counter;
 use super::session::Session;
 use super::shared::Shared;
-use crate::backend::shared::lock;
-use crate::backend::shared::task::sleep;
+use crate::backend::common::lock;
+use crate::backend::common::task::sleep;
 use crate::env::jitter;
 use crate::id::{Instant, LockName};
 

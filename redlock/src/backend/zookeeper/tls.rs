@@ -8,12 +8,12 @@ use rustls::pki_types::ServerName;
 use zookeeper_client::{Error, TlsCa, TlsCerts, TlsDynamicCerts, TlsIdentity, TlsOptions};
 
 use super::config::ZooKeeperConfigError;
-use crate::backend::shared::crypto;
-use crate::backend::shared::dial::Dialer;
-use crate::backend::shared::endpoint::Endpoint;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::tls::{CA, CERT, KEY, TlsPems};
-use crate::backend::shared::tls_files::TlsFiles;
+use crate::backend::common::crypto;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::tls::{CA, CERT, KEY, TlsPems};
+use crate::backend::common::tls_files::TlsFiles;
 use crate::node::NodeErrorKind;
 
 /// Checks that the files are regular, and that the members' hosts can have certificates, which the client

@@ -1,9 +1,9 @@
 //! `zookeeper://` URLs. No error repeats the input: whatever is misplaced in it may be a password.
 
 use super::config::{ZooKeeperConfig, ZooKeeperConfigError};
-use crate::backend::shared::login::Login;
-use crate::backend::shared::tls_files::TlsFiles;
-use crate::backend::shared::url::{ServerUrl, UrlError, percent_decode};
+use crate::backend::common::login::Login;
+use crate::backend::common::tls_files::TlsFiles;
+use crate::backend::common::url::{ServerUrl, UrlError, percent_decode};
 
 pub(super) fn parse(text: &str) -> Result<ZooKeeperConfig, ZooKeeperConfigError> {
     let url = ServerUrl::parse(text).map_err(|error| match error {

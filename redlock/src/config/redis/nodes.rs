@@ -2,9 +2,9 @@
 
 use crate::Quorum;
 use crate::api::builder::{NodeConfig, backend_of};
+use crate::backend::common::login::Password;
+use crate::backend::common::spelling;
 use crate::backend::redis::RedisConfig;
-use crate::backend::shared::login::Password;
-use crate::backend::shared::spelling;
 use crate::config::document::Table;
 use crate::config::{ConfigError, ConfigErrorKind};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::backend::shared::access::Access;
-use crate::backend::shared::login::{Password, PasswordFile};
+use crate::backend::common::access::Access;
+use crate::backend::common::login::{Password, PasswordFile};
 use crate::config::{Config, ConfigError};
 
 const TABLES: &[&str] = &[

@@ -49,10 +49,10 @@ fn no_arrow_runs_up_and_no_backend_knows_another() {
             }
         }
         let own =
-            file.strip_prefix("backend/").map_or("shared", |rest| rest.split(['/', '.']).next().unwrap());
+            file.strip_prefix("backend/").map_or("common", |rest| rest.split(['/', '.']).next().unwrap());
         let others = named_after("crate::backend::", &code)
             .into_iter()
-            .filter(|other| *other != own && other != "shared");
+            .filter(|other| *other != own && other != "common");
         if !["api", "config"].contains(&&*room) {
             wrong.extend(others.map(|other| format!("{file}: it must not use the backend {other}")));
         }

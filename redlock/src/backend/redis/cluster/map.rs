@@ -8,8 +8,8 @@ use fred::interfaces::Resp3Frame;
 use super::super::RedisNode;
 use super::super::failure::not_redis;
 use super::super::reply;
-use crate::backend::shared::endpoint::Endpoint;
-use crate::backend::shared::failure::Failure;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
 use crate::node::NodeErrorKind;
 
 const SLOTS: i64 = 16_384;

@@ -146,4 +146,4 @@ pub enum RedisConfigError {
     },
 }
 
-crate::backend::shared::tls_files::impl_from_tls_problem!(RedisConfigError);
+crate::backend::common::tls_files::impl_from_tls_problem!(RedisConfigError);

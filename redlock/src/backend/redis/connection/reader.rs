@@ -13,11 +13,11 @@ use tokio::io::AsyncReadExt as _;
 
 use super::queue::{Awaited, Sent};
 use super::{Connection, Outcome, resp};
+use crate::backend::common::dial::ReadHalf;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::lock;
 use crate::backend::redis::failure::{closed_early, is_closed, is_for, not_redis, of_io};
 use crate::backend::redis::reply::{self, ScriptReply};
-use crate::backend::shared::dial::ReadHalf;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::lock;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 

@@ -8,10 +8,10 @@ use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 
 use super::judge::Unread;
+use crate::backend::common::failure::Failure;
 use crate::backend::redis::failure::is_for;
 use crate::backend::redis::link::{Session, load};
 use crate::backend::redis::reply;
-use crate::backend::shared::failure::Failure;
 use crate::node::NodeErrorKind;
 
 const SCRIPT: &str = include_str!("check.lua");

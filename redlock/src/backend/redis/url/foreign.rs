@@ -4,9 +4,9 @@
 
 use std::fmt;
 
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::url::ServerUrl;
 use crate::backend::redis::{RedisConfig, RedisConfigError};
-use crate::backend::shared::endpoint::Endpoint;
-use crate::backend::shared::url::ServerUrl;
 
 /// The default port of a connection string with `ssl=true`.
 const AZURE_TLS_PORT: u16 = 6380;

@@ -7,14 +7,14 @@ use fred::interfaces::Resp3Frame;
 use futures::future::{Either, select};
 
 use super::{User, cannot_tell};
+use crate::backend::common::failure::Failure;
+use crate::backend::common::reconnect::ControlRequest;
+use crate::backend::common::watchers::Watcher;
 use crate::backend::redis::acl;
 use crate::backend::redis::client::Client;
 use crate::backend::redis::connection::Outcome;
 use crate::backend::redis::failure::refused_by_server;
 use crate::backend::redis::reply;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::reconnect::ControlRequest;
-use crate::backend::shared::watchers::Watcher;
 use crate::env::jitter;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind};

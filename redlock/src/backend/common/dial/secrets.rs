@@ -10,13 +10,13 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::{Dialer, LOOKUP_FACTOR};
-use crate::backend::shared::credentials::Credentials;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::lock;
-use crate::backend::shared::login::{Login, Password, PasswordFile, UnusableFile};
+use crate::backend::common::credentials::Credentials;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::lock;
+use crate::backend::common::login::{Login, Password, PasswordFile, UnusableFile};
 #[cfg(feature = "_tls")]
-use crate::backend::shared::tls::LoadedTls;
-use crate::backend::shared::tls_files::TlsFiles;
+use crate::backend::common::tls::LoadedTls;
+use crate::backend::common::tls_files::TlsFiles;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 

@@ -7,9 +7,9 @@ use std::future::pending;
 use std::net::SocketAddr;
 
 use super::Dialer;
-use crate::backend::shared::endpoint::Endpoint;
-use crate::backend::shared::failure::Failure;
-use crate::backend::shared::task::{sleep, within};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::{sleep, within};
 use crate::node::NodeErrorKind;
 
 /// The most addresses of one server that are remembered.

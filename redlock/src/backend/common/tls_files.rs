@@ -85,9 +85,9 @@ pub(crate) enum TlsProblem {
 /// Has a backend's configuration error say what a [`TlsProblem`] says.
 macro_rules! impl_from_tls_problem {
     ($error:ty) => {
-        impl From<crate::backend::shared::tls_files::TlsProblem> for $error {
-            fn from(problem: crate::backend::shared::tls_files::TlsProblem) -> Self {
-                use crate::backend::shared::tls_files::TlsProblem::{File, Incomplete, NotBuilt, Unusable};
+        impl From<crate::backend::common::tls_files::TlsProblem> for $error {
+            fn from(problem: crate::backend::common::tls_files::TlsProblem) -> Self {
+                use crate::backend::common::tls_files::TlsProblem::{File, Incomplete, NotBuilt, Unusable};
                 match problem {
                     File { path, expected, reason } => Self::TlsFile { path, expected, reason },
                     Incomplete { given, missing } => Self::TlsIncomplete { given, missing },
