@@ -71,11 +71,11 @@ protections! {
     extend_owner_check,
     /// An extension never shortens the time that a node keeps a name.
     never_shorten,
-    /// Nodes that did not answer an acquire are released too, until they are certain to hold nothing.
+    /// Nodes that did not reply to an acquire are released too, until they are certain to hold nothing.
     release_unknown,
     /// Requests that are still in flight when the caller has gone are followed to their end.
     adopt_stragglers,
-    /// An extension counts only if the old validity has not ended by the time a quorum has answered.
+    /// An extension counts only if the old validity has not ended by the time a quorum has replied.
     extend_in_time,
     /// The lock is lost at once if a majority of nodes says that it belongs to somebody else.
     lost_on_majority,
@@ -89,7 +89,7 @@ protections! {
     fence_extend,
     /// A repeated request with the same owner token does not advance the fencing counter again.
     fence_once,
-    /// A request to one master of a Cluster is not settled by the answer of another master.
+    /// A request to one master of a Cluster is not settled by the reply of another master.
     settle_everywhere,
     /// A master is the one that most sentinels name, not the first one that any of them names.
     sentinel_majority,
@@ -143,7 +143,7 @@ protections! {
     at_least,
     /// A revocation takes a name only from the owner that it was meant for.
     revoke_seen,
-    /// What a revoked holder has on nodes stays there until its work has stopped.
+    /// The keys of a revoked holder stay on the nodes until its work has stopped.
     revoke_keeps_out,
     /// A vote counts only if the node belongs to the client's node set, or to the next one while that is open
     /// to the client.
@@ -170,4 +170,32 @@ protections! {
     query_sets,
     /// A change of the node set copies the period records of all prefixes.
     copy_all_periods,
+    /// A client leaves a server when its host name has moved to another one.
+    moved_name,
+    /// A holder gives up its locks before a quarantine ends that a smaller `maxExpiration` has made too short.
+    max_ttl_lowered,
+    /// A node grants nothing to a reader while a writer has the name.
+    reader_exclusion,
+    /// A shared name expires with the latest end of its readers, not with that of the last request.
+    reader_expiry,
+    /// The release of a reader removes only its own entry.
+    reader_release,
+    /// The ends of readers are shifted if their key was written on another clock.
+    reader_clock_shift,
+    /// A period record is read from a quorum of nodes, and stored on one.
+    period_quorum,
+    /// A job is due only after every node has replied or timed out.
+    period_read_all,
+    /// Of the period records that were read, the one with the greatest version counts.
+    period_latest,
+    /// A node replaces a period record only with a greater version.
+    period_order,
+    /// The version of a period record follows the fencing token of its writer.
+    period_token,
+    /// A job starts only if its lock is still held after the record was read and written.
+    period_recheck,
+    /// A skipped job, and a change of the node set, copy the latest period record to the nodes that lack it.
+    period_repair,
+    /// A start that has failed or was cancelled takes its period record back.
+    period_rollback,
 }

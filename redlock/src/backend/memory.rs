@@ -66,8 +66,7 @@ impl MemoryNode {
         Self::start(address.into(), env, Default::default())
     }
 
-    /// An empty table that lacks some safeguards: `stale_deadline`, `release_owner_check`, `extend_owner_check`,
-    /// `never_shorten`, `fence_clamp`, `fence_once`, `marker_check` and `quarantine_from_marker` are its own.
+    /// An empty table without those of a node's safeguards that are switched off.
     #[cfg(feature = "testing")]
     pub fn with_protections(
         address: impl Into<String>,
@@ -365,7 +364,7 @@ impl Node for MemoryNode {
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(async move { Ok(lock(&self.table).periods.apply(request)) })
+        Box::pin(async move { Ok(lock(&self.table).periods.apply(request, &self.protections)) })
     }
 
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {

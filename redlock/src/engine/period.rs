@@ -10,11 +10,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::sync::oneshot;
 
-use crate::engine::driver::Driver;
 use crate::engine::lease::{Hold, LockState};
 use crate::id::{LockName, PeriodRecord};
+use crate::protections::Protections;
 use crate::protocol::LostReason;
-use crate::protocol::safety::period::{Reading, cancellation};
+use crate::protocol::safety::period::{cancellation, validate_lock};
 
 pub(crate) use copy::copy_all;
 pub use query::{Period, PeriodError};
@@ -45,21 +45,14 @@ impl From<NoQuorum> for PeriodFailure {
     }
 }
 
-/// Fails unless the lock is still held. No later holder can have read or written a record until then.
-pub(crate) fn ensure_held(hold: &Hold) -> Result<(), PeriodFailure> {
-    match hold.state() {
-        LockState::Held | LockState::Suspect { .. } => Ok(()),
-        LockState::Lost(reason) => Err(PeriodFailure::Lost(hold.lease().name.clone(), reason)),
-        LockState::Released => Err(PeriodFailure::ShutDown),
-    }
-}
-
-impl LockedRegister {
-    async fn read(&self) -> Result<Reading, PeriodFailure> {
-        let reading = self.register.read().await?;
-        ensure_held(&self.hold)?;
-        Ok(reading)
-    }
+/// Fails unless the lock is still held.
+pub(crate) fn ensure_held(hold: &Hold, on: &Protections) -> Result<(), PeriodFailure> {
+    let lost = match hold.state() {
+        LockState::Held | LockState::Suspect { .. } => None,
+        LockState::Lost(reason) => Some(reason),
+        LockState::Released => return Err(PeriodFailure::ShutDown),
+    };
+    validate_lock(lost, on).map_err(|reason| PeriodFailure::Lost(hold.lease().name.clone(), reason))
 }
 
 /// Starts all periods or none. `deliver` is the last step, and must [ensure](ensure_held) that all locks are held.
@@ -88,25 +81,21 @@ async fn write_starts(
     periods: &[(LockedRegister, Duration)],
     written: &mut Vec<PendingStart>,
 ) -> Result<(), PeriodFailure> {
-    let mut readings = Vec::new();
-    for (locked, _) in periods {
-        let reading = locked.read().await?;
-        if let Some(record) = reading.current() {
+    let mut starts = Vec::new();
+    for (LockedRegister { register, hold, holder }, length) in periods {
+        let reading = register.read().await?;
+        ensure_held(hold, &register.driver.protections)?;
+        if let Some(period) = Period::of(&register.name, &reading) {
             // Failures are left to the next attempt.
-            locked.register.repair(record, &reading.lacking(record)).await;
-            return Err(PeriodFailure::NotDue(Box::new(Period::new(
-                &locked.register.name,
-                record,
-                reading.now,
-            ))));
+            register.repair(&reading).await;
+            return Err(PeriodFailure::NotDue(Box::new(period)));
         }
-        readings.push(reading);
+        let record = reading.start(hold.token(), *length, holder.clone());
+        starts.push((register, reading.lacking(&record), record));
     }
-    for ((locked, length), reading) in periods.iter().zip(readings) {
-        let record = reading.start(locked.hold.token(), *length, locked.holder.clone());
-        let responsive = reading.lacking(&record);
-        written.push(PendingStart::new(&locked.register, &record, &responsive));
-        locked.register.write(&record, &responsive).await?;
+    for (register, responsive, record) in starts {
+        written.push(PendingStart::new(register.clone(), record.clone(), responsive.clone()));
+        register.write(&record, &responsive).await?;
     }
     Ok(())
 }
@@ -114,11 +103,12 @@ async fn write_starts(
 /// Ends the period of one name in each of its groups. Returns the period that was running.
 pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>, PeriodFailure> {
     let mut ended = None;
-    for locked in groups {
-        let reading = locked.read().await?;
-        let record = reading.reset(locked.hold.token(), locked.holder);
-        locked.register.write(&record, &reading.lacking(&record)).await?;
-        ended = ended.or_else(|| Period::of(&locked.register.name, &reading));
+    for LockedRegister { register, hold, holder } in groups {
+        let reading = register.read().await?;
+        ensure_held(&hold, &register.driver.protections)?;
+        let record = reading.reset(hold.token(), holder);
+        register.write(&record, &reading.lacking(&record)).await?;
+        ended = ended.or_else(|| Period::of(&register.name, &reading));
     }
     Ok(ended)
 }
@@ -126,23 +116,19 @@ pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>,
 /// A record that may be on nodes, while its caller has no guard yet. A shutdown waits for it, as for a release.
 struct PendingStart {
     register: Register,
-    cancellation: PeriodRecord,
+    record: PeriodRecord,
     responsive: Vec<usize>,
 }
 
 impl PendingStart {
-    fn new(register: &Register, record: &PeriodRecord, responsive: &[usize]) -> Self {
+    fn new(register: Register, record: PeriodRecord, responsive: Vec<usize>) -> Self {
         register.driver.note_release();
-        Self {
-            register: register.clone(),
-            cancellation: cancellation(record),
-            responsive: responsive.to_vec(),
-        }
+        Self { register, record, responsive }
     }
 
     async fn cancel(&self) {
         // If this fails, the period may be used up, as after a crash.
-        let _ = self.register.write(&self.cancellation, &self.responsive).await;
+        let _ = self.register.write(&cancellation(&self.record), &self.responsive).await;
     }
 }
 
@@ -164,8 +150,10 @@ impl<G: Default + Send + 'static> Rollback<G> {
     fn spawn(&mut self) -> oneshot::Receiver<()> {
         let (done, ended) = oneshot::channel();
         let (written, guards) = (std::mem::take(&mut self.written), std::mem::take(&mut self.guards));
-        let driver: Option<Arc<Driver>> = written.first().map(|start| Arc::clone(&start.register.driver));
-        if let Some(driver) = driver.filter(|driver| !driver.was_left_by_fork()) {
+        let driver = written.first().map(|start| Arc::clone(&start.register.driver));
+        if let Some(driver) =
+            driver.filter(|driver| !driver.was_left_by_fork() && driver.protections.period_rollback())
+        {
             driver.env.spawn(Box::pin(async move {
                 join_all(written.iter().map(PendingStart::cancel)).await;
                 drop((written, guards, done));

@@ -15,6 +15,7 @@ mod messages;
 mod node_sets;
 mod periods;
 mod processes;
+mod readers;
 mod scene;
 mod sharing;
 mod tokens;
@@ -174,6 +175,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         ensembles::SCENARIOS,
         elections::SCENARIOS,
         sharing::SCENARIOS,
+        readers::SCENARIOS,
         periods::SCENARIOS,
     ];
     themes.into_iter().flatten()

@@ -10,6 +10,7 @@ pub mod marked;
 pub mod network;
 pub mod python;
 pub mod redis_kind;
+pub mod resolver;
 pub mod rivals;
 pub mod support;
 

@@ -5,5 +5,16 @@
 pub mod model;
 pub mod simulation;
 
-/// Nodes in memory have nothing to do with these: they are missed on real servers alone.
-pub const ON_REAL_SERVERS: &[&str] = &["settle_everywhere", "sentinel_majority", "preflight"];
+/// The safeguards that no seed catches. They need a real server, or a fault after which the invariants require nothing.
+pub const ON_REAL_SERVERS: &[&str] = &[
+    "settle_everywhere",
+    "sentinel_majority",
+    "preflight",
+    "moved_name",
+    "max_ttl_lowered",
+    "reader_clock_shift",
+    "period_read_all",
+    "period_order",
+    "period_token",
+    "period_rollback",
+];

@@ -220,7 +220,7 @@ impl NodeConfig {
         let env = Arc::clone(env);
         let mut node = self.clone();
         if let Some(access) = node.access_mut() {
-            access.resolve_within(settings.max_ttl.get());
+            access.resolve_within(settings.max_ttl.get(), &protections);
         }
         Ok(match &node {
             #[cfg(feature = "redis")]

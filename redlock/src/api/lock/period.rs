@@ -97,14 +97,17 @@ impl Lock {
         locks: &[&Self],
         guards: Vec<LockGuard>,
     ) -> Result<Vec<LockGuard>, AcquireError> {
-        let started = locks[0].now()?;
+        let driver = &locks[0].core.as_ref().ok_or(AcquireError::NoDefault)?.driver;
+        let started = driver.env.now();
         let periods = locks.iter().zip(&guards).filter_map(|(lock, guard)| {
             let length = lock.once_per?;
             Some(lock.registers(guard).into_iter().map(move |register| (register, length)))
         });
         let periods: Vec<_> = periods.flatten().collect();
         let deliver = |guards: &mut Vec<LockGuard>| {
-            guards.iter().flat_map(LockGuard::holds).try_for_each(period::ensure_held)?;
+            for hold in guards.iter().flat_map(LockGuard::holds) {
+                period::ensure_held(hold, &driver.protections)?;
+            }
             LockGuard::deliver(guards).map_err(|_| PeriodFailure::ShutDown)
         };
         period::start(periods, guards, deliver)

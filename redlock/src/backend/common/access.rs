@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::login::Login;
 use super::tls_files::TlsFiles;
+use crate::protections::Protections;
 
 /// The default timeout of one step of connecting.
 pub(crate) const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,7 +35,8 @@ impl Default for Access {
 
 impl Access {
     /// Makes sure that a moved name is noticed long before the quarantine of its new server ends.
-    pub(crate) fn resolve_within(&mut self, max_ttl: Duration) {
-        self.resolve_interval = (max_ttl / 10).clamp(MIN_RESOLVE_INTERVAL, MAX_RESOLVE_INTERVAL);
+    pub(crate) fn resolve_within(&mut self, max_ttl: Duration, on: &Protections) {
+        let interval = (max_ttl / 10).clamp(MIN_RESOLVE_INTERVAL, MAX_RESOLVE_INTERVAL);
+        self.resolve_interval = if on.moved_name() { interval } else { Duration::MAX };
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::SMALLEST_SWEEP;
 use crate::id::LockName;
 use crate::node::{NamePage, PeriodRecord, PeriodRequest};
+use crate::protections::Protections;
 
 #[derive(Debug, Default)]
 pub(super) struct Periods {
@@ -14,8 +15,11 @@ pub(super) struct Periods {
 }
 
 impl Periods {
-    pub(super) fn apply(&mut self, PeriodRequest { name, write }: PeriodRequest) -> Option<PeriodRecord> {
-        if let Some(write) = write.filter(|write| write.replaces(self.records.get(&name))) {
+    pub(super) fn apply(&mut self, request: PeriodRequest, on: &Protections) -> Option<PeriodRecord> {
+        let PeriodRequest { name, write } = request;
+        if let Some(write) =
+            write.filter(|write| write.replaces(self.records.get(&name)) || !on.period_order())
+        {
             if self.records.len() >= self.sweep_at.max(SMALLEST_SWEEP) {
                 self.records.retain(|_, record| !write.may_delete(record));
                 self.sweep_at = self.records.len().saturating_mul(2);

@@ -27,7 +27,7 @@ impl MemoryNode {
     ) -> T {
         self.change(name, |table, rules, record| {
             let has_writer = || record.holder(rules.now).is_some_and(|(holder, _)| holder != SHARED_OWNER);
-            if mode == LockMode::Exclusive || has_writer() {
+            if mode == LockMode::Exclusive || (has_writer() && rules.protections.reader_exclusion()) {
                 return decide(table, rules, record);
             }
             let mut readers: Vec<Reader> = table.live_readers(name, rules.now).cloned().collect();
@@ -40,7 +40,7 @@ impl MemoryNode {
                 None => Record { owner: None, description: None, ..*record },
             };
             let (reply, changed) = decide(table, rules, &own_record);
-            (reply, changed.map(|changed| table.store_readers(name, readers, changed)))
+            (reply, changed.map(|changed| table.store_readers(name, readers, changed, rules)))
         })
     }
 }
@@ -57,9 +57,17 @@ impl Table {
     }
 
     /// Stores the other readers and the entry in `own`, if it has one. Returns the record of the name.
-    fn store_readers(&mut self, name: &LockName, mut readers: Vec<Reader>, own: Record) -> Record {
+    fn store_readers(
+        &mut self,
+        name: &LockName,
+        mut readers: Vec<Reader>,
+        own: Record,
+        rules: &Rules,
+    ) -> Record {
+        readers.retain(|_| own.owner.is_some() || rules.protections.reader_release());
         readers.extend(own.owner.map(|owner| Reader { owner, ends: own.ends, description: own.description }));
-        let ends = readers.iter().map(|reader| reader.ends).max();
+        let mut ends = readers.iter().map(|reader| reader.ends);
+        let ends = if rules.protections.reader_expiry() { ends.max() } else { ends.next_back() };
         if readers.is_empty() {
             self.readers.remove(name);
         } else {

@@ -35,14 +35,16 @@ impl RedisNode {
             Some(write) => {
                 // Few clients need this script, so it is loaded only now.
                 let hash = link::load(&session.connection, include_str!("period.lua").to_owned()).await?;
-                let arguments = vec![
+                let mut arguments = vec![
                     hash.into(),
                     Value::Integer(1),
                     Value::from(&key[..]),
                     write.record.to_text().into(),
                     millis_up(write.retention()).to_string().into(),
-                    PeriodRecord::HEADER_BYTES.to_string().into(),
                 ];
+                if self.shared.protections.period_order() {
+                    arguments.push(PeriodRecord::HEADER_BYTES.to_string().into());
+                }
                 let reply = session.connection.command("EVALSHA", arguments).await;
                 reply.map_err(|failure| failure.with_effect(Effect::Unknown))
             }

@@ -355,7 +355,7 @@ mod tests {
             .collect();
         safeguards.sort_unstable();
         safeguards.dedup();
-        assert_eq!(safeguards.len(), 8);
+        assert_eq!(safeguards.len(), 12);
         for safeguard in safeguards {
             let without = Protections::without(safeguard).unwrap();
             let [all, fewer] = [Protections::default(), without].map(|protections| {

@@ -37,7 +37,8 @@ impl NodeMonitor<'_> {
         }
         let guarded = seen.iter().filter(|seen| seen.standing != MemoryStatus::Unguarded).count();
         let is_safe = self.health.quorum.blocked_by(confirmed) || confirmed == guarded;
-        state.short_quarantine_end = ends.into_iter().min().filter(|_| !is_safe);
+        state.short_quarantine_end =
+            ends.into_iter().min().filter(|_| !is_safe && self.health.protections.max_ttl_lowered());
         let Some(end) = state.short_quarantine_end else { return false };
         drop(state);
         match (known_end, renewal) {

@@ -45,7 +45,7 @@ pub(crate) async fn copy_all(
             }
         }
         let running = copy_each(driver, scope, names, &responsive, timeout).await;
-        if old_lists >= before.blocking() { running } else { Err(PeriodError::Unavailable { nodes: errors }) }
+        if before.blocked_by(old_lists) { running } else { Err(PeriodError::Unavailable { nodes: errors }) }
     };
     // Each node may have another prefix. The same name then has different keys.
     let own = copy(Scope::OwnPrefix).await;
@@ -64,11 +64,9 @@ async fn copy_each(
     timeout: Duration,
 ) -> Result<usize, PeriodError> {
     let copy = async |name| {
-        let register = Register::new(driver, name, timeout).in_scope(scope);
+        let register = Register { scope, ..Register::new(driver, name, timeout) };
         let reading = register.read_awaiting(responsive).await?;
-        // A reset is copied too, or an old record on another node could count again.
-        let Some(record) = reading.latest() else { return Ok(0) };
-        match register.repair(record, &reading.lacking(record)).await {
+        match register.repair(&reading).await {
             nodes if nodes.is_empty() => Ok(usize::from(reading.current().is_some())),
             nodes => Err(PeriodError::Unavailable { nodes }),
         }

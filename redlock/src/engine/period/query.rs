@@ -14,7 +14,7 @@ use crate::engine::driver::Driver;
 use crate::engine::holder::Holder;
 use crate::engine::look::in_one_line;
 use crate::engine::report::NodeVote;
-use crate::id::{InvalidName, LockName, PeriodRecord};
+use crate::id::{InvalidName, LockName};
 use crate::node::{Description, NodeError};
 use crate::protocol::safety::admit::Purpose;
 use crate::protocol::safety::period::Reading;
@@ -66,19 +66,16 @@ impl From<NoQuorum> for PeriodError {
 }
 
 impl Period {
-    pub(super) fn new(name: &LockName, record: &PeriodRecord, now: u64) -> Self {
+    /// The period that is running, by this reading.
+    pub(super) fn of(name: &LockName, reading: &Reading) -> Option<Self> {
         let between = |from: u64, to: u64| Duration::from_micros(to.saturating_sub(from));
-        Self {
+        reading.current().map(|record| Self {
             name: name.clone(),
             started_by: Description::from_stored(record.holder.as_bytes()).as_ref().map(Holder::from),
             length: between(record.started, record.due),
-            elapsed: between(record.started, now),
-            remaining: between(now, record.due),
-        }
-    }
-
-    pub(super) fn of(name: &LockName, reading: &Reading) -> Option<Self> {
-        reading.current().map(|record| Self::new(name, record, reading.now))
+            elapsed: between(record.started, reading.now),
+            remaining: between(reading.now, record.due),
+        })
     }
 }
 
@@ -111,7 +108,26 @@ pub(crate) async fn look_at_each(
 /// All running periods, sorted by name.
 pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<Period>, PeriodError> {
     driver.confirm_markers(timeout).await.map_err(|nodes| PeriodError::Unavailable { nodes })?;
-    let (names, responsive) = names(driver, timeout).await?;
+    let ask = |node| names_on(driver, node, Scope::OwnPrefix);
+    let inquiry = driver.inquiry(Purpose::Record);
+    let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
+    let (mut names, mut replies, mut deadline) = (BTreeSet::new(), Vec::new(), None);
+    while let Some(Some((node, reply))) = before(&*driver.env, deadline, lists.next()).await {
+        replies.push((node, reply.map(|found| names.extend(found))));
+        // Each record is on one of so many nodes, unless they have lost it. The others get one more timeout.
+        if inquiry.count(&replies) >= inquiry.witnesses() {
+            deadline.get_or_insert(driver.env.now().saturating_add(timeout));
+        }
+    }
+    drop(lists);
+    inquiry.validate(&mut replies);
+    let replies = replies.into_iter();
+    if deadline.is_none() {
+        return Err(PeriodError::Unavailable {
+            nodes: replies.filter_map(|(_, reply)| reply.err()).collect(),
+        });
+    }
+    let responsive: Vec<_> = replies.filter_map(|(node, reply)| reply.is_ok().then_some(node)).collect();
     look_at_each(driver, names, &responsive, timeout).await
 }
 
@@ -127,31 +143,4 @@ pub(super) async fn names_on(
         Scope::AllPrefixes => store.list_period_keys(),
     };
     (node, driver.collect_pages(node, first, PAGE_TIMEOUT).await)
-}
-
-/// The names of all records, and the nodes that have listed theirs.
-async fn names(
-    driver: &Arc<Driver>,
-    timeout: Duration,
-) -> Result<(BTreeSet<LockName>, Vec<usize>), PeriodError> {
-    let ask = |node| names_on(driver, node, Scope::OwnPrefix);
-    let inquiry = driver.inquiry(Purpose::Record);
-    let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
-    let (mut names, mut replies) = (BTreeSet::new(), Vec::new());
-    let mut deadline = None;
-    while let Some(Some((node, reply))) = before(&*driver.env, deadline, lists.next()).await {
-        replies.push((node, reply.map(|found| names.extend(found))));
-        // Each record is on one of so many nodes, unless they have lost it. The others get one more timeout.
-        if inquiry.count(&replies) >= inquiry.witnesses() {
-            deadline.get_or_insert(driver.env.now().saturating_add(timeout));
-        }
-    }
-    inquiry.validate(&mut replies);
-    let replies = replies.into_iter();
-    match deadline {
-        Some(_) => Ok((names, replies.filter_map(|(node, reply)| reply.is_ok().then_some(node)).collect())),
-        None => {
-            Err(PeriodError::Unavailable { nodes: replies.filter_map(|(_, reply)| reply.err()).collect() })
-        }
-    }
 }

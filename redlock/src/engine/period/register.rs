@@ -8,7 +8,7 @@ use crate::engine::report::{NodeReport, NodeVote};
 use crate::id::{LockName, PeriodRecord};
 use crate::node::{NodeError, NodeErrorKind, PeriodRequest, PeriodWrite};
 use crate::protocol::safety::admit::Purpose;
-use crate::protocol::safety::period::Reading;
+use crate::protocol::safety::period::{Reading, awaited_nodes, is_quorum};
 
 /// The pauses before a round without a quorum is repeated.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
@@ -29,8 +29,8 @@ pub(super) enum Scope {
 pub(crate) struct Register {
     pub(super) driver: Arc<Driver>,
     pub(super) name: LockName,
-    scope: Scope,
-    timeout: Duration,
+    pub(super) scope: Scope,
+    pub(super) timeout: Duration,
 }
 
 /// Too few nodes have read or stored a record.
@@ -48,10 +48,6 @@ impl Register {
         Self { driver: Arc::clone(driver), name, scope: Scope::OwnPrefix, timeout }
     }
 
-    pub(super) fn in_scope(self, scope: Scope) -> Self {
-        Self { scope, ..self }
-    }
-
     /// The median time of the nodes in microseconds. etcd has no clock, so the client's stands in.
     fn now(&self) -> u64 {
         match self.driver.hint() {
@@ -60,20 +56,16 @@ impl Register {
         }
     }
 
-    fn all_nodes(&self) -> Vec<usize> {
-        (0..self.driver.nodes().len()).collect()
-    }
-
-    /// Waits for every node, because the slowest may be the only one that still has the record.
     pub(super) async fn read(&self) -> Result<Reading, NoQuorum> {
-        self.read_awaiting(&self.all_nodes()).await
+        self.read_awaiting(&awaited_nodes(self.driver.quorum, &self.driver.protections)).await
     }
 
     /// Waits for a quorum, and for the `awaited` nodes.
     pub(super) async fn read_awaiting(&self, awaited: &[usize]) -> Result<Reading, NoQuorum> {
         let replies = self.ask_quorum(None, awaited).await;
         let records = replies.iter().filter_map(|(node, reply)| Some((*node, reply.clone().ok()?)));
-        Reading::new(records.collect(), self.driver.quorum, self.now()).ok_or_else(|| self.no_quorum(replies))
+        Reading::new(records.collect(), self.driver.quorum, self.now(), self.driver.protections)
+            .ok_or_else(|| self.no_quorum(replies))
     }
 
     /// Sends a record to all nodes. Waits for a quorum, and for the `responsive` ones.
@@ -89,14 +81,15 @@ impl Register {
         if self.has_quorum(&replies) { Ok(()) } else { Err(self.no_quorum(replies)) }
     }
 
-    /// Copies a record to nodes that lack it. Returns the errors of those that have failed.
-    pub(super) async fn repair(&self, record: &PeriodRecord, nodes: &[usize]) -> Vec<NodeError> {
-        let replies = self.ask(nodes, Some(record), nodes).await;
+    /// Copies the latest record to the nodes that lack it. Returns the errors of those that have failed.
+    pub(super) async fn repair(&self, reading: &Reading) -> Vec<NodeError> {
+        let Some((record, nodes)) = reading.repair() else { return Vec::new() };
+        let replies = self.ask(&nodes, Some(record), &nodes).await;
         replies.into_iter().filter_map(|(_, reply)| reply.err()).collect()
     }
 
     async fn ask_quorum(&self, record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
-        let (env, all) = (&self.driver.env, self.all_nodes());
+        let (env, all) = (&self.driver.env, Vec::from_iter(0..self.driver.nodes().len()));
         for pause in RETRY_PAUSES {
             let replies = self.ask(&all, record, awaited).await;
             if self.has_quorum(&replies) || self.driver.was_left_by_fork() {
@@ -130,7 +123,8 @@ impl Register {
     }
 
     fn has_quorum(&self, replies: &[Answered<Option<PeriodRecord>>]) -> bool {
-        replies.iter().filter(|(_, reply)| reply.is_ok()).count() >= self.driver.quorum.size()
+        let succeeded = replies.iter().filter(|(_, reply)| reply.is_ok());
+        is_quorum(succeeded.count(), self.driver.quorum, &self.driver.protections)
     }
 
     fn no_quorum(&self, replies: Replies) -> NoQuorum {

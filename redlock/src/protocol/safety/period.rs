@@ -6,10 +6,27 @@
 use std::time::Duration;
 
 use crate::id::{FencingToken, PeriodRecord};
-use crate::protocol::Quorum;
+use crate::protections::Protections;
+use crate::protocol::{LostReason, Quorum};
 
 /// A reset is kept at least this long, to outrank a record that no replying node had.
 const RESET_RETENTION: Duration = Duration::from_secs(7 * 86_400);
+
+/// Whether so many nodes are enough to read or store a record. Each read then meets each earlier write.
+pub(crate) fn is_quorum(nodes: usize, quorum: Quorum, on: &Protections) -> bool {
+    nodes >= if on.period_quorum() { quorum.size() } else { 1 }
+}
+
+/// The nodes that a read waits for: all, because the slowest may be the only one that still has the record.
+pub(crate) fn awaited_nodes(quorum: Quorum, on: &Protections) -> Vec<usize> {
+    (0..quorum.nodes()).filter(|_| on.period_read_all()).collect()
+}
+
+/// Validates the lock after a read, and after the last write. If it was lost, the next holder may have read
+/// before this one wrote.
+pub(crate) fn validate_lock(lost: Option<LostReason>, on: &Protections) -> Result<(), LostReason> {
+    lost.filter(|_| on.period_recheck()).map_or(Ok(()), Err)
+}
 
 /// The records of one name on at least a quorum of nodes.
 #[derive(Debug)]
@@ -18,12 +35,18 @@ pub(crate) struct Reading {
     replies: Vec<(usize, Option<PeriodRecord>)>,
     /// The median time of the nodes after the replies, in microseconds.
     pub(crate) now: u64,
+    on: Protections,
 }
 
 impl Reading {
     /// Returns `None` if the replies are too few to include the latest record.
-    pub(crate) fn new(replies: Vec<(usize, Option<PeriodRecord>)>, quorum: Quorum, now: u64) -> Option<Self> {
-        (replies.len() >= quorum.size()).then_some(Self { replies, now })
+    pub(crate) fn new(
+        replies: Vec<(usize, Option<PeriodRecord>)>,
+        quorum: Quorum,
+        now: u64,
+        on: Protections,
+    ) -> Option<Self> {
+        is_quorum(replies.len(), quorum, &on).then_some(Self { replies, now, on })
     }
 
     fn records(&self) -> impl Iterator<Item = &PeriodRecord> {
@@ -31,8 +54,13 @@ impl Reading {
     }
 
     /// The record that counts: a start, or its cancellation.
-    pub(crate) fn latest(&self) -> Option<&PeriodRecord> {
-        self.records().max_by_key(|record| record.version)
+    fn latest(&self) -> Option<&PeriodRecord> {
+        let version = |record: &&PeriodRecord| record.version;
+        if self.on.period_latest() {
+            self.records().max_by_key(version)
+        } else {
+            self.records().min_by_key(version)
+        }
     }
 
     /// The record whose period has not ended. One node is enough, because the others may have lost it.
@@ -46,6 +74,11 @@ impl Reading {
         others.map(|(node, _)| *node).collect()
     }
 
+    /// The record to copy, and the nodes that need it. A reset is copied too, or an old record could count again.
+    pub(crate) fn repair(&self) -> Option<(&PeriodRecord, Vec<usize>)> {
+        self.latest().filter(|_| self.on.period_repair()).map(|record| (record, self.lacking(record)))
+    }
+
     /// The record of a period that starts now.
     pub(crate) fn start(
         &self,
@@ -56,7 +89,8 @@ impl Reading {
         // Tokens order the holders, even those whose record no reply has shown. The stored version decides only
         // if the nodes have lost their counters. Each odd version cancels the even one before it.
         let after_latest = self.latest().map_or(0, |latest| latest.version / 2 + 1);
-        let version = token.map_or(0, FencingToken::get).max(after_latest).saturating_mul(2);
+        let token = token.filter(|_| self.on.period_token()).map_or(0, FencingToken::get);
+        let version = token.max(after_latest).saturating_mul(2);
         let due = self.now.saturating_add(u64::try_from(length.as_micros()).unwrap_or(u64::MAX));
         let expires = self.records().map(|record| record.expires).fold(due, u64::max);
         PeriodRecord { version, started: self.now, due, expires, holder }
@@ -78,17 +112,18 @@ mod tests {
     use super::*;
 
     fn start(seen: Option<&PeriodRecord>, token: u64, now: u64, micros: u64) -> PeriodRecord {
-        let reading = Reading::new(vec![(0, seen.cloned())], Quorum::majority(1).unwrap(), now).unwrap();
+        let (replies, quorum) = (vec![(0, seen.cloned())], Quorum::majority(1).unwrap());
+        let reading = Reading::new(replies, quorum, now, Protections::default()).unwrap();
         reading.start(FencingToken::new(token), Duration::from_micros(micros), String::new())
     }
 
     #[test]
-    fn a_later_holder_with_a_slow_clock_outranks_a_cancellation_that_it_has_not_seen() {
+    fn later_token_outranks_unseen_cancellation() {
         assert!(start(None, 8, 90, 10).version > cancellation(&start(None, 7, 100, 10)).version);
     }
 
     #[test]
-    fn a_record_outranks_and_outlives_its_predecessor_even_with_a_smaller_token() {
+    fn record_outranks_and_outlives_its_predecessor() {
         let old = cancellation(&start(None, 7, 100, 1_000));
         let new = start(Some(&old), 3, 200, 10);
         assert!(new.version > old.version);

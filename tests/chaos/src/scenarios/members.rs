@@ -6,11 +6,12 @@ use futures::executor::block_on;
 use redlock::node::MemoryStatus;
 use redlock::{LockGuard, Locks, NodeSetError};
 use redlock_testkit::network::Direction;
+use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::LIMIT;
 
 use super::node_sets::{OPERATOR, added, begun, is_admitted, removed, step};
-use super::scene::{KEY, NAME, built};
-use super::{Finding, Result, Scenario, Scene, bad, bad_if, scenario};
+use super::scene::{NAME, RECORD, built, patiently};
+use super::{Finding, Result, Scenario, Scene, bad, bad_if, both_hold, scenario};
 use crate::fleet::Action;
 
 const SOURCE: &str = "docs/protocol.md: membership";
@@ -30,6 +31,10 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("an address leads to a new server and back, and the first one grants a lock that it has never seen")
         .source(SOURCE)
         .nodes(4).ttl(2_000).kills(&["returned_server"]),
+    scenario("name-moves", name_moves)
+        .about("a host name moves, its holder renews on the old server, and the new one grants the lock")
+        .source("any client that resolves a name only when it connects")
+        .nodes(2).ttl(1_500).kills(&["moved_name"]),
     scenario("two-plans", two_plans)
         .about("a node is added, another operator adds another one, and two lists get one number")
         .source(SOURCE)
@@ -144,6 +149,25 @@ fn server_returns(scene: &Scene) -> Result {
     Ok(Finding::Good)
 }
 
+fn name_moves(scene: &Scene) -> Result {
+    scene.act_on(0..2, Action::Flush)?;
+    let [old, new] = [0, 1].map(|node| scene.way(0, node).reached_at());
+    let resolver = Resolver::new(&[&old]);
+    let url = scene.urls(0)[0].replace("127.0.0.1", "localhost");
+    // Clients must notice a move within `maxExpiration` minus their TTL.
+    let builder = scene.builder_at(0, &[url])?.env(resolver.clone()).ttl(scene.ttl() / 2);
+    let holder = patiently(|| block_on(builder.clone().init()))?;
+    let held = scene.acquire(&holder)?;
+    scene.command(1, &["ACL", "SETUSER", "locker", "nopass"])?;
+    resolver.set(&[&new]);
+    let (other, mut second) = (built(builder)?, None);
+    scene.eventually("the new server has a holder", || {
+        second = scene.take(&other);
+        Ok(second.is_some() || !held.is_valid() || scene.has_lock(1)?)
+    })?;
+    second.map_or(Ok(Finding::Good), |second| both_hold(&held, &second))
+}
+
 fn two_plans(scene: &Scene) -> Result {
     let list = &[0, 1];
     begun(scene, list)?;
@@ -194,7 +218,7 @@ fn period_of_other_prefix(scene: &Scene) -> Result {
     (0..2).try_for_each(|node| scene.command(node, &["ACL", "SETUSER", "locker", "+scan"]).map(drop))?;
     let locks = built(scene.builder_of(0, &[0], 0)?)?;
     drop(block_on(locks.lock(NAME).once_per(LIMIT * 100).wait_at_most(LIMIT).acquire())?);
-    scene.command(0, &["RENAME", &format!("#redlock:aux:period:{{{KEY}}}"), key])?;
+    scene.command(0, &["RENAME", RECORD, key])?;
     let addition = added(scene, &[0], 0, 1)?;
     step(scene, || block_on(addition.open()))?;
     step(scene, || block_on(addition.finish()))?;

@@ -1,13 +1,17 @@
 //! Nodes that forget what they granted, are backed up, or have no room for more.
 
 use std::thread;
+use std::time::Instant;
 
 use futures::executor::block_on;
 use redlock::{AcquireError, BuildError};
 use redlock_testkit::network::Direction;
+use redlock_testkit::support::LIMIT;
 
-use super::scene::{NAME, built, token_of};
-use super::{Finding, Result, Scenario, Scene, Unplayed, bad, bad_if, gets_in, scenario, two_hold};
+use super::scene::{NAME, built, patiently, token_of};
+use super::{
+    Finding, Result, Scenario, Scene, Unplayed, bad, bad_if, both_hold, gets_in, scenario, two_hold,
+};
 use crate::fleet::Action;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
@@ -53,6 +57,10 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("nodes that evict keys when their memory is full hand out a lock that somebody holds")
         .source("Redis' documentation of maxmemory-policy; locks in a Redis that is a cache")
         .kills(&["preflight"]),
+    scenario("short-quarantine", short_quarantine)
+        .about("a client with a small maxExpiration sets up empty nodes, which then grant a lock with a longer TTL")
+        .source("docs/operations.md: restarts and upgrades")
+        .ttl(1_000).kills(&["max_ttl_lowered"]),
     scenario("memcached-restarted", |scene| {
         two_hold(scene, || {
             scene.act_on(0..3, Action::Kill)?;
@@ -204,4 +212,26 @@ fn evicting_nodes(scene: &Scene) -> Result {
     scene.eventually("the memory is full", || Ok(scene.with_lock()? == 0))?;
     set("maxmemory", "1gb")?;
     gets_in(&guard, &other)
+}
+
+fn short_quarantine(scene: &Scene) -> Result {
+    scene.act_on(0..scene.nodes(), Action::Flush)?;
+    let builder = scene.builder(0)?.ttl(2 * LIMIT).max_ttl(2 * LIMIT);
+    let holder = patiently(|| block_on(builder.clone().init()))?;
+    let held = scene.acquire(&holder)?;
+    scene.cut(0, Direction::Both);
+    scene.act_on(0..scene.nodes(), Action::Flush)?;
+    let other = scene.locks(1)?;
+    // The holder sees one short quarantine. The other client keeps the other nodes.
+    scene.eventually("node 0 has a marker", || {
+        Ok(scene.command(0, &["EXISTS", "#redlock:marker"])?.as_u64() == Some(1))
+    })?;
+    scene.way(1, 0).cut(Direction::Both);
+    scene.way(0, 0).mend();
+    scene.way(0, 0).reset();
+    // A holder inspects the markers every 2 s, and a real quarantine leaves it time for that.
+    let limit = if scene.protections().max_ttl_lowered { LIMIT / 2 } else { 3 * scene.ttl() };
+    let started = Instant::now();
+    scene.eventually("the time is over", || Ok(!held.is_valid() || started.elapsed() > limit))?;
+    if held.is_valid() { both_hold(&held, &scene.acquire(&other)?) } else { Ok(Finding::Good) }
 }

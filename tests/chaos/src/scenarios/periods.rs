@@ -1,26 +1,52 @@
 //! Jobs that start once per period, while servers are killed and clients vanish.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
 
+use futures::FutureExt as _;
 use futures::executor::block_on;
+use redlock::testing::faulty::{Fault, FaultyNode, Op};
 use redlock::{AcquireError, Lock, LockGuard, Locks};
 use redlock_testkit::network::Direction;
 use redlock_testkit::support::LIMIT;
 
-use super::scene::NAME;
-use super::{Finding, Result, Scenario, Scene, bad, bad_if, scenario};
+use super::scene::{NAME, PATIENCE, RECORD, arrivals};
+use super::{Finding, Result, Scenario, Scene, Unplayed, bad, bad_if, scenario};
 use crate::fleet::Action;
+
+const SOURCE: &str = "docs/protocol.md: once per period";
+/// A link applies the faults of these operations to period records.
+const READ: Op = Op::Inspect;
+const WRITE: Op = Op::Release;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("period-forgotten", period_forgotten)
         .about("a daily job runs twice, because its host vanishes and each node restarts empty in turn")
         .source("a key with a long TTL on servers without persistence")
-        .nodes(3)
-        .ttl(1_000),
+        .ttl(1_000)
+        .kills(&["period_repair"]),
     scenario("reset-undone", reset_undone)
         .about("a node misses the reset of a job, and its old record makes the next run skip")
         .source("a reset by DEL on a majority")
-        .nodes(3),
+        .kills(&["period_latest"]),
+    scenario("record-on-minority", record_on_minority)
+        .about("a start reaches one node of three, and the job then runs twice or not at all")
+        .source(SOURCE)
+        .kills(&["period_quorum", "period_rollback", "period_token"]),
+    scenario("record-on-slowest", record_on_slowest)
+        .about("two nodes have lost the record of a job, and reply before the third")
+        .source(SOURCE)
+        .kills(&["period_read_all"]),
+    scenario("late-record", late_record)
+        .about("the write of a reset arrives again after the next start, and the job runs once more")
+        .source(SOURCE)
+        .kills(&["period_order"]),
+    scenario("paused-starter", paused_starter)
+        .about("a client finds a job due and is paused, the next holder finds it due too, and both start it")
+        .source(SOURCE)
+        .ttl(1_000)
+        .kills(&["period_recheck"]),
 ];
 
 fn job(locks: &Locks) -> Lock {
@@ -68,4 +94,75 @@ fn reset_undone(scene: &Scene) -> Result {
     }
     scene.act(1, Action::Kill)?;
     bad_if(start(scene, &host)?.is_none(), "the job is skipped after its reset")
+}
+
+fn record_on_minority(scene: &Scene) -> Result {
+    let (host, links) = scene.locks_over_links(0)?;
+    links[1..].iter().for_each(|link| link.set_for(WRITE, Fault::refuse()));
+    let has_run = block_on(job(&host).acquire()).is_ok();
+    links.iter().for_each(|link| link.set(Fault::none()));
+    if !has_run && block_on(host.period(NAME)).is_ok_and(|period| period.is_some()) {
+        return bad("a start that has failed uses up the period");
+    }
+    // The next start does not see the first record, or its cancellation.
+    links[0].set(Fault::refuse());
+    if start(scene, &host)?.is_some() && has_run {
+        return bad("the job runs twice, because one node was enough for its first start");
+    }
+    links[0].set(Fault::none());
+    bad_if(
+        start(scene, &host)?.is_some(),
+        "the job runs twice, because an old cancellation outranks its start",
+    )
+}
+
+fn record_on_slowest(scene: &Scene) -> Result {
+    let (host, links) = scene.locks_over_links(0)?;
+    drop(start(scene, &host)?);
+    scene.eventually("the slow node has the record", || {
+        Ok(scene.command(0, &["EXISTS", RECORD])?.as_u64() == Some(1))
+    })?;
+    (1..scene.nodes()).try_for_each(|node| scene.command(node, &["DEL", RECORD]).map(drop))?;
+    links[0].set_for(READ, Fault::delay(Duration::ZERO, PATIENCE / 8));
+    let started = Instant::now();
+    let runs_again = start(scene, &host)?.is_some();
+    if runs_again && started.elapsed() > 2 * PATIENCE {
+        return Err(Unplayed::TooSlow("the slow node had replied").into());
+    }
+    bad_if(runs_again, "the job runs twice, although a node still has its record")
+}
+
+fn late_record(scene: &Scene) -> Result {
+    const DELAY: Duration = Duration::from_millis(400);
+    let (host, links) = scene.locks_over_links(0)?;
+    links.iter().for_each(|link| link.next(WRITE, Fault::duplicate(DELAY)));
+    block_on(job(&host).reset_period())?;
+    let has_run = start(scene, &host)?.is_some();
+    thread::sleep(DELAY + DELAY / 4);
+    bad_if(has_run && start(scene, &host)?.is_some(), "the job runs twice after one reset")
+}
+
+/// Polls an acquisition until its reads have reached the nodes. The returned future says whether the job starts.
+fn paused_after_read(
+    scene: &Scene,
+    (locks, links): &(Locks, Vec<Arc<FaultyNode>>),
+) -> Result<impl Future<Output = bool> + use<>> {
+    const DELAY: Duration = Duration::from_millis(100);
+    links.iter().for_each(|link| link.set_for(READ, Fault::delay(Duration::ZERO, DELAY)));
+    let attempt = job(locks).renew_at_most(Duration::from_nanos(1)).acquire();
+    let starts = attempt.map(|result| result.is_ok()).shared();
+    scene.eventually("the record is read", || {
+        Ok(links.iter().any(|link| !arrivals(link, READ).is_empty())
+            || starts.clone().now_or_never().is_some())
+    })?;
+    thread::sleep(DELAY);
+    Ok(starts)
+}
+
+fn paused_starter(scene: &Scene) -> Result {
+    let (host, other) = (scene.locks_over_links(0)?, scene.locks_over_links(1)?);
+    let first = paused_after_read(scene, &host)?;
+    scene.eventually("the first lock has expired", || Ok(scene.with_lock()? == 0))?;
+    let second = paused_after_read(scene, &other)?;
+    bad_if(block_on(first) && block_on(second), "two clients start the job in one period")
 }

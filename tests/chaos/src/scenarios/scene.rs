@@ -21,7 +21,8 @@ use crate::fleet::{self, Action, Fleet, FleetError};
 pub(super) const NAME: &str = "a";
 pub(super) const KEY: &str = "redlock:a";
 pub(super) const COUNTER: &str = "#redlock:aux:{redlock:a}";
-/// What the list of nodes begins with in a configuration.
+pub(super) const RECORD: &str = "#redlock:aux:period:{redlock:a}";
+/// The start of the list of nodes in a configuration.
 const LIST: &str = "nodes = ";
 const CLIENTS: usize = 3;
 /// How long a client waits for a node: long, since machines that run many scenarios at once are slow.
@@ -93,13 +94,18 @@ impl Scene {
     /// A client's locks to be that has some of the nodes alone, as the node set with this number.
     pub(super) fn builder_of(&self, client: usize, nodes: &[usize], number: u64) -> Result<LocksBuilder> {
         let urls = self.urls(client);
-        let some: Vec<&String> = nodes.iter().filter_map(|&node| urls.get(node)).collect();
-        let list = |line: &str| line.starts_with(LIST).then(|| format!("{LIST}{some:?}"));
+        let some: Vec<String> = nodes.iter().filter_map(|&node| urls.get(node).cloned()).collect();
+        Ok(self.builder_at(client, &some)?.node_set(number))
+    }
+
+    /// A client's builder with these URLs as its nodes.
+    pub(super) fn builder_at(&self, client: usize, urls: &[String]) -> Result<LocksBuilder> {
+        let list = |line: &str| line.starts_with(LIST).then(|| format!("{LIST}{urls:?}"));
         let config = self.config(client);
         let lines: Vec<String> =
             config.lines().map(|line| list(line).unwrap_or_else(|| line.to_owned())).collect();
         let config = Config::from_toml_str(&lines.join("\n"), Path::new("scenario.toml"))?;
-        Ok(config.into_builder()?.protections(self.protections).node_set(number))
+        Ok(config.into_builder()?.protections(self.protections))
     }
 
     /// The URLs of all nodes over a client's ways, each with its password; none of a store that has no list of them.
@@ -231,6 +237,11 @@ impl Scene {
     pub(super) fn count_ahead_by(&self, node: usize, by: Duration) -> Result<()> {
         let ahead = self.time(node)? + u64::try_from(by.as_micros()).unwrap_or(u64::MAX / 2);
         self.command(node, &["SET", COUNTER, &ahead.to_string(), "PX", "600000"]).map(drop)
+    }
+
+    /// Waits until every node has the key of the lock.
+    pub(super) fn await_lock_everywhere(&self) -> Result<()> {
+        self.eventually("the lock is on every node", || Ok(self.with_lock()? == self.nodes()))
     }
 
     pub(super) fn token(&self, locks: &Locks) -> Result<u64> {

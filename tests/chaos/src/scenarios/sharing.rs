@@ -72,7 +72,7 @@ fn revoked_too_late(scene: &Scene) -> Result {
     let owner = owner_of(&former);
     block_on(former.release())?;
     let guard = scene.acquire(&other)?;
-    scene.eventually("the next holder is on every node", || Ok(scene.with_lock()? == scene.nodes()))?;
+    scene.await_lock_everywhere()?;
     for node in locks.nodes() {
         let deadline = Instant::now().saturating_add(LIMIT);
         let request = RevokeRequest::new(LockName::new(NAME)?, owner, Ttl::new(scene.ttl())?, deadline);
@@ -86,7 +86,7 @@ fn revoked_too_late(scene: &Scene) -> Result {
 fn revoked_while_working(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let guard = scene.acquire(&locks)?;
-    scene.eventually("the lock is on every node", || Ok(scene.with_lock()? == scene.nodes()))?;
+    scene.await_lock_everywhere()?;
     // Whoever revokes reaches a single node.
     let request = RevokeRequest::new(
         LockName::new(NAME)?,

@@ -46,7 +46,7 @@ fn is_missed(module: &str, switch: &str) {
     assert!((0..2 * TRIES).any(|_| is_seen()), "{switch} is off, and {module} does not show it");
 }
 
-/// A `native` scenario has no such test: it needs another store, or a fault that containers lack.
+/// A `native` scenario has no such test: it needs another store or a fault that containers lack, or they add nothing.
 macro_rules! in_containers {
     ($scenario:ident native) => {};
     ($scenario:ident) => {
@@ -97,6 +97,7 @@ scenarios! {
     replica_for_a_moment: native;
     full_memory;
     evicting_nodes [preflight];
+    short_quarantine [max_ttl_lowered]: native;
     memcached_restarted [quarantine]: native;
     memcached_flushed [marker_check quarantine]: native;
     replaced_node [node_set_epoch];
@@ -108,6 +109,7 @@ scenarios! {
     memcached_edited_list [roster]: native;
     address_moves_to_member [distinct_servers];
     server_returns [returned_server];
+    name_moves [moved_name]: native;
     two_plans [node_set_plan];
     restart_during_change [late_admission_in_change];
     query_during_change [query_sets];
@@ -164,15 +166,23 @@ scenarios! {
     leader_kept;
     phantom_win [campaign_recheck];
     job_runs_twice [at_least];
-    period_forgotten;
-    reset_undone;
+    reader_after_writer [reader_exclusion]: native;
+    short_reader [reader_expiry]: native;
+    reader_leaves [reader_release]: native;
+    readers_of_other_clock [reader_clock_shift]: native;
+    period_forgotten [period_repair];
+    reset_undone [period_latest];
+    record_on_minority [period_quorum period_rollback period_token]: native;
+    record_on_slowest [period_read_all]: native;
+    late_record [period_order]: native;
+    paused_starter [period_recheck]: native;
     permits_of_the_dead;
     revoked_too_late [revoke_seen];
     revoked_while_working [revoke_keeps_out];
 }
 
 #[test]
-fn every_scenario_has_its_tests_and_every_safeguard_its_scenario() {
+fn every_scenario_and_safeguard_is_tested() {
     let tested: BTreeSet<_> = TESTED.iter().map(|(name, kills)| (name.replace('_', "-"), *kills)).collect();
     let there: BTreeSet<_> = scenarios::all().map(|one| (one.name.to_owned(), one.kills)).collect();
     assert_eq!(tested, there);
@@ -181,7 +191,7 @@ fn every_scenario_has_its_tests_and_every_safeguard_its_scenario() {
 }
 
 #[test]
-fn servers_of_somebody_else_are_left_alone() {
+fn foreign_servers_are_refused() {
     let refused = scenario("flush").play("redis://127.0.0.1:1", Path::new("none"), Protections::default());
     assert!(matches!(refused.unwrap_err().downcast_ref(), Some(Unplayed::Strangers)));
 }

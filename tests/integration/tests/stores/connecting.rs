@@ -1,8 +1,8 @@
 //! Connecting to every kind of server: host names, slow networks, and secrets that change.
 
 mod builder;
+mod dead_ends;
 mod moves;
-mod resolver;
 mod rotation;
 mod same_server;
 mod slow;

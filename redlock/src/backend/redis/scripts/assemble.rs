@@ -153,6 +153,10 @@ fn is_on(protections: &Protections, safeguard: &str) -> bool {
         "fence_clamp" => protections.fence_clamp(),
         "fence_once" => protections.fence_once(),
         "revoke_seen" => protections.revoke_seen(),
+        "reader_exclusion" => protections.reader_exclusion(),
+        "reader_expiry" => protections.reader_expiry(),
+        "reader_release" => protections.reader_release(),
+        "reader_clock_shift" => protections.reader_clock_shift(),
         _ => true,
     }
 }

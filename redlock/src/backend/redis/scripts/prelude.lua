@@ -188,7 +188,8 @@ end
 -- Splits the entries of `key` as `split_readers` does, with their ends on this server's clock.
 local function read_readers(key, value, start, tombstone)
     local last, others, latest, own, own_ends, own_about = split_readers(value, start, tombstone)
-    local shift = last > 0 and clock_shift(key, last) or 0
+    local shift = 0
+    if last > 0 then shift = clock_shift(key, last) end -- safeguard: reader_clock_shift
     if shift == 0 then return others, latest, own, own_ends, own_about end
     local function shifted(_, owner, ends, about)
         return string.format('\n%s %.0f ', owner, math.max(0, ends + shift)) .. about

@@ -12,5 +12,6 @@ end
 if string.sub(value, 1, SHARED_HEADER_LENGTH) ~= SHARED_HEADER then return {MISSING, now} end
 local others, latest, own = read_readers(key, value, owner)
 if not own then return {MISSING, now} end
-if #others == 0 then call('DEL', key) else write_readers(key, others, latest, own) end
+if #others > 0 then write_readers(key, others, latest, own); return now end -- safeguard: reader_release
+call('DEL', key)
 return now

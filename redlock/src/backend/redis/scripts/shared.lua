@@ -47,7 +47,8 @@ local start = action == REVOKE and string.sub(owner, TOMBSTONE_PREFIX_LENGTH + 1
 local tombstone = string.sub(TOMBSTONE_PREFIX .. start, 1, OWNER_LENGTH)
 local others, latest, own, own_ends, own_about = read_readers(key, has_writer and '' or value, start, tombstone)
 local is_new = action == ACQUIRE and not own
-local is_refused = has_writer or (is_new and #others >= MAX_READERS)
+local is_refused = is_new and #others >= MAX_READERS
+if has_writer then is_refused = true end -- safeguard: reader_exclusion
 
 if is_new then
     local before, later, has_entry = valid_queue(queue)
@@ -73,8 +74,8 @@ if action ~= RAISE then
     ends = math.max(ends, own_ends or 0)
     about = about or action ~= REVOKE and own_about or ''
     others[#others + 1] = owner .. string.format(' %.0f ', ends) .. about
-    latest = math.max(latest, ends)
-    write_readers(key, others, latest, own)
+    ends = math.max(ends, latest) -- safeguard: reader_expiry
+    write_readers(key, others, ends, own)
 end
 if not keep then return now end
 -- The counter must outlast every reader, not only this one.

@@ -4,8 +4,9 @@ use redlock::backend::redis::RedisConfig;
 use redlock::backend::zookeeper::ZooKeeperConfig;
 use redlock::testing::servers::{MemcachedServer, RedisCluster, ZooKeeperEnsemble};
 use redlock_testkit::network::{Network, Protocol};
+use redlock_testkit::resolver::Resolver;
 
-use super::resolver::{Resolver, closed_port};
+use super::dead_ends::closed_port;
 use super::*;
 
 /// A short `maxExpiration` makes the client resolve often.

@@ -3,8 +3,9 @@
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{MemcachedServer, RedisCluster, RedisFleet, ZooKeeperEnsemble};
 use redlock::{Occupancy, ReleaseError};
+use redlock_testkit::resolver::Resolver;
 
-use super::resolver::{Resolver, closed_port};
+use super::dead_ends::closed_port;
 use super::*;
 
 const HOSTS: [&str; 3] = ["a.test", "b.test", "c.test"];

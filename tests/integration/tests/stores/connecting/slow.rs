@@ -5,9 +5,10 @@ use std::net::TcpListener;
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{MemcachedServer, RedisCluster};
 use redlock_testkit::network::{Network, Protocol};
+use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::Certificates;
 
-use super::resolver::{BlackHole, Resolver};
+use super::dead_ends::BlackHole;
 use super::*;
 
 /// Locks with the default settings: the lookup takes 2 s, the first address is silent, and the second one has

@@ -1,4 +1,4 @@
-//! Each safeguard, switched off: the simulation finds what it is for, without being told where to look but for the plan.
+//! Switches each safeguard off, and requires a seed that fails.
 
 use redlock::Protections;
 use redlock_simulation::ON_REAL_SERVERS;
@@ -41,7 +41,10 @@ missed! {
     mixed ["Revoke", "Partition"]: revoke_keeps_out 1_000 @ 346;
     mixed ["Alias"]: distinct_servers 100 @ 25;
     mixed ["ChangeSet", "ForgetOne"]: late_admission_in_change 200 @ 86;
-    rivals []: node_set_plan 40 @ 69 copy_all_periods 100 @ 4;
+    mixed ["Shared"]: reader_exclusion 100 @ 2 reader_expiry 100 @ 3 reader_release 100 @ 2;
+    mixed ["OncePer", "BadNetwork"]: period_quorum 200 @ 997 period_latest 200 @ 1387;
+    mixed ["OncePer", "Cancel", "Stall"]: period_recheck 200 @ 682;
+    rivals []: node_set_plan 40 @ 69 copy_all_periods 100 @ 4 period_repair 100 @ 4;
     mistakes []: roster 40 @ 19;
     overlap []: query_sets 200 @ 274;
     returns []: returned_server 40 @ 9;
@@ -57,7 +60,7 @@ missed! {
 }
 
 #[test]
-fn every_safeguard_has_its_test_or_is_missed_on_real_servers_alone() {
+fn every_safeguard_has_a_seed_or_needs_real_servers() {
     for name in Protections::NAMES {
         assert!(MISSED.contains(name) != ON_REAL_SERVERS.contains(name), "{name}");
     }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,10 +11,11 @@ use futures::future::BoxFuture;
 use redlock::Instant;
 use redlock::env::{Env, RandomError};
 use redlock::testing::real_env;
-use redlock_testkit::support::eventually;
+
+use crate::support::eventually;
 
 #[derive(Debug)]
-pub(super) struct Resolver {
+pub struct Resolver {
     real: Arc<dyn Env>,
     delay: Duration,
     addresses: Mutex<Vec<SocketAddr>>,
@@ -24,11 +25,11 @@ pub(super) struct Resolver {
 }
 
 impl Resolver {
-    pub(super) fn new(addresses: &[&str]) -> Arc<Self> {
+    pub fn new(addresses: &[&str]) -> Arc<Self> {
         Self::slow(Duration::ZERO, addresses)
     }
 
-    pub(super) fn slow(delay: Duration, addresses: &[&str]) -> Arc<Self> {
+    pub fn slow(delay: Duration, addresses: &[&str]) -> Arc<Self> {
         let resolver = Self {
             real: real_env().unwrap(),
             delay,
@@ -41,16 +42,16 @@ impl Resolver {
     }
 
     /// Without addresses the lookups fail.
-    pub(super) fn set(&self, addresses: &[&str]) {
+    pub fn set(&self, addresses: &[&str]) {
         *self.addresses.lock().unwrap() = addresses.iter().map(|address| address.parse().unwrap()).collect();
     }
 
-    pub(super) fn set_host(&self, host: &str, address: &str) {
+    pub fn set_host(&self, host: &str, address: &str) {
         self.hosts.lock().unwrap().insert(host.to_owned(), address.parse().unwrap());
     }
 
     /// Sets the addresses, and waits until the client has acted on them.
-    pub(super) fn set_and_wait(&self, addresses: &[&str]) {
+    pub fn set_and_wait(&self, addresses: &[&str]) {
         self.set(addresses);
         let before = self.lookups.load(Ordering::SeqCst);
         eventually("the name is resolved again", || self.lookups.load(Ordering::SeqCst) >= before + 4);
@@ -88,28 +89,4 @@ impl Env for Resolver {
             if addresses.is_empty() { Err(io::Error::other("no such name")) } else { Ok(addresses) }
         })
     }
-}
-
-/// An address that drops connection requests, because its listener's backlog is full.
-pub(super) struct BlackHole {
-    pub(super) address: String,
-    _sockets: (TcpListener, Vec<TcpStream>),
-}
-
-impl BlackHole {
-    pub(super) fn new() -> Self {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
-        let _context = runtime.enter();
-        let listener = closed_port().listen(1).unwrap().into_std().unwrap();
-        let address = listener.local_addr().unwrap();
-        let connect = || TcpStream::connect_timeout(&address, Duration::from_millis(200)).ok();
-        Self { address: address.to_string(), _sockets: (listener, std::iter::from_fn(connect).collect()) }
-    }
-}
-
-/// Reserves a port that refuses connections.
-pub(super) fn closed_port() -> tokio::net::TcpSocket {
-    let socket = tokio::net::TcpSocket::new_v4().unwrap();
-    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    socket
 }
