@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::engine::health::{NodeHealth, Shift};
 use crate::node::{Effect, Node, NodeError, NodeErrorKind};
 use crate::protocol::safety::admit::{Objection, Purpose};
+use crate::protocol::safety::restart::ConfigMismatch;
 
 /// The reference for the clock of a node.
 const MEDIAN: &str = "the median of the nodes' clocks";
@@ -27,7 +28,7 @@ pub(crate) fn error(
         (NodeErrorKind::Clock, format!("its clock {state}; {result}"))
     };
     let (kind, detail) = match objection {
-        Objection::Foreign(mismatch) => (NodeErrorKind::Foreign, mismatch.to_string()),
+        Objection::Foreign(mismatch) => (kind_of(mismatch), mismatch.to_string()),
         Objection::SameServer(first) => (NodeErrorKind::Foreign, same_server(nodes[first].address())),
         Objection::ServerChanged => {
             (NodeErrorKind::NotReady, "it was restarted, flushed or replaced during the request".to_owned())
@@ -58,6 +59,11 @@ pub(crate) fn error(
     };
     let effect = if purpose == Purpose::Query { Effect::None } else { Effect::Unknown };
     NodeError::new(&nodes[node].address().into(), kind, effect, detail)
+}
+
+/// A returned server only needs a quarantine, so its error is transient.
+pub(crate) fn kind_of(mismatch: ConfigMismatch) -> NodeErrorKind {
+    if mismatch == ConfigMismatch::Returned { NodeErrorKind::NotReady } else { NodeErrorKind::Foreign }
 }
 
 /// The detail for an address that leads to the server of `first`.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::NodeHealth;
+use crate::engine::objection;
 use crate::engine::report::NodeVote;
 use crate::id::Members;
 use crate::node::{Node, NodeError, NodeErrorKind, RefusalReason};
@@ -89,7 +90,7 @@ impl NodeHealth {
         });
         NodeError::without_effect(
             address,
-            NodeErrorKind::Foreign,
+            objection::kind_of(mismatch),
             format!("{mismatch}{}", known.unwrap_or_default()),
         )
     }

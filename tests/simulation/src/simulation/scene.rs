@@ -77,6 +77,8 @@ pub(crate) struct ProcessState {
     pub(crate) phase: Phase,
     /// Its `Locks` is gone, with or without a shutdown.
     pub(crate) is_dropped: bool,
+    /// Its groups are changing, so it takes grouped locks in the old group too.
+    pub(crate) has_old_group: bool,
     pub(crate) started: Instant,
     pub(crate) last_request: Option<Instant>,
 }
@@ -326,6 +328,7 @@ impl Scene {
             phase,
             started,
             is_dropped: false,
+            has_old_group: false,
             last_request: None,
         });
         self.processes.len() - 1

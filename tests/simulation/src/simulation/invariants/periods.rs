@@ -28,8 +28,12 @@ fn is_reset(call: &Call, name: &LockName) -> bool {
     call.wants(name) && call.request().is_some_and(|request| request.method == Method::Reset)
 }
 
-fn is_grouped(call: &Call) -> bool {
-    call.request().is_some_and(|request| request.targets[0].kind == Kind::Grouped)
+/// Whether the call uses the period record of the old group too.
+fn has_two_records(scene: &Scene, call: &Call) -> bool {
+    scene.processes[call.process].has_old_group
+        && call
+            .request()
+            .is_some_and(|request| request.targets.iter().any(|target| target.kind == Kind::Grouped))
 }
 
 /// No job starts, and no query says "due", within the period of an earlier start.
@@ -83,7 +87,7 @@ pub(super) fn no_false_skip() -> Rule {
                 is_reset(reset, name)
                     && !starter.lasted_until(reset.began)
                     && !reset.lasted_until(call.began)
-                    && (is_grouped(reset) || !is_grouped(call))
+                    && (has_two_records(scene, reset) || !has_two_records(scene, call))
                     && scene.emptied.iter().all(|&emptied| emptied < Some(starter.began))
                     && is_passed_on(scene, [call, reset])
             })

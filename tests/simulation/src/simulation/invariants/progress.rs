@@ -202,9 +202,9 @@ pub(super) fn available(scene: &Scene, event: &Event<'_>) -> Verdict {
         Action::List | Action::View | Action::Revoke(_) => {
             scene.healthy_nodes(call.process, call.began) == scene.list_of(call.process).addresses.len()
         }
-        // A new process validates its slow nodes in the background. A caller that stalls until its deadline
-        // gets the result of a round from before that.
-        _ if call.stalled_until.is_some()
+        // A new process validates its slow nodes in the background. A caller with a short wait, or one that stalls
+        // until its deadline, gets the result of a round from before that.
+        _ if (call.stalled_until.is_some() || message.contains("passed the preflight checks"))
             && call.began < scene.processes[call.process].started + 10 * MAX_ROUND_TRIP =>
         {
             false

@@ -96,6 +96,7 @@ impl World {
             let main = if *action == Action::Init { main.init().await } else { main.build().await }?;
             return Ok((main.clone(), groups(&[("main", &main)])));
         }
+        self.ledger.now().scene.processes[id].has_old_group = true;
         let (main, old) = try_join(main.build(), self.builder(id, client, Group::Old).build()).await?;
         let (before, after) = (groups(&[(self.setting.old_group, &old)]), groups(&[("main", &main)]));
         Ok((main, LockGroups::changing(&before, &after).expect("a valid change")))
