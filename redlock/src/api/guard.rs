@@ -2,50 +2,49 @@
 
 use std::fmt;
 use std::ops::Deref;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join, select, try_join_all};
+use futures::future::{join_all, select_all, try_join_all};
+use smallvec::{SmallVec, smallvec};
 
 use crate::api::error::AcquireError;
 use crate::engine::error::{ExtendError, ReleaseError};
-
 use crate::engine::lease::{Hold, LockState};
 use crate::engine::lease_guard::LeaseGuard;
 use crate::id::{FencingToken, Instant, LockName, Ttl};
 use crate::node::LockMode;
 use crate::protocol::LostReason;
+use crate::protocol::safety::lease::{Event, Length, Outcome};
 use crate::telemetry::events;
 
 /// A view of a held lock. It is cheap to clone, and neither renews nor releases the lock: the [`LockGuard`]
 /// does.
 #[derive(Clone)]
 pub struct Held {
-    hold: Hold,
-    /// The same name in another group of nodes, while [groups change](crate::LockGroups::changing). The lock
-    /// is held only as long as it is held in both.
-    second: Option<Hold>,
+    /// One hold, or one in each of two groups of nodes while [groups change](crate::LockGroups::changing). The
+    /// lock is held only as long as all of them last.
+    pub(crate) holds: SmallVec<[Hold; 1]>,
 }
 
 impl Held {
-    /// The smaller value of the two holds.
     fn min_of<T: Ord>(&self, of: impl Fn(&Hold) -> T) -> T {
-        let here = of(&self.hold);
-        match &self.second {
-            None => here,
-            Some(second) => here.min(of(second)),
-        }
+        self.holds[1..].iter().map(&of).fold(of(&self.holds[0]), T::min)
+    }
+
+    /// Completes with the first of these futures, one for each hold.
+    async fn first_of<'a, F: Future>(&'a self, of: impl Fn(&'a Hold) -> F) -> F::Output {
+        select_all(self.holds.iter().map(|hold| Box::pin(of(hold)))).await.0
     }
 
     /// The lock's name.
     pub fn name(&self) -> &LockName {
-        &self.hold.lease().name
+        &self.holds[0].lease().name
     }
 
     /// Whether the lock is held as a [reader](crate::Lock::shared).
     pub fn is_shared(&self) -> bool {
-        self.hold.lease().mode == LockMode::Shared
+        self.holds[0].lease().mode == LockMode::Shared
     }
 
     /// How long the nodes keep the lock without renewal.
@@ -57,12 +56,12 @@ impl Held {
     /// write of the protected resource, as [`FencingToken`] explains. `None` if fencing is switched off.
     /// The tokens of [readers](crate::Lock::shared) are ordered only against those of writers.
     pub fn fencing_token(&self) -> Option<FencingToken> {
-        self.hold.token()
+        self.holds[0].token()
     }
 
     /// When the lock was acquired, on this machine's clock that also counts suspend time.
     pub fn acquired_at(&self) -> Instant {
-        self.second.as_ref().unwrap_or(&self.hold).acquired_at()
+        self.holds[self.holds.len() - 1].acquired_at()
     }
 
     /// Until when the holder may act. Each renewal moves this time forward. It is read from this machine's
@@ -76,16 +75,16 @@ impl Held {
     /// How much of the validity is left. Zero if the lock is lost or released.
     pub fn remaining(&self) -> Duration {
         if self.is_valid() {
-            self.valid_until().saturating_since(self.hold.lease().now())
+            self.valid_until().saturating_since(self.holds[0].lease().now())
         } else {
             Duration::ZERO
         }
     }
 
-    /// Whether the holder may act now. The answer is exact: it comes from the clock, not from a background
+    /// Whether the holder may act now. The result is exact: it comes from the clock, not from a background
     /// task.
     ///
-    /// The answer can be outdated as soon as it is returned, because the process may be paused. If side
+    /// The result can be outdated as soon as it is returned, because the process may be paused. If side
     /// effects must never overlap, pass the [fencing token](Held::fencing_token) to the protected resource
     /// with every read and write.
     pub fn is_valid(&self) -> bool {
@@ -94,22 +93,22 @@ impl Held {
 
     /// The current state: held, suspect, lost or released.
     pub fn state(&self) -> LockState {
-        let here = self.hold.state();
-        self.second.as_ref().map_or(here, |second| here.and(second.state()))
+        self.holds.iter().map(Hold::state).fold(LockState::Held, LockState::and)
     }
 
     /// Completes with the next state that differs from `state`. Never completes if `state` is the final one.
     ///
     /// Cancel safe and level-triggered: if the state differs already, it completes at once.
     pub async fn state_changed_from(&self, state: LockState) -> LockState {
-        let Some(second) = &self.second else { return self.hold.changed_from(state).await };
         loop {
-            let (here, there) = (self.hold.state(), second.state());
-            let now = here.and(there);
+            let states: SmallVec<[LockState; 2]> = self.holds.iter().map(Hold::state).collect();
+            let now = states.iter().copied().fold(LockState::Held, LockState::and);
             if now != state {
                 return now;
             }
-            select(pin!(self.hold.changed_from(here)), pin!(second.changed_from(there))).await;
+            let changes =
+                self.holds.iter().zip(states).map(|(hold, state)| Box::pin(hold.changed_from(state)));
+            select_all(changes).await;
         }
     }
 
@@ -127,14 +126,13 @@ impl Held {
     ///
     /// Cancel safe and level-triggered: after a loss it completes at once.
     pub async fn lost(&self) -> Option<LostReason> {
-        let Some(second) = &self.second else { return self.hold.lost().await };
-        select(pin!(self.hold.lost()), pin!(second.lost())).await.factor_first().0
+        self.first_of(Hold::lost).await
     }
 
     /// The error of the latest renewal if it failed, with the reply of each node. It explains
     /// [`LockState::Suspect`] and [`LostReason::Expired`], for example by a refused password.
     pub fn renewal_error(&self) -> Option<ExtendError> {
-        self.hold.renewal_error().or_else(|| self.second.as_ref()?.renewal_error())
+        self.holds.iter().find_map(Hold::renewal_error)
     }
 
     /// Completes when less than `margin` of the validity is left, because renewals are failing, or when the
@@ -142,12 +140,7 @@ impl Held {
     ///
     /// Cancel safe and level-triggered. A later renewal can still succeed and end the risk.
     pub async fn at_risk(&self, margin: Duration) {
-        match &self.second {
-            None => self.hold.at_risk(margin).await,
-            Some(second) => {
-                select(pin!(self.hold.at_risk(margin)), pin!(second.at_risk(margin))).await;
-            }
-        }
+        self.first_of(|hold| hold.at_risk(margin)).await;
     }
 
     /// Extends the lock now, by one round to the nodes, and returns the new end of its validity. Renewal
@@ -160,9 +153,8 @@ impl Held {
     /// [`ExtendError::Lost`] and [`ExtendError::Released`] mean that the lock is no longer held; an extension
     /// never brings it back.
     pub async fn extend(&self) -> Result<Instant, ExtendError> {
-        let Some(second) = &self.second else { return self.hold.extend().await };
-        let (here, there) = join(self.hold.extend(), second.extend()).await;
-        Ok(here?.min(there?))
+        let ends = join_all(self.holds.iter().map(|hold| hold.extend(Length::FullTtl))).await;
+        ends.into_iter().try_fold(Instant::from_nanos(u64::MAX), |least, end| Ok(least.min(end?)))
     }
 
     /// Changes the text of [`Lock::description`](crate::Lock::description) while the lock is held, by one
@@ -176,21 +168,7 @@ impl Held {
     /// As [`extend`](Held::extend). After [`ExtendError::Failed`] the next renewal tries again.
     pub async fn describe(&self, text: impl Into<Arc<str>>) -> Result<(), ExtendError> {
         let text = text.into();
-        let Some(second) = &self.second else { return self.hold.describe(text).await };
-        let (here, there) = join(self.hold.describe(Arc::clone(&text)), second.describe(text)).await;
-        here.and(there)
-    }
-
-    /// The owner token that the nodes store.
-    #[cfg(feature = "testing")]
-    pub(crate) fn owner(&self) -> crate::id::OwnerToken {
-        self.hold.lease().owner
-    }
-
-    /// The owner token in the second group, while groups change.
-    #[cfg(feature = "testing")]
-    pub(crate) fn second_owner(&self) -> Option<crate::id::OwnerToken> {
-        self.second.as_ref().map(|second| second.lease().owner)
+        join_all(self.holds.iter().map(|hold| hold.describe(Arc::clone(&text)))).await.into_iter().collect()
     }
 }
 
@@ -223,26 +201,62 @@ impl fmt::Debug for Held {
 #[must_use = "the lock is released as soon as its guard is dropped"]
 pub struct LockGuard {
     held: Held,
-    /// `None` once the lease was handed over or released.
-    lease: Option<Box<LeaseGuard>>,
-    /// The guard in another group of nodes, while groups change.
-    second: Option<Box<Self>>,
-    /// Whether the lock was held until its release, as far as a release has reported it.
-    was_held: bool,
+    /// One for each hold.
+    leases: SmallVec<[Ownership; 1]>,
+}
+
+/// The guard's relation to the lease of one hold.
+enum Ownership {
+    Owned(Box<LeaseGuard>),
+    /// The lease was released or handed over.
+    Released,
+    /// The release has found that the lock was lost.
+    NotHeld,
+}
+
+impl Ownership {
+    /// Hands the lease over to the next waiter if possible.
+    fn hand_over(&mut self, hold: &Hold) {
+        *self = match std::mem::replace(self, Self::Released) {
+            Self::Owned(lease) => lease.hand_over(hold).map_or_else(Self::Owned, |()| Self::Released),
+            ended => ended,
+        };
+    }
+
+    async fn release(&mut self, hold: &Hold) -> Result<(), ReleaseError> {
+        self.hand_over(hold);
+        let result = match self {
+            Self::Owned(lease) => lease.release().await,
+            Self::Released => Ok(()),
+            Self::NotHeld => {
+                let reason = if let LockState::Lost(reason) = hold.state() { Some(reason) } else { None };
+                Err(ReleaseError::NotHeld { name: hold.lease().name.clone(), reason })
+            }
+        };
+        match result {
+            Ok(()) => *self = Self::Released,
+            Err(ReleaseError::NotHeld { .. }) => *self = Self::NotHeld,
+            Err(ReleaseError::Unconfirmed { .. }) => {}
+        }
+        result
+    }
 }
 
 impl LockGuard {
     pub(crate) fn new(lease: Box<LeaseGuard>, hold: Hold) -> Self {
-        Self { held: Held { hold, second: None }, lease: Some(lease), second: None, was_held: true }
+        Self { held: Held { holds: smallvec![hold] }, leases: smallvec![Ownership::Owned(lease)] }
     }
 
     /// The last step of every acquisition. Before it, a drop or a shutdown releases the lock whatever its minimum
     /// hold time.
-    pub(crate) fn deliver(guards: &mut [Self]) -> Result<(), AcquireError> {
-        if guards.iter_mut().flat_map(Self::leases).all(|lease| lease.deliver()) {
+    pub(crate) fn deliver(guards: &[Self]) -> Result<(), AcquireError> {
+        let leases = || guards.iter().flat_map(Self::holds).map(Hold::lease);
+        if leases().all(|lease| lease.step(Event::Deliver) == Outcome::Done) {
             return Ok(());
         }
-        guards.iter_mut().flat_map(Self::leases).for_each(|lease| lease.lease().abandon());
+        for lease in leases() {
+            lease.step(Event::Abandon);
+        }
         Err(AcquireError::ShutDown)
     }
 
@@ -256,24 +270,20 @@ impl LockGuard {
 
     /// The hold in each group of nodes.
     pub(crate) fn holds(&self) -> impl Iterator<Item = &Hold> {
-        std::iter::once(&self.held.hold).chain(&self.held.second)
-    }
-
-    fn leases(&mut self) -> impl Iterator<Item = &mut Box<LeaseGuard>> {
-        self.lease.iter_mut().chain(self.second.iter_mut().flat_map(|second| &mut second.lease))
+        self.held.holds.iter()
     }
 
     /// Combines two guards that hold the same name in two groups of nodes.
-    pub(crate) fn and(mut self, second: Self) -> Self {
-        self.held.second = Some(second.held.hold.clone());
-        self.second = Some(Box::new(second));
+    pub(crate) fn and(mut self, mut second: Self) -> Self {
+        self.held.holds.extend(second.holds().cloned());
+        self.leases.append(&mut second.leases);
         self
     }
 
     /// Raises the fencing token to at least `token`, and returns once a quorum stores it. Call it before the
     /// guard is shared: existing views keep their token.
     pub(crate) async fn raise_token(&mut self, token: FencingToken) -> Result<(), ExtendError> {
-        self.held.hold.raise_token(token).await
+        self.held.holds[0].raise_token(token).await
     }
 
     /// A view of this lock that can be cloned and shared.
@@ -321,7 +331,7 @@ impl LockGuard {
     ///
     /// # Errors
     /// [`ReleaseError::NotHeld`] if the lock was lost before the release. [`ReleaseError::Unconfirmed`] if
-    /// too few nodes answered.
+    /// too few nodes replied.
     pub async fn release(mut self) -> Result<(), ReleaseError> {
         self.try_release().await
     }
@@ -337,34 +347,10 @@ impl LockGuard {
     /// As [`release`](LockGuard::release). Once it has returned `Ok` or [`ReleaseError::NotHeld`], further
     /// calls return the same.
     pub async fn try_release(&mut self) -> Result<(), ReleaseError> {
-        let Some(mut second) = self.second.take() else { return self.release_here().await };
-        let (here, there) = join(self.release_here(), second.release_here()).await;
-        self.second = Some(second);
+        let releases = self.leases.iter_mut().zip(&self.held.holds).map(|(lease, hold)| lease.release(hold));
+        let errors = join_all(releases).await.into_iter().filter_map(Result::err);
         // "Not held" is more important than "not confirmed".
-        if there.is_ok() || matches!(here, Err(ReleaseError::NotHeld { .. })) { here } else { there }
-    }
-
-    async fn release_here(&mut self) -> Result<(), ReleaseError> {
-        self.lease = self.hand_over();
-        let Some(lease) = &mut self.lease else {
-            return if self.was_held { Ok(()) } else { Err(self.not_held()) };
-        };
-        let result = lease.release().await;
-        if !matches!(result, Err(ReleaseError::Unconfirmed { .. })) {
-            self.was_held = result.is_ok();
-            self.lease = None;
-        }
-        result
-    }
-
-    fn not_held(&self) -> ReleaseError {
-        let reason = if let LockState::Lost(reason) = self.held.hold.state() { Some(reason) } else { None };
-        ReleaseError::NotHeld { name: self.name().clone(), reason }
-    }
-
-    /// Hands the lease over to the next waiter if possible. Otherwise returns it, to be released.
-    fn hand_over(&mut self) -> Option<Box<LeaseGuard>> {
-        self.lease.take()?.hand_over(&self.held.hold).err()
+        errors.min_by_key(|error| matches!(error, ReleaseError::Unconfirmed { .. })).map_or(Ok(()), Err)
     }
 }
 
@@ -379,7 +365,9 @@ impl Deref for LockGuard {
 impl Drop for LockGuard {
     fn drop(&mut self) {
         // A lease that is not handed over is released in the background when it is dropped.
-        drop(self.hand_over());
+        for (mut lease, hold) in self.leases.drain(..).zip(&self.held.holds) {
+            lease.hand_over(hold);
+        }
     }
 }
 

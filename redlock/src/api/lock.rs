@@ -289,11 +289,11 @@ impl Lock {
                 let guards = Box::pin(acquire_in_order(&[&lock], |_, _| (started, deadline))).await;
                 return Ok(guards?.swap_remove(0));
             }
-            let mut guard = lock.acquire_until(started, deadline).await?;
+            let guard = lock.acquire_until(started, deadline).await?;
             if lock.once_per.is_some() {
                 return Box::pin(lock.start_period(guard)).await;
             }
-            LockGuard::deliver(std::slice::from_mut(&mut guard))?;
+            LockGuard::deliver(std::slice::from_ref(&guard))?;
             Ok(guard)
         }
     }
@@ -341,7 +341,7 @@ impl Lock {
                     started => started.map(Some),
                 };
             }
-            LockGuard::deliver(guard.as_mut_slice())?;
+            LockGuard::deliver(guard.as_slice())?;
             Ok(guard)
         }
     }

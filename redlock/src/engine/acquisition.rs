@@ -89,8 +89,8 @@ impl<'a> Acquisition<'a> {
                 slots: request.names().len(),
                 max_retries: request.max_retries,
                 poll_interval: core.settings.acquire_interval,
-                node_timeout: request.options.node_timeout,
-                entry_lifetime: core.has_wait_queue.then(|| QueuePlace::lifetime(request.options.ttl)),
+                node_timeout: request.options.terms.node_timeout,
+                entry_lifetime: core.has_wait_queue.then(|| QueuePlace::lifetime(request.options.terms.ttl)),
             }),
             head: None,
             enqueued: None,
@@ -207,7 +207,7 @@ impl<'a> Acquisition<'a> {
         self.outage = match self.outage {
             _ if failure.cause != RoundFailure::Unreachable => Outage::None,
             Outage::None => Outage::Since(now),
-            Outage::Since(since) if now.saturating_since(since) >= self.request.options.ttl.get() => {
+            Outage::Since(since) if now.saturating_since(since) >= self.request.options.terms.ttl.get() => {
                 if let Some(readiness) = readiness_of(&failure.nodes) {
                     events::waits_for_nodes(&self.request.key.name, self.waited(), readiness);
                 }
@@ -228,14 +228,18 @@ impl<'a> Acquisition<'a> {
     }
 
     fn survey(&self) -> impl Future<Output = Arc<[LockView]>> + use<> {
-        self.core.surveys.request(&self.request.key, self.request.names(), self.request.options.node_timeout)
+        self.core.surveys.request(
+            &self.request.key,
+            self.request.names(),
+            self.request.options.terms.node_timeout,
+        )
     }
 
     /// Inspects every slot, to word an error. Returns no view if surveys are backed up.
     pub(crate) fn diagnose(&self) -> impl Future<Output = Arc<[LockView]>> + use<'a> {
         let env = self.env();
         // A survey that is running may take one node timeout, and ours another.
-        let deadline = env.now().saturating_add(self.request.options.node_timeout.saturating_mul(2));
+        let deadline = env.now().saturating_add(self.request.options.terms.node_timeout.saturating_mul(2));
         let survey = self.survey();
         async move { before(env, Some(deadline), survey).await.unwrap_or_default() }
     }

@@ -10,11 +10,11 @@ use crate::engine::deadline::before;
 use crate::engine::driver::Driver;
 use crate::engine::holder::HolderInfo;
 use crate::engine::monitor::NodeMonitor;
+use crate::engine::open_leases::OpenLeases;
 use crate::engine::queue::LocalQueue;
 use crate::engine::renewal::Renewal;
 use crate::engine::settings::Settings;
 use crate::engine::surveys::Surveys;
-use crate::engine::undelivered::Undelivered;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct Core {
     /// Whether waiters use the wait queue of the nodes.
     pub(crate) has_wait_queue: bool,
     pub(crate) surveys: Arc<Surveys>,
-    pub(crate) undelivered: Arc<Undelivered>,
+    pub(crate) open_leases: Arc<OpenLeases>,
     closed: AtomicBool,
     closing: Notify,
     /// Whether leaders must stop. It is separate from `closed`, because the leaders of a replaced default go
@@ -54,7 +54,7 @@ impl Core {
             by,
             renewal,
             queue: Arc::default(),
-            undelivered: Arc::default(),
+            open_leases: OpenLeases::new(),
             closed: AtomicBool::new(false),
             closing: Notify::new(),
             shutdown: watch::Sender::new(false),
@@ -65,7 +65,7 @@ impl Core {
     /// guards are dropped and all releases are settled, for `timeout` at most.
     pub(crate) async fn drain(&self, timeout: Duration) {
         self.close();
-        self.undelivered.shut_down(&self.renewal);
+        self.open_leases.shut_down(&self.renewal);
         self.queue.shut_down();
         self.shutdown.send_replace(true);
         let env = &*self.driver.env;

@@ -17,7 +17,6 @@ use crate::engine::health::NodeHealth;
 use crate::engine::readiness::ObstacleKind;
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::env::{Env, Process, wait_for};
-use crate::id::Ttl;
 use crate::node::{Node, NodeError, RefusalReason, Reply};
 use crate::protections::Protections;
 use crate::protocol::{DriftFactor, Quorum, Vote};
@@ -95,11 +94,6 @@ impl Driver {
         self.process.was_left()
     }
 
-    /// How long a node may keep the key of a lock with this TTL, by our clock.
-    pub(crate) fn keeps_for(&self, ttl: Ttl) -> Duration {
-        ttl.get().saturating_add(self.drift.allowance(ttl))
-    }
-
     /// Runs a task in the background that lasts as long as its owner.
     pub(crate) fn spawn_service(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.env.spawn(Box::pin(task));
@@ -107,8 +101,13 @@ impl Driver {
 
     /// A lease is being released from now on.
     pub(crate) fn note_release(&self) {
-        self.unsettled.fetch_add(1, Ordering::SeqCst);
+        self.count_release();
         self.meters.unsettled();
+    }
+
+    /// As [`note_release`](Self::note_release), without the metric. Safe under a mutex.
+    pub(crate) fn count_release(&self) {
+        self.unsettled.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Every node is certain to hold nothing of it.

@@ -1,119 +1,69 @@
-//! A lease: one owner token on the nodes, from the first request until none of them holds anything of it.
-//!
-//! [`LockSession`] decides. Here its requests go out, replies and time come in, and whoever waits is woken.
-//!
-//! The holders of this process may have a lease one after the other: each has a [`Hold`] of it, with a fencing token of its own
-//! (docs/protocol.md, "Handing over").
+//! Runs a [`LeaseMachine`]: locks it, steps it, unlocks it, and then sends requests and wakes tasks.
 
 mod acquire;
 mod extend;
 mod hold;
-mod holder;
-mod least_time;
 mod release;
 mod requests;
 mod state;
 mod subscription;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
 use std::time::Duration;
 
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use crate::engine::driver::Driver;
+use crate::engine::holder::HolderInfo;
 use crate::engine::report::NodeReport;
 use crate::engine::wait_queue::QueueEntries;
-use crate::id::{Instant, LockName, OwnerToken, Ttl};
+use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::LockMode;
-use crate::protocol::safety::session::{End, RoundId};
-use crate::protocol::{LockSession, LostReason};
+use crate::protocol::LostReason;
+use crate::protocol::safety::lease::{Actions, Change, End, Event, LeaseMachine, Outcome};
+use crate::protocol::safety::session::{NextRequest, ReleaseEvent};
 use crate::telemetry::events;
 
 pub(crate) use acquire::{Claim, HoldOptions, RoundError, RoundOutcome};
 pub(crate) use hold::Hold;
-use holder::CurrentHolder;
-pub(crate) use holder::HandoverResult;
-use least_time::LeastTime;
-pub(crate) use release::ReleaseResult;
 pub use state::LockState;
 use subscription::Subscriber;
 
-/// A loss by expiry is reported this much before the validity ends: a timer never fires early, and the holder must
-/// hear of it no later than `valid_until`.
-const LEAD: Duration = Duration::from_millis(1);
-
+/// One owner token on the nodes, from the first request until none of them holds anything of it.
 #[derive(Debug)]
 pub(crate) struct Lease {
     driver: Arc<Driver>,
     pub(crate) name: LockName,
     pub(crate) owner: OwnerToken,
     pub(crate) mode: LockMode,
-    /// How long a node may take to answer.
     node_timeout: Duration,
-    /// How much longer than its validity nodes keep it where it is not released.
-    pub(crate) takeover_delay: Duration,
-    least_time: Option<LeastTime>,
-    /// How long nodes keep its fencing counter beyond its end; `None`: it has no tokens.
-    fencing: Option<Duration>,
+    /// The time that nodes keep the fencing counter beyond the lease.
+    retention: Duration,
     /// The deadline of the acquisition.
     give_up_at: Option<Instant>,
-    /// [`Driver::own_moves`] when it was asked for.
+    /// [`Driver::own_moves`] before the first request.
     own_moves: u64,
-    /// The entries of the ticket that its acquire carried.
+    /// The entries of the ticket that the acquire carried.
     queue: Option<Arc<QueueEntries>>,
     inner: Mutex<Inner>,
-    /// Signals a change of its state, and a late reply to a failed acquire.
+    /// Signals a change of the state, and a late reply to a failed acquire.
     changed: Notify,
 }
 
-/// Nothing of others runs while this is locked: no waker, no node, no subscriber of events.
+/// No waker, node or log subscriber runs while this is locked.
 #[derive(Debug)]
 struct Inner {
-    session: LockSession,
+    machine: LeaseMachine,
     subscribers: SmallVec<[Subscriber; 1]>,
-    /// Votes up to this round are forgotten: what a client does without that safeguard.
-    forgotten: Option<RoundId>,
-    holder: CurrentHolder,
+    /// The description of the current holder. The next extension sends it.
+    info: HolderInfo,
     /// The replies to the last extension, if it has failed.
     failed_renewal: Option<Vec<NodeReport>>,
 }
 
 impl Lease {
-    /// A lease that no node was asked for yet, and the time from which its validity counts.
-    fn new(driver: &Arc<Driver>, claim: Claim, options: &HoldOptions) -> (Arc<Self>, Instant) {
-        let Claim { name, owner, queue, give_up_at, .. } = claim;
-        let own_moves = driver.own_moves();
-        let info = options.info.now(&*driver.env);
-        let started = driver.env.now();
-        let lease = Self {
-            driver: Arc::clone(driver),
-            name,
-            queue,
-            owner,
-            mode: options.mode,
-            node_timeout: options.node_timeout,
-            takeover_delay: options.takeover_delay,
-            least_time: options.at_least.map(|length| LeastTime::new(length, started)),
-            fencing: options.fencing,
-            give_up_at,
-            own_moves,
-            inner: Mutex::new(Inner {
-                session: LockSession::new(driver.quorum, driver.protections),
-                subscribers: SmallVec::new(),
-                forgotten: None,
-                holder: CurrentHolder::new(options, info, started),
-                failed_renewal: None,
-            }),
-            changed: Notify::new(),
-        };
-        (Arc::new(lease), started)
-    }
-
-    pub(crate) fn was_left_by_fork(&self) -> bool {
-        self.driver.was_left_by_fork()
-    }
-
     fn inner(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -122,136 +72,107 @@ impl Lease {
         self.driver.env.now()
     }
 
-    /// The TTL on the nodes, for a validity that counts from `ttl`.
-    fn on_nodes(&self, ttl: Ttl) -> Ttl {
-        Ttl::new(ttl.get().saturating_add(self.takeover_delay).max(self.kept_for())).unwrap_or(ttl)
+    pub(crate) fn was_left_by_fork(&self) -> bool {
+        self.driver.was_left_by_fork()
     }
 
-    /// How long nodes go on keeping others out whatever its holder does.
-    fn kept_for(&self) -> Duration {
-        self.least_time.as_ref().map_or(Duration::ZERO, |least| least.remaining(self.now()))
+    /// Reads the machine, with the current time.
+    pub(crate) fn inspect<T>(&self, read: impl FnOnce(&LeaseMachine, Instant) -> T) -> T {
+        let inner = self.inner();
+        read(&inner.machine, self.now())
     }
 
-    /// Counts the minimum hold time from now. The nodes learn of it with the next extension.
-    pub(crate) fn restart_least_time(&self) {
-        if let Some(least) = &self.least_time {
-            least.restart(self.now());
-        }
+    pub(crate) fn step(self: &Arc<Self>, event: Event) -> Outcome {
+        self.step_with(event, |_, outcome| outcome)
     }
 
-    /// Whether nodes go on keeping others out when its holder lets go now.
-    pub(crate) fn is_kept(&self) -> bool {
-        !self.kept_for().is_zero() && self.driver.protections.at_least()
-    }
-
-    /// Exact: the clock is read now.
-    pub(crate) fn state(&self) -> LockState {
-        if self.driver.was_left_by_fork() {
-            return LockState::Lost(LostReason::Forked);
-        }
-        self.state_of(&self.inner())
-    }
-
-    fn state_of(&self, inner: &Inner) -> LockState {
-        let valid_until = inner.session.valid_until();
-        match inner.session.end() {
-            Some(End::Lost(reason)) => LockState::Lost(reason),
-            Some(End::Released) => LockState::Released,
-            None if self.now() >= valid_until => LockState::Lost(inner.holder.expiry_reason(self.now())),
-            None if inner.failed_renewal.is_some() => LockState::Suspect { until: valid_until },
-            None => LockState::Held,
-        }
-    }
-
-    /// When it is lost, unless it is renewed before: a moment ahead of the end of its validity.
-    pub(crate) fn lost_at(&self) -> Instant {
-        self.lost_at_of(&self.inner())
-    }
-
-    fn lost_at_of(&self, inner: &Inner) -> Instant {
-        let lead = if self.driver.protections.lost_ahead() { LEAD } else { Duration::ZERO };
-        inner.session.valid_until().saturating_sub(lead)
-    }
-
-    /// Ends it as lost, unless it has ended already; what is left on nodes is released, but not where others are to be kept out
-    /// until whoever has it has let go.
-    pub(crate) fn lose(self: &Arc<Self>, reason: LostReason) {
-        if self.finish(End::Lost(reason)) {
-            events::lock_lost(&self.name, reason);
-            let is_revoked = reason == LostReason::Revoked && self.driver.protections.revoke_keeps_out();
-            if self.takeover_delay.is_zero() && !is_revoked && !self.is_kept() {
-                self.release_in_background();
-            }
-        }
-    }
-
-    /// Ends it as lost if our clock was found wrong since it was asked for.
-    pub(crate) fn lose_if_clock_moved(self: &Arc<Self>) {
-        if self.driver.own_moves() != self.own_moves {
-            self.lose(LostReason::ClockMoved);
-        }
-    }
-
-    /// Ends it as lost if its validity has passed, or is about to.
-    pub(crate) fn lose_if_expired(self: &Arc<Self>) -> bool {
-        let expired = {
-            let inner = self.inner();
-            let now = self.now();
-            (now >= self.lost_at_of(&inner)).then(|| inner.holder.expiry_reason(now))
-        };
-        if let Some(reason) = expired {
-            self.lose(reason);
-        }
-        expired.is_some()
-    }
-
-    /// Ends it in order; says how it was lost, if it was.
-    pub(crate) fn end(self: &Arc<Self>) -> Option<LostReason> {
-        self.lose_if_expired();
-        if self.finish(End::Released) {
-            return None;
-        }
-        match self.inner().session.end() {
-            Some(End::Lost(reason)) => Some(reason),
-            Some(End::Released) | None => None,
-        }
-    }
-
-    fn finish(&self, how: End) -> bool {
+    /// Steps the machine. `record` runs under the same lock, before any request is sent.
+    fn step_with<T>(self: &Arc<Self>, event: Event, record: impl FnOnce(&mut Inner, Outcome) -> T) -> T {
         let mut inner = self.inner();
-        let is_first = inner.session.finish(how);
-        let acquired_at = inner.holder.acquired_at;
+        let now = self.now();
+        let actions = inner.machine.step(event, now);
+        if actions.begins_release {
+            // Another thread may settle the release as soon as the mutex is free.
+            self.driver.count_release();
+        }
+        let result = record(&mut inner, actions.outcome);
+        let wakers = inner.take_wakers(now);
         drop(inner);
-        if is_first {
-            let lost = if let End::Lost(reason) = how { Some(reason) } else { None };
-            self.driver.meters.ended(lost, || self.now().saturating_since(acquired_at));
+        self.carry_out(actions, now);
+        wakers.iter().for_each(Waker::wake_by_ref);
+        result
+    }
+
+    fn carry_out(self: &Arc<Self>, actions: Actions, now: Instant) {
+        let Actions { change, requests, begins_release, release, .. } = actions;
+        let meters = &self.driver.meters;
+        match change {
+            Some(Change::Granted) => meters.held(),
+            Some(Change::HandedOver { held_since }) => meters.handed_over(now.saturating_since(held_since)),
+            Some(Change::Ended { lost, held_since }) => {
+                meters.ended(lost, || now.saturating_since(held_since));
+                lost.into_iter().for_each(|reason| events::lock_lost(&self.name, reason));
+            }
+            None => {}
+        }
+        if begins_release {
+            meters.unsettled();
+        }
+        if requests.iter().any(|request| matches!(request, NextRequest::Raise { .. })) {
+            meters.raise_round();
+        }
+        requests.into_iter().for_each(|request| self.send(request, now));
+        match release {
+            Some(ReleaseEvent::Settled) => self.driver.note_settled(),
+            Some(ReleaseEvent::Stalled) => self.driver.env.spawn(Box::pin(Arc::clone(self).retry_release())),
+            None => {}
+        }
+        if change.is_some_and(|change| change != Change::Granted) {
             self.changed.notify_waiters();
         }
-        is_first
     }
 
-    /// Completes when it has ended, whoever has it; `None`: it was released.
-    pub(crate) async fn lost(self: &Arc<Self>) -> Option<LostReason> {
-        self.until_lost(|lease| lease.state()).await
+    /// Whether our clock was not found wrong since the first request.
+    pub(crate) fn is_clock_trusted(&self) -> bool {
+        self.driver.own_moves() == self.own_moves
     }
 
-    /// Completes when what `state` tells of it has ended.
-    async fn until_lost(self: &Arc<Self>, state: impl Fn(&Self) -> LockState) -> Option<LostReason> {
+    /// The state of a hold, or of the current one. Exact, because it reads the clock.
+    fn state_of(&self, hold: Option<usize>) -> LockState {
+        // A thread of the parent may have held the mutex at the fork.
+        if self.was_left_by_fork() {
+            return LockState::Lost(LostReason::Forked);
+        }
+        let inner = self.inner();
+        let hold = hold.unwrap_or(inner.machine.hold());
+        match inner.machine.end_of(hold, self.now()) {
+            Some(End::Lost(reason)) => LockState::Lost(reason),
+            Some(End::Released) => LockState::Released,
+            None if inner.failed_renewal.is_none() => LockState::Held,
+            None => LockState::Suspect { until: inner.machine.valid_until(hold) },
+        }
+    }
+
+    pub(crate) fn state(&self) -> LockState {
+        self.state_of(None)
+    }
+
+    /// Completes when a hold has ended, or the whole lease. Returns `None` after a release.
+    pub(crate) async fn lost(self: &Arc<Self>, hold: Option<usize>) -> Option<LostReason> {
         self.until(|| {
-            // The parent sees to that.
-            if !self.driver.was_left_by_fork() {
-                self.lose_if_expired();
+            if !self.was_left_by_fork() {
+                self.step(Event::Tick);
             }
-            match state(self) {
+            match self.state_of(hold) {
                 LockState::Lost(reason) => Ok(Some(reason)),
                 LockState::Released => Ok(None),
-                LockState::Held | LockState::Suspect { .. } => Err(self.lost_at()),
+                LockState::Held | LockState::Suspect { .. } => Err(self.inner().machine.lost_at()),
             }
         })
         .await
     }
 
-    /// Asks `check` now, after every change, and at the point that it names.
+    /// Calls `check` now, after every change, and at the time that it returns as `Err`.
     async fn until<T>(&self, check: impl Fn() -> Result<T, Instant>) -> T {
         loop {
             let changed = self.changed.notified();

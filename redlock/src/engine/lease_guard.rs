@@ -6,77 +6,46 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::core::Core;
-use crate::engine::error::{ReleaseError, release_end};
-use crate::engine::lease::{HandoverResult, Hold, Lease, ReleaseResult};
+use crate::engine::error::ReleaseError;
+use crate::engine::lease::{Hold, Lease};
+use crate::engine::open_leases::OpenLease;
 use crate::engine::queue::{LockKind, QueueKey};
 use crate::engine::renewal::RenewalTicket;
-use crate::engine::report::Nodes;
-use crate::engine::undelivered::UndeliveredLease;
 use crate::engine::wait_queue::Enqueued;
 use crate::env::{Env, jitter};
 use crate::id::Instant;
 use crate::protocol::LostReason;
-use crate::telemetry::events;
+use crate::protocol::safety::lease::{Event, Outcome};
 
 /// Dropping it releases the lease in the background.
 pub(crate) struct LeaseGuard {
     core: Arc<Core>,
-    lease: Arc<Lease>,
+    open: OpenLease,
     /// The queue that the lease was acquired for. It can be handed over only there.
     key: QueueKey,
-    /// Its ticket in the renewal schedule.
-    renewal: RenewalTicket,
-    /// Set until a caller has received the lease.
-    undelivered: Option<UndeliveredLease>,
-    /// The holder's place in the wait queue. It is left behind the release.
+    /// `None` once the release has begun.
+    renewal: Option<RenewalTicket>,
+    /// The holder's place in the wait queue.
     enqueued: Option<Enqueued>,
-    /// Whether dropping it must still start the release. An explicit release clears this.
-    armed: bool,
     /// Whether other processes get their turn before the waiters here ask the nodes.
     yields: bool,
 }
 
 impl LeaseGuard {
-    /// Takes over a lease that the nodes have granted. It is renewed from now on, and those who wait in this
-    /// process for `key` know about it.
-    pub(crate) fn new(
-        core: Arc<Core>,
-        granted: UndeliveredLease,
-        key: &QueueKey,
-        enqueued: Option<Enqueued>,
-    ) -> Self {
-        let lease = Arc::clone(&granted.lease);
-        let renewal = core.renewal.add(&lease);
-        granted.set_renewal(renewal);
-        // Check after adding it to the schedule. If the clock is found wrong later, `lose_all` finds the
-        // lease there.
-        lease.lose_if_clock_moved();
+    /// Takes over a lease that the nodes have granted. Starts its renewal, and tells the local queue.
+    pub(crate) fn new(core: Arc<Core>, open: OpenLease, key: &QueueKey, enqueued: Option<Enqueued>) -> Self {
+        let lease = &open.lease;
+        let renewal = core.renewal.add(lease);
+        open.set_renewal(renewal);
+        // If the clock is found wrong after this check, `lose_all` finds the lease in the schedule.
+        if !lease.is_clock_trusted() {
+            lease.step(Event::Lose(LostReason::ClockMoved));
+        }
         // A writer must wait for readers on the nodes, where its ticket holds back new ones.
         if key.kind != LockKind::Shared {
-            core.queue.held(&lease);
+            core.queue.held(lease);
         }
-        Self {
-            core,
-            lease,
-            key: key.clone(),
-            renewal,
-            undelivered: Some(granted),
-            enqueued,
-            armed: true,
-            yields: false,
-        }
-    }
-
-    /// Takes an offered lease for an acquisition. Returns `false` after a shutdown.
-    pub(crate) fn claim(&mut self) -> bool {
-        self.undelivered = self.core.undelivered.register(&self.lease, Some(self.renewal));
-        self.undelivered.is_some()
-    }
-
-    /// Leaves the lease to its caller. Returns `false` if a shutdown has released it.
-    pub(crate) fn deliver(&mut self) -> bool {
-        self.lease.restart_least_time();
-        self.undelivered.take().is_none_or(UndeliveredLease::deliver)
+        Self { core, open, key: key.clone(), renewal: Some(renewal), enqueued, yields: false }
     }
 
     pub(crate) fn key(&self) -> &QueueKey {
@@ -84,95 +53,60 @@ impl LeaseGuard {
     }
 
     pub(crate) fn lease(&self) -> &Arc<Lease> {
-        &self.lease
+        &self.open.lease
     }
 
     /// Ends `hold` and offers the lease to the next waiter in this process. Returns the guard, to be
     /// released, if nobody waits or if it must not be handed over.
     pub(crate) fn hand_over(mut self: Box<Self>, hold: &Hold) -> Result<(), Box<Self>> {
         let core = Arc::clone(&self.core);
-        if self.undelivered.is_some()
-            || core.driver.was_left_by_fork()
-            || core.is_closed()
-            || !core.queue.is_waited_for(&self.key)
-        {
+        if core.driver.was_left_by_fork() || core.is_closed() || !core.queue.is_waited_for(&self.key) {
             return Err(self);
         }
-        match self.lease.pass_on(hold) {
-            HandoverResult::Passed => core.queue.offer(self),
-            HandoverResult::Bound => {
-                self.yields = true;
+        match hold.offer() {
+            Outcome::Done => core.queue.offer(self),
+            refusal => {
+                self.yields |= refusal == Outcome::Yield;
                 Err(self)
             }
-            HandoverResult::Never => Err(self),
         }
     }
 
     /// Releases on every node, and returns once a majority has confirmed. Can be called again until that
     /// succeeds.
     pub(crate) async fn release(&mut self) -> Result<(), ReleaseError> {
-        if self.core.driver.was_left_by_fork() {
-            let name = self.lease.name.clone();
-            return Err(ReleaseError::NotHeld { name, reason: Some(LostReason::Forked) });
+        let lease = &self.open.lease;
+        if lease.was_left_by_fork() {
+            return Err(ReleaseError::NotHeld { name: lease.name.clone(), reason: Some(LostReason::Forked) });
         }
-        let again = !std::mem::replace(&mut self.armed, false);
-        let lost = if again { None } else { self.lease.end() };
-        let name = self.lease.name.clone();
-        let release = (!self.lease.is_kept()).then(|| self.lease.release());
-        self.enqueued = None;
-        self.stop_renewal();
-        let Some(release) = release else {
-            return lost.map_or(Ok(()), |reason| Err(ReleaseError::NotHeld { name, reason: Some(reason) }));
-        };
-        let result = match (lost, release.await) {
-            (Some(reason), _) => Err(ReleaseError::NotHeld { name, reason: Some(reason) }),
-            (None, ReleaseResult::Released) => Ok(()),
-            // Requests of an earlier call have released it meanwhile.
-            (None, ReleaseResult::NotHeld) if again => Ok(()),
-            (None, ReleaseResult::NotHeld) => {
-                events::lock_not_held(&name, LostReason::Missing);
-                Err(ReleaseError::NotHeld { name, reason: None })
-            }
-            (None, ReleaseResult::Unconfirmed(nodes)) => {
-                events::release_unconfirmed(&name, Nodes(&nodes));
-                Err(ReleaseError::Unconfirmed { name, nodes })
-            }
-        };
-        self.core.driver.meters.released(release_end(&result));
-        result
+        let release = lease.release();
+        leave(&self.core, &mut self.enqueued, &mut self.renewal);
+        release.await
     }
+}
 
-    /// Call it after the release has begun, so that a shutdown always finds one of the two.
-    fn stop_renewal(&self) {
-        self.core.renewal.remove(self.renewal);
+/// Leaves the wait queue and the renewal schedule. Call it after the release has begun: the next waiter must ask
+/// behind the release, and a shutdown must find either the renewal or the release.
+fn leave(core: &Core, enqueued: &mut Option<Enqueued>, renewal: &mut Option<RenewalTicket>) {
+    *enqueued = None;
+    if let Some(ticket) = renewal.take() {
+        core.renewal.remove(ticket);
     }
 }
 
 impl Drop for LeaseGuard {
     fn drop(&mut self) {
+        let lease = &self.open.lease;
         // After a fork the lease belongs to the parent.
-        if self.core.driver.was_left_by_fork() {
+        if lease.was_left_by_fork() {
             return;
         }
+        lease.step(Event::Drop);
+        leave(&self.core, &mut self.enqueued, &mut self.renewal);
         let env = &*self.core.driver.env;
-        // Otherwise an explicit release was made, to its end or not.
-        if self.armed {
-            self.lease.end();
-            match self.undelivered.take() {
-                Some(undelivered) => drop(undelivered),
-                None if self.lease.is_kept() => {}
-                None => self.lease.release_in_background(),
-            }
-            self.enqueued = None;
-            self.stop_renewal();
-        }
-        // Whoever is woken by it asks the nodes behind the release.
-        self.core.queue.released(
-            &self.key,
-            &self.lease,
-            self.yields.then(|| turn_of_others(env, self.lease.took())),
-            env,
-        );
+        let yield_until =
+            self.yields.then(|| turn_of_others(env, lease.inspect(|machine, _| machine.took())));
+        self.core.queue.released(&self.key, lease, yield_until, env);
     }
 }
 
@@ -187,6 +121,6 @@ fn turn_of_others(env: &dyn Env, took: Duration) -> Instant {
 
 impl fmt::Debug for LeaseGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LeaseGuard").field("lease", &self.lease).finish_non_exhaustive()
+        f.debug_struct("LeaseGuard").field("lease", self.lease()).finish_non_exhaustive()
     }
 }

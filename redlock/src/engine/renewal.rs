@@ -23,6 +23,7 @@ use crate::engine::lease::Lease;
 use crate::env::{SPLIT_MIX_STEP, jitter, split_mix};
 use crate::id::Instant;
 use crate::protocol::LostReason;
+use crate::protocol::safety::lease::{Event, Length};
 pub(crate) use plan::RenewalTicket;
 use plan::{Grid, Plan, Times};
 
@@ -108,17 +109,28 @@ impl Renewal {
         let mut schedule = self.schedule();
         let times = left.until(schedule.after_success(left));
         let ticket = schedule.plan.add(Arc::clone(lease), times);
-        self.arm(&mut schedule, times.due);
+        let is_earlier = schedule.armed.is_none_or(|armed| times.due < armed);
+        if is_earlier {
+            schedule.armed = Some(times.due);
+        }
+        drop(schedule);
+        if is_earlier {
+            self.wake.notify_one();
+        }
         ticket
     }
 
     pub(crate) fn remove(&self, ticket: RenewalTicket) {
-        self.forget(&mut self.schedule(), ticket);
+        let mut schedule = self.schedule();
+        schedule.plan.remove(ticket);
+        self.unlock(schedule);
     }
 
-    fn forget(&self, schedule: &mut Schedule, ticket: RenewalTicket) {
-        schedule.plan.remove(ticket);
-        if schedule.plan.len() == 0 {
+    /// Releases the mutex, and then wakes those who wait for an empty schedule.
+    fn unlock(&self, schedule: MutexGuard<'_, Schedule>) {
+        let is_empty = schedule.plan.len() == 0;
+        drop(schedule);
+        if is_empty {
             self.emptied.notify_waiters();
         }
     }
@@ -144,7 +156,9 @@ impl Renewal {
     /// Ends every lease as lost.
     pub(crate) fn lose_all(&self, reason: LostReason) {
         let leases: Vec<_> = self.schedule().plan.iter().map(Arc::clone).collect();
-        leases.iter().for_each(|lease| lease.lose(reason));
+        for lease in leases {
+            lease.step(Event::Lose(reason));
+        }
     }
 
     /// How many locks are being renewed.
@@ -158,16 +172,8 @@ impl Renewal {
         self.wake.notify_one();
     }
 
-    /// Wakes the scheduler, unless it will wake up early enough anyway.
-    fn arm(&self, schedule: &mut Schedule, due: Instant) {
-        if schedule.armed.is_none_or(|armed| due < armed) {
-            schedule.armed = Some(due);
-            self.wake.notify_one();
-        }
-    }
-
     /// Takes the renewals to start now. `under_way` counts those that are running.
-    fn look(&self, now: Instant, under_way: usize) -> DueWork {
+    fn take_due(&self, now: Instant, under_way: usize) -> DueWork {
         let mut schedule = self.schedule();
         let schedule = &mut *schedule;
         let plan = &mut schedule.plan;
@@ -189,7 +195,7 @@ impl Renewal {
         let mut ended = Vec::with_capacity(BATCH);
         let mut timer = None;
         loop {
-            let DueWork { begin, more, next, frozen, closed } = self.look(driver.env.now(), rounds.len());
+            let DueWork { begin, more, next, frozen, closed } = self.take_due(driver.env.now(), rounds.len());
             if closed {
                 return;
             }
@@ -249,15 +255,14 @@ impl Renewal {
                 RenewalResult::Failed => schedule.after_failure(left),
                 RenewalResult::At(at) => *at,
                 RenewalResult::Ended => {
-                    self.forget(&mut schedule, *ticket);
+                    schedule.plan.remove(*ticket);
                     continue;
                 }
             };
-            if schedule.plan.schedule(*ticket, left.until(due)) {
-                self.arm(&mut schedule, due);
-            }
+            // The scheduler itself runs this, and sets its timer next.
+            schedule.plan.schedule(*ticket, left.until(due));
         }
-        drop(schedule);
+        self.unlock(schedule);
         ended.clear();
     }
 }
@@ -289,7 +294,7 @@ struct TimeLeft {
 
 impl TimeLeft {
     fn of(lease: &Lease) -> Self {
-        Self { now: lease.now(), end: lease.lost_at(), ttl: lease.ttl().get() }
+        lease.inspect(|machine, now| Self { now, end: machine.lost_at(), ttl: machine.ttl().get() })
     }
 
     /// The times for a renewal at `due`. It becomes urgent when half of the TTL is left.
@@ -319,17 +324,17 @@ impl Jitter {
 
 /// Renews a lock once, or ends it if it has expired.
 async fn renew(lease: &Arc<Lease>, frozen: bool) -> RenewalResult {
-    if lease.lose_if_expired() {
-        return RenewalResult::Ended;
+    lease.step(Event::Tick);
+    let (may_renew, lost_at) = lease.inspect(|machine, now| (machine.may_renew(now), machine.lost_at()));
+    if (frozen || !may_renew) && lease.state().held().is_ok() {
+        return RenewalResult::At(lost_at);
     }
-    if frozen || lease.is_past_renew_limit() {
-        return RenewalResult::At(lease.lost_at());
-    }
-    match lease.extend().await {
+    match lease.extend(Length::FullTtl).await {
         Ok(_) => RenewalResult::Renewed,
         Err(ExtendError::Failed { .. }) => RenewalResult::Failed,
         Err(_) => {
-            lease.lose_if_expired();
+            // The validity may have ended during the round.
+            lease.step(Event::Tick);
             RenewalResult::Ended
         }
     }

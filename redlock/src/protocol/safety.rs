@@ -2,6 +2,7 @@
 
 pub(crate) mod admit;
 pub(crate) mod clocks;
+pub(crate) mod lease;
 pub(crate) mod lost;
 pub(crate) mod membership;
 pub(crate) mod period;

@@ -23,14 +23,14 @@ fn asked(quorum: Quorum) -> (LockSession, RoundId) {
 pub fn granted_round(quorum: Quorum) -> bool {
     let (mut session, round) = asked(quorum);
     (0..quorum.size()).for_each(|node| session.on_vote(round, node, Vote::Granted, Some(7)));
-    session.conclude(round, NOW) == Some(Conclusion::Held { valid_until: END, token: Some(7) })
+    session.conclude(round, true, NOW) == Some(Conclusion::Held { valid_until: END, token: Some(7) })
 }
 
 /// A round in which every node says that another owner has the name.
 pub fn refused_round(quorum: Quorum) -> bool {
     let (mut session, round) = asked(quorum);
     (0..quorum.nodes()).for_each(|node| session.on_vote(round, node, Vote::Taken, None));
-    session.conclude(round, NOW) == Some(Conclusion::Failed)
+    session.conclude(round, true, NOW) == Some(Conclusion::Failed)
 }
 
 /// A complete session: acquired and released on every node.

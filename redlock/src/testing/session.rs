@@ -1,4 +1,4 @@
-//! Exposes the client's half of the protocol to a model checker that visits every state.
+//! Exposes the rounds of one owner token to a model checker. [`lease`](super::lease) has its whole life.
 
 use std::hash::Hasher;
 use std::time::Duration;
@@ -44,6 +44,15 @@ pub enum Request {
     },
 }
 
+impl Request {
+    pub(super) fn of(request: NextRequest) -> Self {
+        match request {
+            NextRequest::Raise { node, to, .. } => Self::Raise { node, to },
+            NextRequest::Release { node, .. } => Self::Release { node },
+        }
+    }
+}
+
 fn at(step: u64) -> Instant {
     Instant::from_nanos(step)
 }
@@ -65,7 +74,7 @@ impl Session {
         (0..memories.len()).map(|node| restored.contains(node)).collect()
     }
 
-    /// A request that may create a key has ended on this node. It was granted in this memory, or its answer
+    /// A request that may create a key has ended on this node. It was granted in this memory, or its reply
     /// was lost (`None`).
     pub fn left(&mut self, node: usize, granted_in: Option<u64>, deadline: u64) {
         let left = match granted_in {
@@ -87,17 +96,13 @@ impl Session {
 
     /// The requests to send now.
     pub fn next_requests(&mut self, now: u64) -> Vec<Request> {
-        let request = |due| match due {
-            NextRequest::Raise { node, to, .. } => Request::Raise { node, to },
-            NextRequest::Release { node, .. } => Request::Release { node },
-        };
-        self.session.next_requests(at(now)).into_iter().map(request).collect()
+        self.session.next_requests(at(now)).into_iter().map(Request::of).collect()
     }
 
     /// Takes the result of the last round. If the lock is held, returns its fencing token, or 0 if it has
     /// none.
     pub fn conclude(&mut self, now: u64) -> Option<u64> {
-        match self.session.conclude(self.last(), at(now))? {
+        match self.session.conclude(self.last(), true, at(now))? {
             Conclusion::Held { token, .. } => Some(token.unwrap_or(0)),
             Conclusion::Lost(_) | Conclusion::Failed => None,
         }

@@ -2,10 +2,10 @@
 //!
 //! A few clients want one name on three nodes. Within a [`Bound`] every order of events is tried: requests are late, overtake
 //! each other or are lost, replies are lost after their effect, clients stand still between their steps, give up and release
-//! late, nodes forget everything. What must hold in every state, and what must be possible in some, is in `property.rs`. Without a
+//! late, nodes forget everything. Holders hand over, processes shut down, operators revoke, and readers share. What must hold in every state, and what must be possible in some, is in `property.rs`. Without a
 //! safeguard a counterexample comes up, a shortest one.
 //!
-//! The clients are the library's own state machine ([`Session`](redlock::testing::session::Session)). The nodes are written down here, by
+//! The clients are the library's own state machine ([`Lease`](redlock::testing::lease::Lease)). The nodes are written down here, by
 //! hand.
 //!
 //! What is simplified, and so not shown:
@@ -20,7 +20,9 @@
 //!   miss the token of a round that counts a vote of the lost memory**, and tokens would repeat.
 //! - A release goes to each node once, and arrives at any time or never. That it is repeated until nothing is left is shown by the
 //!   properties of the session.
-//! - A hand-over is one step: what a former holder's view says, and when the next one may begin, are rules inside of one process.
+//! - Delivery and hand-over are one step each, except in bounds with `lifecycle`.
+//! - Minimum hold times, takeover delays and renewal limits are left to the machine's unit tests.
+//! - A tombstone replaces a writer's key, and lasts only as long as that key would have.
 //! - No key is deleted by itself, which the protocol's assumptions exclude.
 //! - The node set does not change.
 

@@ -14,7 +14,7 @@ use crate::engine::lease::HoldOptions;
 use crate::engine::queue::{LockKind, QueueKey};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Instant, LockName, Ttl, slot};
-use crate::node::LockMode;
+use crate::protocol::safety::lease::Terms;
 use crate::telemetry::Outcome;
 
 impl Lock {
@@ -79,20 +79,20 @@ impl Lock {
         let takeover_delay =
             if core.driver.protections.takeover_delay() { self.takeover_delay } else { Duration::ZERO };
         let (ttl, surplus) = settings.split_ttl(ttl);
-        let mode = if self.kind == LockKind::Shared { LockMode::Shared } else { LockMode::Exclusive };
-        HoldOptions {
-            mode,
+        let terms = Terms {
             ttl,
             node_timeout: settings.node_timeout(ttl),
             takeover_delay: takeover_delay.saturating_add(surplus),
             at_least: self.at_least,
             renew_limit: self.renew_limit,
-            // The token is the version of a period record.
-            fencing: settings.fencing.or(self.once_per.and(Some(DEFAULT_FENCING_RETENTION))),
-            // A hand-over would let the next holder in before the minimum hold time has passed.
-            handoff: core.handoff(self.handoff).filter(|_| {
-                self.at_least.is_none() && self.once_per.is_none() && mode == LockMode::Exclusive
-            }),
+            // A period record has a token as its version, and the next token must come from the nodes.
+            handoff: core.handoff(self.handoff).filter(|_| self.once_per.is_none()),
+            is_fenced: settings.fencing.is_some() || self.once_per.is_some(),
+            is_shared: self.kind == LockKind::Shared,
+        };
+        HoldOptions {
+            terms,
+            retention: settings.fencing.unwrap_or(DEFAULT_FENCING_RETENTION),
             info: HolderInfo::new(core.by.clone(), self.description.clone()),
         }
     }

@@ -179,10 +179,10 @@ pub(super) async fn acquire_in_order(
         }
     };
     // A loss does not abort a wait, so that its limit is reached.
-    let mut guards = acquire_sequence(locks.len(), acquire, |_| Box::pin(pending()), restart_times).await?;
+    let guards = acquire_sequence(locks.len(), acquire, |_| Box::pin(pending()), restart_times).await?;
     if locks.iter().any(|lock| lock.once_per.is_some()) {
         return Box::pin(Lock::start_periods(locks, guards)).await;
     }
-    LockGuard::deliver(&mut guards)?;
+    LockGuard::deliver(&guards)?;
     Ok(guards)
 }

@@ -27,14 +27,8 @@ impl Acquisition<'_> {
         };
         loop {
             match head.inspect(self.request.names(), self.env()) {
-                QueueView::Offered(mut guard) => {
-                    let options = &self.request.options;
-                    let fits =
-                        options.handoff.is_some() && guard.lease().takeover_delay == options.takeover_delay;
-                    if fits
-                        && guard.claim()
-                        && let Some(acquired) = self.take(guard).await
-                    {
+                QueueView::Offered(guard) => {
+                    if let Some(acquired) = self.take(guard).await {
                         return Some(acquired);
                     }
                 }
@@ -52,11 +46,11 @@ impl Acquisition<'_> {
     /// Waits until the queue changes, or one of these leases ends.
     async fn wait_for_holders(&mut self, head: &QueueTicket<'_>, leases: &[Arc<Lease>]) {
         let env = self.env();
-        let node_timeout = self.request.options.node_timeout;
-        let held_since = leases.iter().map(|lease| lease.held_since()).max();
+        let node_timeout = self.request.options.terms.node_timeout;
+        let held_since = leases.iter().map(|lease| lease.inspect(|machine, _| machine.held_since())).max();
         let report_at = held_since.and_then(|since| self.report_own_hold(since));
         let ended = async {
-            let (lost, index, _) = select_all(leases.iter().map(|lease| Box::pin(lease.lost()))).await;
+            let (lost, index, _) = select_all(leases.iter().map(|lease| Box::pin(lease.lost(None)))).await;
             if lost.is_none() {
                 // The release notifies the queue, but its future may never be polled again.
                 env.sleep_until(env.now().saturating_add(node_timeout)).await;
@@ -78,7 +72,7 @@ impl Acquisition<'_> {
             return None;
         }
         let now = self.env().now();
-        let due = self.request.started.saturating_add(self.request.options.ttl.get());
+        let due = self.request.started.saturating_add(self.request.options.terms.ttl.get());
         if now < due {
             return Some(due);
         }
@@ -91,21 +85,9 @@ impl Acquisition<'_> {
         None
     }
 
-    /// Begins a hold of an existing lease. Extends the lease first if too little of its validity is left, and
-    /// releases it if that fails.
+    /// Begins a hold of an offered lease, or releases the lease.
     pub(super) fn take(&self, guard: Box<LeaseGuard>) -> BoxFuture<'_, Option<Acquired>> {
         let options = &self.request.options;
-        Box::pin(async move {
-            let lease = guard.lease();
-            let hold = match lease.begin(options) {
-                Some(hold) => hold,
-                None => {
-                    // The validity decides, because the scheduler may renew the lease too.
-                    let _ = lease.extend_for(options.ttl).await;
-                    lease.begin(options)?
-                }
-            };
-            Some(Acquired { guard, hold })
-        })
+        Box::pin(async move { Some(Acquired { hold: guard.lease().begin(options).await?, guard }) })
     }
 }

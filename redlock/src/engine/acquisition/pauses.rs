@@ -30,7 +30,7 @@ impl Acquisition<'_> {
 
     pub(super) async fn watch(&mut self, poll_at: Instant) -> Step {
         if self.watching.is_empty() {
-            let mode = self.request.options.mode;
+            let mode = self.request.options.mode();
             self.watching = self
                 .request
                 .names()

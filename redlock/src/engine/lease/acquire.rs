@@ -1,37 +1,38 @@
 //! One round of acquire. It asks every node, and succeeds when a quorum has granted and stores the fencing token.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::Lease;
+use smallvec::smallvec;
+use tokio::sync::Notify;
+
 use super::requests::VoteRequest;
-use super::subscription::{Subscription, Topic};
+use super::subscription::{Subscriber, Subscription, Topic};
+use super::{Inner, Lease};
 use crate::engine::core::Core;
 use crate::engine::holder::HolderInfo;
+use crate::engine::open_leases::OpenLease;
 use crate::engine::report::{NodeReport, NodeVote, readiness_of};
-use crate::engine::undelivered::UndeliveredLease;
 use crate::engine::wait_queue::QueueEntries;
-use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl};
+use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{AcquireRequest, Fence, LockMode, NodeRequest, OwnerId, RefusalReason};
-use crate::protocol::safety::session::{Conclusion, RoundRequest};
+use crate::protocol::safety::lease::{Acquire, LeaseMachine, Terms};
+use crate::protocol::safety::session::Conclusion;
 use crate::protocol::{Ballot, RoundFailure, classify_failure};
 
-/// The terms on which a lock is held.
+/// The options of one hold.
 #[derive(Debug, Clone)]
 pub(crate) struct HoldOptions {
-    pub(crate) mode: LockMode,
-    pub(crate) ttl: Ttl,
-    pub(crate) node_timeout: Duration,
-    /// The time that nodes keep the key beyond the TTL.
-    pub(crate) takeover_delay: Duration,
-    /// The minimum time that nodes keep the key, even after a release.
-    pub(crate) at_least: Option<Duration>,
-    pub(crate) renew_limit: Option<Duration>,
-    /// The retention of an unused fencing counter; `None` for no token.
-    pub(crate) fencing: Option<Duration>,
-    /// The number of further holders that need a token; `None` for no hand-over.
-    pub(crate) handoff: Option<u32>,
+    pub(crate) terms: Terms,
+    /// The time that nodes keep an unused fencing counter.
+    pub(crate) retention: Duration,
     pub(crate) info: HolderInfo,
+}
+
+impl HoldOptions {
+    pub(crate) fn mode(&self) -> LockMode {
+        if self.terms.is_shared { LockMode::Shared } else { LockMode::Exclusive }
+    }
 }
 
 /// The input of one round.
@@ -47,7 +48,7 @@ pub(crate) struct Claim {
 }
 
 pub(crate) enum RoundOutcome {
-    Granted(UndeliveredLease),
+    Granted(OpenLease),
     Failed(RoundError),
     /// Nothing was sent, because of a shutdown.
     ShutDown,
@@ -113,56 +114,58 @@ impl Lease {
     ///
     /// Cancel safe: a dropped future releases every node that was asked, in the background.
     pub(crate) async fn acquire(core: &Core, claim: Claim, options: &HoldOptions) -> RoundOutcome {
-        let driver = &core.driver;
-        let Claim { owner, hint, give_up_at, .. } = claim;
-        let (lease, started) = Self::new(driver, claim, options);
-        let timeout_at = started.saturating_add(options.node_timeout);
-        let deadline = give_up_at.unwrap_or(timeout_at).min(timeout_at);
-        let ttl = lease.on_nodes(options.ttl);
-        let times = RoundRequest {
-            deadline,
-            keeps_for: driver.keeps_for(ttl),
-            valid_until: driver.drift.valid_until(started, options.ttl, driver.protections.drift_allowance()),
-        };
-        let mut request = AcquireRequest::new(lease.name.clone(), owner, ttl, deadline);
-        request.mode = options.mode;
-        request.place = lease.queue.as_ref().map(|entries| entries.place.clone());
-        let span = u64::from(options.handoff.unwrap_or(0)) + 1;
-        request.fence = options.fencing.map(|retention| Fence::new(hint, span, retention));
+        let (driver, terms) = (&core.driver, options.terms);
+        let Claim { name, owner, hint, queue, give_up_at } = claim;
+        let own_moves = driver.own_moves();
+        let info = options.info.now(&*driver.env);
+        let started = driver.env.now();
+        // Every node counts as asked from here on, so that a release misses none.
+        let (machine, Acquire { round, ttl, deadline, span }) = LeaseMachine::acquire(
+            driver.quorum,
+            driver.protections,
+            driver.drift,
+            terms,
+            give_up_at,
+            started,
+        );
+        let mut request = AcquireRequest::new(name.clone(), owner, ttl, deadline);
+        request.mode = options.mode();
+        request.place = queue.as_ref().map(|entries| entries.place.clone());
+        request.fence = terms.is_fenced.then(|| Fence::new(hint, span, options.retention));
+        request.description = info.description();
 
-        // Every node counts as asked before the first request is sent, so that a release misses none.
-        let (round, subscription) = {
-            let mut inner = lease.inner();
-            request.description = inner.holder.info.description();
-            let round = inner.session.acquire(&times, options.fencing.is_some());
-            (round, Subscription::new(&lease, &mut inner, Topic::Acquire(round)))
-        };
-        let Some(undelivered) = core.undelivered.register(&lease, None) else {
-            return RoundOutcome::ShutDown;
-        };
+        let subscribers = smallvec![Subscriber::new(Topic::Acquire(round))];
+        let lease = Arc::new(Self {
+            driver: Arc::clone(driver),
+            name,
+            owner,
+            mode: request.mode,
+            node_timeout: terms.node_timeout,
+            retention: options.retention,
+            give_up_at,
+            own_moves,
+            queue,
+            inner: Mutex::new(Inner { machine, subscribers, info, failed_renewal: None }),
+            changed: Notify::new(),
+        });
+        let Some(open) = core.open_leases.register(&lease) else { return RoundOutcome::ShutDown };
+        let subscription = Subscription::new(&lease, Topic::Acquire(round));
         let vote = VoteRequest { round, creates_until: Some(deadline), is_extension: false };
         for (node, request) in std::iter::repeat_n(request, driver.nodes().len()).enumerate() {
             driver.submit(node, NodeRequest::Acquire(request, lease.vote_callback(node, vote)), deadline);
         }
 
         let (conclusion, replies) = subscription.concluded(round).await;
-        // The validity is void if our clock was found wrong meanwhile.
-        if let Conclusion::Held { token, .. } = conclusion
-            && driver.own_moves() == lease.own_moves
-        {
-            let now = driver.env.now();
-            let top = token.and_then(FencingToken::new);
-            lease.inner().holder.granted(top, now.saturating_since(started), now);
-            driver.meters.held();
+        if let Conclusion::Held { .. } = conclusion {
             if let Some(health) = &driver.health {
                 health.usage.note_use();
             }
-            return RoundOutcome::Granted(undelivered);
+            return RoundOutcome::Granted(open);
         }
-        drop(undelivered);
         let votes = replies.votes(driver.nodes().len());
         let cause = classify_failure(&votes.iter().map(ballot).collect::<Vec<_>>(), driver.quorum);
         // The deadline may also have ended a raise, which has a timeout of its own.
+        let timeout_at = started.saturating_add(terms.node_timeout);
         let cut_short = give_up_at.is_some_and(|at| at < timeout_at || at <= driver.env.now());
         RoundOutcome::Failed(RoundError { cause, nodes: driver.report(votes), started, cut_short, lease })
     }

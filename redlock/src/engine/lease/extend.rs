@@ -1,53 +1,30 @@
-//! One round of extend: it counts only if a quorum answered before the old validity ended.
+//! Sends one round of extensions, and reports its result.
 
 use std::sync::Arc;
 
 use super::Lease;
 use super::requests::VoteRequest;
-use super::subscription::{Subscription, Topic};
+use super::subscription::{Subscriber, Subscription, Topic};
 use crate::engine::error::{ExtendError, renewal_end};
 use crate::engine::report::{NodeReport, Nodes};
-use crate::id::{FencingToken, Instant, Ttl};
+use crate::id::Instant;
 use crate::node::{ExtendRequest, NodeRequest, Raise};
-use crate::protocol::safety::session::{Conclusion, RoundRequest};
+use crate::protocol::safety::lease::{Extension, Length, State};
+use crate::protocol::safety::session::Conclusion;
 use crate::telemetry::events;
 
 impl Lease {
-    /// Runs one round and takes its result in.
+    /// Extends the lease, and returns the end of its validity.
     ///
-    /// Cancel safe: requests of a dropped future may still prolong or restore the keys of this owner, never anybody else's, and
-    /// never after the validity they were sent under; what they restore is released with the rest.
-    pub(crate) async fn extend(self: &Arc<Self>) -> Result<Instant, ExtendError> {
-        self.extend_by(1).await
-    }
-
-    /// The same without prolonging anything, unless less than half of the TTL is left: nodes wake all who wait for a key that changes.
-    pub(super) async fn tell_nodes(self: &Arc<Self>) -> Result<Instant, ExtendError> {
-        self.extend_by(2).await
-    }
-
-    /// Extends it for a hold with this TTL that is to begin.
-    pub(crate) async fn extend_for(self: &Arc<Self>, ttl: Ttl) -> Result<Instant, ExtendError> {
-        self.inner().holder.ttl = ttl;
-        self.extend().await
-    }
-
-    /// Gives the hold that has it now the token `token`, which is greater than those of all holders before, and returns once a
-    /// quorum stores it. It is handed over no more: the tokens behind it may be another's.
-    pub(super) async fn raise_token(self: &Arc<Self>, token: FencingToken) -> Result<(), ExtendError> {
-        let is_stored = self.inner().holder.raise_token(token);
-        // Extending carries the token to the nodes.
-        if is_stored { Ok(()) } else { self.extend().await.map(drop) }
-    }
-
-    /// Runs one round by a part of the TTL.
-    async fn extend_by(self: &Arc<Self>, part: u32) -> Result<Instant, ExtendError> {
+    /// Cancel safe: the requests of a dropped future affect only this owner's keys, and only within the old
+    /// validity. Keys that they restore are released with the rest.
+    pub(crate) async fn extend(self: &Arc<Self>, length: Length) -> Result<Instant, ExtendError> {
         self.state().held()?;
         let (env, meters) = (&*self.driver.env, &self.driver.meters);
         let began = meters.now(env);
         let result = loop {
-            let deadline = self.inner().session.valid_until();
-            match self.round(part).await {
+            let deadline = self.inner().machine.session().valid_until();
+            match self.round(length).await {
                 // The caller was polled too late for this round, and renewals have kept the lock meanwhile.
                 Err(ExtendError::Failed { .. }) if self.now() >= deadline => {}
                 result => break result,
@@ -57,42 +34,28 @@ impl Lease {
         result
     }
 
-    async fn round(self: &Arc<Self>, part: u32) -> Result<Instant, ExtendError> {
+    async fn round(self: &Arc<Self>, length: Length) -> Result<Instant, ExtendError> {
         let driver = &self.driver;
-        let protections = &driver.protections;
         let memories: Vec<_> = driver.nodes().iter().map(|node| node.incarnation()).collect();
         let started = self.now();
-        let (round, subscription, request, restored) = {
+        let (Extension { round, ttl, deadline, restore, raise_to, shortfall }, description) = {
             let mut inner = self.inner();
-            let whole = inner.holder.ttl;
-            let ttl = Ttl::new(whole.get() / part).unwrap_or(whole);
-            let on_nodes = self.on_nodes(ttl);
-            let deadline = inner.session.valid_until();
-            let times = RoundRequest {
-                deadline,
-                keeps_for: driver.keeps_for(on_nodes),
-                valid_until: driver.drift.valid_until(started, ttl, protections.drift_allowance()),
-            };
-            let (round, restored) = inner.session.extend(&times, &memories);
-            let mut request = ExtendRequest::new(self.name.clone(), self.owner, on_nodes, deadline);
-            request.mode = self.mode;
-            // The tokens of the span belong to this lease up to the last, whoever has it.
-            let token = if protections.fence_top() { inner.holder.top } else { inner.holder.token };
-            // From now on, the counter is kept for as long as ever.
-            let beyond = whole.get().saturating_sub(ttl.get());
-            let raise = token.zip(self.fencing).filter(|_| protections.fence_extend());
-            request.fence =
-                raise.map(|(token, retention)| Raise::new(token.get(), retention.saturating_add(beyond)));
-            request.description = inner.holder.info.description();
-            (round, Subscription::new(self, &mut inner, Topic::Extend(round)), request, restored)
+            let extension = inner.machine.extend(length, &memories, driver.drift, started);
+            inner.subscribers.push(Subscriber::new(Topic::Extend(extension.round)));
+            (extension, inner.info.description())
         };
-        let give_up_at = started.saturating_add(self.node_timeout).min(request.deadline);
-        for node in 0..driver.nodes().len() {
-            let mut request = request.clone();
-            request.restore = restored.contains(node);
-            let creates_until = request.restore.then_some(request.deadline);
-            let asked = VoteRequest { round, creates_until, is_extension: true };
-            driver.submit(node, NodeRequest::Extend(request, self.vote_callback(node, asked)), give_up_at);
+        let subscription = Subscription::new(self, Topic::Extend(round));
+        let mut request = ExtendRequest::new(self.name.clone(), self.owner, ttl, deadline);
+        request.mode = self.mode;
+        request.fence =
+            raise_to.map(|token| Raise::new(token.get(), self.retention.saturating_add(shortfall)));
+        request.description = description;
+        let give_up_at = started.saturating_add(self.node_timeout).min(deadline);
+        for (node, mut request) in std::iter::repeat_n(request, memories.len()).enumerate() {
+            request.restore = restore.contains(node);
+            let vote =
+                VoteRequest { round, creates_until: request.restore.then_some(deadline), is_extension: true };
+            driver.submit(node, NodeRequest::Extend(request, self.vote_callback(node, vote)), give_up_at);
         }
 
         let (conclusion, replies) = subscription.concluded(round).await;
@@ -102,7 +65,6 @@ impl Lease {
                 Ok(valid_until)
             }
             Conclusion::Lost(reason) => {
-                self.lose(reason);
                 self.state().held()?;
                 Err(ExtendError::Lost(reason))
             }
@@ -125,9 +87,10 @@ impl Lease {
 
     fn failed(&self, nodes: &[NodeReport]) {
         let mut inner = self.inner();
-        let is_first = inner.failed_renewal.is_none() && inner.session.end().is_none();
+        let has_ended = matches!(inner.machine.state(), State::Lost { .. } | State::Released);
+        let is_first = inner.failed_renewal.is_none() && !has_ended;
         inner.failed_renewal = Some(nodes.to_vec());
-        let remaining = inner.session.valid_until().saturating_since(self.now());
+        let remaining = inner.machine.session().valid_until().saturating_since(self.now());
         drop(inner);
         if is_first {
             events::lock_suspect(&self.name, remaining, Nodes(nodes));

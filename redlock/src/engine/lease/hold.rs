@@ -1,24 +1,69 @@
-//! What one holder has of a lease: what its guard and all its views say.
+//! One holder's share of a lease: the state behind its guard and all its views.
 //!
-//! It ends when it is handed over, released or lost, and says so for ever, whatever becomes of the lease under it.
+//! A hold ends when it is handed over, released or lost. Later changes of the lease do not affect it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Lease, LockState};
+use super::{HoldOptions, Inner, Lease, LockState};
 use crate::engine::error::ExtendError;
 use crate::id::{FencingToken, Instant, Ttl};
 use crate::protocol::LostReason;
+use crate::protocol::safety::lease::{Event, Length, Outcome, State};
 
-/// Cloning it is cheap.
 #[derive(Debug, Clone)]
 pub(crate) struct Hold {
-    pub(super) lease: Arc<Lease>,
-    /// How many holds of this lease there were before.
-    pub(super) number: usize,
-    pub(super) token: Option<FencingToken>,
-    pub(super) acquired_at: Instant,
-    pub(super) ttl: Ttl,
+    lease: Arc<Lease>,
+    /// The number of earlier holds of this lease.
+    number: usize,
+    token: Option<FencingToken>,
+    acquired_at: Instant,
+    ttl: Ttl,
+}
+
+impl Lease {
+    /// The current hold.
+    pub(crate) fn hold(self: &Arc<Self>) -> Hold {
+        self.hold_of(&self.inner())
+    }
+
+    fn hold_of(self: &Arc<Self>, Inner { machine, .. }: &Inner) -> Hold {
+        Hold {
+            lease: Arc::clone(self),
+            number: machine.hold(),
+            token: machine.token(),
+            acquired_at: machine.held_since(),
+            ttl: machine.ttl(),
+        }
+    }
+
+    /// The hold that has begun with the grant. `None` if the lease waits for [`begin`](Self::begin).
+    pub(crate) fn first_hold(self: &Arc<Self>) -> Option<Hold> {
+        let inner = self.inner();
+        (inner.machine.state() != State::Offered).then(|| self.hold_of(&inner))
+    }
+
+    /// Begins the next hold of an offered lease. Extends the lease first if too little of its validity is left.
+    pub(crate) async fn begin(self: &Arc<Self>, options: &HoldOptions) -> Option<Hold> {
+        let begin = || {
+            let info = options.info.now(&*self.driver.env);
+            self.step_with(Event::Begin(options.terms), |inner, outcome| match outcome {
+                Outcome::Done => {
+                    inner.info = info;
+                    Ok(self.hold_of(inner))
+                }
+                refusal => Err(refusal),
+            })
+        };
+        match begin() {
+            Err(Outcome::NeedsExtension) => {
+                // The validity decides, because the scheduler may renew the lease too.
+                let _ = self.extend(Length::FullTtl).await;
+                begin().ok()
+            }
+            result => result.ok(),
+        }
+    }
 }
 
 impl Hold {
@@ -38,26 +83,13 @@ impl Hold {
         self.acquired_at
     }
 
-    /// Stays where it was when the hold has ended.
+    /// Stays the same once the hold has ended.
     pub(crate) fn valid_until(&self) -> Instant {
-        let inner = self.lease.inner();
-        let former = inner.holder.former.get(self.number).copied();
-        let former = former.filter(|_| self.lease.driver.protections.handoff_hold());
-        former.unwrap_or(inner.session.valid_until())
+        self.lease.inner().machine.valid_until(self.number)
     }
 
-    /// Exact: the clock is read now. One that was handed over has ended in order, whatever becomes of the lease.
     pub(crate) fn state(&self) -> LockState {
-        let lease = &self.lease;
-        // Before the lock, which a thread of the parent may have had at the fork.
-        if lease.driver.was_left_by_fork() {
-            return LockState::Lost(LostReason::Forked);
-        }
-        let inner = lease.inner();
-        if self.number < inner.holder.number() && lease.driver.protections.handoff_hold() {
-            return LockState::Released;
-        }
-        lease.state_of(&inner)
+        self.lease.state_of(Some(self.number))
     }
 
     pub(crate) fn renewal_error(&self) -> Option<ExtendError> {
@@ -68,11 +100,15 @@ impl Hold {
         Some(ExtendError::Failed { name: self.lease.name.clone(), nodes })
     }
 
-    /// Runs one round of extend.
-    pub(crate) async fn extend(&self) -> Result<Instant, ExtendError> {
+    /// Ends this hold, so that a waiter can begin the next one.
+    pub(crate) fn offer(&self) -> Outcome {
+        self.lease.step(Event::Offer { hold: self.number })
+    }
+
+    pub(crate) async fn extend(&self, length: Length) -> Result<Instant, ExtendError> {
         self.state().held()?;
-        let result = self.lease.extend().await;
-        // It may have been handed over meanwhile; what was prolonged is another's then.
+        let result = self.lease.extend(length).await;
+        // After a hand-over, the new validity belongs to the next holder.
         self.state().held()?;
         result
     }
@@ -80,28 +116,37 @@ impl Hold {
     /// Counts the renewal limit and the minimum hold time from now, on the nodes too.
     pub(crate) async fn restart_times(&self) -> Result<(), ExtendError> {
         self.state().held()?;
-        if self.lease.restart_times() { self.extend().await.map(drop) } else { Ok(()) }
+        self.step_and_extend(Event::RestartTimes).await
     }
 
-    /// Changes what it says of itself, by a round of extend that prolongs nothing.
-    pub(crate) async fn describe(&self, text: Arc<str>) -> Result<(), ExtendError> {
-        self.state().held()?;
-        self.lease.introduce(self.number, text);
-        let result = self.lease.tell_nodes().await;
-        self.state().held()?;
-        result.map(drop)
-    }
-
-    /// Gives it the token `token`, unless its own is greater, and returns once a quorum stores it. The lease is handed over no
-    /// more.
+    /// Raises the token to at least `token`, and returns once a quorum stores it.
     pub(crate) async fn raise_token(&mut self, token: FencingToken) -> Result<(), ExtendError> {
         self.token = self.token.max(Some(token));
-        self.lease.raise_token(token).await
+        self.step_and_extend(Event::RaiseToken(token)).await
     }
 
-    /// Completes when it is no longer held; level-triggered. `None`: it was released, or handed over.
+    async fn step_and_extend(&self, event: Event) -> Result<(), ExtendError> {
+        match self.lease.step(event) {
+            Outcome::NeedsExtension => self.extend(Length::FullTtl).await.map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// Changes the holder's description on the nodes.
+    pub(crate) async fn describe(&self, text: Arc<str>) -> Result<(), ExtendError> {
+        self.state().held()?;
+        {
+            let mut inner = self.lease.inner();
+            if self.number == inner.machine.hold() {
+                inner.info = inner.info.says(text);
+            }
+        }
+        self.extend(Length::HalfTtl).await.map(drop)
+    }
+
+    /// Completes when the hold has ended; level-triggered. Returns `None` after a release or a hand-over.
     pub(crate) async fn lost(&self) -> Option<LostReason> {
-        self.lease.until_lost(|_| self.state()).await
+        self.lease.lost(Some(self.number)).await
     }
 
     /// Completes when less than `margin` of the validity is left, or none.
@@ -116,7 +161,7 @@ impl Hold {
 
     /// Completes with the next state that differs from `state`.
     pub(crate) async fn changed_from(&self, state: LockState) -> LockState {
-        // What has ended stays as it is: there is no point in time to look again.
+        // A final state never changes.
         if matches!(state, LockState::Lost(_) | LockState::Released) && self.state() == state {
             return std::future::pending().await;
         }

@@ -1,95 +1,82 @@
-//! Release: to every node that may hold something of the owner, repeated until each is certain to hold nothing.
+//! Releases a lease for a caller that waits, and repeats failed releases.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::subscription::{Subscription, Topic};
-use super::{Inner, Lease};
-use crate::engine::report::{NodeReport, NodeVote};
+use super::Lease;
+use super::subscription::{Subscriber, Subscription, Topic};
+use crate::engine::error::{ReleaseError, release_end};
+use crate::engine::report::{NodeVote, Nodes};
 use crate::env::jitter;
-use crate::id::Instant;
 use crate::node::{Refusal, RefusalReason};
+use crate::protocol::safety::lease::{Event, Outcome, State};
 use crate::protocol::safety::session::ReleaseState;
-use crate::protocol::{Backoff, ReleaseOutcome, RoundFailure, Vote};
+use crate::protocol::{Backoff, LostReason, ReleaseOutcome, RoundFailure, Vote};
+use crate::telemetry::events;
 
 /// The first pause before a failed release is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The result of a release.
-#[derive(Debug)]
-pub(crate) enum ReleaseResult {
-    /// A quorum had it and has it no longer.
-    Released,
-    /// No quorum had it.
-    NotHeld,
-    /// Too few nodes answered in time.
-    Unconfirmed(Vec<NodeReport>),
-}
-
 impl Lease {
-    /// Sends the releases. An acquire that is sent after this call reaches each node behind them.
-    pub(crate) fn release_in_background(self: &Arc<Self>) {
-        self.begin_release(|inner, _| inner.session.close());
-    }
-
-    /// Ends and releases a granted lease that no caller has received.
-    pub(crate) fn abandon(self: &Arc<Self>) {
-        self.end();
-        self.release_in_background();
-    }
-
-    /// Sends the releases. The future completes once a quorum has confirmed, or no longer can. The rest goes on in
-    /// the background, also if the future is dropped.
-    pub(crate) fn release(self: &Arc<Self>) -> impl Future<Output = ReleaseResult> {
-        let subscription = self.begin_release(|inner, now| {
-            inner.session.release(now);
-            Subscription::new(self, inner, Topic::Release)
+    /// Sends the releases at once. The future completes when a quorum has confirmed, or no longer can. The rest goes
+    /// on in the background.
+    pub(crate) fn release(self: &Arc<Self>) -> impl Future<Output = Result<(), ReleaseError>> {
+        let (outcome, state) = self.step_with(Event::Release, |inner, outcome| {
+            if outcome != Outcome::Refused {
+                inner.subscribers.push(Subscriber::new(Topic::Release));
+            }
+            (outcome, inner.machine.state())
         });
-        self.release_result(subscription)
+        let subscription = (outcome != Outcome::Refused).then(|| Subscription::new(self, Topic::Release));
+        let not_held = |reason| Err(ReleaseError::NotHeld { name: self.name.clone(), reason });
+        async move {
+            let was_held =
+                if let State::Lost { reason, .. } = state { not_held(Some(reason)) } else { Ok(()) };
+            // The keys stay for the minimum hold time.
+            let Some(subscription) = subscription else { return was_held };
+            let (confirmation, replies) = subscription.released().await;
+            let result = was_held.and_then(|()| match confirmation {
+                ReleaseOutcome::Released => Ok(()),
+                // The requests of an earlier call have removed the keys.
+                ReleaseOutcome::NotHeld if outcome == Outcome::Repeated => Ok(()),
+                ReleaseOutcome::NotHeld => {
+                    events::lock_not_held(&self.name, LostReason::Missing);
+                    not_held(None)
+                }
+                ReleaseOutcome::Unconfirmed | ReleaseOutcome::Pending => {
+                    Err(self.unconfirmed(replies.votes(self.driver.nodes().len())))
+                }
+            });
+            self.driver.meters.released(release_end(&result));
+            result
+        }
     }
 
-    /// Runs `close` on the session, and has the driver count the release until it is settled.
-    fn begin_release<T>(self: &Arc<Self>, close: impl FnOnce(&mut Inner, Instant) -> T) -> T {
-        // Count first: another thread may settle the release as soon as it has begun.
-        self.driver.note_release();
-        let (before, result) = self.update(|inner, now| (inner.session.release_state(), close(inner, now)));
-        if before != ReleaseState::NotStarted {
-            self.driver.note_settled();
+    fn unconfirmed(&self, mut votes: Vec<NodeVote>) -> ReleaseError {
+        let inner = self.inner();
+        for (node, vote) in votes.iter_mut().enumerate() {
+            match inner.machine.session().release_vote(node) {
+                Some(Vote::Granted) => *vote = NodeVote::Granted,
+                Some(Vote::Taken | Vote::NotGranted) => {
+                    *vote = NodeVote::Refused(Refusal::new(RefusalReason::Missing, None));
+                }
+                Some(Vote::Unknown) | None => {}
+            }
         }
-        result
+        drop(inner);
+        let nodes = self.driver.report(votes);
+        events::release_unconfirmed(&self.name, Nodes(&nodes));
+        ReleaseError::Unconfirmed { name: self.name.clone(), nodes }
     }
 
     /// Repeats failed releases after growing pauses, until every node is settled.
     pub(super) async fn retry_release(self: Arc<Self>) {
         let env = &*self.driver.env;
         let mut backoff = Backoff::new(RETRY_INTERVAL);
-        while self.inner().session.release_state() != ReleaseState::Settled {
+        while self.inner().machine.session().release_state() != ReleaseState::Settled {
             let pause = backoff.pause(RoundFailure::Unreachable, jitter(env));
             env.sleep_until(env.now().saturating_add(pause)).await;
-            self.update(|inner, _| inner.session.retry_releases());
-        }
-    }
-
-    async fn release_result(&self, subscription: Subscription<'_>) -> ReleaseResult {
-        let (outcome, replies) = subscription.released().await;
-        match outcome {
-            ReleaseOutcome::Released => ReleaseResult::Released,
-            ReleaseOutcome::NotHeld => ReleaseResult::NotHeld,
-            ReleaseOutcome::Unconfirmed | ReleaseOutcome::Pending => {
-                let mut votes = replies.votes(self.driver.nodes().len());
-                let inner = self.inner();
-                for (node, vote) in votes.iter_mut().enumerate() {
-                    match inner.session.release_vote(node) {
-                        Some(Vote::Granted) => *vote = NodeVote::Granted,
-                        Some(Vote::Taken | Vote::NotGranted) => {
-                            *vote = NodeVote::Refused(Refusal::new(RefusalReason::Missing, None));
-                        }
-                        Some(Vote::Unknown) | None => {}
-                    }
-                }
-                drop(inner);
-                ReleaseResult::Unconfirmed(self.driver.report(votes))
-            }
+            self.step(Event::RetryReleases);
         }
     }
 }

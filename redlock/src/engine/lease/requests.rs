@@ -1,14 +1,13 @@
-//! Sends the session's requests, and passes the replies to the session.
+//! Sends the requests of a lease, and turns their replies into events.
 //!
 //! A request goes out in the caller's thread. Its callback runs in the thread that has read the reply, so a reply
 //! that decides nothing wakes no task. Each callback keeps the lease alive, so no request is forgotten when the
 //! caller has gone.
 
 use std::sync::Arc;
-use std::task::Waker;
 
+use super::Lease;
 use super::subscription::Topic;
-use super::{Inner, Lease};
 use crate::engine::driver::vote_of;
 use crate::engine::report::NodeVote;
 use crate::id::{Instant, OwnerToken};
@@ -17,7 +16,8 @@ use crate::node::{
 };
 use crate::protocol::LostReason;
 use crate::protocol::safety::admit::{Evidence, Objection, Purpose};
-use crate::protocol::safety::session::{Leftover, NextRequest, ReleaseEvent, ReleaseReply, RoundId};
+use crate::protocol::safety::lease::Event;
+use crate::protocol::safety::session::{Leftover, NextRequest, ReleaseReply, RoundId, VoteReply};
 
 /// The context of an acquire or an extension.
 #[derive(Clone, Copy)]
@@ -37,7 +37,6 @@ impl Lease {
 
     fn on_vote(self: &Arc<Self>, node: usize, request: VoteRequest, mut reply: Result<Reply, NodeError>) {
         let VoteRequest { round, creates_until, is_extension } = request;
-        // A grant leaves a key even if its vote does not count.
         let leftover = creates_until.map(|until| leftover_of(&reply, until));
         if is_extension && matches!(leftover, Some(Leftover::Key(_))) {
             self.driver.meters.restored(node);
@@ -45,19 +44,16 @@ impl Lease {
         if let Some(entries) = self.queue.as_ref().filter(|_| !is_extension) {
             entries.on_reply(node, &reply);
         }
-        self.driver
-            .validate_vote(node, &mut reply, |evidence| self.inner().session.admit(round, node, evidence));
+        let admit = |evidence: &Evidence| self.inner().machine.admit(Some(round), node, evidence);
+        self.driver.validate_vote(node, &mut reply, admit);
         if is_extension && is_revocation(&reply, &self.owner) {
-            self.lose(LostReason::Revoked);
+            self.step(Event::Lose(LostReason::Revoked));
         }
-        let is_late = self.update(|inner, _| {
-            if let Some(leftover) = leftover.filter(|_| inner.forgotten.is_none_or(|last| round > last)) {
-                inner.session.record_leftover(node, leftover);
-            }
-            inner.session.on_vote(round, node, vote_of(&reply), counter_of(&reply));
+        let vote = VoteReply { round, node, vote: vote_of(&reply), counter: counter_of(&reply), leftover };
+        let is_late = self.step_with(Event::Vote(vote), |inner, _| {
             let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
             inner.publish(topic, node, NodeVote::of(reply));
-            inner.session.is_closing()
+            inner.machine.session().is_closing()
         });
         if is_late {
             self.changed.notify_waiters();
@@ -67,39 +63,36 @@ impl Lease {
     fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, mut reply: Result<Reply, NodeError>) {
         // The address may lead to another server than at the time of its grant.
         let evidence = self.driver.identify(node, &reply);
-        let verdict = self.inner().session.admit(round, node, &evidence);
+        let verdict = self.inner().machine.admit(Some(round), node, &evidence);
         if let Err(objection) = verdict {
             reply = Err(self.driver.reject(node, &evidence, objection));
         }
-        self.update(|inner, _| {
-            inner.session.on_raise(round, node, counter_of(&reply));
+        self.step_with(Event::Raised { round, node, counter: counter_of(&reply) }, |inner, _| {
             // This replaces the grant: a node that does not store the token is of no use.
             inner.publish(Topic::Acquire(round), node, NodeVote::of(reply));
         });
     }
 
     fn on_release(self: &Arc<Self>, node: usize, reply: Result<Released, NodeError>) {
-        let rejection = reply.as_ref().ok().and_then(|released| self.validate_release(node, released).err());
-        self.update(|inner, _| match reply {
-            Ok(Released { was_held, settled }) => {
-                if let Some(error) = rejection {
-                    inner.session.discount_release(node);
-                    inner.publish(Topic::Release, node, NodeVote::Failed(error));
-                }
-                inner.session.on_release(node, ReleaseReply::Done { was_held, settled })
-            }
-            Err(error) => {
-                inner.session.on_release(node, ReleaseReply::Failed);
+        let (reply, error) = match reply {
+            Ok(Released { was_held, settled }) => match self.validate_release(node, was_held) {
+                Ok(()) => (ReleaseReply::Done { was_held, settled }, None),
+                Err(error) => (ReleaseReply::Uncounted { was_held, settled }, Some(error)),
+            },
+            Err(error) => (ReleaseReply::Failed, Some(error)),
+        };
+        self.step_with(Event::ReleaseReply { node, reply }, |inner, _| {
+            if let Some(error) = error {
                 inner.publish(Topic::Release, node, NodeVote::Failed(error));
             }
         });
     }
 
     /// Fails if the reply to a release must not count for its outcome.
-    fn validate_release(&self, node: usize, released: &Released) -> Result<(), NodeError> {
+    fn validate_release(&self, node: usize, was_held: bool) -> Result<(), NodeError> {
         let evidence = Evidence::new(Purpose::Vote, self.driver.nodes()[node].incarnation());
-        let verdict = if released.was_held {
-            self.inner().session.admit_release(node, &evidence)
+        let verdict = if was_held {
+            self.inner().machine.admit(None, node, &evidence)
         } else {
             // The release through the other address may have removed the key, even if its reply comes later.
             self.driver.twin_of(node).map_or(Ok(()), |twin| Err(Objection::SameServer(twin)))
@@ -107,35 +100,13 @@ impl Lease {
         verdict.map_err(|objection| self.driver.reject(node, &evidence, objection))
     }
 
-    /// Changes the session under the mutex. Then wakes the subscribers, and sends the requests that are due.
-    pub(super) fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut Inner, Instant) -> T) -> T {
-        let mut inner = self.inner();
-        let now = self.now();
-        let result = change(&mut inner, now);
-        let due = inner.session.next_requests(now);
-        let event = inner.session.advance_release(now);
-        let wakers = inner.take_wakers(now);
-        drop(inner);
-        wakers.iter().for_each(Waker::wake_by_ref);
-        match event {
-            Some(ReleaseEvent::Settled) => self.driver.note_settled(),
-            Some(ReleaseEvent::Stalled) => self.driver.env.spawn(Box::pin(Arc::clone(self).retry_release())),
-            None => {}
-        }
-        if due.iter().any(|request| matches!(request, NextRequest::Raise { .. })) {
-            self.driver.meters.raise_round();
-        }
-        due.into_iter().for_each(|request| self.send(request, now));
-        result
-    }
-
-    fn send(self: &Arc<Self>, request: NextRequest, now: Instant) {
+    pub(super) fn send(self: &Arc<Self>, request: NextRequest, now: Instant) {
         let timeout_at = now.saturating_add(self.node_timeout);
         let lease = Arc::clone(self);
         match request {
             NextRequest::Raise { node, round, to, deadline } => {
-                let raise = Raise::new(to, self.fencing.unwrap_or_default());
-                let ttl = self.on_nodes(self.ttl());
+                let raise = Raise::new(to, self.retention);
+                let ttl = self.inspect(|machine, now| machine.on_nodes(machine.ttl(), now));
                 let mut request = RaiseRequest::new(self.name.clone(), self.owner, ttl, deadline, raise);
                 request.mode = self.mode;
                 let callback = Box::new(move |reply| lease.on_raise(node, round, reply));

@@ -1,10 +1,10 @@
-//! Where a lock stands for its holder.
+//! The state of a lock, as its holder sees it.
 
 use crate::engine::error::ExtendError;
 use crate::id::Instant;
 use crate::protocol::LostReason;
 
-/// Where a hold stands.
+/// The state of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LockState {
@@ -22,7 +22,7 @@ pub enum LockState {
 }
 
 impl LockState {
-    /// Why there is nothing to extend any more; `Ok` while it is held.
+    /// Fails unless the lock is held.
     pub(crate) fn held(self) -> Result<(), ExtendError> {
         match self {
             Self::Lost(reason) => Err(ExtendError::Lost(reason)),
@@ -31,7 +31,7 @@ impl LockState {
         }
     }
 
-    /// Where a lock stands that is held only while two leases are.
+    /// The state of a lock that needs both leases.
     pub(crate) fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Lost(reason), _) | (_, Self::Lost(reason)) => Self::Lost(reason),

@@ -1,5 +1,6 @@
 //! Waits for a round or a release. The caller is woken once, when the result is decided.
 
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use smallvec::SmallVec;
@@ -7,6 +8,7 @@ use smallvec::SmallVec;
 use super::{Inner, Lease};
 use crate::engine::report::NodeVote;
 use crate::id::Instant;
+use crate::protocol::safety::lease::{Event, Outcome};
 use crate::protocol::safety::session::{Conclusion, RoundId};
 use crate::protocol::{NodeMask, ReleaseOutcome};
 
@@ -24,6 +26,13 @@ pub(super) struct Subscriber {
     topic: Topic,
     waker: Option<Waker>,
     replies: Replies,
+}
+
+impl Subscriber {
+    /// Add it before the requests are sent, so that no reply is missed.
+    pub(super) fn new(topic: Topic) -> Self {
+        Self { topic, waker: None, replies: Replies::default() }
+    }
 }
 
 /// The replies of the nodes. Usually all have granted, and nothing is allocated.
@@ -66,11 +75,11 @@ impl Inner {
     /// Takes the wakers of the subscribers whose topic is decided.
     #[inline]
     pub(super) fn take_wakers(&mut self, now: Instant) -> SmallVec<[Waker; 1]> {
-        let mut wakers = SmallVec::new();
+        let (mut wakers, session) = (SmallVec::new(), self.machine.session());
         for Subscriber { topic, waker, .. } in &mut self.subscribers {
             let decided = waker.take_if(|_| match *topic {
-                Topic::Acquire(round) | Topic::Extend(round) => self.session.is_decided(round, now),
-                Topic::Release => self.session.release_outcome() != ReleaseOutcome::Pending,
+                Topic::Acquire(round) | Topic::Extend(round) => session.is_decided(round, now),
+                Topic::Release => session.release_outcome() != ReleaseOutcome::Pending,
             });
             if let Some(waker) = decided {
                 wakers.push(waker);
@@ -86,70 +95,78 @@ impl Inner {
         subscriber.map_or(NodeVote::Pending, |subscriber| subscriber.replies.vote(node))
     }
 
+    /// Swaps the waker of a subscriber. The caller drops the old one after the mutex is released.
+    fn swap_waker(&mut self, topic: Topic, waker: &mut Option<Waker>) {
+        if let Some(subscriber) = self.subscribers.iter_mut().find(|subscriber| subscriber.topic == topic) {
+            std::mem::swap(&mut subscriber.waker, waker);
+        }
+    }
+
+    /// Removes a subscriber. The caller drops it after the mutex is released.
     fn unsubscribe(&mut self, topic: Topic) -> Option<Subscriber> {
         let index = self.subscribers.iter().position(|subscriber| subscriber.topic == topic)?;
         Some(self.subscribers.swap_remove(index))
     }
 }
 
-/// Waits for a round or a release. Deregisters on drop.
+/// The waiting side of a [`Subscriber`]. Dropping it before the result cancels the round.
 pub(super) struct Subscription<'a> {
-    lease: &'a Lease,
-    topic: Topic,
-    is_done: bool,
+    lease: &'a Arc<Lease>,
+    /// `None` once the result is taken.
+    topic: Option<Topic>,
 }
 
 impl<'a> Subscription<'a> {
-    /// Subscribes. Call it before the requests are sent, so that no reply is missed.
-    pub(super) fn new(lease: &'a Lease, inner: &mut Inner, topic: Topic) -> Self {
-        inner.subscribers.push(Subscriber { topic, waker: None, replies: Replies::default() });
-        Self { lease, topic, is_done: false }
+    pub(super) fn new(lease: &'a Arc<Lease>, topic: Topic) -> Self {
+        Self { lease, topic: Some(topic) }
     }
 
     /// Waits for the result of a round.
     pub(super) async fn concluded(self, round: RoundId) -> (Conclusion, Replies) {
         let lease = self.lease;
-        let is_acquire = self.topic == Topic::Acquire(round);
-        // The clock is read under the mutex. An earlier reading could revive a lock that was reported as lost.
-        let conclude = |inner: &mut Inner| inner.session.conclude(round, lease.now());
-        self.until(conclude, |conclusion| is_acquire && *conclusion == Conclusion::Failed).await
+        self.until(|topic, waker| {
+            let event = Event::Conclude { round, is_clock_trusted: lease.is_clock_trusted() };
+            lease.step_with(event, |inner, outcome| {
+                let Outcome::Concluded(Some(conclusion)) = outcome else {
+                    inner.swap_waker(topic, waker);
+                    return None;
+                };
+                let subscriber = inner.unsubscribe(topic)?;
+                if topic == Topic::Acquire(round) && conclusion == Conclusion::Failed {
+                    let replies = subscriber.replies.clone();
+                    inner.subscribers.push(Subscriber { topic, waker: None, replies });
+                }
+                Some((conclusion, subscriber))
+            })
+        })
+        .await
     }
 
     /// Waits for the result of a release.
     pub(super) async fn released(self) -> (ReleaseOutcome, Replies) {
-        let outcome = |inner: &mut Inner| {
-            Some(inner.session.release_outcome()).filter(|&outcome| outcome != ReleaseOutcome::Pending)
-        };
-        self.until(outcome, |_| false).await
+        let lease = self.lease;
+        self.until(|topic, waker| {
+            let mut inner = lease.inner();
+            let outcome = inner.machine.session().release_outcome();
+            if outcome == ReleaseOutcome::Pending {
+                inner.swap_waker(topic, waker);
+                return None;
+            }
+            Some((outcome, inner.unsubscribe(topic)?))
+        })
+        .await
     }
 
+    /// Calls `poll` with the task's waker until it has a result. Wakers are cloned and dropped outside of the mutex.
     async fn until<T>(
         mut self,
-        decide: impl Fn(&mut Inner) -> Option<T>,
-        wants_late_replies: impl Fn(&T) -> bool,
+        poll: impl Fn(Topic, &mut Option<Waker>) -> Option<(T, Subscriber)>,
     ) -> (T, Replies) {
-        let topic = self.topic;
         std::future::poll_fn(|context| {
-            // Wakers are cloned and dropped outside of the mutex.
-            let mut waker = Some(context.waker().clone());
-            let mut inner = self.lease.inner();
-            let Some(result) = decide(&mut inner) else {
-                if let Some(subscriber) = inner.subscribers.iter_mut().find(|other| other.topic == topic) {
-                    std::mem::swap(&mut subscriber.waker, &mut waker);
-                }
-                return Poll::Pending;
-            };
-            let mut subscriber = inner.unsubscribe(topic);
-            let replies = subscriber
-                .as_mut()
-                .map(|subscriber| std::mem::take(&mut subscriber.replies))
-                .unwrap_or_default();
-            if wants_late_replies(&result) {
-                inner.subscribers.push(Subscriber { topic, waker: None, replies: replies.clone() });
-            }
-            drop(inner);
-            self.is_done = true;
-            Poll::Ready((result, replies))
+            let result = self.topic.and_then(|topic| poll(topic, &mut Some(context.waker().clone())));
+            let Some((result, subscriber)) = result else { return Poll::Pending };
+            self.topic = None;
+            Poll::Ready((result, subscriber.replies))
         })
         .await
     }
@@ -157,21 +174,11 @@ impl<'a> Subscription<'a> {
 
 impl Drop for Subscription<'_> {
     fn drop(&mut self) {
-        let adopts_stragglers = self.lease.driver.protections.adopt_stragglers();
         // In a forked child, a thread of the parent may have held the mutex.
-        if (self.is_done && adopts_stragglers) || self.lease.was_left_by_fork() {
-            return;
+        let Some(topic) = self.topic.filter(|_| !self.lease.was_left_by_fork()) else { return };
+        let _subscriber = self.lease.inner().unsubscribe(topic);
+        if let Topic::Acquire(round) | Topic::Extend(round) = topic {
+            self.lease.step(Event::Cancel(round));
         }
-        let mut inner = self.lease.inner();
-        let subscriber = inner.unsubscribe(self.topic);
-        if let Topic::Acquire(round) | Topic::Extend(round) = self.topic {
-            inner.session.forget(round);
-            if !adopts_stragglers {
-                inner.forgotten = Some(round);
-                inner.session.forget_awaited();
-            }
-        }
-        drop(inner);
-        drop(subscriber);
     }
 }

@@ -1,8 +1,8 @@
-//! Tests a session against a simulated node, whose connections break, lose answers and deliver late. Also
+//! Tests a session against a simulated node, whose connections break, lose replies and deliver late. Also
 //! tests its rounds with votes in any order.
 //!
 //! The node executes the requests of one connection in order. Requests of an earlier connection can arrive at
-//! any time before their deadline, even after later requests. The client sees answers in any order.
+//! any time before their deadline, even after later requests. The client sees replies in any order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::quorum;
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
 use crate::protocol::safety::session::{
-    Conclusion, End, Leftover, NextRequest, ReleaseReply, RoundId, RoundRequest,
+    Conclusion, Leftover, NextRequest, ReleaseReply, RoundId, RoundRequest,
 };
 use crate::protocol::{LockSession, LostReason, Quorum, Vote};
 
@@ -34,12 +34,12 @@ enum Step {
     /// The node runs a request of a connection. With `taken`, somebody else has acquired the free name
     /// before. With `knows`, the node can tell for a release that no older request is on its way.
     Run { link: usize, taken: bool, knows: bool },
-    /// The client receives an answer.
-    Answer { which: usize },
+    /// The client receives a reply.
+    Reply { which: usize },
     /// The client stops waiting, because of a timeout or a broken connection.
     GiveUp { which: usize },
-    /// The connection breaks. Its last requests never reach the node, and answers may be lost.
-    Break { lost: usize, answers_lost: bool },
+    /// The connection breaks. Its last requests never reach the node, and replies may be lost.
+    Break { lost: usize, replies_lost: bool },
     /// The node forgets everything.
     Restart,
     /// Time passes.
@@ -53,9 +53,9 @@ fn step() -> impl Strategy<Value = Step> {
         4 => any::<bool>().prop_map(|repeats| Step::Send { repeats }),
         6 => (0..4_usize, prop::bool::weighted(0.2), any::<bool>())
             .prop_map(|(link, taken, knows)| Step::Run { link, taken, knows }),
-        5 => (0..4_usize).prop_map(|which| Step::Answer { which }),
+        5 => (0..4_usize).prop_map(|which| Step::Reply { which }),
         2 => (0..4_usize).prop_map(|which| Step::GiveUp { which }),
-        2 => (0..3_usize, any::<bool>()).prop_map(|(lost, answers_lost)| Step::Break { lost, answers_lost }),
+        2 => (0..3_usize, any::<bool>()).prop_map(|(lost, replies_lost)| Step::Break { lost, replies_lost }),
         1 => Just(Step::Restart),
         3 => (0..15_u64).prop_map(|millis| Step::Pass { millis }),
     ]
@@ -72,7 +72,7 @@ enum Request {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Answer {
+enum Reply {
     Acquire(Leftover),
     Release { was_held: bool, settled: bool },
 }
@@ -93,11 +93,11 @@ struct World {
     memory: Incarnation,
     /// The connections of the client. The last one is in use.
     links: Vec<VecDeque<Request>>,
-    answers: Vec<(Id, Answer)>,
+    replies: Vec<(Id, Reply)>,
     awaited: BTreeMap<Id, Awaited>,
     ids: Id,
     acquires: u32,
-    /// A release that found the key was answered.
+    /// A release that found the key got a reply.
     found: bool,
 }
 
@@ -111,7 +111,7 @@ impl World {
             key: None,
             memory: Incarnation::new(1),
             links: vec![VecDeque::new()],
-            answers: Vec::new(),
+            replies: Vec::new(),
             awaited: BTreeMap::new(),
             ids: 0,
             acquires: 0,
@@ -179,17 +179,17 @@ impl World {
             Step::Close => self.session.close(),
             Step::Send { repeats } => self.send_due(repeats),
             Step::Run { link, taken, knows } => self.run(link % self.links.len(), taken, knows),
-            Step::Answer { which } => self.see_answer(which),
+            Step::Reply { which } => self.receive(which),
             Step::GiveUp { which } => {
                 let id = self.awaited.keys().nth(which % self.awaited.len().max(1)).copied();
                 id.into_iter().for_each(|id| self.give_up(id));
             }
-            Step::Break { lost, answers_lost } => {
+            Step::Break { lost, replies_lost } => {
                 let link = self.links.last_mut().unwrap();
                 link.truncate(link.len().saturating_sub(lost));
                 self.links.push(VecDeque::new());
-                if answers_lost {
-                    self.answers.clear();
+                if replies_lost {
+                    self.replies.clear();
                 }
             }
             Step::Restart => (self.key, self.memory) = (None, Incarnation::new(self.memory.get() + 1)),
@@ -213,14 +213,14 @@ impl World {
 
     fn run(&mut self, link: usize, taken: bool, knows: bool) {
         let Some(request) = self.links[link].pop_front() else { return };
-        let answer = match request {
+        let reply = match request {
             Request::Acquire { id, deadline } => {
                 let is_granted = self.now <= deadline && (self.is_live() || !taken);
                 if is_granted {
                     self.key = self.key.max(Some(self.now + self.ttl));
                 }
                 let left = if is_granted { Leftover::Key(Some(self.memory)) } else { Leftover::Nothing };
-                Some((id, Answer::Acquire(left)))
+                Some((id, Reply::Acquire(left)))
             }
             Request::Extend { deadline } => {
                 if self.now <= deadline && self.is_live() {
@@ -232,12 +232,12 @@ impl World {
                 let was_held = self.is_live();
                 self.key = None;
                 let is_over = |deadline| self.now > deadline || (knows && !self.is_late());
-                Some((id, Answer::Release { was_held, settled: unknown_until.is_none_or(is_over) }))
+                Some((id, Reply::Release { was_held, settled: unknown_until.is_none_or(is_over) }))
             }
         };
-        // Answers to requests of a broken connection are lost.
+        // Replies to requests of a broken connection are lost.
         if link + 1 == self.links.len() {
-            self.answers.extend(answer);
+            self.replies.extend(reply);
         }
     }
 
@@ -247,17 +247,17 @@ impl World {
         self.in_flight().any(given_up)
     }
 
-    fn see_answer(&mut self, which: usize) {
-        if self.answers.is_empty() {
+    fn receive(&mut self, which: usize) {
+        if self.replies.is_empty() {
             return;
         }
-        let (id, answer) = self.answers.remove(which % self.answers.len());
+        let (id, reply) = self.replies.remove(which % self.replies.len());
         if self.awaited.remove(&id).is_none() {
             return;
         }
-        match answer {
-            Answer::Acquire(left) => self.session.record_leftover(0, left),
-            Answer::Release { was_held, settled } => {
+        match reply {
+            Reply::Acquire(left) => self.session.record_leftover(0, left),
+            Reply::Release { was_held, settled } => {
                 self.found |= was_held;
                 self.session.on_release(0, ReleaseReply::Done { was_held, settled });
             }
@@ -281,8 +281,8 @@ impl World {
                 self.run(link, false, false);
             }
         }
-        while !self.answers.is_empty() {
-            self.see_answer(0);
+        while !self.replies.is_empty() {
+            self.receive(0);
         }
         let lost: Vec<_> = self.awaited.keys().copied().collect();
         lost.into_iter().for_each(|id| self.give_up(id));
@@ -297,7 +297,7 @@ proptest! {
     #![proptest_config(super::cases(8_000))]
 
     #[test]
-    fn a_settled_session_has_left_nothing_that_is_or_can_come(
+    fn settled_session_leaves_nothing(
         ttl in prop::sample::select(&TTLS[..]),
         within in 0..20_u64,
         steps in prop::collection::vec(step(), 1..40),
@@ -312,7 +312,7 @@ proptest! {
     }
 
     #[test]
-    fn a_session_settles_once_releases_are_answered(steps in prop::collection::vec(step(), 1..40)) {
+    fn session_settles_after_release_replies(steps in prop::collection::vec(step(), 1..40)) {
         let mut world = World::new(LONG, 10);
         steps.iter().for_each(|step| world.take(step));
         world.session.close();
@@ -404,7 +404,7 @@ proptest! {
     #![proptest_config(super::cases(8_000))]
 
     #[test]
-    fn a_round_is_decided_by_its_own_votes_in_time_and_what_has_ended_stays_ended(
+    fn round_counts_only_its_own_timely_votes(
         quorum in quorum(),
         events in prop::collection::vec(event(), 1..60),
     ) {
@@ -449,13 +449,10 @@ proptest! {
                         *ends = at(valid_until);
                     }
                     prop_assert_eq!(session.is_decided(round.id, at(now)), expected.is_some());
-                    prop_assert_eq!(session.conclude(round.id, at(now)), expected);
+                    prop_assert_eq!(session.conclude(round.id, !has_ended, at(now)), expected);
                     round.is_over |= expected.is_some();
                 }
-                Event::Lose => {
-                    prop_assert_eq!(session.finish(End::Lost(LostReason::Missing)), !has_ended);
-                    has_ended = true;
-                }
+                Event::Lose => has_ended = true,
                 Event::Pass { millis } => now += millis,
             }
             prop_assert_eq!(session.valid_until(), at(valid_until));
@@ -464,7 +461,7 @@ proptest! {
 }
 
 #[test]
-fn a_key_is_given_back_to_a_memory_that_never_had_it_and_to_no_other() {
+fn only_a_new_memory_is_restored() {
     let (now, keeps_for) = (at(1_000), Duration::from_secs(10));
     let ask = RoundRequest { deadline: at(2_000), keeps_for, valid_until: at(9_000) };
     let [one, other] = [1, 2].map(|number| Some(Incarnation::new(number)));
@@ -486,7 +483,7 @@ fn a_key_is_given_back_to_a_memory_that_never_had_it_and_to_no_other() {
 }
 
 #[test]
-fn each_node_is_released_until_it_is_certain_to_hold_nothing() {
+fn release_repeats_until_settled() {
     let (now, deadline) = (at(1_000), at(2_000));
     let mut session = LockSession::new(Quorum::majority(3).unwrap(), Protections::default());
     session.acquire(

@@ -21,11 +21,11 @@ use release::Releases;
 pub(crate) use release::{ReleaseEvent, ReleaseReply, ReleaseState};
 use round::{Kind, Round};
 
-/// Every lock that is held has one, so that it is kept small.
+/// Every held lock has a session, so keep it small.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LockSession {
     quorum: Quorum,
-    on: Protections,
+    pub(super) on: Protections,
     /// The account of each node.
     nodes: Box<[NodeAccount]>,
     /// Undecided rounds: one while it is acquired, none while it is just held.
@@ -33,13 +33,12 @@ pub(crate) struct LockSession {
     /// How many rounds were begun.
     begun: u32,
     valid_until: Instant,
-    end: Option<End>,
     release: ReleaseState,
     /// The replies to releases, once a caller waits for them.
     releases: Option<Box<Releases>>,
 }
 
-/// Which round a vote belongs to.
+/// The round that a vote belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RoundId(u32);
 
@@ -57,28 +56,33 @@ pub(crate) struct RoundRequest {
 /// A request that is to be sent to one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NextRequest {
-    /// Have the name's fencing counter stand at `to` at least, before the deadline.
+    /// Raises the name's fencing counter to at least `to`, before the deadline.
     Raise { node: usize, round: RoundId, to: u64, deadline: Instant },
-    /// Take the name from the owner. `unknown_until`: until when its requests there may run that were never answered.
+    /// Removes the owner's key. Requests that got no reply may run until `unknown_until`.
     Release { node: usize, unknown_until: Option<Instant> },
 }
 
 /// The result of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Conclusion {
-    /// The lock is held until then; of an acquisition with the token that a quorum stores.
+    /// A quorum has granted. After a fenced acquire, a quorum also stores `token`.
     Held { valid_until: Instant, token: Option<u64> },
-    /// So many nodes say otherwise that it is lost.
+    /// So many nodes lack the owner's key that no quorum is left.
     Lost(LostReason),
-    /// Neither.
+    /// The round has changed nothing.
     Failed,
 }
 
-/// How a lock has ended for its holder.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum End {
-    Lost(LostReason),
-    Released,
+/// A node's reply to an acquire or an extension.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct VoteReply {
+    pub(crate) round: RoundId,
+    pub(crate) node: usize,
+    pub(crate) vote: Vote,
+    /// The name's fencing counter on that node.
+    pub(crate) counter: Option<u64>,
+    /// `None` if the request could not create a key. A grant leaves a key even if its vote does not count.
+    pub(crate) leftover: Option<Leftover>,
 }
 
 impl LockSession {
@@ -90,7 +94,6 @@ impl LockSession {
             rounds: SmallVec::new(),
             begun: 0,
             valid_until: Instant::from_nanos(0),
-            end: None,
             release: ReleaseState::NotStarted,
             releases: None,
         }
@@ -103,8 +106,8 @@ impl LockSession {
         self.begin(times.valid_until, Kind::Acquire { fencing, raised: NodeMask::default() })
     }
 
-    /// Begins to extend: every node is to be asked. The deadline is the end of the validity. `memories` are those that nodes have now.
-    /// Returns the nodes that are to be given the key if nobody has it there.
+    /// Begins to extend: every node is to be asked. `memories` are the current incarnations of the nodes.
+    /// Returns the nodes that may create the key.
     pub(crate) fn extend(
         &mut self,
         times: &RoundRequest,
@@ -140,10 +143,19 @@ impl LockSession {
         id
     }
 
-    /// Records the effect of a request that may create a key, whatever becomes of its round.
+    /// Records a reply in the node's account, and in its round if that is still open.
+    pub(crate) fn on_reply(&mut self, reply: VoteReply) {
+        let VoteReply { round, node, vote, counter, leftover } = reply;
+        if let Some(leftover) = leftover.filter(|_| self.on.adopt_stragglers() || self.round(round).is_some())
+        {
+            self.record_leftover(node, leftover);
+        }
+        self.on_vote(round, node, vote, counter);
+    }
+
     pub(crate) fn record_leftover(&mut self, node: usize, left: Leftover) {
         if let Some(node) = self.nodes.get_mut(node) {
-            node.answered(left);
+            node.replied(left);
         }
     }
 
@@ -155,7 +167,7 @@ impl LockSession {
         }
     }
 
-    /// A node has voted. `counter`: where the name's fencing counter stands there. A round that is decided is not changed by it.
+    /// Counts a node's first vote in an open round.
     pub(crate) fn on_vote(&mut self, round: RoundId, node: usize, vote: Vote, counter: Option<u64>) {
         if let Some(round) = self.round(round)
             && round.votes.record(node, vote)
@@ -164,7 +176,7 @@ impl LockSession {
         }
     }
 
-    /// A node has answered a request to raise its counter, which stands there now.
+    /// Records a node's counter after a raise.
     pub(crate) fn on_raise(&mut self, round: RoundId, node: usize, counter: Option<u64>) {
         if let Some(round) = self.round(round) {
             round.note(node, counter);
@@ -197,8 +209,8 @@ impl LockSession {
         round.is_none_or(|round| round.conclusion(now, &self.on).is_some())
     }
 
-    /// The result of a round; `None`: it is not decided. The validity moves here, unless the lock has ended.
-    pub(crate) fn conclude(&mut self, id: RoundId, now: Instant) -> Option<Conclusion> {
+    /// Takes the result of a round; `None` while it is open. The validity moves only here, and only if `may_hold`.
+    pub(crate) fn conclude(&mut self, id: RoundId, may_hold: bool, now: Instant) -> Option<Conclusion> {
         let Some(round) = self.rounds.iter().find(|round| round.id == id) else {
             return Some(Conclusion::Failed);
         };
@@ -206,44 +218,30 @@ impl LockSession {
         let is_new = matches!(round.kind, Kind::Acquire { .. });
         self.forget(id);
         let Conclusion::Held { valid_until, token } = conclusion else { return Some(conclusion) };
-        // What is lost stays lost, however late the loss is noticed.
-        let is_held = is_new || now < self.valid_until || !self.on.extend_in_time();
-        if self.end.is_some() || !is_held {
+        // An expired lock stays lost, however late the loss is noticed.
+        let is_in_time = is_new || now < self.valid_until || !self.on.extend_in_time();
+        if !may_hold || !is_in_time || self.is_closing() {
             return Some(Conclusion::Failed);
         }
         self.valid_until = self.valid_until.max(valid_until);
         Some(Conclusion::Held { valid_until: self.valid_until, token })
     }
 
-    /// Drops a round that no caller waits for.
+    /// Drops a round that no caller waits for. Its requests stay in the accounts.
     pub(crate) fn forget(&mut self, id: RoundId) {
         self.rounds.retain(|round| round.id != id);
+        if !self.on.adopt_stragglers() {
+            self.nodes.iter_mut().for_each(NodeAccount::forget_awaited);
+        }
     }
 
     /// The end of the validity.
     pub(crate) fn valid_until(&self) -> Instant {
         self.valid_until
     }
-
-    /// How it has ended, other than by time.
-    pub(crate) fn end(&self) -> Option<End> {
-        self.end
-    }
-
-    /// Ends it, unless it has ended; `false` if it has. Its keys stay on the nodes until they are released.
-    pub(crate) fn finish(&mut self, how: End) -> bool {
-        let is_first = self.end.is_none();
-        self.end.get_or_insert(how);
-        is_first
-    }
-
-    /// Forgets what is still awaited: what a client without that safeguard does.
-    pub(crate) fn forget_awaited(&mut self) {
-        self.nodes.iter_mut().for_each(NodeAccount::forget_awaited);
-    }
 }
 
-/// For a checker that visits every state, and to which nodes have no names.
+/// Views for the model checker.
 #[cfg(feature = "testing")]
 impl LockSession {
     pub(crate) fn grants(&self, id: RoundId) -> usize {
@@ -264,7 +262,7 @@ impl LockSession {
         let Some(node) = self.nodes.get(index) else { return };
         (node.may_restore(memory), node.owes()).hash(into);
         for round in &self.rounds {
-            round.votes.vote(index).hash(into);
+            (round.votes.vote(index) == Some(Vote::Granted)).hash(into);
             if let Kind::Acquire { fencing: Some(fencing), raised } = &round.kind {
                 (fencing.stored(index), raised.contains(index)).hash(into);
             }

@@ -1,10 +1,24 @@
 //! How far the model goes: every state within a bound is visited.
 
-use redlock::Protections;
+use std::time::Duration;
+
+use redlock::{DriftFactor, Instant, Ttl};
 
 use super::state::Time;
 
-/// How many of everything there are.
+/// The length of a tick for the library's code.
+const TICK: Duration = Duration::from_millis(20);
+
+pub(super) fn instant(time: Time) -> Instant {
+    Instant::default().saturating_add(TICK * time.into())
+}
+
+/// The first tick that is not before `at`.
+pub(super) fn tick(at: Instant) -> Time {
+    (0..Time::MAX).find(|&time| instant(time) >= at).expect("the horizon is near")
+}
+
+/// The limits of one check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bound {
     pub name: &'static str,
@@ -21,6 +35,12 @@ pub struct Bound {
     pub span: u8,
     /// How many times a node may be told to forget everything.
     pub flushes: u8,
+    /// The number of clients that are readers.
+    pub readers: u8,
+    /// The number of tombstones that an operator may write.
+    pub revocations: u8,
+    /// Whether delivery and hand-over take several steps, and a shutdown may come between them.
+    pub lifecycle: bool,
     /// The last moment.
     pub horizon: Time,
     /// How long a node keeps a key, by everybody's clock: the TTL less the drift, because nodes' clocks are as fast as they may be.
@@ -39,14 +59,12 @@ impl Bound {
         if short { 1 } else { self.ttl }
     }
 
-    /// How long a holder is valid, from when it asked.
-    pub(super) fn validity(&self, on: &Protections) -> Time {
-        self.prolonged(false, on)
-    }
-
-    pub(super) fn prolonged(&self, short: bool, on: &Protections) -> Time {
-        // The drift is one tick.
-        if on.drift_allowance { self.life(short) } else { self.life(short) + 1 }
+    /// The TTL, drift and node timeout for the library. The drift allowance is one tick.
+    pub(super) fn timing(&self) -> (Ttl, DriftFactor, Duration) {
+        let ttl = TICK * u32::from(self.ttl + 1);
+        let fixed = DriftFactor::new(0.0).expect("in range").allowance(Ttl::new(ttl).expect("in range"));
+        let drift = DriftFactor::new((TICK - fixed).div_duration_f64(ttl)).expect("in range");
+        (Ttl::new(ttl).expect("in range"), drift, TICK * self.node_timeout.into())
     }
 
     /// How long a node that has forgotten grants nothing, by everybody's clock: `maxExpiration` and its drift, by a fast one.
@@ -65,6 +83,9 @@ const BASE: Bound = Bound {
     short: false,
     span: 0,
     flushes: 0,
+    readers: 0,
+    revocations: 0,
+    lifecycle: false,
     horizon: 2,
     ttl: 2,
     node_timeout: 1,
@@ -100,6 +121,61 @@ pub const BOUNDS: &[Bound] = &[
     },
     Bound { name: "memory", about: "a node forgets at any time", extensions: 1, flushes: 1, ..BRIEF },
     Bound { name: "counters", about: "a node forgets, with tokens", span: 1, flushes: 1, ..BRIEF },
+    Bound {
+        name: "lifecycle",
+        about: "delivery, hand-over, cancellation and shutdown of two clients at one moment",
+        span: 2,
+        lifecycle: true,
+        horizon: 0,
+        ..BASE
+    },
+    Bound {
+        name: "succession",
+        about: "hand-over in one process, with time, an extension and a revocation",
+        clients: 1,
+        span: 2,
+        extensions: 1,
+        revocations: 1,
+        lifecycle: true,
+        node_timeout: 0,
+        ..BASE
+    },
+    Bound {
+        name: "revocation",
+        about: "an operator revokes on one node, with extensions",
+        extensions: 1,
+        revocations: 1,
+        horizon: 0,
+        ..BASE
+    },
+    Bound { name: "readers", about: "a reader and a writer, with time", readers: 1, extensions: 1, ..BRIEF },
+    Bound {
+        name: "sharing",
+        about: "two readers at one moment, who try to hand over",
+        readers: 2,
+        span: 2,
+        horizon: 0,
+        ..BASE
+    },
+    Bound {
+        name: "sharing-large",
+        about: "two readers and a writer at one moment, with tokens",
+        clients: 3,
+        readers: 2,
+        span: 1,
+        horizon: 0,
+        ..LARGE
+    },
+    Bound {
+        name: "lifecycle-large",
+        about: "delivery, hand-over, shutdown and revocation of two clients, with time",
+        span: 2,
+        extensions: 1,
+        revocations: 1,
+        lifecycle: true,
+        small: false,
+        ..BRIEF
+    },
     Bound { name: "rounds", about: "two clients, two rounds each", rounds: 2, horizon: 0, ..LARGE },
     Bound {
         name: "shorter",

@@ -3,97 +3,136 @@
 use redlock::Protections;
 
 use super::Bound;
-use super::state::{Key, Memory, Node, Request, Time, What};
+use super::state::{Key, Memory, Node, Owner, Request, Time, What};
 
-/// What a node says to a request that had an effect. (Refusals have none, and are not modelled.)
+/// A reply that can change the client. Other refusals are not modelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answer {
-    /// Its counter stands there.
+pub(super) enum Reply {
+    /// With the node's counter.
     Granted(u8),
     Released,
+    /// The owner's tombstone has refused an extension.
+    Revoked,
 }
 
 impl Node {
-    /// Carries a request out; `None` if it is refused or has no effect.
+    /// Runs a request; `None` if it is refused or has no effect.
     pub(super) fn run(
         &mut self,
         request: &Request,
         now: Time,
         bound: &Bound,
         on: &Protections,
-    ) -> Option<Answer> {
+    ) -> Option<Reply> {
         if on.stale_deadline && request.what.deadline().is_some_and(|deadline| now > deadline) {
             return None;
         }
+        let owner = request.owner;
+        let is_reader = owner.client < bound.readers;
         match request.what {
-            What::Acquire { .. } => self.acquire(request, now, bound, on),
-            What::Raise { to, .. } => self.raise(request, to),
+            What::Acquire { span, .. } => self.acquire(owner, is_reader, span, now + bound.life(false), on),
+            What::Raise { to, .. } => self.has(owner).then(|| self.grant(to)),
             What::Extend { short, restore, to, .. } => {
-                self.extend(request, restore, to, now + bound.life(short), on)
+                self.extend(owner, is_reader, restore, now + bound.life(short), on)?;
+                let is_revoked = self.key.is_some_and(|key| key.is_tombstone);
+                Some(if is_revoked { Reply::Revoked } else { self.grant(to.unwrap_or(0)) })
             }
-            What::Release { over } => self.release(request, now > over, on),
+            What::Release { over } => self.release(owner, now > over, on),
         }
     }
 
-    fn acquire(&mut self, request: &Request, now: Time, bound: &Bound, on: &Protections) -> Option<Answer> {
+    /// Whether the owner has a key or a reader's entry here.
+    pub(super) fn has(&self, owner: Owner) -> bool {
+        self.key.is_some_and(|key| key.owner == owner && !key.is_tombstone)
+            || self.readers[usize::from(owner.client)].is_some()
+    }
+
+    fn grant(&mut self, counter: u8) -> Reply {
+        self.counter = self.counter.max(counter);
+        Reply::Granted(self.counter)
+    }
+
+    /// Creates the owner's key or entry, unless it has one or somebody is in the way. Returns whether it did.
+    fn create(&mut self, owner: Owner, is_reader: bool, expires: Time) -> bool {
+        if self.has(owner) || self.key.is_some() || (!is_reader && self.readers != [None; 3]) {
+            return false;
+        }
+        if is_reader {
+            self.readers[usize::from(owner.client)] = Some(expires);
+        } else {
+            self.key = Some(Key { owner, expires, is_tombstone: false });
+        }
+        true
+    }
+
+    fn expiry(&mut self, owner: Owner) -> Option<&mut Time> {
+        self.readers[usize::from(owner.client)].as_mut().or(self.key.as_mut().map(|key| &mut key.expires))
+    }
+
+    fn acquire(
+        &mut self,
+        owner: Owner,
+        is_reader: bool,
+        span: u8,
+        expires: Time,
+        on: &Protections,
+    ) -> Option<Reply> {
         let may_grant = match self.memory {
             Memory::Admitted => true,
             Memory::Unmarked => !on.marker_check,
             Memory::Quarantined { .. } => false,
         };
-        let holder = self.key;
-        if !may_grant || holder.is_some_and(|key| key.owner != request.owner) {
+        if may_grant && self.create(owner, is_reader, expires) {
+            self.counter += span;
+        }
+        if !may_grant || !self.has(owner) {
             return None;
         }
-        if holder.is_none() {
-            self.counter += bound.span;
-        }
-        let expires = (now + bound.life(false)).max(holder.map_or(0, |key| key.expires));
-        self.key = Some(Key { owner: request.owner, expires });
-        Some(Answer::Granted(self.counter))
+        let expiry = self.expiry(owner)?;
+        *expiry = expires.max(*expiry);
+        Some(Reply::Granted(self.counter))
     }
 
-    fn raise(&mut self, request: &Request, to: u8) -> Option<Answer> {
-        self.key.filter(|key| key.owner == request.owner)?;
-        self.counter = self.counter.max(to);
-        Some(Answer::Granted(self.counter))
-    }
-
+    /// Returns `None` for a refusal, except by the owner's tombstone.
     fn extend(
         &mut self,
-        request: &Request,
+        owner: Owner,
+        is_reader: bool,
         restore: bool,
-        to: Option<u8>,
         expires: Time,
         on: &Protections,
-    ) -> Option<Answer> {
+    ) -> Option<()> {
         if on.marker_check && self.memory == Memory::Unmarked {
             return None;
         }
-        if restore && self.key.is_none() {
-            self.key = Some(Key { owner: request.owner, expires });
+        if let Some(tombstone) = self.key.filter(|key| key.is_tombstone) {
+            return (tombstone.owner == owner).then_some(());
         }
-        let key = self.key.as_mut()?;
-        if on.extend_owner_check && key.owner != request.owner {
+        if restore {
+            self.create(owner, is_reader, expires);
+        }
+        if on.extend_owner_check && !self.has(owner) {
             return None;
         }
-        key.expires = if on.never_shorten { key.expires.max(expires) } else { expires };
-        self.counter = self.counter.max(to.unwrap_or(0));
+        let expiry = self.expiry(owner)?;
+        *expiry = if on.never_shorten { expires.max(*expiry) } else { expires };
         if let Memory::Quarantined { renewed, .. } = &mut self.memory {
             *renewed = true;
         }
-        Some(Answer::Granted(self.counter))
+        Some(())
     }
 
-    fn release(&mut self, request: &Request, is_over: bool, on: &Protections) -> Option<Answer> {
-        let may_delete = |key: &Key| key.owner == request.owner || !on.release_owner_check;
-        // One that finds nothing says something all the same when nothing can come any more.
-        (self.key.take_if(|key| may_delete(key)).is_some() || is_over).then_some(Answer::Released)
+    fn release(&mut self, owner: Owner, is_over: bool, on: &Protections) -> Option<Reply> {
+        let may_delete = |key: &mut Key| !key.is_tombstone && (key.owner == owner || !on.release_owner_check);
+        let was_held = self.key.take_if(may_delete).is_some()
+            || self.readers[usize::from(owner.client)].take().is_some();
+        // A release that finds nothing still settles the node, once no request can come any more.
+        (was_held || is_over).then_some(Reply::Released)
     }
 
     /// Forgets everything, as a server does that is told to (FLUSHALL): the process goes on.
     pub(super) fn flush(&mut self) {
-        *self = Self { key: None, counter: 0, memory: Memory::Unmarked, ..*self };
+        *self = Self { key: None, readers: [None; 3], counter: 0, memory: Memory::Unmarked, ..*self };
     }
 
     /// A client makes a marker of the new memory. The process has run for long.

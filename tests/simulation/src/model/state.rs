@@ -1,9 +1,11 @@
 //! What there is at one moment: nodes, clients, and the requests on their way between them.
 
 use redlock::Protections;
-use redlock::testing::session::{self, Session};
+use redlock::testing::lease::{Event, Lease as Machine};
+use redlock::testing::session;
 
 use super::Bound;
+use super::bound::{instant, tick};
 
 pub(super) const NODES: usize = 3;
 pub(super) const QUORUM: usize = 2;
@@ -14,7 +16,7 @@ pub(super) type Time = u8;
 /// Everything, at one moment.
 ///
 /// Two states that differ in the names of nodes and clients alone hash alike (`symmetry.rs`).
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct State {
     pub(super) now: Time,
     pub(super) nodes: [Node; NODES],
@@ -25,8 +27,12 @@ pub(super) struct State {
     pub(super) settled: Vec<(Owner, usize)>,
     /// How many times nodes may still be told to forget.
     pub(super) flushes: u8,
+    /// How many tombstones may still be written.
+    pub(super) revocations: u8,
     /// The greatest token that was handed out.
     pub(super) highest: u8,
+    /// The same among writers.
+    pub(super) highest_writer: u8,
     pub(super) broken: Option<Broken>,
 }
 
@@ -39,12 +45,21 @@ pub(super) enum Broken {
     Revived,
     /// A lock appeared on a node where everything of its owner was over.
     Ghost,
+    /// A lease has ended without a release for a node that may have its key.
+    Leak,
+    /// A caller has received a lease after its shutdown.
+    LateDelivery,
+    /// A later holder has begun with less than half of the TTL.
+    ShortHold,
 }
 
 /// A node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Node {
+    /// The key of a writer, or a tombstone.
     pub(super) key: Option<Key>,
+    /// The expiry of each client's entry as a reader.
+    pub(super) readers: [Option<Time>; 3],
     /// The fencing counter; its floor is taken into it.
     pub(super) counter: u8,
     pub(super) memory: Memory,
@@ -57,6 +72,7 @@ pub(super) struct Node {
 pub(super) struct Key {
     pub(super) owner: Owner,
     pub(super) expires: Time,
+    pub(super) is_tombstone: bool,
 }
 
 /// What a node's marker says.
@@ -82,26 +98,40 @@ pub(super) struct Owner {
 }
 
 /// A client.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Client {
     pub(super) rounds: u8,
     pub(super) draws: u8,
+    pub(super) is_reader: bool,
+    pub(super) is_shut_down: bool,
     /// What it has of the lock, or asks for.
     pub(super) lease: Option<Lease>,
 }
 
 /// An owner token in use, from the first request until it is released.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Lease {
     pub(super) owner: Owner,
     pub(super) started: Time,
-    /// The library's own.
-    pub(super) session: Session,
-    /// The holder's fencing token and the last one of its span; `None`: it is not held yet.
-    pub(super) tokens: Option<(u8, u8)>,
+    /// The library's own state machine.
+    pub(super) machine: Machine,
+    pub(super) caller: Caller,
+    /// The number of holds that callers have received. Their views outlive their guards.
+    pub(super) delivered: usize,
     pub(super) is_extending: bool,
     /// No request that could create a key runs later than this.
     pub(super) over: Time,
+}
+
+/// The position of the caller that has a lease, as the caller itself sees it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Caller {
+    AwaitsVotes,
+    AwaitsDelivery,
+    /// Has the guard, and may work until the end of its validity.
+    Works,
+    /// A waiter has been offered the lease.
+    Waits,
 }
 
 /// A request on its way to a node.
@@ -117,6 +147,7 @@ pub(super) struct Request {
 pub(super) enum What {
     Acquire {
         deadline: Time,
+        span: u8,
     },
     Raise {
         deadline: Time,
@@ -140,7 +171,7 @@ pub(super) enum What {
 impl What {
     pub(super) fn deadline(self) -> Option<Time> {
         match self {
-            Self::Acquire { deadline } | Self::Raise { deadline, .. } | Self::Extend { deadline, .. } => {
+            Self::Acquire { deadline, .. } | Self::Raise { deadline, .. } | Self::Extend { deadline, .. } => {
                 Some(deadline)
             }
             Self::Release { .. } => None,
@@ -155,38 +186,84 @@ impl What {
 
 impl State {
     pub(super) fn begin(bound: &Bound) -> Self {
-        let node = Node { key: None, counter: 0, memory: Memory::Admitted, incarnation: 0 };
-        let client = Client { rounds: 0, draws: 0, lease: None };
+        let node =
+            Node { key: None, readers: [None; 3], counter: 0, memory: Memory::Admitted, incarnation: 0 };
+        let client = |index| Client {
+            rounds: 0,
+            draws: 0,
+            is_reader: index < bound.readers,
+            is_shut_down: false,
+            lease: None,
+        };
         Self {
             now: 0,
             nodes: [node; NODES],
-            clients: vec![client; bound.clients.into()],
+            clients: (0..bound.clients).map(client).collect(),
             flying: Vec::new(),
             settled: Vec::new(),
             flushes: bound.flushes,
+            revocations: bound.revocations,
             highest: 0,
+            highest_writer: 0,
             broken: None,
         }
     }
 
-    /// The clients that hold the lock and are inside its validity, as they see it.
-    pub(super) fn holders(&self) -> impl Iterator<Item = (&Client, &Lease)> {
-        let leases = self.clients.iter().filter_map(|client| Some((client, client.lease.as_ref()?)));
-        leases.filter(|(_, lease)| lease.is_valid(self.now))
+    pub(super) fn leases(&self) -> impl Iterator<Item = (&Client, &Lease)> {
+        self.clients.iter().filter_map(|client| Some((client, client.lease.as_ref()?)))
     }
 
-    /// Ends a client's round or hold: what may be left on nodes is released.
-    pub(super) fn close(&mut self, index: usize) {
-        let client = &mut self.clients[index];
-        let Some(mut lease) = client.lease.take() else { return };
-        lease.session.close();
-        let (owner, over) = (lease.owner, lease.over);
-        let requests = lease.session.next_requests(self.now.into());
-        let releases = requests.into_iter().filter_map(|request| match request {
-            session::Request::Release { node } => Some(Request { node, owner, what: What::Release { over } }),
-            session::Request::Raise { .. } => None,
-        });
-        self.flying.extend(releases);
+    /// One item for each view that says "valid": its lease, and whether it is a reader's.
+    pub(super) fn holders(&self) -> impl Iterator<Item = (&Lease, bool)> {
+        self.leases().flat_map(|(client, lease)| {
+            let valid = (0..lease.delivered).filter(|&hold| lease.machine.is_valid(hold, instant(self.now)));
+            valid.map(move |hold| (lease, client.is_reader && hold == 0))
+        })
+    }
+
+    /// The same for callers that may be at work, whatever their guards say.
+    pub(super) fn workers(&self) -> impl Iterator<Item = (&Lease, bool)> {
+        let workers =
+            self.leases().filter(|(_, lease)| lease.caller == Caller::Works && !lease.has_expired(self.now));
+        workers.map(|(client, lease)| (lease, client.is_reader && lease.machine.hold() == 0))
+    }
+
+    /// Steps the machine of a client, and sends its requests. Returns whether it has accepted the event.
+    pub(super) fn send(&mut self, index: usize, event: Event, bound: &Bound, on: &Protections) -> bool {
+        let Some(lease) = &mut self.clients[index].lease else { return false };
+        let was_closing = lease.machine.is_closing();
+        let (is_accepted, requests) = lease.machine.step(event, instant(self.now));
+        let (owner, over, deadline) = (lease.owner, lease.over, lease.last_moment(bound, on));
+        let begins_release = !was_closing && lease.machine.is_closing();
+        self.flying.extend(requests.iter().map(|request| match *request {
+            session::Request::Release { node } => Request { node, owner, what: What::Release { over } },
+            session::Request::Raise { node, to } => Request {
+                node,
+                owner,
+                what: What::Raise { deadline, to: u8::try_from(to).expect("few tokens") },
+            },
+        }));
+        let is_missed =
+            |node| self.may_have_key(owner, node) && !requests.contains(&session::Request::Release { node });
+        if begins_release && (0..NODES).any(is_missed) {
+            self.broken = Some(Broken::Leak);
+        }
+        is_accepted
+    }
+
+    /// Drops a client's acquisition or guard.
+    pub(super) fn close(&mut self, index: usize, bound: &Bound, on: &Protections) {
+        let Some(lease) = &self.clients[index].lease else { return };
+        let event = if lease.caller == Caller::AwaitsVotes { Event::Cancel } else { Event::Drop };
+        self.send(index, event, bound, on);
+        if self.clients[index].lease.take().is_some_and(|lease| !lease.machine.is_closing()) {
+            self.broken = Some(Broken::Leak);
+        }
+    }
+
+    fn may_have_key(&self, owner: Owner, node: usize) -> bool {
+        let creates = |request: &Request| request.lane() == (owner, node) && request.what.creates();
+        self.nodes[node].has(owner) || self.flying.iter().any(creates)
     }
 
     /// Does what time brings by itself, and leaves out what cannot matter any more, so that states that differ in that alone
@@ -195,14 +272,15 @@ impl State {
         let now = self.now;
         for node in &mut self.nodes {
             node.key = node.key.filter(|key| now < key.expires);
+            node.readers = node.readers.map(|expires| expires.filter(|&expires| now < expires));
         }
         for index in 0..self.clients.len() {
-            let is_over = |lease: &Lease| match lease.tokens {
-                None => on.validity_check && now >= lease.started + bound.validity(on),
-                Some(_) => !lease.is_valid(now) && (on.extend_in_time || !lease.is_extending),
+            let is_over = |lease: &Lease| match lease.caller {
+                Caller::AwaitsVotes => on.validity_check && now >= lease.last_moment(bound, on),
+                _ => lease.has_expired(now) && (on.extend_in_time || !lease.is_extending),
             };
             if self.clients[index].lease.as_ref().is_some_and(is_over) {
-                self.close(index);
+                self.close(index, bound, on);
             }
         }
         if on.stale_deadline {
@@ -219,8 +297,10 @@ impl State {
         let creating: Vec<(Owner, usize)> =
             self.flying.iter().filter(|request| request.what.creates()).map(Request::lane).collect();
         let nodes = self.nodes;
+        // A tombstone counts, because an extension learns of it.
         let may_have_key = |(owner, node): (Owner, usize)| {
-            nodes[node].key.is_some_and(|key| key.owner == owner) || creating.contains(&(owner, node))
+            let is_named = nodes[node].key.is_some_and(|key| key.owner == owner);
+            is_named || nodes[node].has(owner) || creating.contains(&(owner, node))
         };
         self.settled.retain(|lane| creating.contains(lane));
         // With a token for several rounds, a later one may yet create the key.
@@ -238,9 +318,13 @@ impl State {
 }
 
 impl Lease {
-    /// Whether its holder may believe in it.
-    pub(super) fn is_valid(&self, now: Time) -> bool {
-        self.tokens.is_some() && u64::from(now) < self.session.valid_until()
+    pub(super) fn has_expired(&self, now: Time) -> bool {
+        now >= tick(self.machine.valid_until())
+    }
+
+    /// The end of the validity that the first round can give.
+    fn last_moment(&self, bound: &Bound, on: &Protections) -> Time {
+        self.started + bound.ttl + Time::from(!on.drift_allowance)
     }
 }
 

@@ -1,11 +1,12 @@
 //! What can happen next, and what becomes of it.
 
-use redlock::testing::session::{Asked, Request as Due, Session};
+use redlock::testing::lease::{Event, Lease as Machine};
 use redlock::{Protections, Quorum};
 
 use super::Bound;
-use super::node::Answer;
-use super::state::{Broken, Lease, Memory, NODES, Owner, Request, State, Time, What};
+use super::bound::{instant, tick};
+use super::node::Reply;
+use super::state::{Broken, Caller, Lease, Memory, NODES, Owner, Request, State, What};
 
 /// One step. Clients and nodes are counted from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,14 +21,22 @@ pub(super) enum Step {
     },
     /// A client takes the outcome of its round: it holds the lock, or has extended it.
     Conclude(usize),
+    /// A client drops its acquisition.
     GiveUp(usize),
     Extend {
         client: usize,
         short: bool,
     },
-    /// A holder gives the lock to the next one in its process, with the next token of the span.
+    /// An acquisition returns its guard.
+    Receive(usize),
+    /// A holder offers the lease to a waiter in its process. Without `lifecycle`, the waiter also receives it.
     HandOff(usize),
+    /// The waiter takes the offered lease.
+    Begin(usize),
     Release(usize),
+    Shutdown(usize),
+    /// An operator replaces a node's key with its tombstone.
+    Revoke(usize),
     /// A node is told to forget everything.
     Flush(usize),
     /// Somebody sees that a node has forgotten, and makes a marker.
@@ -47,9 +56,12 @@ impl State {
         }
         for (index, client) in self.clients.iter().enumerate() {
             match &client.lease {
-                None if client.rounds < bound.rounds => steps.push(Step::Ask(index)),
+                None if client.rounds < bound.rounds && !client.is_shut_down => steps.push(Step::Ask(index)),
                 None => {}
                 Some(lease) => self.steps_of_lease(index, lease, bound, steps),
+            }
+            if bound.lifecycle && client.lease.is_some() && !client.is_shut_down {
+                steps.push(Step::Shutdown(index));
             }
         }
         for &request in &self.flying {
@@ -65,27 +77,35 @@ impl State {
     }
 
     fn steps_of_lease(&self, index: usize, lease: &Lease, bound: &Bound, steps: &mut Vec<Step>) {
-        let is_open = lease.tokens.is_none() || lease.is_extending;
-        if is_open && lease.session.clone().conclude(self.now.into()).is_some() {
+        let accepts = |events: &[Event]| {
+            let mut machine = lease.machine.clone();
+            events.iter().all(|&event| machine.step(event, instant(self.now)).0)
+        };
+        if (lease.caller == Caller::AwaitsVotes || lease.is_extending) && accepts(&[Event::Conclude]) {
             steps.push(Step::Conclude(index));
         }
-        let Some((token, top)) = lease.tokens else { return steps.push(Step::GiveUp(index)) };
-        if lease.is_valid(self.now) {
-            if lease.session.rounds() <= bound.extensions.into() {
-                steps.push(Step::Extend { client: index, short: false });
-                if bound.short {
-                    steps.push(Step::Extend { client: index, short: true });
-                }
+        steps.push(if lease.caller == Caller::Works { Step::Release(index) } else { Step::GiveUp(index) });
+        let handoff: &[Event] = if bound.lifecycle { &[Event::Offer] } else { &[Event::Offer, Event::Begin] };
+        match lease.caller {
+            Caller::AwaitsDelivery if accepts(&[Event::Deliver]) => steps.push(Step::Receive(index)),
+            Caller::Works if bound.span > 1 && accepts(handoff) => steps.push(Step::HandOff(index)),
+            Caller::Waits if accepts(&[Event::Begin]) => steps.push(Step::Begin(index)),
+            _ => {}
+        }
+        let is_valid = lease.machine.is_valid(lease.machine.hold(), instant(self.now));
+        if is_valid && lease.machine.rounds() <= bound.extensions.into() {
+            steps.push(Step::Extend { client: index, short: false });
+            if bound.short {
+                steps.push(Step::Extend { client: index, short: true });
             }
-            if token < top {
-                steps.push(Step::HandOff(index));
-            }
-            steps.push(Step::Release(index));
         }
     }
 
     fn steps_of_memories(&self, bound: &Bound, on: &Protections, steps: &mut Vec<Step>) {
         for (index, node) in self.nodes.iter().enumerate() {
+            if self.revocations > 0 && node.key.is_some_and(|key| !key.is_tombstone) {
+                steps.push(Step::Revoke(index));
+            }
             if self.may_forget(index, bound) {
                 steps.push(Step::Flush(index));
             }
@@ -142,10 +162,20 @@ impl State {
             Step::Tick => next.now += 1,
             Step::Ask(client) => next.ask(client, bound, on),
             Step::Deliver { request, heard } => next.deliver(request, heard, bound, on),
-            Step::Conclude(client) => next.conclude(client, bound),
-            Step::GiveUp(client) | Step::Release(client) => next.close(client),
-            Step::Extend { client, short } => next.extend(client, short, bound, on),
-            Step::HandOff(client) => next.hand_off(client, on),
+            Step::Conclude(client) => next.conclude(client, bound, on),
+            Step::GiveUp(client) | Step::Release(client) => next.close(client, bound, on),
+            Step::Extend { client, short } => next.extend(client, short),
+            Step::Receive(client) => next.receive(client, bound, on),
+            Step::HandOff(client) => next.hand_off(client, bound, on),
+            Step::Begin(client) => next.begin_hold(client, bound, on),
+            Step::Shutdown(client) => {
+                next.clients[client].is_shut_down = true;
+                next.send(client, Event::Shutdown, bound, on);
+            }
+            Step::Revoke(node) => {
+                next.revocations -= 1;
+                next.nodes[node].key.iter_mut().for_each(|key| key.is_tombstone = true);
+            }
             Step::Flush(node) => next.flush(node),
             Step::Mark(node) => next.nodes[node].mark(self.now, bound, on),
             Step::AskCeilings(node) => {
@@ -175,130 +205,143 @@ impl State {
         }
         let owner = Owner { client: to_u8(index), draw: client.draws - 1 };
         let deadline = now + bound.node_timeout;
-        let asked = Asked {
-            deadline: deadline.into(),
-            keeps_for: bound.life(false).into(),
-            valid_until: (now + bound.validity(on)).into(),
-        };
         let quorum = Quorum::majority(NODES).expect("there are nodes");
-        let session = Session::acquire(quorum, *on, asked, bound.span > 0);
-        client.lease =
-            Some(Lease { owner, started: now, session, tokens: None, is_extending: false, over: deadline });
+        let (machine, span) =
+            Machine::acquire(quorum, *on, bound.timing(), bound.span.into(), client.is_reader, instant(now));
+        client.lease = Some(Lease {
+            owner,
+            started: now,
+            machine,
+            caller: Caller::AwaitsVotes,
+            delivered: 0,
+            is_extending: false,
+            over: deadline,
+        });
         self.settled.retain(|(settled, _)| *settled != owner);
-        let what = What::Acquire { deadline };
+        let what = What::Acquire { deadline, span: to_u8(span) };
         self.flying.extend((0..NODES).map(|node| Request { node, owner, what }));
     }
 
     fn deliver(&mut self, request: Request, heard: bool, bound: &Bound, on: &Protections) {
         let Request { node, owner, what } = request;
-        let had_key = self.nodes[node].key.is_some_and(|key| key.owner == owner);
-        let answer = self.nodes[node].run(&request, self.now, bound, on);
+        let had_key = self.nodes[node].has(owner);
+        let reply = self.nodes[node].run(&request, self.now, bound, on);
         self.flying.retain(|other| *other != request);
-        match (what, answer) {
-            (What::Release { over }, Some(Answer::Released))
+        match (what, reply) {
+            (What::Release { over }, Some(Reply::Released))
                 if self.now > over && self.lease_of(owner).is_none() =>
             {
                 self.settled.push((owner, node));
             }
-            (_, Some(Answer::Granted(_))) if !had_key && self.settled.contains(&(owner, node)) => {
+            (_, Some(Reply::Granted(_))) if !had_key && self.settled.contains(&(owner, node)) => {
                 self.broken = Some(Broken::Ghost);
             }
             _ => {}
         }
-        if let Some(Answer::Granted(counter)) = answer {
-            self.tell(request, heard.then_some(counter), bound, on);
+        let event = reply.and_then(|reply| self.event_of(request, reply, heard));
+        if let Some(event) = event.filter(|_| self.lease_of(owner).is_some()) {
+            self.send(owner.client.into(), event, bound, on);
         }
     }
 
-    /// Tells the client that a node has granted, or that it will never know; and sends what is due then.
-    fn tell(
-        &mut self,
-        Request { node, owner, what }: Request,
-        counter: Option<u8>,
-        bound: &Bound,
-        on: &Protections,
-    ) {
-        let (now, answering) = (self.now, self.nodes[node]);
-        let client = &mut self.clients[usize::from(owner.client)];
-        let Some(lease) = client.lease.as_mut().filter(|lease| lease.owner == owner) else { return };
-        let session = &mut lease.session;
-        if let Some(deadline) = what.deadline().filter(|_| what.creates()) {
-            session.left(node, counter.map(|_| answering.incarnation.into()), deadline.into());
-        }
-        let Some(counter) = counter else { return };
-        match what {
-            What::Acquire { .. } => session.granted(0, node, counter.into()),
-            What::Extend { round, .. } => session.granted(round.into(), node, counter.into()),
-            What::Raise { .. } => session.raised(node, counter.into()),
-            What::Release { .. } => {}
-        }
-        let deadline = lease.started + bound.validity(on);
-        let raises = session.next_requests(now.into()).into_iter().filter_map(|due| match due {
-            Due::Raise { node, to } => {
-                let what = What::Raise { deadline, to: u8::try_from(to).expect("few tokens") };
-                Some(Request { node, owner, what })
+    /// The event for a reply that arrives, or for its loss.
+    fn event_of(&self, Request { node, what, .. }: Request, reply: Reply, heard: bool) -> Option<Event> {
+        let round = if let What::Extend { round, .. } = what { round.into() } else { 0 };
+        match (reply, what) {
+            (Reply::Granted(counter), What::Raise { .. }) if heard => {
+                Some(Event::Raised { node, counter: counter.into() })
             }
-            Due::Release { .. } => None,
-        });
-        self.flying.extend(raises);
+            (Reply::Granted(counter), _) if heard => {
+                let created_in = what.creates().then_some(self.nodes[node].incarnation.into());
+                Some(Event::Granted { round, node, counter: counter.into(), created_in })
+            }
+            (Reply::Granted(_), _) if what.creates() => {
+                Some(Event::TimedOut { round, node, deadline: instant(what.deadline()?) })
+            }
+            (Reply::Revoked, _) if heard => Some(Event::Revoked),
+            _ => None,
+        }
     }
 
-    /// The outcome of a round: the lock is held, or goes on.
-    fn conclude(&mut self, index: usize, bound: &Bound) {
+    fn lease(&mut self, index: usize) -> &mut Lease {
+        self.clients[index].lease.as_mut().expect("only a client with a lease takes this step")
+    }
+
+    fn conclude(&mut self, index: usize, bound: &Bound, on: &Protections) {
         let now = self.now;
-        let Some(lease) = &mut self.clients[index].lease else { return };
-        let before = lease.session.valid_until();
-        let Some(top) = lease.session.conclude(now.into()) else { return };
-        if lease.tokens.is_some() {
+        let had_expired = self.lease(index).has_expired(now);
+        self.send(index, Event::Conclude, bound, on);
+        let lease = self.lease(index);
+        if lease.caller != Caller::AwaitsVotes {
             lease.is_extending = false;
-            if u64::from(now) >= before {
+            if had_expired {
                 self.broken = Some(Broken::Revived);
             }
-            return;
-        }
-        let top = u8::try_from(top).expect("few tokens");
-        // Where there is no fencing, holds do not differ in it.
-        let token = (top + 1).saturating_sub(bound.span.max(1));
-        lease.tokens = Some((token, top));
-        if bound.span > 0 {
-            self.hand_out(token);
+        } else if lease.machine.clone().step(Event::Deliver, instant(now)).0 {
+            self.await_delivery(index, bound, on);
+        } else {
+            // The grant is too old for a hold.
+            lease.caller = Caller::Waits;
         }
     }
 
-    fn hand_out(&mut self, token: u8) {
-        if token <= self.highest {
+    fn await_delivery(&mut self, index: usize, bound: &Bound, on: &Protections) {
+        self.lease(index).caller = Caller::AwaitsDelivery;
+        if !bound.lifecycle {
+            self.receive(index, bound, on);
+        }
+    }
+
+    fn receive(&mut self, index: usize, bound: &Bound, on: &Protections) {
+        self.send(index, Event::Deliver, bound, on);
+        let (now, is_reader) = (instant(self.now), self.clients[index].is_reader);
+        let lease = self.lease(index);
+        let hold = lease.machine.hold();
+        (lease.caller, lease.delivered) = (Caller::Works, hold + 1);
+        if let Some(token) = lease.machine.token().filter(|_| lease.machine.is_valid(hold, now)) {
+            self.hand_out(to_u8(token.get()), is_reader);
+        }
+        if self.clients[index].is_shut_down {
+            self.broken = Some(Broken::LateDelivery);
+        }
+    }
+
+    /// The tokens of readers are ordered only against those of writers.
+    fn hand_out(&mut self, token: u8, is_reader: bool) {
+        if token <= if is_reader { self.highest_writer } else { self.highest } {
             self.broken = Some(Broken::TokenOrder);
         }
         self.highest = self.highest.max(token);
-    }
-
-    fn hand_off(&mut self, index: usize, on: &Protections) {
-        let lease = self.clients[index].lease.as_mut();
-        if let Some((token, _)) = lease.and_then(|lease| lease.tokens.as_mut()) {
-            *token += u8::from(on.handoff_token);
-            let token = *token;
-            self.hand_out(token);
+        if !is_reader {
+            self.highest_writer = self.highest_writer.max(token);
         }
     }
 
-    fn extend(&mut self, index: usize, short: bool, bound: &Bound, on: &Protections) {
-        let (now, client) = (self.now, &mut self.clients[index]);
-        let Some(lease) = &mut client.lease else { return };
-        let Some((token, top)) = lease.tokens else { return };
-        let deadline = lease.session.valid_until();
-        let asked = Asked {
-            deadline,
-            keeps_for: bound.life(short).into(),
-            valid_until: (now + bound.prolonged(short, on)).into(),
-        };
-        let memories = self.nodes.map(|node| node.incarnation.into());
-        let restored = lease.session.extend(asked, &memories);
-        let round = to_u8(lease.session.rounds() - 1);
-        let deadline = Time::try_from(deadline).expect("a horizon is near");
+    fn hand_off(&mut self, index: usize, bound: &Bound, on: &Protections) {
+        self.send(index, Event::Offer, bound, on);
+        self.lease(index).caller = Caller::Waits;
+        if !bound.lifecycle {
+            self.begin_hold(index, bound, on);
+        }
+    }
+
+    fn begin_hold(&mut self, index: usize, bound: &Bound, on: &Protections) {
+        self.send(index, Event::Begin, bound, on);
+        let left = tick(self.lease(index).machine.valid_until()).saturating_sub(self.now);
+        if 2 * left <= bound.ttl {
+            self.broken = Some(Broken::ShortHold);
+        }
+        self.await_delivery(index, bound, on);
+    }
+
+    fn extend(&mut self, index: usize, short: bool) {
+        let (now, memories) = (instant(self.now), self.nodes.map(|node| node.incarnation.into()));
+        let lease = self.lease(index);
+        let deadline = tick(lease.machine.valid_until());
+        let (token, restored) = lease.machine.extend(short, &memories, now);
+        let (round, to) = (to_u8(lease.machine.rounds() - 1), token.map(|token| to_u8(token.get())));
         lease.is_extending = true;
         lease.over = lease.over.max(deadline);
-        let carried = if on.fence_top { top } else { token };
-        let to = (on.fence_extend && carried > 0).then_some(carried);
         let owner = lease.owner;
         let request = |(node, restore)| {
             let what = What::Extend { deadline, round, short, restore, to };
@@ -313,6 +356,6 @@ impl State {
     }
 }
 
-fn to_u8(index: usize) -> u8 {
-    u8::try_from(index).expect("there are few of them")
+fn to_u8(number: impl TryInto<u8>) -> u8 {
+    number.try_into().ok().expect("all numbers of the model are small")
 }

@@ -26,10 +26,16 @@ impl State {
         for (index, column) in columns.iter_mut().enumerate() {
             let mut mix = Mix::default();
             let node = &self.nodes[index];
-            (node.key.map(|key| (owner(key.owner), key.expires)), node.counter, node.memory).hash(&mut mix);
+            (
+                node.key.map(|key| (owner(key.owner), key.expires, key.is_tombstone)),
+                node.counter,
+                node.memory,
+            )
+                .hash(&mut mix);
             for &client in order {
+                node.readers[client].hash(&mut mix);
                 if let Some(lease) = &self.clients[client].lease {
-                    lease.session.hash_node(index, node.incarnation.into(), &mut mix);
+                    lease.machine.hash_node(index, node.incarnation.into(), &mut mix);
                 }
             }
             let sum = |seed: u64, parts: &mut dyn Iterator<Item = u64>| parts.fold(seed, u64::wrapping_add);
@@ -44,15 +50,15 @@ impl State {
         }
         columns.sort_unstable();
         let mut mix = Mix::default();
-        (columns, self.now, self.flushes, self.highest, self.broken).hash(&mut mix);
+        (columns, self.now, self.flushes, self.revocations, self.highest, self.highest_writer, self.broken)
+            .hash(&mut mix);
         for &index in order {
             let client = &self.clients[index];
-            (client.rounds, client.draws).hash(&mut mix);
+            (client.rounds, client.draws, client.is_reader, client.is_shut_down).hash(&mut mix);
             if let Some(lease) = &client.lease {
-                let session = &lease.session;
-                (lease.owner.draw, lease.started, lease.tokens, lease.is_extending, lease.over)
-                    .hash(&mut mix);
-                (session.rounds(), session.valid_until()).hash(&mut mix);
+                (lease.owner.draw, lease.started, lease.caller, lease.delivered).hash(&mut mix);
+                (lease.is_extending, lease.over).hash(&mut mix);
+                lease.machine.hash_state(&mut mix);
             }
         }
         mix.finish()

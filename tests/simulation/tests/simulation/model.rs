@@ -21,7 +21,7 @@ macro_rules! small_bounds {
     };
 }
 
-small_bounds! { contention expiry handoff renewal memory counters }
+small_bounds! { contention expiry handoff renewal memory counters lifecycle succession revocation readers sharing }
 
 #[test]
 fn every_small_bound_has_its_test() {
@@ -29,9 +29,26 @@ fn every_small_bound_has_its_test() {
     assert_eq!(small, SMALL);
 }
 
-#[test]
-fn without_a_safeguard_there_is_a_counterexample() {
-    let report = check(Bound::named("expiry").unwrap(), Protections::without("drift_allowance").unwrap());
-    let steps = report.violated.unwrap().steps;
-    assert!(steps[0].contains("Ask(0)") && steps.last().unwrap().contains("Conclude"), "{steps:?}");
+/// A test for each safeguard of the lease: without it, a property is violated within a bound.
+macro_rules! counterexamples {
+    ($($switch:ident, $bound:literal, $property:literal;)+) => {
+        mod without {
+            $(#[test] fn $switch() { super::is_violated(stringify!($switch), $bound, $property); })+
+        }
+    };
+}
+
+counterexamples! {
+    drift_allowance, "expiry", "one holder at most is valid";
+    extend_in_time, "renewal", "what is lost stays lost";
+    adopt_stragglers, "lifecycle", "an ended lease is released everywhere";
+    handoff_hold, "lifecycle", "one holder at most is valid";
+    handoff_token, "lifecycle", "tokens rise";
+    handoff_validity, "succession", "a later hold begins with half of its TTL";
+    revoke_keeps_out, "revocation", "nobody enters while a holder may be at work";
+}
+
+fn is_violated(switch: &str, bound: &str, property: &str) {
+    let report = check(Bound::named(bound).unwrap(), Protections::without(switch).unwrap());
+    assert_eq!(report.violated.as_ref().map(|violation| violation.property), Some(property), "{report}");
 }

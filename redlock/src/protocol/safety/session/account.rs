@@ -1,113 +1,128 @@
-//! What one owner token may have left on one node.
+//! Tracks what one owner token may have left on one node.
 //!
-//! A request that was never answered counts as released only when it can no longer take effect.
+//! Each request that may create a key is in one of three places: *awaited*, in the *open* traces, or in the traces
+//! that a release in flight covers. The node is settled when all three are empty.
 
 use std::time::Duration;
 
 use crate::id::{Incarnation, Instant};
 
-/// What a request that may create a key has left on its node.
+/// The effect of a request that may create a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Leftover {
-    /// A key, in this memory if the node says so.
+    /// A key, in this incarnation if the node names it.
     Key(Option<Incarnation>),
-    /// Certainly nothing.
     Nothing,
-    /// No answer came, or an error that says nothing: it may run until then.
-    Unknown { until: Instant },
+    /// The reply is missing, so the request may run until its deadline.
+    Unknown {
+        until: Instant,
+    },
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
-pub(super) struct NodeAccount {
-    /// Requests that may create a key and have no answer yet.
-    awaited: u32,
-    /// A release found the key of the one that is awaited: its answer will tell nothing new.
-    is_consumed: bool,
-    /// A release was sent behind those that are awaited.
-    is_followed: bool,
-    /// Keys that were created, and that no release has dealt with.
+/// The ended requests that have created a key, or may have.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Traces {
     keys: u32,
-    /// Requests that were given up without an answer, and that no release has dealt with.
     unknown: u32,
-    /// Until when the latest of these may run.
-    unknown_until: Instant,
-    /// Nothing of this owner is left after this point, whatever happened.
-    gone_at: Instant,
-    /// Whether the node has granted, and in what memory the last time.
-    granted_in: GrantedIn,
-    /// A release is awaited: the keys and the unknown that there were when it was sent. It says nothing of what came later, which it may
-    /// have overtaken over a new connection.
-    releasing: Option<(u32, u32)>,
-    /// The last release brought nothing: the next one waits for a while.
-    pauses: bool,
+    /// The latest deadline of the unknown ones.
+    until: Instant,
 }
 
-/// What is known of the memory that a node granted in.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-enum GrantedIn {
-    /// It has not granted.
+impl Traces {
+    fn add(&mut self, other: Self) {
+        self.keys = self.keys.saturating_add(other.keys);
+        self.unknown = self.unknown.saturating_add(other.unknown);
+        self.until = self.until.max(other.until);
+    }
+
+    fn count(self) -> u32 {
+        self.keys.saturating_add(self.unknown)
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Release {
     #[default]
-    None,
-    /// It does not say.
-    Unknown,
-    Memory(Incarnation),
+    NotSent,
+    /// The release covers only these traces. Over a new connection it may overtake an awaited request.
+    InFlight(Traces),
+    /// A further release is due if there are open traces.
+    Ready,
+    /// A further release waits for the retry timer, or for a new trace.
+    Paused,
+    /// A release has removed the key of the only request. No request runs twice, and none follows a release.
+    Complete,
+}
+
+/// The node's latest grant.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Granted {
+    #[default]
+    Never,
+    /// In this incarnation, if the node has named it.
+    In(Option<Incarnation>),
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct NodeAccount {
+    /// Requests that may create a key and have no reply yet.
+    awaited: u32,
+    /// The traces that no release covers.
+    open: Traces,
+    release: Release,
+    granted: Granted,
+    /// Every key of this owner has expired by this time.
+    gone_at: Instant,
 }
 
 impl NodeAccount {
-    /// A request that may create a key is about to be sent. `keeps_for` is how long a node may keep it, drift included.
+    /// Records a request that may create a key. A node may keep the key for `keeps_for`, drift included.
     pub(super) fn asked(&mut self, deadline: Instant, keeps_for: Duration) {
         self.awaited = self.awaited.saturating_add(1);
-        // With two of them it can no longer be told whose key it was.
-        self.is_consumed = false;
-        self.is_followed = false;
         self.prolonged(deadline, keeps_for);
     }
 
-    /// A request is about to be sent that creates nothing, but the key may live longer.
+    /// Records a request that can only prolong a key.
     pub(super) fn prolonged(&mut self, deadline: Instant, keeps_for: Duration) {
         self.gone_at = self.gone_at.max(deadline.saturating_add(keeps_for));
     }
 
-    /// A request that may create a key has ended.
-    pub(super) fn answered(&mut self, left: Leftover) {
+    /// Ends an awaited request.
+    pub(super) fn replied(&mut self, left: Leftover) {
         self.awaited = self.awaited.saturating_sub(1);
-        if let Leftover::Key(memory) = left {
-            self.granted_in = memory.map_or(GrantedIn::Unknown, GrantedIn::Memory);
-        }
-        // Its key was found and deleted: it has run, and runs only once.
-        if std::mem::take(&mut self.is_consumed) {
-            return;
-        }
         match left {
             Leftover::Nothing => return,
-            Leftover::Key(_) => self.keys = self.keys.saturating_add(1),
-            Leftover::Unknown { until } => {
-                self.unknown_until = if self.unknown > 0 { self.unknown_until.max(until) } else { until };
-                self.unknown = self.unknown.saturating_add(1);
+            Leftover::Key(memory) => {
+                self.granted = Granted::In(memory);
+                self.open.add(Traces { keys: 1, ..Traces::default() });
             }
+            Leftover::Unknown { until } => self.open.add(Traces { keys: 0, unknown: 1, until }),
         }
-        self.pauses = false;
+        self.end_pause();
     }
 
-    /// Whether a node that has this memory now may be given the key if nobody has it: it never granted, or has lost its memory
-    /// since. Otherwise it has lost the key alone, and the lock was lost there.
+    /// Whether a node with this incarnation may create the key. A node that has lost only the key must not: the
+    /// lock was lost there.
     pub(super) fn may_restore(&self, memory: Option<Incarnation>) -> bool {
-        match self.granted_in {
-            // One whose answer is still awaited may have voted, and lost the key since.
-            GrantedIn::None => self.awaited == 0,
-            GrantedIn::Unknown => false,
-            GrantedIn::Memory(then) => memory.is_some_and(|memory| memory != then),
+        match self.granted {
+            // An awaited request may have been granted, and its key lost since.
+            Granted::Never => self.awaited == 0,
+            Granted::In(then) => then.zip(memory).is_some_and(|(then, now)| then != now),
         }
     }
 
-    /// Whether a release is to be sent now. The first goes behind what is awaited: it finds its key in most cases.
+    /// Whether a release is to be sent now.
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        self.owes() && self.releasing.is_none() && !self.pauses && now < self.gone_at
+        self.owes() && now < self.gone_at
     }
 
-    /// Whether there is something to release, or there may be.
+    /// The first release also follows an awaited request, because it usually finds that key.
     pub(super) fn owes(&self) -> bool {
-        self.keys + self.unknown > 0 || (self.awaited > 0 && !self.is_consumed && !self.is_followed)
+        match self.release {
+            Release::NotSent => self.open.count() > 0 || self.awaited > 0,
+            Release::Ready => self.open.count() > 0,
+            Release::InFlight(_) | Release::Paused | Release::Complete => false,
+        }
     }
 
     /// Whether a reply is outstanding that can change the account.
@@ -116,54 +131,55 @@ impl NodeAccount {
     }
 
     pub(super) fn is_being_released(&self) -> bool {
-        self.releasing.is_some()
+        matches!(self.release, Release::InFlight(_))
     }
 
-    /// A release is about to be sent. Returns until when requests may run that were never answered.
+    /// Records a release. Returns the time until which requests without a reply may run.
     pub(super) fn release(&mut self) -> Option<Instant> {
-        self.is_followed = true;
-        self.releasing = Some((self.keys, self.unknown));
-        (self.unknown > 0).then_some(self.unknown_until)
+        let covered = std::mem::take(&mut self.open);
+        self.release = Release::InFlight(covered);
+        (covered.unknown > 0).then_some(covered.until)
     }
 
-    /// A release was answered: whether the owner had the name there, and whether what was unknown can take effect no more.
+    /// Records the reply to a release. `settled` means that the covered requests can no longer run.
     pub(super) fn released(&mut self, was_held: bool, settled: bool) {
-        let (keys, unknown) = self.releasing.take().unwrap_or_default();
-        if was_held && self.awaited + self.keys + self.unknown == 1 {
-            // The key was that one request's: it has run, and runs only once.
-            self.is_consumed = self.awaited == 1;
-            (self.keys, self.unknown) = (0, 0);
-        } else {
-            self.keys = self.keys.saturating_sub(keys);
-            self.unknown = self.unknown.saturating_sub(if settled { unknown } else { 0 });
+        let Release::InFlight(covered) = self.release else { return };
+        if was_held && self.awaited.saturating_add(self.open.count()).saturating_add(covered.count()) == 1 {
+            self.release = Release::Complete;
+            return;
         }
-        self.pauses = self.keys == 0;
+        if !settled {
+            self.open.add(Traces { keys: 0, ..covered });
+        }
+        self.release = if self.open.keys > 0 { Release::Ready } else { Release::Paused };
     }
 
-    /// A release was not answered, or failed.
     pub(super) fn release_failed(&mut self) {
-        self.releasing = None;
-        self.pauses = true;
+        if let Release::InFlight(covered) = self.release {
+            self.open.add(covered);
+            self.release = Release::Paused;
+        }
     }
 
-    /// A release that brought nothing may be repeated.
     pub(super) fn end_pause(&mut self) {
-        self.pauses = false;
+        if self.release == Release::Paused {
+            self.release = Release::Ready;
+        }
     }
 
-    /// Forgets what was never answered: what a client without this safeguard does.
+    /// Imitates a client without the safeguard `release_unknown`.
     pub(super) fn forget_unknown(&mut self) {
-        self.unknown = 0;
+        self.open.unknown = 0;
     }
 
-    /// Forgets what is still awaited: what a client without that safeguard does.
+    /// Imitates a client without the safeguard `adopt_stragglers`.
     pub(super) fn forget_awaited(&mut self) {
         self.awaited = 0;
     }
 
-    /// Whether the node is certain to hold nothing of this owner, or will be without anybody's doing.
+    /// Whether the node holds nothing of this owner, and no request can change that.
     pub(super) fn is_settled(&self, now: Instant) -> bool {
-        let owes_nothing = self.awaited + self.keys + self.unknown == 0 && self.releasing.is_none();
-        owes_nothing || now >= self.gone_at
+        let is_empty = !self.awaits_reply() && self.open.count() == 0;
+        is_empty || self.release == Release::Complete || now >= self.gone_at
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! Only nodes that may hold the token get a release. A node that refused a fresh token holds nothing.
 
+use super::LockSession;
 use super::account::NodeAccount;
-use super::{End, LockSession};
 use crate::id::Instant;
 use crate::protocol::safety::admit::{Evidence, Objection, Servers, admit};
 use crate::protocol::{ReleaseOutcome, Vote, VoteTally};
@@ -37,6 +37,8 @@ pub(crate) enum ReleaseReply {
         /// Whether requests that timed out can no longer take effect.
         settled: bool,
     },
+    /// As `Done`, from a server that must not count for the outcome. The reply still settles the node's account.
+    Uncounted { was_held: bool, settled: bool },
     /// An error or a timeout.
     Failed,
 }
@@ -51,7 +53,6 @@ pub(super) struct Releases {
 impl LockSession {
     /// Begins to release everywhere. From now on no request can create a key.
     pub(crate) fn close(&mut self) {
-        self.finish(End::Released);
         if !self.is_closing() {
             self.release = ReleaseState::InFlight;
         }
@@ -78,19 +79,16 @@ impl LockSession {
         admit(node, reply, &mut releases.servers, &self.on)
     }
 
-    /// Leaves the next reply of a node out of the outcome. That reply still settles the node's account.
-    pub(crate) fn discount_release(&mut self, node: usize) {
-        if let Some(releases) = &mut self.releases {
-            releases.votes.record(node, Vote::Unknown);
-        }
-    }
-
     pub(crate) fn on_release(&mut self, index: usize, reply: ReleaseReply) {
         let Some(node) = self.nodes.get_mut(index) else { return };
         let vote = match reply {
             ReleaseReply::Done { was_held, settled } => {
                 node.released(was_held, settled);
                 if was_held { Vote::Granted } else { Vote::NotGranted }
+            }
+            ReleaseReply::Uncounted { was_held, settled } => {
+                node.released(was_held, settled);
+                Vote::Unknown
             }
             ReleaseReply::Failed => {
                 node.release_failed();

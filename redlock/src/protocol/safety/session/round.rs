@@ -14,7 +14,7 @@ pub(super) struct Round {
     pub(super) servers: Servers,
     /// The validity that a quorum gives.
     pub(super) valid_until: Instant,
-    /// Requests without an answer.
+    /// Requests without a reply.
     pub(super) open: usize,
     pub(super) kind: Kind,
 }
@@ -27,13 +27,13 @@ pub(super) enum Kind {
         raised: NodeMask,
     },
     Extend {
-        /// The end of the validity that is prolonged: a quorum that comes later is none.
+        /// The end of the old validity. A later quorum does not count.
         before: Instant,
     },
 }
 
 impl Round {
-    /// A request was answered.
+    /// Records a reply.
     pub(super) fn note(&mut self, node: usize, counter: Option<u64>) {
         self.open = self.open.saturating_sub(1);
         if let (Kind::Acquire { fencing: Some(fencing), .. }, Some(counter)) = (&mut self.kind, counter) {
@@ -63,7 +63,7 @@ impl Round {
                     LostReason::Missing
                 }));
             }
-            // One that cannot succeed any more is heard to its end: the silent nodes may say that the lock is lost.
+            // A hopeless extension still waits for all replies, because they may show that the lock is lost.
             Kind::Extend { .. } => false,
             Kind::Acquire { .. } => self.votes.is_blocked(),
         };
@@ -77,7 +77,7 @@ impl Round {
         (self.open == 0).then_some(Conclusion::Failed)
     }
 
-    /// Whether a quorum comes too late now. Reading the clock again when it is there covers whatever delayed us meanwhile.
+    /// Whether a quorum comes too late. This second reading of the clock covers every delay since the first.
     fn is_late(&self, now: Instant, on: &Protections) -> bool {
         match self.kind {
             Kind::Acquire { .. } => on.validity_check() && now >= self.valid_until,

@@ -1,0 +1,282 @@
+//! The life of a lease: one owner token, from its first request until no caller has it.
+//!
+//! ```text
+//! Acquiring --Conclude--> Undelivered --Deliver--> Held --Release, Drop--> Released
+//!                              ^                     |
+//!                              +--Begin-- Offered <--+ Offer
+//! ```
+//! An undelivered, held or offered lease can become `Lost`. A lost or released one never becomes valid again.
+//! The holders of one process may have a lease in turn. Each has a *hold* with a fencing token of its own.
+
+mod event;
+mod handover;
+mod rounds;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use super::lost::LostReason;
+use super::session::LockSession;
+use crate::id::{FencingToken, Instant, Ttl};
+pub(crate) use event::{Actions, Change, Event, Outcome};
+pub(crate) use rounds::{Acquire, Extension, Length};
+
+/// A loss by expiry is reported this much before the validity ends, because a timer never fires early.
+const LEAD: Duration = Duration::from_millis(1);
+
+/// The terms on which a caller holds a lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Terms {
+    pub(crate) ttl: Ttl,
+    pub(crate) node_timeout: Duration,
+    /// The time that nodes keep the key beyond the TTL.
+    pub(crate) takeover_delay: Duration,
+    /// The minimum time that nodes keep the key, even after a release.
+    pub(crate) at_least: Option<Duration>,
+    pub(crate) renew_limit: Option<Duration>,
+    /// The number of further holders in this process; `None` for no hand-over.
+    pub(crate) handoff: Option<u32>,
+    pub(crate) is_shared: bool,
+    pub(crate) is_fenced: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum State {
+    /// The first round is open.
+    Acquiring,
+    /// A hold has begun, and its caller does not have it yet.
+    Undelivered,
+    Held,
+    /// The nodes have granted, and the next hold has not begun.
+    Offered,
+    Lost {
+        reason: LostReason,
+        is_delivered: bool,
+    },
+    Released,
+}
+
+/// The end of a hold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum End {
+    Lost(LostReason),
+    Released,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct LeaseMachine {
+    session: LockSession,
+    state: State,
+    /// The terms of the current hold.
+    terms: Terms,
+    /// The time of the first request.
+    started: Instant,
+    granted_at: Instant,
+    /// The start of the current hold.
+    held_since: Instant,
+    /// The end of the minimum hold time.
+    kept_until: Instant,
+    /// No renewal starts after this time.
+    renew_until: Option<Instant>,
+    /// The token of the current hold.
+    token: Option<FencingToken>,
+    /// The last token of the span. A quorum stores it.
+    top: Option<FencingToken>,
+    /// The number of holds that may follow; `None` for no hand-over.
+    handovers: Option<u32>,
+    /// The last validity of each hold that was handed over. The length is the number of the current hold.
+    former: Vec<Instant>,
+}
+
+impl LeaseMachine {
+    /// Applies an event. Read `now` under the lock of the machine: an earlier time could revive a lost lease.
+    pub(crate) fn step(&mut self, event: Event, now: Instant) -> Actions {
+        let (before, held_since, was_closing) = (self.state, self.held_since, self.session.is_closing());
+        let outcome = self.apply(event, now);
+        let change = match (before, self.state) {
+            (State::Acquiring, State::Undelivered | State::Offered) => Some(Change::Granted),
+            (State::Acquiring | State::Lost { .. } | State::Released, _) => None,
+            (State::Held, State::Offered) => Some(Change::HandedOver { held_since }),
+            (_, State::Lost { reason, .. }) => Some(Change::Ended { lost: Some(reason), held_since }),
+            (_, State::Released) => Some(Change::Ended { lost: None, held_since }),
+            _ => None,
+        };
+        Actions {
+            outcome,
+            change,
+            begins_release: !was_closing && self.session.is_closing(),
+            requests: self.session.next_requests(now),
+            release: self.session.advance_release(now),
+        }
+    }
+
+    fn apply(&mut self, event: Event, now: Instant) -> Outcome {
+        match event {
+            Event::Vote(vote) => self.session.on_reply(vote),
+            Event::Raised { round, node, counter } => self.session.on_raise(round, node, counter),
+            Event::ReleaseReply { node, reply } => self.session.on_release(node, reply),
+            Event::RetryReleases => self.session.retry_releases(),
+            Event::Conclude { round, is_clock_trusted } => {
+                return self.conclude(round, is_clock_trusted, now);
+            }
+            Event::Cancel(round) => self.cancel(round),
+            Event::Tick => self.expire(now),
+            Event::Lose(reason) => self.lose(reason, now),
+            Event::Deliver => return self.deliver(now),
+            Event::RestartTimes => return self.restart_times(now),
+            Event::RaiseToken(token) => return self.raise_token(token),
+            Event::Offer { hold } => return self.offer(hold, now),
+            Event::Begin(terms) => return self.begin(terms, now),
+            Event::Release => return self.release(now),
+            Event::Drop => self.drop_guard(now),
+            Event::Abandon => self.abandon(),
+            // A holder may still be at work, so its lease is left to it.
+            Event::Shutdown if self.is_delivered() => self.handovers = None,
+            Event::Shutdown => self.abandon(),
+        }
+        Outcome::Done
+    }
+
+    fn deliver(&mut self, now: Instant) -> Outcome {
+        self.state = match self.state {
+            State::Undelivered | State::Held => State::Held,
+            State::Lost { reason, .. } => State::Lost { reason, is_delivered: true },
+            State::Acquiring | State::Offered | State::Released => return Outcome::Refused,
+        };
+        self.restart_least_time(now);
+        Outcome::Done
+    }
+
+    fn expire(&mut self, now: Instant) {
+        if now >= self.lost_at() {
+            self.lose(self.expiry_reason(now), now);
+        }
+    }
+
+    fn lose(&mut self, reason: LostReason, now: Instant) {
+        if !self.is_open() {
+            return;
+        }
+        self.state = State::Lost { reason, is_delivered: self.is_delivered() };
+        // In these cases the keys keep others out until the holder has stopped.
+        let is_revoked = reason == LostReason::Revoked && self.session.on.revoke_keeps_out();
+        if self.terms.takeover_delay.is_zero() && !is_revoked && !self.is_kept(now) {
+            self.session.close();
+        }
+    }
+
+    fn release(&mut self, now: Instant) -> Outcome {
+        let is_repeated = self.state == State::Released;
+        if !self.end_hold(now) {
+            return Outcome::Refused;
+        }
+        self.session.release(now);
+        if is_repeated { Outcome::Repeated } else { Outcome::Done }
+    }
+
+    fn drop_guard(&mut self, now: Instant) {
+        if self.state != State::Released && self.end_hold(now) {
+            self.session.close();
+        }
+    }
+
+    /// Ends the current hold. Returns whether the keys may be released: the minimum hold time binds only a
+    /// lease that a caller has received.
+    fn end_hold(&mut self, now: Instant) -> bool {
+        self.expire(now);
+        let is_kept = self.is_delivered() && self.is_kept(now);
+        if !matches!(self.state, State::Lost { .. }) {
+            self.state = State::Released;
+        }
+        !is_kept
+    }
+
+    fn abandon(&mut self) {
+        if self.state != State::Released {
+            self.state = State::Released;
+            self.session.close();
+        }
+    }
+
+    fn restart_least_time(&mut self, now: Instant) {
+        self.kept_until = now.saturating_add(self.terms.at_least.unwrap_or_default());
+    }
+
+    fn restart_renew_limit(&mut self, now: Instant) {
+        self.renew_until = self.terms.renew_limit.map(|limit| now.saturating_add(limit));
+    }
+
+    /// Whether the nodes have granted the lease, and no event has ended it.
+    fn is_open(&self) -> bool {
+        matches!(self.state, State::Undelivered | State::Held | State::Offered)
+    }
+
+    fn is_delivered(&self) -> bool {
+        matches!(self.state, State::Held | State::Lost { is_delivered: true, .. })
+    }
+
+    fn is_kept(&self, now: Instant) -> bool {
+        now < self.kept_until && self.session.on.at_least()
+    }
+
+    fn expiry_reason(&self, now: Instant) -> LostReason {
+        if self.may_renew(now) { LostReason::Expired } else { LostReason::RenewLimit }
+    }
+
+    /// The end of a hold; `None` while its holder may act. The result needs no earlier [`Event::Tick`].
+    pub(crate) fn end_of(&self, hold: usize, now: Instant) -> Option<End> {
+        match self.state {
+            _ if hold < self.hold() && self.session.on.handoff_hold() => Some(End::Released),
+            State::Released => Some(End::Released),
+            State::Lost { reason, .. } => Some(End::Lost(reason)),
+            _ => (now >= self.session.valid_until()).then(|| End::Lost(self.expiry_reason(now))),
+        }
+    }
+
+    /// The end of a hold's validity. Renewals for later holds do not move it.
+    pub(crate) fn valid_until(&self, hold: usize) -> Instant {
+        let former = self.former.get(hold).filter(|_| self.session.on.handoff_hold());
+        former.copied().unwrap_or(self.session.valid_until())
+    }
+
+    /// The time at which [`Event::Tick`] ends the lease, unless it is renewed before.
+    pub(crate) fn lost_at(&self) -> Instant {
+        let lead = if self.session.on.lost_ahead() { LEAD } else { Duration::ZERO };
+        self.session.valid_until().saturating_sub(lead)
+    }
+
+    pub(crate) fn may_renew(&self, now: Instant) -> bool {
+        self.renew_until.is_none_or(|limit| now < limit)
+    }
+
+    pub(crate) fn state(&self) -> State {
+        self.state
+    }
+
+    pub(crate) fn session(&self) -> &LockSession {
+        &self.session
+    }
+
+    /// The number of the current hold.
+    pub(crate) fn hold(&self) -> usize {
+        self.former.len()
+    }
+
+    pub(crate) fn held_since(&self) -> Instant {
+        self.held_since
+    }
+
+    pub(crate) fn token(&self) -> Option<FencingToken> {
+        self.token
+    }
+
+    pub(crate) fn ttl(&self) -> Ttl {
+        self.terms.ttl
+    }
+
+    /// The duration of the first round.
+    pub(crate) fn took(&self) -> Duration {
+        self.granted_at.saturating_since(self.started)
+    }
+}

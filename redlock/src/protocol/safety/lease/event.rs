@@ -1,0 +1,91 @@
+//! The input and the output of a step.
+
+use super::Terms;
+use crate::id::{FencingToken, Instant};
+use crate::protocol::LostReason;
+use crate::protocol::safety::session::{
+    Conclusion, NextRequest, ReleaseEvent, ReleaseReply, RoundId, VoteReply,
+};
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Event {
+    /// A node has replied to an acquire or an extension.
+    Vote(VoteReply),
+    /// A node has replied to a raise. `counter` is `None` unless it has granted.
+    Raised {
+        round: RoundId,
+        node: usize,
+        counter: Option<u64>,
+    },
+    ReleaseReply {
+        node: usize,
+        reply: ReleaseReply,
+    },
+    /// The pause after failed releases is over.
+    RetryReleases,
+    /// The caller of a round asks for its result. A grant is void if our clock was found wrong since the start.
+    Conclude {
+        round: RoundId,
+        is_clock_trusted: bool,
+    },
+    /// The caller of a round has gone.
+    Cancel(RoundId),
+    /// Time has passed.
+    Tick,
+    Lose(LostReason),
+    /// The acquisition returns the lease to its caller.
+    Deliver,
+    /// The renewal limit and the minimum hold time count from now.
+    RestartTimes,
+    /// The current hold needs at least this token.
+    RaiseToken(FencingToken),
+    /// A holder ends its hold, for a waiter in this process.
+    Offer {
+        hold: usize,
+    },
+    /// A waiter takes the offered lease.
+    Begin(Terms),
+    /// The guard is released, and its caller waits for the replies.
+    Release,
+    /// The guard is dropped.
+    Drop,
+    /// The acquisition has failed after all, so no caller gets the lease.
+    Abandon,
+    Shutdown,
+}
+
+/// The result of an event for its sender.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Done,
+    /// The event is not allowed. After `Release`, the hold has ended and its keys stay.
+    Refused,
+    /// `Release`: an earlier one has ended the hold.
+    Repeated,
+    /// `Offer`: other processes get their turn first.
+    Yield,
+    /// `Begin`, `RestartTimes`, `RaiseToken`: the nodes must extend the lease first.
+    NeedsExtension,
+    /// `Conclude`: the result of the round, or `None` while it is open.
+    Concluded(Option<Conclusion>),
+}
+
+/// A change that holders, waiters and metrics must learn of.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Change {
+    Granted,
+    HandedOver { held_since: Instant },
+    Ended { lost: Option<LostReason>, held_since: Instant },
+}
+
+/// The work of the engine after a step.
+#[derive(Debug)]
+#[must_use = "the requests count as sent"]
+pub(crate) struct Actions {
+    pub(crate) outcome: Outcome,
+    pub(crate) change: Option<Change>,
+    pub(crate) requests: Vec<NextRequest>,
+    /// Whether this step has begun the release on the nodes.
+    pub(crate) begins_release: bool,
+    pub(crate) release: Option<ReleaseEvent>,
+}

@@ -1,0 +1,169 @@
+//! Begins the rounds of a lease, and takes their results.
+
+use std::time::Duration;
+
+use super::{LeaseMachine, Outcome, State, Terms};
+use crate::id::{FencingToken, Incarnation, Instant, Ttl};
+use crate::protections::Protections;
+use crate::protocol::safety::admit::{Evidence, Objection};
+use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRequest};
+use crate::protocol::{DriftFactor, NodeMask, Quorum};
+
+/// A grant that is older than this has waited for something else.
+const FRESH: Duration = Duration::from_millis(1);
+
+/// The request that every node gets in the first round.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Acquire {
+    pub(crate) round: RoundId,
+    pub(crate) ttl: Ttl,
+    pub(crate) deadline: Instant,
+    /// The number of fencing tokens.
+    pub(crate) span: u64,
+}
+
+/// The request that every node gets in a later round.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Extension {
+    pub(crate) round: RoundId,
+    pub(crate) ttl: Ttl,
+    pub(crate) deadline: Instant,
+    /// The nodes that may create the key.
+    pub(crate) restore: NodeMask,
+    /// The least value of the fencing counter.
+    pub(crate) raise_to: Option<FencingToken>,
+    /// The difference to a full TTL. Nodes must keep the counter that much longer.
+    pub(crate) shortfall: Duration,
+}
+
+/// The validity that an extension asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Length {
+    FullTtl,
+    /// Usually moves no expiry, so that the nodes wake no waiter.
+    HalfTtl,
+}
+
+impl LeaseMachine {
+    /// Begins the first round. Validity counts from `now`, which must be read before anything is sent.
+    pub(crate) fn acquire(
+        quorum: Quorum,
+        on: Protections,
+        drift: DriftFactor,
+        terms: Terms,
+        give_up_at: Option<Instant>,
+        now: Instant,
+    ) -> (Self, Acquire) {
+        let mut lease = Self {
+            session: LockSession::new(quorum, on),
+            state: State::Acquiring,
+            terms,
+            started: now,
+            granted_at: now,
+            held_since: now,
+            kept_until: now,
+            renew_until: None,
+            token: None,
+            top: None,
+            handovers: terms.handovers(),
+            former: Vec::new(),
+        };
+        lease.restart_least_time(now);
+        let timeout_at = now.saturating_add(terms.node_timeout);
+        let deadline = give_up_at.unwrap_or(timeout_at).min(timeout_at);
+        let (ttl, times) = lease.times(terms.ttl, deadline, drift, now);
+        let round = lease.session.acquire(&times, terms.is_fenced);
+        let span = u64::from(lease.handovers.unwrap_or(0)) + 1;
+        (lease, Acquire { round, ttl, deadline, span })
+    }
+
+    /// Begins a round that must end within the validity. `memories` are the current incarnations of the nodes.
+    pub(crate) fn extend(
+        &mut self,
+        length: Length,
+        memories: &[Option<Incarnation>],
+        drift: DriftFactor,
+        now: Instant,
+    ) -> Extension {
+        let (full, on) = (self.terms.ttl, self.session.on);
+        let wanted = match length {
+            Length::FullTtl => full,
+            Length::HalfTtl => Ttl::new(full.get() / 2).unwrap_or(full),
+        };
+        let (ttl, times) = self.times(wanted, self.session.valid_until(), drift, now);
+        let (round, restore) = self.session.extend(&times, memories);
+        // All tokens of the span belong to this lease, whoever holds it now.
+        let raise_to = if on.fence_top() { self.top } else { self.token }.filter(|_| on.fence_extend());
+        let shortfall = full.get().saturating_sub(wanted.get());
+        Extension { round, ttl, deadline: times.deadline, restore, raise_to, shortfall }
+    }
+
+    /// The TTL on the nodes and the times of a round, for a validity that counts from `ttl`.
+    fn times(&self, ttl: Ttl, deadline: Instant, drift: DriftFactor, now: Instant) -> (Ttl, RoundRequest) {
+        let on_nodes = self.on_nodes(ttl, now);
+        let keeps_for = on_nodes.get().saturating_add(drift.allowance(on_nodes));
+        let valid_until = drift.valid_until(now, ttl, self.session.on.drift_allowance());
+        (on_nodes, RoundRequest { deadline, keeps_for, valid_until })
+    }
+
+    /// Adds the takeover delay and the minimum hold time to a TTL.
+    pub(crate) fn on_nodes(&self, ttl: Ttl, now: Instant) -> Ttl {
+        let delayed = ttl.get().saturating_add(self.terms.takeover_delay);
+        Ttl::new(delayed.max(self.kept_until.saturating_since(now))).unwrap_or(ttl)
+    }
+
+    /// Decides whether a reply counts for a round, or for the release if `round` is `None`.
+    pub(crate) fn admit(
+        &mut self,
+        round: Option<RoundId>,
+        node: usize,
+        reply: &Evidence,
+    ) -> Result<(), Objection> {
+        match round {
+            Some(round) => self.session.admit(round, node, reply),
+            None => self.session.admit_release(node, reply),
+        }
+    }
+
+    pub(super) fn conclude(&mut self, round: RoundId, is_clock_trusted: bool, now: Instant) -> Outcome {
+        let is_acquiring = self.state == State::Acquiring;
+        let may_hold = if is_acquiring { is_clock_trusted } else { self.is_open() };
+        let conclusion = self.session.conclude(round, may_hold, now);
+        match conclusion {
+            Some(Conclusion::Held { token, .. }) if is_acquiring => self.granted(token, now),
+            Some(Conclusion::Failed) if is_acquiring => self.abandon(),
+            Some(Conclusion::Lost(reason)) => self.lose(reason, now),
+            _ => {}
+        }
+        Outcome::Concluded(conclusion)
+    }
+
+    fn granted(&mut self, top: Option<u64>, now: Instant) {
+        self.take_span(top.and_then(FencingToken::new));
+        (self.state, self.granted_at, self.held_since) = (State::Undelivered, now, now);
+        self.restart_renew_limit(now);
+        // The caller was polled so late that the lease must be extended before a hold begins. A round may take a
+        // whole node timeout without that.
+        let is_stale = self.took() > (self.terms.ttl.get() / 2).max(self.terms.node_timeout);
+        if is_stale && self.session.on.validity_check() {
+            self.await_holder(now);
+        }
+    }
+
+    pub(super) fn cancel(&mut self, round: RoundId) {
+        self.session.forget(round);
+        if self.state == State::Acquiring {
+            self.abandon();
+        }
+    }
+
+    /// Needs an extension if renewal had stopped, or if the nodes count the minimum hold time from long ago.
+    pub(super) fn restart_times(&mut self, now: Instant) -> Outcome {
+        // A round that outlasts its timeout was waiting for its caller.
+        let is_old = now.saturating_since(self.granted_at) > FRESH || self.took() > self.terms.node_timeout;
+        let needs_extension = !self.may_renew(now) || (is_old && self.terms.at_least.is_some());
+        self.restart_least_time(now);
+        self.restart_renew_limit(now);
+        if needs_extension { Outcome::NeedsExtension } else { Outcome::Done }
+    }
+}

@@ -1,0 +1,86 @@
+//! The rules that the model checker leaves out: minimum hold times, takeover delays, limits and clocks.
+
+use super::*;
+use crate::protections::Protections;
+use crate::protocol::safety::session::{Leftover, VoteReply};
+use crate::protocol::{DriftFactor, Quorum, Vote};
+
+const SECOND: Duration = Duration::from_secs(1);
+const PLAIN: Terms = Terms {
+    ttl: Ttl::from_const(Duration::from_secs(10)),
+    node_timeout: SECOND,
+    takeover_delay: Duration::ZERO,
+    at_least: None,
+    renew_limit: None,
+    handoff: Some(2),
+    is_shared: false,
+    is_fenced: true,
+};
+
+fn at(millis: u64) -> Instant {
+    Instant::from_nanos(millis * 1_000_000)
+}
+
+/// A lease that was asked for at 0, and whose caller takes the grant at `millis`.
+fn granted(terms: Terms, is_clock_trusted: bool, millis: u64) -> LeaseMachine {
+    let quorum = Quorum::majority(1).unwrap();
+    let (mut lease, Acquire { round, .. }) =
+        LeaseMachine::acquire(quorum, Protections::default(), DriftFactor::DEFAULT, terms, None, at(0));
+    let leftover = Some(Leftover::Key(None));
+    let vote = VoteReply { round, node: 0, vote: Vote::Granted, counter: Some(9), leftover };
+    for event in [Event::Vote(vote), Event::Conclude { round, is_clock_trusted }] {
+        let _ = lease.step(event, at(millis));
+    }
+    lease
+}
+
+/// Whether these events at time 0 release the keys.
+fn releases(terms: Terms, events: &[Event]) -> bool {
+    let mut lease = granted(terms, true, 0);
+    events.iter().any(|&event| !lease.step(event, at(0)).requests.is_empty())
+}
+
+#[test]
+fn minimum_hold_time_binds_only_a_delivered_lease() {
+    let terms = Terms { at_least: Some(SECOND), ..PLAIN };
+    for end in [Event::Release, Event::Drop] {
+        assert!(releases(terms, &[end]));
+        assert!(!releases(terms, &[Event::Deliver, end, Event::Drop, Event::Shutdown]));
+    }
+    assert!(releases(terms, &[Event::Deliver, Event::Abandon]));
+}
+
+#[test]
+fn takeover_delay_keeps_lost_keys_until_the_drop() {
+    let (terms, lose) = (Terms { takeover_delay: SECOND, ..PLAIN }, Event::Lose(LostReason::Missing));
+    assert!(releases(PLAIN, &[Event::Deliver, lose]));
+    assert!(!releases(terms, &[Event::Deliver, lose, Event::Shutdown]));
+    assert!(releases(terms, &[Event::Deliver, lose, Event::Drop]));
+    assert!(releases(terms, &[lose, Event::Shutdown]), "no caller is at work");
+}
+
+#[test]
+fn wrong_clock_voids_a_grant() {
+    let lease = granted(PLAIN, false, 0);
+    assert!(lease.state() == State::Released && lease.session().is_closing());
+}
+
+#[test]
+fn stale_grant_needs_an_extension() {
+    let mut lease = granted(PLAIN, true, 6_000);
+    assert_eq!(lease.step(Event::Deliver, at(6_000)).outcome, Outcome::Refused);
+    assert_eq!(lease.step(Event::Begin(PLAIN), at(6_000)).outcome, Outcome::NeedsExtension);
+}
+
+#[test]
+fn handover_is_refused_when_unsafe_or_unfair() {
+    let offer = |terms, before, millis| {
+        let mut lease = granted(terms, true, 0);
+        let _ = (lease.step(Event::Deliver, at(0)), lease.step(before, at(0)));
+        lease.step(Event::Offer { hold: 0 }, at(millis)).outcome
+    };
+    assert_eq!(offer(PLAIN, Event::Tick, 99), Outcome::Done);
+    assert_eq!(offer(PLAIN, Event::Tick, 100), Outcome::Yield);
+    assert_eq!(offer(Terms { at_least: Some(SECOND), ..PLAIN }, Event::Tick, 0), Outcome::Refused);
+    assert_eq!(offer(PLAIN, Event::RaiseToken(FencingToken::new(20).unwrap()), 0), Outcome::Refused);
+}

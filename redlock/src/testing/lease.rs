@@ -1,0 +1,167 @@
+//! Exposes the library's state machine of a lease to a model checker.
+
+use std::hash::{Hash, Hasher};
+use std::time::Duration;
+
+use super::session::Request;
+use crate::id::{FencingToken, Incarnation, Instant, Ttl};
+use crate::protections::Protections;
+use crate::protocol::safety::lease::{self, LeaseMachine, Length, Outcome, Terms};
+use crate::protocol::safety::session::{Conclusion, Leftover, RoundId, VoteReply};
+use crate::protocol::{DriftFactor, LostReason, Quorum, Vote};
+
+/// One owner token, from its first request until no caller has it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Lease {
+    machine: LeaseMachine,
+    terms: Terms,
+    drift: DriftFactor,
+    /// The first round acquires, the others extend.
+    rounds: Vec<RoundId>,
+}
+
+/// The input of a step. Nodes, rounds and holds count from 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Event {
+    /// A node has granted. `created_in` is its incarnation, if the request could create a key.
+    Granted { round: usize, node: usize, counter: u64, created_in: Option<u64> },
+    /// The reply to a request that could create a key is lost.
+    TimedOut { round: usize, node: usize, deadline: Instant },
+    /// A node has raised its counter.
+    Raised { node: usize, counter: u64 },
+    /// A node has replied with the owner's tombstone.
+    Revoked,
+    /// The caller takes the result of the last round. Accepted if a quorum has granted.
+    Conclude,
+    /// The caller of the last round has gone.
+    Cancel,
+    /// The acquisition returns the lease to its caller.
+    Deliver,
+    /// The holder offers the lease to a waiter in its process.
+    Offer,
+    /// A writer takes the offered lease.
+    Begin,
+    /// The guard is dropped.
+    Drop,
+    /// The process shuts its locks down.
+    Shutdown,
+}
+
+impl Lease {
+    /// Begins to acquire with `span` fencing tokens; 0 means no fencing. Returns the span to ask every node for.
+    pub fn acquire(
+        quorum: Quorum,
+        on: Protections,
+        (ttl, drift, node_timeout): (Ttl, DriftFactor, Duration),
+        span: u32,
+        is_shared: bool,
+        now: Instant,
+    ) -> (Self, u64) {
+        let (handoff, is_fenced) = (span.checked_sub(1).filter(|&more| more > 0), span > 0);
+        let (takeover_delay, at_least, renew_limit) = (Duration::ZERO, None, None);
+        let terms =
+            Terms { ttl, node_timeout, takeover_delay, at_least, renew_limit, handoff, is_shared, is_fenced };
+        let (machine, request) = LeaseMachine::acquire(quorum, on, drift, terms, None, now);
+        (
+            Self { machine, terms, drift, rounds: vec![request.round] },
+            if is_fenced { request.span } else { 0 },
+        )
+    }
+
+    /// Begins to extend by the TTL or by half of it. `memories` are the incarnations of the nodes. Returns the
+    /// token that the requests carry, and for each node whether it may create the key.
+    pub fn extend(
+        &mut self,
+        is_half: bool,
+        memories: &[u64],
+        now: Instant,
+    ) -> (Option<FencingToken>, Vec<bool>) {
+        let known: Vec<_> = memories.iter().map(|&memory| Some(Incarnation::new(memory))).collect();
+        let length = if is_half { Length::HalfTtl } else { Length::FullTtl };
+        let request = self.machine.extend(length, &known, self.drift, now);
+        self.rounds.push(request.round);
+        (request.raise_to, (0..memories.len()).map(|node| request.restore.contains(node)).collect())
+    }
+
+    /// Applies an event. Returns whether it was accepted, and the requests to send.
+    pub fn step(&mut self, event: Event, now: Instant) -> (bool, Vec<Request>) {
+        let vote = |round: usize, node, vote, counter, leftover| {
+            lease::Event::Vote(VoteReply { round: self.rounds[round], node, vote, counter, leftover })
+        };
+        let event = match event {
+            Event::Granted { round, node, counter, created_in } => {
+                let key = created_in.map(|memory| Leftover::Key(Some(Incarnation::new(memory))));
+                vote(round, node, Vote::Granted, Some(counter), key)
+            }
+            Event::TimedOut { round, node, deadline } => {
+                vote(round, node, Vote::Unknown, None, Some(Leftover::Unknown { until: deadline }))
+            }
+            Event::Raised { node, counter } => {
+                lease::Event::Raised { round: self.rounds[0], node, counter: Some(counter) }
+            }
+            Event::Revoked => lease::Event::Lose(LostReason::Revoked),
+            Event::Conclude => lease::Event::Conclude { round: self.last_round(), is_clock_trusted: true },
+            Event::Cancel => lease::Event::Cancel(self.last_round()),
+            Event::Deliver => lease::Event::Deliver,
+            Event::Offer => lease::Event::Offer { hold: self.hold() },
+            Event::Begin => lease::Event::Begin(Terms { is_shared: false, ..self.terms }),
+            Event::Drop => lease::Event::Drop,
+            Event::Shutdown => lease::Event::Shutdown,
+        };
+        let actions = self.machine.step(event, now);
+        let is_accepted =
+            matches!(actions.outcome, Outcome::Done | Outcome::Concluded(Some(Conclusion::Held { .. })));
+        (is_accepted, actions.requests.into_iter().map(Request::of).collect())
+    }
+
+    fn last_round(&self) -> RoundId {
+        self.rounds[self.rounds.len() - 1]
+    }
+
+    /// The number of rounds that were begun.
+    pub fn rounds(&self) -> usize {
+        self.rounds.len()
+    }
+
+    /// The number of grants in the last round, while that is open.
+    pub fn grants(&self) -> usize {
+        self.machine.session().grants(self.last_round())
+    }
+
+    /// The number of the current hold.
+    pub fn hold(&self) -> usize {
+        self.machine.hold()
+    }
+
+    /// The token of the current hold.
+    pub fn token(&self) -> Option<FencingToken> {
+        self.machine.token()
+    }
+
+    /// The result of `Held::is_valid` for a hold.
+    pub fn is_valid(&self, hold: usize, now: Instant) -> bool {
+        self.machine.end_of(hold, now).is_none()
+    }
+
+    /// The end of the current hold's validity.
+    pub fn valid_until(&self) -> Instant {
+        self.machine.valid_until(self.hold())
+    }
+
+    /// Whether the release on the nodes has begun.
+    pub fn is_closing(&self) -> bool {
+        self.machine.session().is_closing()
+    }
+
+    /// Hashes the state that belongs to no node.
+    pub fn hash_state(&self, into: &mut impl Hasher) {
+        (self.machine.state(), self.hold(), self.token(), self.rounds(), self.valid_until()).hash(into);
+    }
+
+    /// Hashes the state of one node, whose incarnation is `memory`. Valid until the release begins.
+    pub fn hash_node(&self, node: usize, memory: u64, into: &mut impl Hasher) {
+        self.machine.session().hash_node(node, Some(Incarnation::new(memory)), into);
+    }
+}
