@@ -1,5 +1,7 @@
 //! URLs of servers. Unlike other URLs they may name several hosts.
 
+use percent_encoding::percent_decode_str;
+
 /// The parts of `scheme://[user[:password]@]host[:port][,host[:port]...][/path]`, still percent-encoded.
 pub(crate) struct ServerUrl<'a> {
     /// In lower case.
@@ -45,28 +47,16 @@ impl<'a> ServerUrl<'a> {
     }
 }
 
-/// Decodes `%XX`. A `%` without two hexadecimal digits stays as it is, and the second value is false.
-pub(crate) fn percent_decode(text: &str) -> (Vec<u8>, bool) {
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let (mut bytes, mut is_valid) = (Vec::with_capacity(text.len()), true);
-    let mut rest = text.as_bytes();
-    while let [first, behind @ ..] = rest {
-        let decoded = match behind {
-            [high, low, ..] if *first == b'%' => {
-                digit(*high).zip(digit(*low)).map(|(high, low)| high * 16 + low)
-            }
-            _ => None,
-        };
-        is_valid &= *first != b'%' || decoded.is_some();
-        bytes.push(decoded.map_or(*first, |byte| byte as u8));
-        rest = if decoded.is_some() { &behind[2..] } else { behind };
-    }
-    (bytes, is_valid)
+/// Decodes `%XX`. Returns `None` if a `%` lacks its two hexadecimal digits.
+pub(crate) fn decode_strictly(text: &str) -> Option<Vec<u8>> {
+    let bytes: Vec<u8> = percent_decode_str(text).collect();
+    // Each valid escape shortens the text by two bytes.
+    (text.len() - bytes.len() == 2 * text.matches('%').count()).then_some(bytes)
 }
 
-/// The text that a user or a password stands for. `None`: it is not UTF-8.
+/// Decodes a user or a password. A stray `%` stays as it is. Returns `None` if the result is not UTF-8.
 pub(crate) fn decode(text: &str) -> Option<String> {
-    String::from_utf8(percent_decode(text).0).ok()
+    percent_decode_str(text).decode_utf8().ok().map(String::from)
 }
 
 #[cfg(test)]
@@ -89,12 +79,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_encoded_stays_as_it_is() {
-        assert_eq!(percent_decode("a%20b%C3%a9%2F"), ("a b\u{e9}/".as_bytes().to_vec(), true));
+    fn only_strict_decoding_refuses_stray_percent_signs() {
+        assert_eq!(decode_strictly("a%20b%C3%a9%2F%25").unwrap(), "a b\u{e9}/%".as_bytes());
         for text in ["100%", "%zz", "%+1", "%2"] {
-            assert_eq!(percent_decode(text), (text.as_bytes().to_vec(), false));
+            assert_eq!((decode(text).as_deref(), decode_strictly(text)), (Some(text), None));
         }
-        assert_eq!(percent_decode("%%41"), (b"%A".to_vec(), false));
+        assert_eq!((decode("%%41").as_deref(), decode_strictly("%%41")), (Some("%A"), None));
         assert_eq!(decode("%ff"), None);
     }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::path::PathBuf;
 
 use super::machine::Machine;
-use crate::backend::common::url::percent_decode;
+use crate::backend::common::url::decode_strictly;
 
 /// Which directory, and how its locks are named.
 #[derive(Debug, Clone, PartialEq)]
@@ -159,8 +159,7 @@ impl FileConfig {
 
 /// A path without percent-encoding. `None`: it is not encoded well, or no path has such a character.
 fn decode(text: &str) -> Option<PathBuf> {
-    let (bytes, is_valid) = percent_decode(text);
-    (is_valid && !bytes.contains(&0)).then(|| OsString::from_vec(bytes).into())
+    decode_strictly(text).filter(|bytes| !bytes.contains(&0)).map(|bytes| OsString::from_vec(bytes).into())
 }
 
 #[cfg(test)]

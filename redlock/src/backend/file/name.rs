@@ -1,7 +1,8 @@
 //! From the name of a lock to the name of its file.
 
+use percent_encoding::percent_decode_str;
+
 use crate::backend::common::main_key;
-use crate::backend::common::url::percent_decode;
 use crate::id::LockName;
 
 /// The longest file name. File systems allow 255 bytes.
@@ -59,7 +60,7 @@ impl Key {
 
 /// The name whose key has this text. `None`: it has another prefix.
 pub(super) fn name_of(prefix: &str, text: &str) -> Option<LockName> {
-    main_key::name_in_plain(prefix, &percent_decode(text).0)
+    main_key::name_in_plain(prefix, &Vec::from_iter(percent_decode_str(text)))
 }
 
 fn hex(digit: u8) -> char {

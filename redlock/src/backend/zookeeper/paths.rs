@@ -1,6 +1,7 @@
 //! Where things lie in the tree, and how names become parts of paths.
 
-use crate::backend::common::url::percent_decode;
+use percent_encoding::percent_decode_str;
+
 use crate::id::LockName;
 
 /// Znodes of the library itself begin like this. A lock's name that does is escaped.
@@ -43,7 +44,7 @@ impl Tree {
     /// The name that is listed so in the tree, if it is one.
     pub(super) fn listed_name(&self, part: &str) -> Option<LockName> {
         self.listed(part)?;
-        LockName::new(percent_decode(part).0).ok()
+        LockName::new(Vec::from_iter(percent_decode_str(part))).ok()
     }
 
     fn paths(&self, part: &str) -> NamePaths {
@@ -216,7 +217,7 @@ mod tests {
         fn a_part_can_be_read_back(name in proptest::collection::vec(any::<u8>(), 1..40)) {
             let part = escape(&name);
             prop_assert!(!part.contains('/') && part != "." && part != "..");
-            let bytes = percent_decode(&part).0;
+            let bytes = Vec::from_iter(percent_decode_str(&part));
             prop_assert_eq!(bytes, name);
         }
     }

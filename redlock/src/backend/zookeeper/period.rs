@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use futures::future::{join, join3};
+use percent_encoding::percent_decode_str;
 use zookeeper_client::{CreateMode, Error};
 
 use super::failure::is_conflict;
@@ -14,7 +15,6 @@ use super::session::{Session, found};
 use super::shared::Shared;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::period::{parse, sweep_sample};
-use crate::backend::common::url::percent_decode;
 use crate::id::LockName;
 use crate::node::{NamePage, NodeError, NodeErrorKind, PeriodRecord, PeriodRequest, PeriodWrite};
 
@@ -102,7 +102,8 @@ impl Shared {
             Err(Error::NoNode) => Vec::new(),
             listed => listed.map_err(|error| self.failed(error))?,
         };
-        let names = children.iter().filter_map(|child| LockName::new(percent_decode(child).0).ok());
+        let names =
+            children.iter().filter_map(|child| LockName::new(Vec::from_iter(percent_decode_str(child))).ok());
         Ok(NamePage::new(names.collect(), None))
     }
 }

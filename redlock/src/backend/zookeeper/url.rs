@@ -3,7 +3,7 @@
 use super::config::{ZooKeeperConfig, ZooKeeperConfigError};
 use crate::backend::common::login::Login;
 use crate::backend::common::tls_files::TlsFiles;
-use crate::backend::common::url::{ServerUrl, UrlError, percent_decode};
+use crate::backend::common::url::{ServerUrl, UrlError, decode_strictly};
 
 pub(super) fn parse(text: &str) -> Result<ZooKeeperConfig, ZooKeeperConfigError> {
     let url = ServerUrl::parse(text).map_err(|error| match error {
@@ -35,9 +35,8 @@ pub(super) fn parse(text: &str) -> Result<ZooKeeperConfig, ZooKeeperConfigError>
 }
 
 fn decode(text: &str, part: &'static str) -> Result<String, ZooKeeperConfigError> {
-    let (bytes, is_valid) = percent_decode(text);
-    let text = String::from_utf8(bytes).ok().filter(|text| is_valid && !text.contains(char::is_control));
-    text.ok_or(ZooKeeperConfigError::Encoding { part })
+    let text = decode_strictly(text).and_then(|bytes| String::from_utf8(bytes).ok());
+    text.filter(|text| !text.contains(char::is_control)).ok_or(ZooKeeperConfigError::Encoding { part })
 }
 
 #[cfg(test)]

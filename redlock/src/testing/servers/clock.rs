@@ -7,10 +7,13 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::process::Command;
+use std::sync::Mutex;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
+
+use crate::backend::common::lock;
 
 /// A change of a server's wall clock; see [`RedisServer::step_clock`](super::RedisServer::step_clock).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +25,7 @@ pub enum ClockStep {
 }
 
 /// The environment variable that tells the preloaded library where the file is.
-pub(super) const VARIABLE: &str = "REDLOCK_CLOCK_FILE";
+const VARIABLE: &str = "REDLOCK_CLOCK_FILE";
 
 /// Counts the changes, modulo 256. The lowest bit selects the current reading. It is a single byte, so the
 /// server never sees a partly written value, and the selected reading was written completely before.
@@ -33,13 +36,16 @@ const READINGS_AT: [u64; 2] = [8, 32];
 const LENGTH: u64 = 56;
 
 /// A clock that survives restarts of its server.
+#[derive(Debug)]
 pub(super) struct ServerClock {
+    /// The library to preload.
+    pub(super) shim: PathBuf,
     path: PathBuf,
     file: File,
     current: Mutex<Current>,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default)]
 struct Current {
     generation: u8,
     reading: Reading,
@@ -47,7 +53,7 @@ struct Current {
 
 /// The error of the clock, in nanoseconds. It was `offset` when the monotonic clock showed `base`, and has
 /// changed since by `rate_ppm` millionths of the passed time.
-#[derive(Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default)]
 struct Reading {
     offset: i64,
     base: i64,
@@ -56,14 +62,15 @@ struct Reading {
 
 impl ServerClock {
     /// Creates the file, with the machine's time.
-    pub(super) fn create(path: PathBuf) -> io::Result<Self> {
+    pub(super) fn create(shim: &Path, path: PathBuf) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
         file.set_len(LENGTH)?;
-        Ok(Self { path, file, current: Mutex::default() })
+        Ok(Self { shim: shim.to_owned(), path, file, current: Mutex::default() })
     }
 
-    pub(super) fn path(&self) -> &Path {
-        &self.path
+    /// Makes the process of `command` use this clock.
+    pub(super) fn preload(&self, command: &mut Command) {
+        command.env("LD_PRELOAD", &self.shim).env(VARIABLE, &self.path);
     }
 
     /// Whether the process has loaded the library and mapped this file.
@@ -101,7 +108,7 @@ impl ServerClock {
 
     /// Sets the clock to the time and rate of another one. Later changes of that one have no effect here.
     pub(super) fn copy(&self, other: &Self) -> io::Result<()> {
-        let shown = other.current().reading;
+        let shown = lock(&other.current).reading;
         self.change(|reading| {
             *reading = shown.at(reading.base);
             Ok(())
@@ -110,7 +117,7 @@ impl ServerClock {
 
     /// Changes the current reading. After an error the clock is unchanged.
     fn change(&self, change: impl FnOnce(&mut Reading) -> io::Result<()>) -> io::Result<()> {
-        let mut current = self.current();
+        let mut current = lock(&self.current);
         let mut reading = current.reading.at(nanos_of(ClockId::Monotonic));
         change(&mut reading)?;
         let shown = nanos_of(ClockId::Realtime).checked_add(reading.offset);
@@ -120,10 +127,6 @@ impl ServerClock {
         self.file.write_all_at(&[generation], GENERATION_AT)?;
         *current = Current { generation, reading };
         Ok(())
-    }
-
-    fn current(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,15 +5,11 @@ mod operator;
 mod options;
 
 use std::fmt;
-use std::thread;
 
 pub use member::EtcdMember;
 pub use options::EtcdOptions;
 
-use super::{ServerError, error::eventually, lock_user, port};
-
-/// How many other ports are tried if another program takes one first.
-const TRIES: u32 = 20;
+use super::{ServerError, error::eventually, home::failed, lock_user, port};
 
 /// An etcd ensemble for a test. Dropping it kills its members and removes their directories.
 ///
@@ -44,25 +40,8 @@ impl EtcdEnsemble {
         EtcdOptions::default()
     }
 
-    fn start_with(count: usize, options: &EtcdOptions) -> Result<Self, ServerError> {
-        let mut tries = 0;
-        loop {
-            tries += 1;
-            match Self::start_once(count, options) {
-                Err(ServerError::NotStarted { log, .. })
-                    if tries < TRIES && log.contains("already in use") => {}
-                result => return result,
-            }
-        }
-    }
-
     fn start_once(count: usize, options: &EtcdOptions) -> Result<Self, ServerError> {
-        let failed = |action: &str, source| ServerError::Io {
-            server: "etcd".to_owned(),
-            action: action.to_owned(),
-            source,
-        };
-        let free = || port::free("127.0.0.1").map_err(|error| failed("find a free port", error));
+        let free = || port::free_for("etcd", "127.0.0.1");
         let peers = (0..count).map(|_| free()).collect::<Result<Vec<_>, _>>()?;
         let cluster: Vec<_> = peers
             .iter()
@@ -70,19 +49,15 @@ impl EtcdEnsemble {
             .map(|(index, port)| format!("m{index}=http://127.0.0.1:{port}"))
             .collect();
         let cluster = cluster.join(",");
-        let password = lock_user::new_password().map_err(|error| failed("draw a password", error))?;
+        let password = lock_user::new_password().map_err(|error| failed("etcd", "draw a password", error))?;
         let members = peers
             .iter()
             .enumerate()
             .map(|(index, &peer)| EtcdMember::new(index, [free()?, free()?, peer], &cluster, options))
             .collect::<Result<Vec<_>, _>>()?;
-        // Start them at the same time, because none is ready without a majority.
-        thread::scope(|scope| {
-            let starting: Vec<_> = members.iter().map(|member| scope.spawn(|| member.restart())).collect();
-            starting
-                .into_iter()
-                .try_for_each(|member| member.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-        })?;
+        // Start all members before waiting, because none is ready without a majority.
+        members.iter().try_for_each(EtcdMember::launch)?;
+        members.iter().try_for_each(EtcdMember::wait_until_ready)?;
         let ensemble = Self { members, options: options.clone(), password };
         if options.auth {
             ensemble.enable_auth()?;
@@ -145,21 +120,10 @@ impl EtcdEnsemble {
     pub fn leader(&self) -> Result<usize, ServerError> {
         let mut leader = None;
         eventually("there is a leader", "etcd", || {
-            let answering = || self.iter().enumerate().filter(|(_, member)| member.answers());
-            leader = answering().find(|(_, member)| member.leads()).map(|(index, _)| index);
+            leader = self.iter().position(|member| member.home.is_responsive() && member.leads());
             Ok(leader.is_some())
         })?;
         Ok(leader.unwrap_or_default())
-    }
-
-    /// Whether users must log in.
-    pub(super) fn is_locked(&self) -> bool {
-        self.options.auth
-    }
-
-    /// The prefixes of the keys that the user may access.
-    pub(super) fn prefixes(&self) -> &[String] {
-        &self.options.prefixes
     }
 }
 

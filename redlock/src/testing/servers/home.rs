@@ -1,15 +1,19 @@
-//! The directory, log and process of a test server. The process can be killed, paused and restarted.
+//! The directory, log, clock and process of a test server. The process can be killed, paused and restarted.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
 use super::ServerError;
+use super::clock::ServerClock;
 use super::process::ServerProcess;
+use crate::backend::common::lock;
 
 /// How many lines of a log are shown in an error.
 const LOG_LINES: usize = 15;
@@ -19,15 +23,19 @@ const LOG_LINES: usize = 15;
 pub(super) struct Home {
     // Declared before the directory, so that the process ends before its files are removed.
     process: Mutex<Option<ServerProcess>>,
+    /// The server's own clock, if it has one.
+    pub(super) clock: Option<ServerClock>,
     directory: TempDir,
 }
 
 impl Home {
     /// Creates an empty directory, without a process. `kind` becomes part of its name.
-    pub(super) fn create(kind: &str, server: &str) -> Result<Self, ServerError> {
+    pub(super) fn create(kind: &str, clock_shim: Option<&Path>) -> Result<Self, ServerError> {
         let directory = tempfile::Builder::new().prefix(&format!("redlock-{kind}-")).tempdir();
-        let directory = directory.map_err(|error| failed(server, "make a temporary directory", error))?;
-        Ok(Self { process: Mutex::new(None), directory })
+        let directory = directory.map_err(|error| failed(kind, "make a temporary directory", error))?;
+        let clock = clock_shim.map(|shim| ServerClock::create(shim, directory.path().join("clock")));
+        let clock = clock.transpose().map_err(|error| failed(kind, "create its clock", error))?;
+        Ok(Self { process: Mutex::new(None), clock, directory })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -35,58 +43,110 @@ impl Home {
     }
 
     pub(super) fn pid(&self) -> Option<u32> {
-        self.process().as_ref().map(ServerProcess::pid)
+        lock(&self.process).as_ref().map(ServerProcess::pid)
     }
 
-    /// Whether the process exists. That includes a paused one.
     pub(super) fn is_running(&self) -> bool {
-        self.process().as_ref().is_some_and(|process| process.is_running().unwrap_or(false))
+        lock(&self.process).as_ref().is_some_and(ServerProcess::is_running)
     }
 
-    /// Returns once the process has ended. No effect if it is not running.
+    /// Whether the process runs and is not paused.
+    pub(super) fn is_responsive(&self) -> bool {
+        lock(&self.process).as_ref().is_some_and(|process| process.is_running() && !process.is_paused)
+    }
+
     pub(super) fn kill(&self) {
-        self.process().take();
+        lock(&self.process).take();
     }
 
-    /// Returns once the process has stopped.
-    pub(super) fn pause(&self, server: &str) -> Result<(), ServerError> {
-        self.with_process(server, "pause", ServerProcess::pause)
-    }
-
-    pub(super) fn resume(&self, server: &str) -> Result<(), ServerError> {
-        self.with_process(server, "resume", ServerProcess::resume)
-    }
-
-    fn with_process(
+    pub(super) fn with_process(
         &self,
         server: &str,
         action: &str,
-        run: impl FnOnce(&ServerProcess) -> io::Result<()>,
+        run: impl FnOnce(&mut ServerProcess) -> io::Result<()>,
     ) -> Result<(), ServerError> {
-        match &*self.process() {
+        match &mut *lock(&self.process) {
             Some(process) => run(process).map_err(|error| failed(server, action, error)),
             None => Err(ServerError::NotRunning { server: server.to_owned() }),
         }
     }
 
-    /// Kills the process if it is running, and starts `command` here with a new log. If `wait_until_ready`
-    /// fails, the new process is killed too.
-    pub(super) fn launch(
+    pub(super) fn with_clock(
+        &self,
+        server: &str,
+        change: impl FnOnce(&ServerClock) -> io::Result<()>,
+    ) -> Result<(), ServerError> {
+        let clock = self.clock.as_ref().ok_or_else(|| ServerError::NoClock { server: server.to_owned() })?;
+        change(clock).map_err(|error| failed(server, "change its clock", error))
+    }
+
+    /// Kills the process if it is running, starts `command` here with a new log, and waits until it is ready.
+    /// Other threads cannot kill or pause it meanwhile. After an error no process is running.
+    pub(super) fn start(
         &self,
         server: &str,
         command: &mut Command,
-        wait_until_ready: impl FnOnce(&ServerProcess) -> Result<(), ServerError>,
+        timeout: Duration,
+        is_ready: impl Fn() -> bool,
     ) -> Result<(), ServerError> {
-        let mut process = self.process();
+        let mut process = lock(&self.process);
         process.take();
         let of_log = |error| failed(server, "create its log", error);
         let log = File::create(self.log_file()).map_err(of_log)?;
         let errors = log.try_clone().map_err(of_log)?;
         command.current_dir(self.path()).stdout(log).stderr(errors);
+        if let Some(clock) = &self.clock {
+            clock.preload(command);
+        }
         let started = ServerProcess::spawn(command, self.path());
         let started = started.map_err(|error| failed(server, "start the process", error))?;
-        wait_until_ready(&started)?;
+        self.wait(server, timeout, Duration::from_millis(2), || started.is_running(), is_ready)?;
+        // The dynamic loader ignores a library that it cannot load.
+        if let Some(clock) = &self.clock
+            && !clock.is_used_by(started.pid()).map_err(|error| failed(server, "read its clock", error))?
+        {
+            let shim = clock.shim.display();
+            let reason = format!("it has not loaded the clock shim {shim}, so that its clock cannot be set");
+            return Err(self.not_started(server, reason));
+        }
         *process = Some(started);
+        Ok(())
+    }
+
+    /// As [`start`](Self::start), without waiting. A member of an ensemble cannot get ready alone.
+    pub(super) fn launch(&self, server: &str, command: &mut Command) -> Result<(), ServerError> {
+        self.start(server, command, Duration::ZERO, || true)
+    }
+
+    /// Waits for a process that was launched. Kills it after an error.
+    pub(super) fn wait_until_ready(
+        &self,
+        server: &str,
+        timeout: Duration,
+        is_ready: impl Fn() -> bool,
+    ) -> Result<(), ServerError> {
+        let interval = Duration::from_millis(20);
+        self.wait(server, timeout, interval, || self.is_running(), is_ready).inspect_err(|_| self.kill())
+    }
+
+    fn wait(
+        &self,
+        server: &str,
+        timeout: Duration,
+        interval: Duration,
+        is_running: impl Fn() -> bool,
+        is_ready: impl Fn() -> bool,
+    ) -> Result<(), ServerError> {
+        let deadline = Instant::now() + timeout;
+        while !is_ready() {
+            if !is_running() {
+                return Err(self.not_started(server, "the process ended".to_owned()));
+            }
+            if Instant::now() >= deadline {
+                return Err(self.not_started(server, format!("it was not ready within {timeout:?}")));
+            }
+            thread::sleep(interval);
+        }
         Ok(())
     }
 
@@ -95,7 +155,7 @@ impl Home {
         String::from_utf8_lossy(&fs::read(self.log_file()).unwrap_or_default()).into_owned()
     }
 
-    pub(super) fn not_started(&self, server: &str, reason: String) -> ServerError {
+    fn not_started(&self, server: &str, reason: String) -> ServerError {
         let log = self.log();
         let lines: Vec<&str> = log.lines().collect();
         let log = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
@@ -105,12 +165,66 @@ impl Home {
     fn log_file(&self) -> PathBuf {
         self.path().join("server.log")
     }
-
-    fn process(&self) -> MutexGuard<'_, Option<ServerProcess>> {
-        self.process.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 pub(super) fn failed(server: &str, action: &str, source: io::Error) -> ServerError {
     ServerError::Io { server: server.to_owned(), action: action.to_owned(), source }
 }
+
+/// Implements process control and `Debug` for a server with a field `home` and a method `address`.
+macro_rules! impl_process_control {
+    ($server:ident, $kind:literal) => {
+        impl $server {
+            /// The process id. `None` after [`kill`](Self::kill).
+            pub fn pid(&self) -> Option<u32> {
+                self.home.pid()
+            }
+
+            /// Whether the process exists. That includes a paused one.
+            pub fn is_running(&self) -> bool {
+                self.home.is_running()
+            }
+
+            /// Kills the process as in a crash (SIGKILL), and returns once it has ended. No effect if it is
+            /// not running.
+            pub fn kill(&self) {
+                self.home.kill();
+            }
+
+            /// Pauses the process (SIGSTOP), and returns once it has stopped. The kernel still accepts
+            /// connections for it.
+            ///
+            /// # Errors
+            /// [`ServerError::NotRunning`] after a kill.
+            pub fn pause(&self) -> Result<(), ServerError> {
+                self.home.with_process(&self.name(), "pause", |process| process.pause())
+            }
+
+            /// Continues a paused process (SIGCONT). It then runs the requests that have queued up.
+            ///
+            /// # Errors
+            /// [`ServerError::NotRunning`] after a kill.
+            pub fn resume(&self) -> Result<(), ServerError> {
+                self.home.with_process(&self.name(), "resume", |process| process.resume())
+            }
+
+            fn name(&self) -> String {
+                format!("{} on {}", $kind, self.address())
+            }
+
+            pub(super) fn failed(&self, action: &str, source: std::io::Error) -> ServerError {
+                crate::testing::servers::home::failed(&self.name(), action, source)
+            }
+        }
+
+        impl std::fmt::Debug for $server {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.debug_struct(stringify!($server))
+                    .field("address", &self.address())
+                    .field("pid", &self.pid())
+                    .finish_non_exhaustive()
+            }
+        }
+    };
+}
+pub(super) use impl_process_control;

@@ -1,7 +1,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use super::{RedisServer, ServerError, lock_user, program};
+use super::{RedisServer, ServerError, lock_user, port, program};
 
 /// The certificates of a server with TLS, as PEM files.
 #[derive(Debug, Clone)]
@@ -111,7 +111,7 @@ impl RedisOptions {
     /// [`ServerError::NotInstalled`] if Redis is not installed. [`ServerError::NotStarted`], with the end of
     /// the server's log, if it did not accept its configuration or the port. [`ServerError::Io`] otherwise.
     pub fn start(&self) -> Result<RedisServer, ServerError> {
-        RedisServer::start_with(self)
+        port::retry_if_taken(self.port, || RedisServer::start_once(self))
     }
 
     pub(super) fn new() -> Self {

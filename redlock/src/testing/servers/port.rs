@@ -11,6 +11,8 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use rustix::process::{Pid, getuid, test_kill_process};
 
+use super::{ServerError, home};
+
 /// The range is below the ports that Linux and macOS use for outgoing connections, so none of those takes the
 /// port of a server that is down. It is also below 55535, because the cluster bus of Redis uses the port +
 /// 10000.
@@ -38,6 +40,28 @@ pub fn free(host: &str) -> io::Result<u16> {
         }
     }
     Err(last_error)
+}
+
+/// As [`free`], for a server of this kind.
+pub(super) fn free_for(kind: &str, host: &str) -> Result<u16, ServerError> {
+    free(host).map_err(|error| home::failed(kind, "find a free port", error))
+}
+
+/// Repeats `start` if another program took a port first, unless the caller chose a `fixed` port.
+pub(super) fn retry_if_taken<T>(
+    fixed: Option<u16>,
+    start: impl Fn() -> Result<T, ServerError>,
+) -> Result<T, ServerError> {
+    const STARTS: u32 = 20;
+    // ZooKeeper logs the second text if its port for elections is taken.
+    let is_taken = |log: &str| log.contains("already in use") || log.contains("Leaving listener");
+    for _ in 1..STARTS {
+        match start() {
+            Err(ServerError::NotStarted { log, .. }) if fixed.is_none() && is_taken(&log) => {}
+            result => return result,
+        }
+    }
+    start()
 }
 
 /// Reserves a port for this process, unless another running process has it. If reservations cannot be stored,
@@ -75,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_given_to_one_test_at_a_time() {
+    fn port_is_reserved_once() {
         let port = free("127.0.0.1").unwrap();
         assert!(!reserve(port), "this process has it");
     }

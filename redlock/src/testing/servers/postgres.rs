@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 
 use super::home::{Home, failed};
-use super::process::ServerProcess;
 use super::{ServerError, program};
 
 const NAME: &str = "postgres";
@@ -36,13 +35,16 @@ impl PostgresServer {
     /// [`ServerError::NotInstalled`] says what to install. [`ServerError::NotStarted`] has the server's log.
     pub fn start() -> Result<Self, ServerError> {
         let initdb = program::initdb()?;
-        let server = Self { home: Home::create(NAME, NAME)? };
+        let server = Self { home: Home::create(NAME, None)? };
         server.create_database(&initdb)?;
         let mut command = server.command(&initdb.with_file_name("postgres"));
         // The port only names the socket.
         command.arg("-k").arg(server.data()).args(["--port=5432", "--listen_addresses="]);
         command.args(["--fsync=off", "--shared_buffers=8MB", "--dynamic_shared_memory_type=mmap"]);
-        server.home.launch(NAME, &mut command, |process| server.wait_until_ready(process))?;
+        server.home.start(NAME, &mut command, TIMEOUT, || {
+            let status = fs::read_to_string(server.data().join("postmaster.pid")).unwrap_or_default();
+            status.lines().any(|line| line.trim() == "ready")
+        })?;
         Ok(server)
     }
 
@@ -81,23 +83,6 @@ impl PostgresServer {
             reason: format!("initdb failed ({})", output.status),
             log: String::from_utf8_lossy(&output.stderr).into_owned(),
         })
-    }
-
-    fn wait_until_ready(&self, process: &ServerProcess) -> Result<(), ServerError> {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let status = fs::read_to_string(self.data().join("postmaster.pid")).unwrap_or_default();
-            if status.lines().any(|line| line.trim() == "ready") {
-                return Ok(());
-            }
-            if !process.is_running().unwrap_or(false) {
-                return Err(self.home.not_started(NAME, "the process ended".to_owned()));
-            }
-            if Instant::now() >= deadline {
-                return Err(self.home.not_started(NAME, format!("it was not ready within {TIMEOUT:?}")));
-            }
-            thread::sleep(POLL_INTERVAL);
-        }
     }
 }
 

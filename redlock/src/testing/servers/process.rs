@@ -14,6 +14,7 @@ const WATCHDOG: &str = r#"read -r pid; read -r end; [ -n "$pid" ] && kill -KILL 
 pub(super) struct ServerProcess {
     server: Child,
     watchdog: Child,
+    pub(super) is_paused: bool,
 }
 
 impl ServerProcess {
@@ -37,7 +38,7 @@ impl ServerProcess {
                 return Err(error);
             }
         };
-        let mut process = Self { server, watchdog };
+        let mut process = Self { server, watchdog, is_paused: false };
         let pid = process.pid();
         if let Some(pipe) = &mut process.watchdog.stdin {
             writeln!(pipe, "{pid}")?;
@@ -51,22 +52,24 @@ impl ServerProcess {
 
     /// Whether the process has not ended. This does not collect the process, so its id stays reserved until
     /// this value is dropped. No signal can ever hit an unrelated process.
-    pub(super) fn is_running(&self) -> io::Result<bool> {
+    pub(super) fn is_running(&self) -> bool {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        Ok(waitid(WaitId::Pid(Pid::from_child(&self.server)), options)?.is_none())
+        waitid(WaitId::Pid(Pid::from_child(&self.server)), options).is_ok_and(|end| end.is_none())
     }
 
     /// Pauses the process (SIGSTOP). Returns once it has stopped or ended.
-    pub(super) fn pause(&self) -> io::Result<()> {
+    pub(super) fn pause(&mut self) -> io::Result<()> {
         let pid = Pid::from_child(&self.server);
         kill_process(pid, Signal::STOP)?;
         let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
         waitid(WaitId::Pid(pid), options)?;
+        self.is_paused = true;
         Ok(())
     }
 
     /// Continues the process (SIGCONT).
-    pub(super) fn resume(&self) -> io::Result<()> {
+    pub(super) fn resume(&mut self) -> io::Result<()> {
+        self.is_paused = false;
         Ok(kill_process(Pid::from_child(&self.server), Signal::CONT)?)
     }
 }

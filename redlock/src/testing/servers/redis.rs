@@ -1,22 +1,20 @@
-use std::fmt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
-use super::clock::{self, ClockStep, ServerClock};
-use super::home::{self, Home};
-use super::process::ServerProcess;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+use super::clock::ClockStep;
+use super::home::{Home, failed, impl_process_control};
 use super::resp::Connection;
 use super::{RedisOptions, Reply, ServerError, lock_user, port};
 
 /// How long a server may take to get ready. It is long because the machine may be busy with other tests.
 const START_LIMIT: Duration = Duration::from_secs(30);
 const COMMAND_LIMIT: Duration = Duration::from_secs(5);
-const PORT_TRIES: u32 = 20;
 
 /// A Redis or Valkey server for a test. Dropping it kills the process and removes its directory.
 pub struct RedisServer {
@@ -27,9 +25,7 @@ pub struct RedisServer {
     tls_port: Option<u16>,
     /// The password of the user in [`url`](Self::url).
     pub(super) password: String,
-    /// The server's own clock, if it has one.
-    pub(super) clock: Option<ServerClock>,
-    home: Home,
+    pub(super) home: Home,
 }
 
 impl RedisServer {
@@ -46,35 +42,20 @@ impl RedisServer {
         RedisOptions::new()
     }
 
-    pub(super) fn start_with(options: &RedisOptions) -> Result<Self, ServerError> {
-        let program = options.chosen_program()?;
-        let mut tries = 0;
-        loop {
-            tries += 1;
-            match Self::start_once(&program, options) {
-                // Another program took the port first.
-                Err(error) if options.port.is_none() && tries < PORT_TRIES && is_port_taken(&error) => {}
-                result => return result,
-            }
-        }
-    }
-
-    fn start_once(program: &Path, options: &RedisOptions) -> Result<Self, ServerError> {
-        let failed = |action: &str, source| home::failed(&program.display().to_string(), action, source);
-        let free_port = || port::free(&options.host).map_err(|error| failed("find a free port", error));
-        let home = Home::create("redis", &program.display().to_string())?;
-        let clock = options.clock_shim.is_some().then(|| ServerClock::create(home.path().join("clock")));
+    pub(super) fn start_once(options: &RedisOptions) -> Result<Self, ServerError> {
+        let free_port = || port::free_for("redis", &options.host);
         let server = Self {
-            program: program.to_owned(),
+            program: options.chosen_program()?,
             port: AtomicU16::new(options.port.map_or_else(free_port, Ok)?),
             tls_port: options.tls.is_some().then(free_port).transpose()?,
             password: match &options.lock_password {
                 Some(password) => password.clone(),
-                None => lock_user::new_password().map_err(|error| failed("draw a password", error))?,
+                None => {
+                    lock_user::new_password().map_err(|error| failed("redis", "draw a password", error))?
+                }
             },
             options: options.clone(),
-            clock: clock.transpose().map_err(|error| failed("create its clock", error))?,
-            home,
+            home: Home::create("redis", options.clock_shim.as_deref())?,
         };
         server.restart()?;
         Ok(server)
@@ -110,9 +91,10 @@ impl RedisServer {
     /// `redis://127.0.0.1:PORT`: the default user, who may do everything, without a password unless one was
     /// set. [`command`](Self::command) uses this user.
     pub fn admin_url(&self) -> String {
-        let encoded =
-            |password: &str| password.bytes().map(|byte| format!("%{byte:02X}")).collect::<String>();
-        let log_in = self.options.password().map(|password| format!(":{}@", encoded(password)));
+        let log_in = self
+            .options
+            .password()
+            .map(|password| format!(":{}@", utf8_percent_encode(password, NON_ALPHANUMERIC)));
         format!("redis://{}{}", log_in.unwrap_or_default(), self.address())
     }
 
@@ -134,39 +116,6 @@ impl RedisServer {
         self.home.path()
     }
 
-    /// The process id. `None` after [`kill`](Self::kill).
-    pub fn pid(&self) -> Option<u32> {
-        self.home.pid()
-    }
-
-    /// Whether the process exists. That includes a paused one.
-    pub fn is_running(&self) -> bool {
-        self.home.is_running()
-    }
-
-    /// Kills the process as in a crash (SIGKILL), and returns once it has ended. No effect if it is not
-    /// running.
-    pub fn kill(&self) {
-        self.home.kill();
-    }
-
-    /// Pauses the process (SIGSTOP), and returns once it has stopped. The kernel still accepts connections
-    /// for it.
-    ///
-    /// # Errors
-    /// [`ServerError::NotRunning`] after a kill.
-    pub fn pause(&self) -> Result<(), ServerError> {
-        self.home.pause(&self.name())
-    }
-
-    /// Continues a paused process (SIGCONT). It then runs the requests that have queued up.
-    ///
-    /// # Errors
-    /// [`ServerError::NotRunning`] after a kill.
-    pub fn resume(&self) -> Result<(), ServerError> {
-        self.home.resume(&self.name())
-    }
-
     /// Kills the process if it is running, and starts a new one with the same port and files.
     ///
     /// # Errors
@@ -177,13 +126,12 @@ impl RedisServer {
             self.configure().map_err(|error| self.failed("write its configuration", error))?;
         let mut command = Command::new(&self.program);
         command.arg(&configuration).args(self.options.command_line(self.port(), self.tls_port));
-        if let (Some(clock), Some(shim)) = (&self.clock, &self.options.clock_shim) {
-            command.env("LD_PRELOAD", shim).env(clock::VARIABLE, clock.path());
-        }
-        self.home.launch(&self.name(), &mut command, |started| {
-            self.wait_until_ready(started)?;
-            self.check_clock(started)
-        })
+        // The log needs no password, and another server on the port cannot be mistaken for this one.
+        let ready = match self.options.sentinel {
+            None => "Ready to accept connections",
+            Some(_) => "+monitor master",
+        };
+        self.home.start(&self.name(), &mut command, START_LIMIT, || self.home.log().contains(ready))
     }
 
     /// Changes its wall clock immediately. Expiry and TIME use the new time from the next command on. The
@@ -193,7 +141,7 @@ impl RedisServer {
     /// [`ServerError::NoClock`] without [`RedisOptions::clock_shim`], [`ServerError::Io`] if the clock cannot
     /// show this time.
     pub fn step_clock(&self, step: ClockStep) -> Result<(), ServerError> {
-        self.with_clock(|clock| clock.step(step))
+        self.home.with_clock(&self.name(), |clock| clock.step(step))
     }
 
     /// Sets its wall clock to a time immediately. The rate of the clock stays the same.
@@ -201,7 +149,7 @@ impl RedisServer {
     /// # Errors
     /// As [`step_clock`](Self::step_clock).
     pub fn set_clock(&self, at: SystemTime) -> Result<(), ServerError> {
-        self.with_clock(|clock| clock.set(at))
+        self.home.with_clock(&self.name(), |clock| clock.set(at))
     }
 
     /// Makes its wall clock run faster by this many millionths. With 80,000 it gains 80 ms a second, and with
@@ -210,7 +158,7 @@ impl RedisServer {
     /// # Errors
     /// As [`step_clock`](Self::step_clock).
     pub fn slew_clock(&self, rate_ppm: i32) -> Result<(), ServerError> {
-        self.with_clock(|clock| clock.slew(rate_ppm))
+        self.home.with_clock(&self.name(), |clock| clock.slew(rate_ppm))
     }
 
     /// Sends one command on a new connection, and waits up to 5 s for the answer.
@@ -287,71 +235,6 @@ impl RedisServer {
         )?;
         Ok(path)
     }
-
-    /// Waits for a message in the server's log. This needs no password, and another server on the port cannot
-    /// be mistaken for this one.
-    fn wait_until_ready(&self, process: &ServerProcess) -> Result<(), ServerError> {
-        let deadline = Instant::now() + START_LIMIT;
-        loop {
-            let running = process.is_running().map_err(|error| self.failed("watch the process", error))?;
-            let ready = match self.options.sentinel {
-                None => "Ready to accept connections",
-                Some(_) => "+monitor master",
-            };
-            if self.home.log().contains(ready) {
-                return Ok(());
-            }
-            if !running {
-                return Err(self.home.not_started(&self.name(), "the process ended".to_owned()));
-            }
-            if Instant::now() >= deadline {
-                return Err(self
-                    .home
-                    .not_started(&self.name(), format!("it was not ready within {START_LIMIT:?}")));
-            }
-            thread::sleep(Duration::from_millis(2));
-        }
-    }
-
-    /// The dynamic loader ignores a library that it cannot load, so check whether it was loaded.
-    fn check_clock(&self, process: &ServerProcess) -> Result<(), ServerError> {
-        let Some(clock) = &self.clock else { return Ok(()) };
-        match clock.is_used_by(process.pid()) {
-            Ok(true) => Ok(()),
-            Ok(false) => {
-                let shim = self.options.clock_shim.as_deref().unwrap_or(Path::new("")).display();
-                Err(self.home.not_started(
-                    &self.name(),
-                    format!("it has not loaded the clock shim {shim}, so that its clock cannot be set"),
-                ))
-            }
-            Err(error) => Err(self.failed("read its clock", error)),
-        }
-    }
-
-    fn with_clock(&self, change: impl FnOnce(&ServerClock) -> io::Result<()>) -> Result<(), ServerError> {
-        let clock = self.clock.as_ref().ok_or_else(|| ServerError::NoClock { server: self.name() })?;
-        change(clock).map_err(|error| self.failed("change its clock", error))
-    }
-
-    fn name(&self) -> String {
-        format!("redis on {}", self.address())
-    }
-
-    pub(super) fn failed(&self, action: &str, source: io::Error) -> ServerError {
-        home::failed(&self.name(), action, source)
-    }
 }
 
-impl fmt::Debug for RedisServer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RedisServer")
-            .field("address", &self.address())
-            .field("pid", &self.pid())
-            .finish_non_exhaustive()
-    }
-}
-
-fn is_port_taken(error: &ServerError) -> bool {
-    matches!(error, ServerError::NotStarted { log, .. } if log.contains("already in use"))
-}
+impl_process_control!(RedisServer, "redis");

@@ -22,7 +22,7 @@ impl RedisServer {
         options.port = None;
         options.lock_password = Some(self.password.clone());
         let replica = options.start()?;
-        if let (Some(copy), Some(clock)) = (&replica.clock, &self.clock) {
+        if let (Some(copy), Some(clock)) = (&replica.home.clock, &self.home.clock) {
             copy.copy(clock).map_err(|error| replica.failed("set its clock", error))?;
         }
         // Do not put this into its options, because it must not follow a master again after a restart.

@@ -13,9 +13,6 @@ pub use member::ZooKeeperMember;
 
 /// How long an ensemble may take to get ready. It is long because the machine may be busy with other tests.
 const START_LIMIT: Duration = Duration::from_secs(60);
-const PORT_TRIES: u32 = 10;
-/// The end of a log if another program took a port first: the port for clients, or the one for elections.
-const PORT_TAKEN: &[&str] = &["already in use", "Leaving listener"];
 
 /// Where distributions install the jars. `ZOOKEEPER_HOME` takes precedence.
 const USUAL_JARS: &[&str] =
@@ -62,15 +59,7 @@ impl ZooKeeperOptions {
     /// [`ServerError::NotInstalled`] if Java or ZooKeeper is not installed. [`ServerError::NotStarted`], with
     /// the end of the log, if a member ends or is not ready in time. [`ServerError::Io`] otherwise.
     pub fn start(&self, members: usize) -> Result<ZooKeeperEnsemble, ServerError> {
-        let mut tries = 0;
-        loop {
-            tries += 1;
-            match self.start_once(members) {
-                Err(ServerError::NotStarted { log, .. })
-                    if tries < PORT_TRIES && PORT_TAKEN.iter().any(|sign| log.contains(sign)) => {}
-                result => return result,
-            }
-        }
+        port::retry_if_taken(None, || self.start_once(members))
     }
 
     fn start_once(&self, members: usize) -> Result<ZooKeeperEnsemble, ServerError> {
@@ -79,13 +68,7 @@ impl ZooKeeperOptions {
             programs: &["zookeeper.jar"],
             install: "`apt-get install zookeeperd`, or set ZOOKEEPER_HOME to an unpacked release",
         })?;
-        let free_port = || {
-            port::free("127.0.0.1").map_err(|source| ServerError::Io {
-                server: "zookeeper".to_owned(),
-                action: "find a free port".to_owned(),
-                source,
-            })
-        };
+        let free_port = || port::free_for("zookeeper", "127.0.0.1");
         let mut peers = String::new();
         if members > 1 {
             for index in 1..=members {
@@ -104,15 +87,10 @@ impl ZooKeeperOptions {
         let members = (1..=members)
             .map(|id| ZooKeeperMember::create(&java, &class_path, id, free_port()?, &common))
             .collect::<Result<Vec<_>, _>>()?;
-        let ensemble = ZooKeeperEnsemble { members };
-        // Start all members before waiting, because a single one cannot get ready.
-        for member in &ensemble.members {
-            member.launch()?;
-        }
-        for member in &ensemble.members {
-            member.wait_until_ready(START_LIMIT)?;
-        }
-        Ok(ensemble)
+        // Start all members before waiting, because none is ready without a majority.
+        members.iter().try_for_each(ZooKeeperMember::launch)?;
+        members.iter().try_for_each(|member| member.wait_until_ready(START_LIMIT))?;
+        Ok(ZooKeeperEnsemble { members })
     }
 }
 

@@ -1,17 +1,14 @@
 //! One server process of an etcd ensemble.
 
-use std::fmt;
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::EtcdOptions;
 use super::operator::texts;
-use crate::testing::servers::home::{self, Home};
+use crate::testing::servers::home::{Home, impl_process_control};
 use crate::testing::servers::{ServerError, program};
 
 /// How long a member may take to get ready. It is long because the machine may be busy with other tests.
@@ -24,8 +21,7 @@ pub struct EtcdMember {
     /// The port for the requests of this fixture, without TLS.
     operator_port: u16,
     arguments: Vec<String>,
-    paused: AtomicBool,
-    home: Home,
+    pub(super) home: Home,
 }
 
 impl EtcdMember {
@@ -38,7 +34,7 @@ impl EtcdMember {
         options: &EtcdOptions,
     ) -> Result<Self, ServerError> {
         let program = program::etcd()?;
-        let home = Home::create("etcd", "etcd")?;
+        let home = Home::create("etcd", None)?;
         let [port, operator_port, peer] = ports;
         let scheme = if options.tls.is_some() { "https" } else { "http" };
         let client = format!("{scheme}://127.0.0.1:{port}");
@@ -69,56 +65,12 @@ impl EtcdMember {
             }
         }
         arguments.extend(options.args.iter().cloned());
-        let paused = AtomicBool::new(false);
-        Ok(Self { program, port, operator_port, arguments, paused, home })
+        Ok(Self { program, port, operator_port, arguments, home })
     }
 
     /// The client address, `127.0.0.1:PORT`. It stays the same after a restart.
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
-    }
-
-    /// The process id. `None` after [`kill`](Self::kill).
-    pub fn pid(&self) -> Option<u32> {
-        self.home.pid()
-    }
-
-    /// Whether the process exists. That includes a paused one.
-    pub fn is_running(&self) -> bool {
-        self.home.is_running()
-    }
-
-    /// Whether it runs and is not paused.
-    pub(super) fn answers(&self) -> bool {
-        self.is_running() && !self.paused.load(Ordering::SeqCst)
-    }
-
-    /// Kills the process as in a crash (SIGKILL), and returns once it has ended. No effect if it is not
-    /// running.
-    pub fn kill(&self) {
-        self.home.kill();
-        self.paused.store(false, Ordering::SeqCst);
-    }
-
-    /// Pauses the process (SIGSTOP), and returns once it has stopped. The kernel still accepts connections
-    /// for it.
-    ///
-    /// # Errors
-    /// [`ServerError::NotRunning`] after a kill.
-    pub fn pause(&self) -> Result<(), ServerError> {
-        self.home.pause(&self.name())?;
-        self.paused.store(true, Ordering::SeqCst);
-        Ok(())
-    }
-
-    /// Continues a paused process (SIGCONT). It then runs the requests that have queued up.
-    ///
-    /// # Errors
-    /// [`ServerError::NotRunning`] after a kill.
-    pub fn resume(&self) -> Result<(), ServerError> {
-        self.home.resume(&self.name())?;
-        self.paused.store(false, Ordering::SeqCst);
-        Ok(())
     }
 
     /// Kills the process if it is running, starts a new one with the same ports and data, and waits until it
@@ -137,8 +89,7 @@ impl EtcdMember {
     /// # Errors
     /// [`ServerError::Io`] if it cannot be started.
     pub fn launch(&self) -> Result<(), ServerError> {
-        self.kill();
-        self.home.launch(&self.name(), Command::new(&self.program).args(&self.arguments), |_| Ok(()))
+        self.home.launch(&self.name(), Command::new(&self.program).args(&self.arguments))
     }
 
     /// Waits until it accepts requests. For that it needs a majority of the members.
@@ -146,20 +97,7 @@ impl EtcdMember {
     /// # Errors
     /// As [`EtcdOptions::start`]. The member is not running then.
     pub fn wait_until_ready(&self) -> Result<(), ServerError> {
-        let deadline = Instant::now() + START_LIMIT;
-        while !self.is_healthy().unwrap_or(false) {
-            let problem = if !self.is_running() {
-                "the process ended".to_owned()
-            } else if Instant::now() >= deadline {
-                format!("it was not ready within {START_LIMIT:?}")
-            } else {
-                thread::sleep(Duration::from_millis(10));
-                continue;
-            };
-            self.kill();
-            return Err(self.home.not_started(&self.name(), problem));
-        }
-        Ok(())
+        self.home.wait_until_ready(&self.name(), START_LIMIT, || self.is_healthy().unwrap_or(false))
     }
 
     /// Whether it can read with the consent of a majority.
@@ -202,21 +140,6 @@ impl EtcdMember {
         connection.read_to_string(&mut answer)?;
         Ok(answer)
     }
-
-    fn name(&self) -> String {
-        format!("etcd on {}", self.address())
-    }
-
-    fn failed(&self, action: &str, source: io::Error) -> ServerError {
-        home::failed(&self.name(), action, source)
-    }
 }
 
-impl fmt::Debug for EtcdMember {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EtcdMember")
-            .field("address", &self.address())
-            .field("pid", &self.pid())
-            .finish_non_exhaustive()
-    }
-}
+impl_process_control!(EtcdMember, "etcd");

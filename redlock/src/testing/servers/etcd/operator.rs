@@ -1,9 +1,9 @@
 //! Administers an ensemble through etcd's JSON interface over HTTP, which needs no client library.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
 use super::EtcdEnsemble;
 use crate::testing::servers::ServerError;
-
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 impl EtcdEnsemble {
     /// Sends a request with administrator rights to a running member, and returns the JSON of the answer. For
@@ -13,7 +13,7 @@ impl EtcdEnsemble {
     /// [`ServerError::Refused`] if etcd refuses it, [`ServerError::Io`] if there is no answer in time,
     /// [`ServerError::NotRunning`] if no member is running.
     pub fn ask(&self, path: &str, request: &str) -> Result<String, ServerError> {
-        let token = match self.is_locked() {
+        let token = match self.options.auth {
             false => None,
             true => {
                 let log_in = format!(r#"{{"name":"root","password":"{}"}}"#, self.password());
@@ -25,7 +25,7 @@ impl EtcdEnsemble {
 
     fn send(&self, path: &str, request: &str, token: Option<&str>) -> Result<String, ServerError> {
         let mut result = Err(ServerError::NotRunning { server: "etcd".to_owned() });
-        for member in self.iter().filter(|member| member.answers()) {
+        for member in self.iter().filter(|member| member.home.is_responsive()) {
             result = member.post(path, request, token);
             if !matches!(result, Err(ServerError::Io { .. })) {
                 break;
@@ -61,7 +61,7 @@ impl EtcdEnsemble {
     /// # Errors
     /// As [`ask`](Self::ask).
     pub fn value(&self, key: &str) -> Result<Option<String>, ServerError> {
-        let answer = self.ask("kv/range", &format!(r#"{{"key":"{}"}}"#, encoded(key)))?;
+        let answer = self.ask("kv/range", &format!(r#"{{"key":"{}"}}"#, BASE64_STANDARD.encode(key)))?;
         Ok(texts(&answer, "value").first().map(|value| decoded(value)))
     }
 
@@ -70,7 +70,7 @@ impl EtcdEnsemble {
     /// # Errors
     /// As [`ask`](Self::ask).
     pub fn lease_of(&self, key: &str) -> Result<Option<i64>, ServerError> {
-        let answer = self.ask("kv/range", &format!(r#"{{"key":"{}"}}"#, encoded(key)))?;
+        let answer = self.ask("kv/range", &format!(r#"{{"key":"{}"}}"#, BASE64_STANDARD.encode(key)))?;
         Ok(texts(&answer, "lease").first().and_then(|id| id.parse().ok()))
     }
 
@@ -79,7 +79,11 @@ impl EtcdEnsemble {
     /// # Errors
     /// As [`ask`](Self::ask).
     pub fn put(&self, key: &str, value: &str) -> Result<(), ServerError> {
-        let request = format!(r#"{{"key":"{}","value":"{}"}}"#, encoded(key), encoded(value));
+        let request = format!(
+            r#"{{"key":"{}","value":"{}"}}"#,
+            BASE64_STANDARD.encode(key),
+            BASE64_STANDARD.encode(value)
+        );
         self.ask("kv/put", &request).map(drop)
     }
 
@@ -129,12 +133,12 @@ impl EtcdEnsemble {
             run("auth/role/add", format!(r#"{{"name":"{name}"}}"#))?;
             run("auth/user/grant", format!(r#"{{"user":"{name}","role":"{name}"}}"#))?;
         }
-        for prefix in self.prefixes() {
+        for prefix in &self.options.prefixes {
             let mut end = prefix.clone().into_bytes();
             if let Some(last) = end.last_mut() {
                 *last += 1;
             }
-            let (key, end) = (encoded(prefix), encoded(end));
+            let (key, end) = (BASE64_STANDARD.encode(prefix), BASE64_STANDARD.encode(end));
             let permission = format!(r#"{{"permType":"READWRITE","key":"{key}","range_end":"{end}"}}"#);
             run("auth/role/grant", format!(r#"{{"name":"{user}","perm":{permission}}}"#))?;
         }
@@ -148,45 +152,6 @@ pub(super) fn texts(json: &str, field: &str) -> Vec<String> {
     json.split(&lead).skip(1).filter_map(|rest| rest.split('"').next()).map(str::to_owned).collect()
 }
 
-/// Encodes base64.
-fn encoded(text: impl AsRef<[u8]>) -> String {
-    let mut line = String::new();
-    for chunk in text.as_ref().chunks(3) {
-        let bits =
-            chunk.iter().fold(0_u32, |bits, &byte| bits << 8 | u32::from(byte)) << (8 * (3 - chunk.len()));
-        for place in 0..4 {
-            let digit = (bits >> (18 - 6 * place)) & 63;
-            let is_padding = place > chunk.len();
-            line.push(if is_padding { '=' } else { char::from(ALPHABET[digit as usize]) });
-        }
-    }
-    line
-}
-
-/// Decodes base64. Invalid characters are skipped.
-fn decoded(line: &str) -> String {
-    let (mut bits, mut count, mut bytes) = (0_u32, 0, Vec::new());
-    for digit in line.bytes().filter_map(|byte| ALPHABET.iter().position(|&known| known == byte)) {
-        (bits, count) = (bits << 6 | digit as u32, count + 6);
-        if count >= 8 {
-            count -= 8;
-            bytes.push((bits >> count) as u8);
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_come_through_base64() {
-        for (text, line) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("#a:ü", "I2E6w7w=")]
-        {
-            assert_eq!(encoded(text), line);
-            assert_eq!(decoded(line), text);
-        }
-        assert_eq!(texts(r#"{"kvs":[{"key":"YQ=="},{"key":"Yg==","lease":"7"}]}"#, "key"), ["YQ==", "Yg=="]);
-    }
+fn decoded(base64: &str) -> String {
+    String::from_utf8_lossy(&BASE64_STANDARD.decode(base64).unwrap_or_default()).into_owned()
 }

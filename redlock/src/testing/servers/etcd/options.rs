@@ -1,7 +1,7 @@
 //! Options to start an etcd ensemble.
 
 use super::EtcdEnsemble;
-use crate::testing::servers::{ServerError, TlsFiles};
+use crate::testing::servers::{ServerError, TlsFiles, port};
 
 /// Options to start an [`EtcdEnsemble`]; see [`EtcdEnsemble::options`].
 #[derive(Debug, Clone)]
@@ -63,6 +63,6 @@ impl EtcdOptions {
     /// the log, if a member did not accept its configuration or found no majority. [`ServerError::Io`]
     /// otherwise.
     pub fn start(&self, members: usize) -> Result<EtcdEnsemble, ServerError> {
-        EtcdEnsemble::start_with(members, self)
+        port::retry_if_taken(None, || EtcdEnsemble::start_once(members, self))
     }
 }

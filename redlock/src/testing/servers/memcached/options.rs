@@ -3,7 +3,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::super::{ServerError, TlsFiles};
+use super::super::{ServerError, TlsFiles, port};
 use super::MemcachedServer;
 
 /// Options to start a [`MemcachedServer`]; see [`MemcachedServer::options`].
@@ -74,7 +74,7 @@ impl MemcachedOptions {
     /// [`ServerError::NotInstalled`] if memcached is not installed. [`ServerError::NotStarted`], with the end
     /// of its output, if it did not accept its arguments or the port. [`ServerError::Io`] otherwise.
     pub fn start(&self) -> Result<MemcachedServer, ServerError> {
-        MemcachedServer::start_with(self)
+        port::retry_if_taken(self.port, || MemcachedServer::start_once(self))
     }
 
     pub(super) fn new() -> Self {

@@ -1,14 +1,12 @@
 //! One server of a ZooKeeper ensemble.
 
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::super::ServerError;
-use super::super::home::{self, Home};
+use super::super::home::{self, Home, impl_process_control};
 use super::START_LIMIT;
 use super::operator;
 
@@ -24,7 +22,6 @@ const FLAGS: &[&str] = &[
 ];
 
 /// One server of a [`ZooKeeperEnsemble`](super::ZooKeeperEnsemble).
-#[derive(Debug)]
 pub struct ZooKeeperMember {
     java: PathBuf,
     class_path: String,
@@ -42,7 +39,7 @@ impl ZooKeeperMember {
         settings: &str,
     ) -> Result<Self, ServerError> {
         let server = format!("zookeeper on 127.0.0.1:{port}");
-        let home = Home::create("zookeeper", &server)?;
+        let home = Home::create("zookeeper", None)?;
         let data = home.path().join("data");
         let written = fs::create_dir(&data)
             .and_then(|()| fs::write(data.join("myid"), id.to_string()))
@@ -64,22 +61,6 @@ impl ZooKeeperMember {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// The process id. `None` after [`kill`](Self::kill).
-    pub fn pid(&self) -> Option<u32> {
-        self.home.pid()
-    }
-
-    /// Whether the process exists. That includes a paused one.
-    pub fn is_running(&self) -> bool {
-        self.home.is_running()
-    }
-
-    /// Kills the process as in a crash (SIGKILL), and returns once it has ended. No effect if it is not
-    /// running.
-    pub fn kill(&self) {
-        self.home.kill();
-    }
-
     /// Kills the process if it is running, starts a new one with the same port and files, and waits until it
     /// accepts clients. For that it needs a majority of the members.
     ///
@@ -88,23 +69,6 @@ impl ZooKeeperMember {
     pub fn restart(&self) -> Result<(), ServerError> {
         self.launch()?;
         self.wait_until_ready(START_LIMIT)
-    }
-
-    /// Pauses the process (SIGSTOP), and returns once it has stopped. The kernel still accepts connections
-    /// for it.
-    ///
-    /// # Errors
-    /// [`ServerError::NotRunning`] after a kill.
-    pub fn pause(&self) -> Result<(), ServerError> {
-        self.home.pause(&self.name())
-    }
-
-    /// Continues a paused process (SIGCONT).
-    ///
-    /// # Errors
-    /// [`ServerError::NotRunning`] after a kill.
-    pub fn resume(&self) -> Result<(), ServerError> {
-        self.home.resume(&self.name())
     }
 
     /// `leader`, `follower` or `standalone`, as reported by the server. `None` if it does not accept clients.
@@ -142,7 +106,7 @@ impl ZooKeeperMember {
             .args(FLAGS)
             .args(["-cp", &self.class_path, "org.apache.zookeeper.server.quorum.QuorumPeerMain"])
             .arg(self.home.path().join("zoo.cfg"));
-        self.home.launch(&self.name(), &mut command, |_| Ok(()))
+        self.home.launch(&self.name(), &mut command)
     }
 
     /// Waits until it accepts clients. For that it needs a majority of the members. If it fails, the process
@@ -151,27 +115,8 @@ impl ZooKeeperMember {
     /// # Errors
     /// [`ServerError::NotStarted`] with the end of its log.
     pub fn wait_until_ready(&self, limit: Duration) -> Result<(), ServerError> {
-        let deadline = Instant::now() + limit;
-        while self.mode().is_none() {
-            let problem = if !self.is_running() {
-                "the process ended".to_owned()
-            } else if Instant::now() >= deadline {
-                format!("it was not ready within {limit:?}")
-            } else {
-                thread::sleep(Duration::from_millis(20));
-                continue;
-            };
-            self.kill();
-            return Err(self.home.not_started(&self.name(), problem));
-        }
-        Ok(())
-    }
-
-    fn name(&self) -> String {
-        format!("zookeeper on {}", self.address())
-    }
-
-    fn failed(&self, action: &str, source: io::Error) -> ServerError {
-        home::failed(&self.name(), action, source)
+        self.home.wait_until_ready(&self.name(), limit, || self.mode().is_some())
     }
 }
+
+impl_process_control!(ZooKeeperMember, "zookeeper");
