@@ -38,10 +38,12 @@ mod memcache;
 mod reader;
 #[cfg(feature = "redis")]
 mod redis;
+#[cfg(any(feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+mod servers;
 mod start;
 mod store;
 mod timing;
-#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd"))]
+#[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
 mod tls;
 mod unknown;
 mod value;
@@ -59,6 +61,10 @@ use value::Item;
 
 use crate::api::builder::NodeConfig;
 use crate::engine::settings::Settings;
+
+/// The default prefix of due. All tables except `[lock.redlock]` use it.
+#[allow(dead_code, reason = "a build without backends has no prefix")]
+const DUE_PREFIX: &str = "due:lock";
 
 /// A configuration that was read and checked: where the locks are stored, and how they are acquired.
 ///

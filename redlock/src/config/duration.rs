@@ -46,9 +46,10 @@ fn parse(text: &str) -> Option<Duration> {
     let mut nanos: u128 = 0;
     let mut rest = text;
     loop {
-        let (number, after) = split_number(rest)?;
-        let (unit, after) = split_unit(after)?;
-        nanos = nanos.checked_add(number.times(unit)?)?;
+        let (whole, after) = split_digits(rest);
+        let (decimals, after) = after.strip_prefix('.').map_or(("", after), split_digits);
+        let (unit, after) = UNITS.iter().find_map(|&(name, unit)| Some((unit, after.strip_prefix(name)?)))?;
+        nanos = nanos.checked_add(times(whole, decimals, unit)?)?;
         if after.is_empty() {
             return Some(Duration::new((nanos / SECOND).try_into().ok()?, (nanos % SECOND).try_into().ok()?));
         }
@@ -56,40 +57,20 @@ fn parse(text: &str) -> Option<Duration> {
     }
 }
 
-/// A decimal number: the digits before and after the point.
-struct Number<'a> {
-    whole: &'a str,
-    decimals: &'a str,
-}
-
-fn split_number(text: &str) -> Option<(Number<'_>, &str)> {
-    let (whole, rest) = split_digits(text);
-    let (decimals, rest) = rest.strip_prefix('.').map_or(("", rest), split_digits);
-    let is_number = !(whole.is_empty() && decimals.is_empty());
-    is_number.then_some((Number { whole, decimals }, rest))
-}
-
 fn split_digits(text: &str) -> (&str, &str) {
     text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()))
 }
 
-fn split_unit(text: &str) -> Option<(u128, &str)> {
-    UNITS.iter().find_map(|&(name, nanos)| Some((nanos, text.strip_prefix(name)?)))
-}
-
-impl Number<'_> {
-    /// Computes exactly, unlike floating point: 0.1s is 100000000 ns.
-    fn times(&self, unit: u128) -> Option<u128> {
-        let whole = value(self.whole)?.checked_mul(unit)?;
-        let decimals = &self.decimals[..self.decimals.len().min(MOST_DECIMALS)];
-        let scale = 10_u128.pow(u32::try_from(decimals.len()).ok()?);
-        whole.checked_add(value(decimals)?.checked_mul(unit)? / scale)
+/// Multiplies `whole.decimals` by `unit`. One of the two parts may be empty. The result is exact, unlike with
+/// floating point: 0.1s is 100000000 ns.
+fn times(whole: &str, decimals: &str, unit: u128) -> Option<u128> {
+    let decimals = &decimals[..decimals.len().min(MOST_DECIMALS)];
+    if whole.is_empty() && decimals.is_empty() {
+        return None;
     }
-}
-
-/// The value of a string of digits, which may be empty.
-fn value(digits: &str) -> Option<u128> {
-    if digits.is_empty() { Some(0) } else { digits.parse().ok() }
+    let value = |digits: &str| if digits.is_empty() { Some(0) } else { digits.parse::<u128>().ok() };
+    let scale = 10_u128.pow(u32::try_from(decimals.len()).ok()?);
+    value(whole)?.checked_mul(unit)?.checked_add(value(decimals)?.checked_mul(unit)? / scale)
 }
 
 #[cfg(test)]

@@ -3,11 +3,8 @@
 use std::path::Path;
 
 use super::document::Table;
-use super::{ConfigError, ConfigErrorKind};
+use super::{ConfigError, ConfigErrorKind, DUE_PREFIX};
 use crate::backend::file::FileConfig;
-
-/// The default prefix of due.
-const DUE_PREFIX: &str = "due:lock";
 
 /// A relative directory starts in `folder`.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<FileConfig, ConfigError> {

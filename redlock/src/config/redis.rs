@@ -4,16 +4,12 @@ pub(super) mod nodes;
 
 use std::path::Path;
 
-use super::access;
 use super::document::{Entry, Table};
-use super::tls;
-use super::{ConfigError, ConfigErrorKind};
+use super::{ConfigError, ConfigErrorKind, DUE_PREFIX, access, tls};
 use crate::api::builder::NodeConfig;
 use crate::backend::common::login::Login;
 use crate::backend::redis::{RedisConfig, RedisConfigError};
 
-/// The default prefix of due.
-const DUE_PREFIX: &str = "due:lock";
 /// The default host of due.
 const DUE_HOST: &str = "127.0.0.1";
 
@@ -149,14 +145,8 @@ fn read_common(table: &Table<'_>, prefix: &str, folder: &Path) -> Result<RedisCo
              (a user without a password, nopass, accepts any)",
         ));
     }
-    if let Some((_, username)) = username {
-        common = common.username(username);
-    }
-    if let Some((_, password)) = password {
-        common.access.login.password = Some(password);
-    }
-    Ok(match tls::read(table, folder)? {
-        Some(files) => common.tls(files),
-        None => common,
-    })
+    let username = username.map(|(_, username)| username.to_owned());
+    common.access.login = Login { username, password: password.map(|(_, password)| password) };
+    common.access.tls = tls::read(table, folder)?;
+    Ok(common)
 }

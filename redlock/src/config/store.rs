@@ -49,76 +49,19 @@ impl Backend {
     }
 
     /// The keys of this table, except those that every table has.
-    pub(super) const fn own_keys(self) -> &'static [&'static str] {
+    pub(super) fn own_keys(self) -> Vec<&'static str> {
+        const ACCESS: &[&str] =
+            &["username", "password", "passwordFile", "connectTimeout", "caFile", "certFile", "keyFile"];
+        const SENTINEL: &[&str] =
+            &["masterName", "sentinelUsername", "sentinelPassword", "sentinelPasswordFile"];
+        const REDIS: &[&str] = &["trustAof", "allowEviction", "cluster"];
         match self {
-            Self::Redlock => &[
-                "nodes",
-                "db",
-                "username",
-                "password",
-                "passwordFile",
-                "connectTimeout",
-                "caFile",
-                "certFile",
-                "keyFile",
-                "trustAof",
-                "allowEviction",
-                "cluster",
-                "nodeSet",
-            ],
-            Self::Redis => &[
-                "addrs",
-                "masterName",
-                "sentinelUsername",
-                "sentinelPassword",
-                "sentinelPasswordFile",
-                "db",
-                "username",
-                "password",
-                "passwordFile",
-                "connectTimeout",
-                "caFile",
-                "certFile",
-                "keyFile",
-                "maxRetries",
-                "trustAof",
-                "allowEviction",
-                "cluster",
-            ],
-            Self::Memcache => &[
-                "addrs",
-                "username",
-                "password",
-                "passwordFile",
-                "connectTimeout",
-                "caFile",
-                "certFile",
-                "keyFile",
-            ],
-            Self::Etcd => &[
-                "addrs",
-                "username",
-                "password",
-                "passwordFile",
-                "connectTimeout",
-                "caFile",
-                "certFile",
-                "keyFile",
-            ],
-            Self::ZooKeeper => &[
-                "addrs",
-                "username",
-                "password",
-                "passwordFile",
-                "connectTimeout",
-                "caFile",
-                "certFile",
-                "keyFile",
-                "sessionTimeout",
-                "touchDelay",
-            ],
-            Self::File => &["directory"],
-            Self::Memory => &[],
+            Self::Redlock => [&["nodes", "db"], ACCESS, REDIS, &["nodeSet"]].concat(),
+            Self::Redis => [&["addrs"], SENTINEL, &["db"], ACCESS, &["maxRetries"], REDIS].concat(),
+            Self::Memcache | Self::Etcd => [&["addrs"], ACCESS].concat(),
+            Self::ZooKeeper => [&["addrs"], ACCESS, &["sessionTimeout", "touchDelay"]].concat(),
+            Self::File => vec!["directory"],
+            Self::Memory => Vec::new(),
         }
     }
 }

@@ -7,7 +7,7 @@ use super::{ConfigError, ConfigErrorKind};
 
 /// Fails if the table of `backend` has an unknown key.
 pub(super) fn refuse_keys(table: &Table<'_>, backend: Backend) -> Result<(), ConfigError> {
-    let known: Vec<_> = backend.own_keys().iter().copied().chain(timing::KEYS).collect();
+    let known: Vec<_> = backend.own_keys().into_iter().chain(timing::KEYS).collect();
     match table.entries().find(|entry| !known.contains(&entry.key)) {
         Some(entry) => Err(key(&entry, &known)),
         None => Ok(()),
