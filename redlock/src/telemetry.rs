@@ -9,25 +9,23 @@ mod acquisition;
 mod elections;
 mod ends;
 pub(crate) mod events;
+#[cfg(feature = "metrics")]
+mod facade;
 mod link;
-#[cfg(feature = "metrics")]
 mod meters;
-#[cfg(feature = "metrics")]
 mod names;
 #[cfg(not(feature = "metrics"))]
-mod no_meters;
+mod no_facade;
 
-#[cfg(feature = "metrics")]
-use meters as backing;
 #[cfg(not(feature = "metrics"))]
-use no_meters as backing;
+use no_facade as facade;
 
 pub(crate) use acquisition::{AcquisitionSpan, Outcome};
-pub(crate) use backing::Meters;
 pub(crate) use elections::{CampaignFailure, ElectionMeters};
 pub(crate) use ends::{ReleaseEnd, RenewalEnd};
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "etcd", feature = "memcached"))]
 pub(crate) use link::Link;
+pub(crate) use meters::Meters;
 
 /// The targets of spans and events. They do not depend on module names, so filters keep working when modules
 /// change.

@@ -1,10 +1,7 @@
 //! The metrics of one election. The name of the election is a label, because a program has only a few of
 //! them.
 
-#[cfg(feature = "metrics")]
-use metrics::{Counter, Gauge};
-
-#[cfg(feature = "metrics")]
+use super::facade::{Counter, Gauge};
 use super::names;
 use crate::id::FencingToken;
 use crate::protocol::LostReason;
@@ -22,13 +19,11 @@ pub(crate) enum CampaignFailure {
     Invalid,
 }
 
-#[cfg(feature = "metrics")]
 impl CampaignFailure {
     /// The labels, in the order of the variants.
     const LABELS: [&str; 4] = ["busy", "unavailable", "late", "invalid"];
 }
 
-#[cfg(feature = "metrics")]
 #[derive(Debug)]
 pub(crate) struct ElectionMeters {
     leading: Gauge,
@@ -39,7 +34,6 @@ pub(crate) struct ElectionMeters {
     overruns: Counter,
 }
 
-#[cfg(feature = "metrics")]
 impl ElectionMeters {
     /// Registers all metrics with the recorder that is currently installed.
     pub(crate) fn new(election: &str) -> Self {
@@ -82,29 +76,4 @@ impl ElectionMeters {
     pub(crate) fn overran(&self) {
         self.overruns.increment(1);
     }
-}
-
-#[cfg(not(feature = "metrics"))]
-#[derive(Debug)]
-pub(crate) struct ElectionMeters;
-
-#[cfg(not(feature = "metrics"))]
-#[allow(clippy::unused_self, reason = "as with the feature")]
-impl ElectionMeters {
-    #[inline(always)]
-    pub(crate) fn new(_: &str) -> Self {
-        Self
-    }
-
-    #[inline(always)]
-    pub(crate) fn won(&self, _: FencingToken) {}
-
-    #[inline(always)]
-    pub(crate) fn ended(&self, _: Option<LostReason>) {}
-
-    #[inline(always)]
-    pub(crate) fn failed(&self, _: CampaignFailure) {}
-
-    #[inline(always)]
-    pub(crate) fn overran(&self) {}
 }

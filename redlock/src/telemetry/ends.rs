@@ -17,13 +17,11 @@ pub(crate) enum ReleaseEnd {
     Unconfirmed,
 }
 
-#[cfg(feature = "metrics")]
 impl RenewalEnd {
     /// The labels, in the order of the variants.
     pub(super) const LABELS: &[&str] = &["extended", "failed", "lost", "released"];
 }
 
-#[cfg(feature = "metrics")]
 impl ReleaseEnd {
     /// The labels, in the order of the variants.
     pub(super) const LABELS: &[&str] = &["confirmed", "not_held", "unconfirmed"];

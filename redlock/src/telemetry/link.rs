@@ -4,21 +4,22 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::backing::{Connected, Connections};
-use super::events;
+use super::facade::Gauge;
+use super::{events, names};
 
 /// The connection to one node.
 #[derive(Debug)]
 pub(crate) struct Link {
     node: Arc<str>,
-    connections: Connections,
+    connections: Gauge,
     /// Whether the node was reported as down.
     down: AtomicBool,
 }
 
 impl Link {
     pub(crate) fn new(node: &Arc<str>) -> Self {
-        Self { node: Arc::clone(node), connections: Connections::of(node), down: AtomicBool::new(false) }
+        let connections = names::CONNECTIONS.gauge([("node", node)]);
+        Self { node: Arc::clone(node), connections, down: AtomicBool::new(false) }
     }
 
     /// Reports that the node is connected. It counts as connected until the result is dropped.
@@ -26,7 +27,8 @@ impl Link {
         if self.down.swap(false, Ordering::SeqCst) {
             events::node_up_again(&self.node);
         }
-        self.connections.connected()
+        self.connections.increment(1);
+        Connected(&self.connections)
     }
 
     /// Reports that the connection has broken, or that another attempt has failed.
@@ -36,5 +38,15 @@ impl Link {
         } else {
             events::node_down(&self.node, reason);
         }
+    }
+}
+
+/// An open connection. It counts until this is dropped.
+#[must_use]
+pub(crate) struct Connected<'a>(&'a Gauge);
+
+impl Drop for Connected<'_> {
+    fn drop(&mut self) {
+        self.0.decrement(1);
     }
 }

@@ -4,8 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use metrics::{Counter, Gauge, Histogram};
-
+use super::facade::{Counter, Gauge, Histogram};
 use super::{Outcome, ReleaseEnd, RenewalEnd, names};
 use crate::env::Env;
 use crate::id::Instant;
@@ -136,9 +135,9 @@ impl Meters {
         }
     }
 
-    /// The current time, to measure a duration later.
+    /// The current time, to measure a duration later. Without the feature the clock is not read.
     pub(crate) fn now(&self, env: &dyn Env) -> Option<Instant> {
-        Some(env.now())
+        cfg!(feature = "metrics").then(|| env.now())
     }
 
     pub(super) fn waiting(&self) {
@@ -183,7 +182,9 @@ impl Meters {
     pub(crate) fn ended(&self, lost: Option<LostReason>, held_for: impl FnOnce() -> Duration) {
         self.0.locks_held.decrement(1);
         let end = EndLabel::of(lost) as usize;
-        record(&self.0.hold, end, held_for());
+        if cfg!(feature = "metrics") {
+            record(&self.0.hold, end, held_for());
+        }
         if let Some(losses) = end.checked_sub(1).and_then(|loss| self.0.losses.get(loss)) {
             losses.increment(1);
         }
@@ -286,41 +287,6 @@ impl VoteLabel {
                 NodeErrorKind::Clock => Self::Clock,
                 NodeErrorKind::Foreign => Self::Foreign,
             },
-        }
-    }
-}
-
-#[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
-pub(super) use connections::{Connected, Connections};
-
-#[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
-mod connections {
-    use metrics::Gauge;
-
-    use super::names;
-
-    /// The number of open connections to one node.
-    #[derive(Debug)]
-    pub(in super::super) struct Connections(Gauge);
-
-    /// An open connection. It counts until this is dropped.
-    #[must_use]
-    pub(crate) struct Connected<'a>(&'a Gauge);
-
-    impl Connections {
-        pub(in super::super) fn of(node: &str) -> Self {
-            Self(names::CONNECTIONS.gauge([("node", node)]))
-        }
-
-        pub(in super::super) fn connected(&self) -> Connected<'_> {
-            self.0.increment(1);
-            Connected(&self.0)
-        }
-    }
-
-    impl Drop for Connected<'_> {
-        fn drop(&mut self) {
-            self.0.decrement(1);
         }
     }
 }

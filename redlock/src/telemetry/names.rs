@@ -1,29 +1,10 @@
 //! The name, type, unit and description of every metric.
 
-use metrics::{Counter, Gauge, Histogram, Key, Label, Level, Metadata, Unit, with_recorder};
-
-/// One metric. The number of its label values is limited: they are fixed words, addresses of nodes, or names
-/// of elections.
-pub(super) struct Metric {
-    name: &'static str,
-    kind: Kind,
-    unit: Unit,
-    help: &'static str,
-}
-
-#[derive(Clone, Copy)]
-enum Kind {
-    Counter,
-    Gauge,
-    Histogram,
-}
-
-const METADATA: Metadata<'static> = Metadata::new("redlock", Level::INFO, Some("redlock"));
+use super::facade::{Metric, metric};
 
 macro_rules! metrics {
     ($($id:ident = $kind:ident $unit:ident $name:literal $help:literal;)+) => {
-        $(pub(super) const $id: Metric =
-            Metric { name: $name, kind: Kind::$kind, unit: Unit::$unit, help: $help };)+
+        $(pub(super) const $id: Metric = metric!($name, $kind, $unit, $help);)+
 
         /// Describes all metrics to the recorder.
         pub(super) fn describe() {
@@ -83,34 +64,4 @@ metrics! {
         "Campaigns that failed, by election and reason";
     ELECTION_OVERRUNS = Counter Count "redlock_election_overruns_total"
         "Leaderships whose work had not ended when their validity had, by election";
-}
-
-impl Metric {
-    fn describe(&self) {
-        with_recorder(|recorder| {
-            let (name, unit, help) = (self.name.into(), Some(self.unit), self.help.into());
-            match self.kind {
-                Kind::Counter => recorder.describe_counter(name, unit, help),
-                Kind::Gauge => recorder.describe_gauge(name, unit, help),
-                Kind::Histogram => recorder.describe_histogram(name, unit, help),
-            }
-        });
-    }
-
-    fn key<const N: usize>(&self, labels: [(&'static str, &str); N]) -> Key {
-        let labels = labels.map(|(name, value)| Label::new(name, value.to_owned()));
-        Key::from_parts(self.name, labels.to_vec())
-    }
-
-    pub(super) fn counter<const N: usize>(&self, labels: [(&'static str, &str); N]) -> Counter {
-        with_recorder(|recorder| recorder.register_counter(&self.key(labels), &METADATA))
-    }
-
-    pub(super) fn gauge<const N: usize>(&self, labels: [(&'static str, &str); N]) -> Gauge {
-        with_recorder(|recorder| recorder.register_gauge(&self.key(labels), &METADATA))
-    }
-
-    pub(super) fn histogram<const N: usize>(&self, labels: [(&'static str, &str); N]) -> Histogram {
-        with_recorder(|recorder| recorder.register_histogram(&self.key(labels), &METADATA))
-    }
 }

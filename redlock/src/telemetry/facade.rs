@@ -1,0 +1,59 @@
+//! Registers metrics with the recorder of the `metrics` crate.
+
+pub(super) use metrics::{Counter, Gauge, Histogram};
+use metrics::{Key, Label, Level, Metadata, Unit, with_recorder};
+
+/// One metric. The number of its label values is limited: they are fixed words, addresses of nodes, or names
+/// of elections.
+pub(super) struct Metric {
+    pub(super) name: &'static str,
+    pub(super) kind: Kind,
+    pub(super) unit: Unit,
+    pub(super) help: &'static str,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Kind {
+    Counter,
+    Gauge,
+    Histogram,
+}
+
+const METADATA: Metadata<'static> = Metadata::new("redlock", Level::INFO, Some("redlock"));
+
+macro_rules! metric {
+    ($name:literal, $kind:ident, $unit:ident, $help:literal) => {
+        Metric { name: $name, kind: super::facade::Kind::$kind, unit: ::metrics::Unit::$unit, help: $help }
+    };
+}
+pub(super) use metric;
+
+impl Metric {
+    pub(super) fn describe(&self) {
+        with_recorder(|recorder| {
+            let (name, unit, help) = (self.name.into(), Some(self.unit), self.help.into());
+            match self.kind {
+                Kind::Counter => recorder.describe_counter(name, unit, help),
+                Kind::Gauge => recorder.describe_gauge(name, unit, help),
+                Kind::Histogram => recorder.describe_histogram(name, unit, help),
+            }
+        });
+    }
+
+    fn key<const N: usize>(&self, labels: [(&'static str, &str); N]) -> Key {
+        let labels = labels.map(|(name, value)| Label::new(name, value.to_owned()));
+        Key::from_parts(self.name, labels.to_vec())
+    }
+
+    pub(super) fn counter<const N: usize>(&self, labels: [(&'static str, &str); N]) -> Counter {
+        with_recorder(|recorder| recorder.register_counter(&self.key(labels), &METADATA))
+    }
+
+    pub(super) fn gauge<const N: usize>(&self, labels: [(&'static str, &str); N]) -> Gauge {
+        with_recorder(|recorder| recorder.register_gauge(&self.key(labels), &METADATA))
+    }
+
+    pub(super) fn histogram<const N: usize>(&self, labels: [(&'static str, &str); N]) -> Histogram {
+        with_recorder(|recorder| recorder.register_histogram(&self.key(labels), &METADATA))
+    }
+}
