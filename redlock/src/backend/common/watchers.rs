@@ -2,10 +2,11 @@
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
+
+use super::lock;
 
 /// The keys that somebody watches. Keys that nobody watches take no memory. The order of the keys is fixed,
 /// so that a simulation repeats itself.
@@ -20,21 +21,20 @@ struct Watched<T> {
     changes: Arc<Changes<T>>,
 }
 
-/// The news of a key.
+/// The change notifications of a key.
 #[derive(Debug)]
 struct Changes<T> {
-    /// The number of changes so far.
-    count: AtomicU64,
-    last: Mutex<Option<T>>,
-    told: Notify,
+    /// The number of changes so far, and the latest one.
+    latest: Mutex<(u64, Option<T>)>,
+    notify: Notify,
 }
 
 impl<T> Changes<T> {
     fn tell(&self, what: T) {
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(what);
-        // The count comes last, so that whoever reads it also sees this change or a later one.
-        self.count.fetch_add(1, Ordering::SeqCst);
-        self.told.notify_waiters();
+        let mut latest = lock(&self.latest);
+        *latest = (latest.0 + 1, Some(what));
+        drop(latest);
+        self.notify.notify_waiters();
     }
 }
 
@@ -45,22 +45,16 @@ impl<K, T> Default for Watchers<K, T> {
 }
 
 impl<K: Clone + Ord, T: Copy> Watchers<K, T> {
-    fn table(&self) -> MutexGuard<'_, BTreeMap<K, Watched<T>>> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Watches `key` until the watcher is dropped.
     pub(crate) fn watch(self: &Arc<Self>, key: K) -> Watcher<K, T> {
         let changes = {
-            let mut table = self.table();
-            let watched = table.entry(key.clone()).or_insert_with(|| {
-                let (count, last, told) = (AtomicU64::new(0), Mutex::new(None), Notify::new());
-                Watched { by: 0, changes: Arc::new(Changes { count, last, told }) }
-            });
+            let mut table = lock(&self.table);
+            let new = || Arc::new(Changes { latest: Mutex::new((0, None)), notify: Notify::new() });
+            let watched = table.entry(key.clone()).or_insert_with(|| Watched { by: 0, changes: new() });
             watched.by += 1;
             Arc::clone(&watched.changes)
         };
-        let seen = changes.count.load(Ordering::SeqCst);
+        let seen = lock(&changes.latest).0;
         Watcher { watchers: Arc::clone(self), key, changes, seen }
     }
 
@@ -69,14 +63,14 @@ impl<K: Clone + Ord, T: Copy> Watchers<K, T> {
     where
         K: Borrow<Q>,
     {
-        if let Some(watched) = self.table().get(key) {
+        if let Some(watched) = lock(&self.table).get(key) {
             watched.changes.tell(what);
         }
     }
 
     /// Tells all watchers.
     pub(crate) fn tell_all(&self, what: T) {
-        self.table().values().for_each(|watched| watched.changes.tell(what));
+        lock(&self.table).values().for_each(|watched| watched.changes.tell(what));
     }
 }
 
@@ -93,30 +87,27 @@ pub(crate) struct Watcher<K: Clone + Ord, T: Copy> {
 impl<K: Clone + Ord, T: Copy> Watcher<K, T> {
     /// Ignores all changes up to now.
     pub(crate) fn skip_earlier(&mut self) {
-        self.seen = self.changes.count.load(Ordering::SeqCst);
+        self.seen = lock(&self.changes.latest).0;
     }
 
     /// Completes after a change that the watcher does not know, and returns the latest one. Cancel safe.
     pub(crate) async fn changed(&mut self) -> T {
         loop {
             // This comes before the count is read, so that no change in between is missed.
-            let told = self.changes.told.notified();
-            let count = self.changes.count.load(Ordering::SeqCst);
-            if count != self.seen {
-                let last = *self.changes.last.lock().unwrap_or_else(PoisonError::into_inner);
+            let notified = self.changes.notify.notified();
+            let (count, latest) = *lock(&self.changes.latest);
+            if let Some(latest) = latest.filter(|_| count != self.seen) {
                 self.seen = count;
-                if let Some(last) = last {
-                    return last;
-                }
+                return latest;
             }
-            told.await;
+            notified.await;
         }
     }
 }
 
 impl<K: Clone + Ord, T: Copy> Drop for Watcher<K, T> {
     fn drop(&mut self) {
-        let mut table = self.watchers.table();
+        let mut table = lock(&self.watchers.table);
         let Some(watched) = table.get_mut(&self.key) else { return };
         watched.by -= 1;
         if watched.by == 0 {
@@ -136,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_watch_a_key_are_told_once_of_its_changes_and_nobody_else_is() {
+    fn only_watchers_of_the_key_are_notified() {
         let watchers = Arc::new(Watchers::default());
         let (mut one, mut same, mut other) = (watchers.watch(1), watchers.watch(1), watchers.watch(2));
         watchers.tell(&1, 'a');
@@ -149,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_later_is_told_nothing_old() {
+    fn new_watcher_sees_no_earlier_change() {
         let watchers = Arc::new(Watchers::default());
         let _first = watchers.watch(1);
         watchers.tell(&1, 'a');
@@ -157,13 +148,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_of_those_who_have_gone() {
+    fn last_watcher_removes_its_key() {
         let watchers = Arc::new(Watchers::default());
         let (one, mut same, other) = (watchers.watch(1), watchers.watch(1), watchers.watch(2));
         drop(one);
         watchers.tell(&1, 'a');
         assert_eq!(told(&mut same), Some('a'));
         drop((same, other));
-        assert!(watchers.table().is_empty());
+        assert!(lock(&watchers.table).is_empty());
     }
 }

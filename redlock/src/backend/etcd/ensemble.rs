@@ -241,16 +241,8 @@ impl Ensemble {
         }
         let old = self.round_trip.load(Ordering::Relaxed);
         self.round_trip.store(old - old / 8 + micros(took) / 8, Ordering::Relaxed);
-        self.preferred.send_if_modified(|preferred| {
-            let is_another = *preferred != index;
-            *preferred = index;
-            is_another
-        });
-        self.health.send_if_modified(|health| {
-            let is_new = *health != Health::Works;
-            *health = Health::Works;
-            is_new
-        });
+        self.preferred.send_if_modified(|preferred| std::mem::replace(preferred, index) != index);
+        self.health.send_if_modified(|health| std::mem::replace(health, Health::Works) != Health::Works);
     }
 
     fn fails(&self, reason: &str) {

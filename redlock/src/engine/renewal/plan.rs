@@ -9,14 +9,16 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
+use slab::Slab;
+
 use crate::id::Instant;
 
-/// Identifies an entry of the plan. The generation counts the previous entries with the same index, so that
-/// an old ticket does not match a new entry.
+/// Identifies an entry of the plan. Indices are reused and serial numbers are not, so an old ticket does not
+/// match a new entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RenewalTicket {
-    index: u32,
-    generation: u32,
+    index: usize,
+    serial: u64,
 }
 
 /// When a renewal is due, and how long it can wait.
@@ -32,10 +34,11 @@ pub(super) struct Times {
 /// Everything that is renewed.
 #[derive(Debug)]
 pub(super) struct Plan<T> {
-    slots: Vec<Slot<T>>,
-    free: Vec<u32>,
+    slots: Slab<Slot<T>>,
+    /// The number of entries that were ever added.
+    added: u64,
     /// Indices of the entries, by the time when they are due.
-    times: BTreeMap<Instant, Vec<u32>>,
+    times: BTreeMap<Instant, Vec<usize>>,
     /// Entries that are due and not taken yet, ordered by the end of their validity. Removed entries are
     /// skipped later.
     backlog: BinaryHeap<Reverse<(Instant, RenewalTicket)>>,
@@ -43,52 +46,38 @@ pub(super) struct Plan<T> {
 
 #[derive(Debug)]
 struct Slot<T> {
-    generation: u32,
-    /// Its position in the list of entries that are due at the same time.
-    at: u32,
-    /// Whether it is in that list, and not in the backlog or being renewed.
-    listed: bool,
+    serial: u64,
+    /// Its position among the entries that are due at the same time. `None` in the backlog and during a renewal.
+    at: Option<usize>,
     times: Times,
-    value: Option<T>,
+    value: T,
 }
 
 impl<T> Default for Plan<T> {
     fn default() -> Self {
-        Self { slots: Vec::new(), free: Vec::new(), times: BTreeMap::new(), backlog: BinaryHeap::new() }
+        Self { slots: Slab::new(), added: 0, times: BTreeMap::new(), backlog: BinaryHeap::new() }
     }
 }
 
 impl<T> Plan<T> {
     pub(super) fn add(&mut self, value: T, times: Times) -> RenewalTicket {
-        let index = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot { generation: 0, at: 0, listed: false, times, value: None });
-            // A process cannot have four billion locks, because each takes hundreds of bytes.
-            u32::try_from(self.slots.len() - 1).unwrap_or(u32::MAX)
-        });
-        let ticket = match self.slots.get_mut(index as usize) {
-            Some(slot) => {
-                slot.value = Some(value);
-                RenewalTicket { index, generation: slot.generation }
-            }
-            None => RenewalTicket { index, generation: 0 },
-        };
+        self.added += 1;
+        let serial = self.added;
+        let ticket =
+            RenewalTicket { index: self.slots.insert(Slot { serial, at: None, times, value }), serial };
         self.schedule(ticket, times);
         ticket
     }
 
     pub(super) fn get(&self, ticket: RenewalTicket) -> Option<&T> {
-        let slot = self.slots.get(ticket.index as usize)?;
-        slot.value.as_ref().filter(|_| slot.generation == ticket.generation)
+        self.slots.get(ticket.index).filter(|slot| slot.serial == ticket.serial).map(|slot| &slot.value)
     }
 
     /// Removes an entry. `None` if it was removed before.
     pub(super) fn remove(&mut self, ticket: RenewalTicket) -> Option<T> {
         self.get(ticket)?;
         self.unschedule(ticket.index);
-        let slot = self.slots.get_mut(ticket.index as usize)?;
-        slot.generation = slot.generation.wrapping_add(1);
-        self.free.push(ticket.index);
-        slot.value.take()
+        self.slots.try_remove(ticket.index).map(|slot| slot.value)
     }
 
     /// Sets the next renewal, and replaces an earlier one. `false` if the entry was removed.
@@ -99,24 +88,20 @@ impl<T> Plan<T> {
         self.unschedule(ticket.index);
         let indices = self.times.entry(times.due).or_default();
         indices.push(ticket.index);
-        if let Some(slot) = self.slots.get_mut(ticket.index as usize) {
-            slot.listed = true;
+        if let Some(slot) = self.slots.get_mut(ticket.index) {
             slot.times = times;
-            slot.at = u32::try_from(indices.len() - 1).unwrap_or(u32::MAX);
+            slot.at = Some(indices.len() - 1);
         }
         true
     }
 
-    fn unschedule(&mut self, index: u32) {
-        let Some(slot) = self.slots.get_mut(index as usize) else { return };
-        if !std::mem::take(&mut slot.listed) {
-            return;
-        }
-        let (at, due) = (slot.at as usize, slot.times.due);
+    fn unschedule(&mut self, index: usize) {
+        let Some(slot) = self.slots.get_mut(index) else { return };
+        let (Some(at), due) = (slot.at.take(), slot.times.due) else { return };
         let Some(indices) = self.times.get_mut(&due) else { return };
         indices.swap_remove(at);
-        if let Some(moved) = indices.get(at).and_then(|&moved| self.slots.get_mut(moved as usize)) {
-            moved.at = u32::try_from(at).unwrap_or(u32::MAX);
+        if let Some(moved) = indices.get(at).and_then(|&moved| self.slots.get_mut(moved)) {
+            moved.at = Some(at);
         }
         if indices.is_empty() {
             self.times.remove(&due);
@@ -127,9 +112,9 @@ impl<T> Plan<T> {
     pub(super) fn fall_due(&mut self, now: Instant) {
         while let Some(first) = self.times.first_entry().filter(|first| *first.key() <= now) {
             for index in first.remove() {
-                let Some(slot) = self.slots.get_mut(index as usize) else { continue };
-                slot.listed = false;
-                let ticket = RenewalTicket { index, generation: slot.generation };
+                let Some(slot) = self.slots.get_mut(index) else { continue };
+                slot.at = None;
+                let ticket = RenewalTicket { index, serial: slot.serial };
                 self.backlog.push(Reverse((slot.times.end, ticket)));
             }
         }
@@ -149,7 +134,7 @@ impl<T> Plan<T> {
             self.backlog.pop();
         }
         let &Reverse((_, ticket)) = self.backlog.peek()?;
-        let urgent = now > self.slots.get(ticket.index as usize)?.times.urgent;
+        let urgent = now > self.slots.get(ticket.index)?.times.urgent;
         if waits(urgent) {
             return None;
         }
@@ -167,11 +152,11 @@ impl<T> Plan<T> {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.slots.len() - self.free.len()
+        self.slots.len()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
-        self.slots.iter().filter_map(|slot| slot.value.as_ref())
+        self.slots.iter().map(|(_, slot)| &slot.value)
     }
 }
 
@@ -220,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_due_comes_in_the_order_in_which_it_would_be_lost() {
+    fn due_entries_are_ordered_by_expiry() {
         let mut plan = Plan::default();
         for (due, end) in [(10, 90), (20, 50), (30, 70), (40, 60)] {
             plan.add(end, times(due, end));
@@ -233,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_gone_is_neither_due_nor_mistaken_for_what_took_its_place() {
+    fn old_ticket_matches_no_new_entry() {
         let mut plan = Plan::default();
         let tickets: Vec<_> = (0..5).map(|end| plan.add(end, times(1, end))).collect();
         assert_eq!(plan.remove(tickets[1]), Some(1));
@@ -249,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_of_those_that_come_and_go() {
+    fn removed_entries_free_their_memory() {
         let mut plan = Plan::default();
         for round in 0..1_000 {
             let tickets: Vec<_> = (0..3).map(|end| plan.add(end, times(round % 7, end))).collect();
@@ -257,7 +242,8 @@ mod tests {
                 assert!(plan.remove(ticket).is_some());
             }
         }
-        assert_eq!((plan.len(), plan.slots.len(), plan.times.len()), (0, 3, 0));
+        assert_eq!((plan.len(), plan.times.len()), (0, 0));
+        assert!(plan.slots.capacity() <= 4);
     }
 
     #[test]
