@@ -53,7 +53,7 @@ impl Nodes {
         Ok(Self { urls, servers: None })
     }
 
-    /// Starts servers that write every grant to disk before they answer, so that they forget no lock when they crash.
+    /// Starts servers that write every grant to disk before they reply, so that they forget no lock when they crash.
     fn start(count: usize) -> anyhow::Result<Self> {
         let servers = RedisFleet::start_with(count, &RedisServer::options().persistent()).context(
             "an example needs Redis: install redis-server, or run `docker compose up --wait` and set \

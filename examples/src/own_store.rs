@@ -120,7 +120,7 @@ impl Node for TableNode {
         let ReleaseRequest { name, owner, unsettled, .. } = request;
         self.transaction(name, move |row, now| {
             let was_held = row.lease.take_if(|lease| lease.owner == owner).is_some();
-            // An unanswered acquire may still arrive until its deadline.
+            // A pending acquire may still arrive until its deadline.
             Released::new(was_held, unsettled.is_none_or(|deadline| now > deadline))
         })
     }

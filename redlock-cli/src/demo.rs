@@ -37,7 +37,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// See the lock work: contenders count under it while Redis servers are killed
 ///
-/// It starts its own Redis servers on free ports. Contenders in several processes increment a number in a file, which only the lock protects.
+/// The demo starts its own Redis servers on free ports. Contenders in several processes increment a number in a file, which only the lock protects.
 /// Meanwhile a minority of the servers is killed. The demo succeeds if no increment was lost, no two holders overlapped, and every contender
 /// has finished. Without redis-server on this machine, the nodes are in this process.
 #[derive(Debug, clap::Args)]

@@ -21,7 +21,7 @@ use attempt::Attempt;
 
 /// Check the nodes, and say what is wrong and what to do
 ///
-/// It checks how each node is set up, and whether the nodes fit together. The worst findings come first, each with advice. The last line says whether
+/// The command checks how each node is set up, and whether the nodes fit together. The worst findings come first, each with advice. The last line says whether
 /// a lock can be acquired now, or why not. Settings that this user may not read are reported as unknown. Without --try the command changes nothing, so you can
 /// run it at any time.
 #[derive(Debug, clap::Args)]
@@ -80,7 +80,7 @@ enum Verdict {
     Good,
     /// There are findings that count as a failure.
     Bad,
-    /// Too few nodes answer.
+    /// Too few nodes reply.
     Unreachable,
     /// Too few nodes can be used, and somebody must change a setting.
     Misconfigured,

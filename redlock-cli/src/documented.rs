@@ -59,7 +59,7 @@ impl Usage {
             match subs.first() {
                 Some(sub) if subs.len() == word.split('|').count() => command = sub,
                 _ if index == 0 => return Some(format!("there is no subcommand {word}")),
-                // It is an argument, or a pattern for one.
+                // The word is an argument, or a pattern for one.
                 _ => {}
             }
         }

@@ -9,7 +9,7 @@ pub(crate) fn names(semaphore: &LockName) -> impl Iterator<Item = LockName> {
 
 /// Whether a node names an owner of this permit, and that owner may hold it.
 pub(crate) fn is_in_use(permit: &LockView) -> bool {
-    let has_owner = permit.nodes.iter().any(|node| node.answer.as_ref().is_ok_and(|answer| answer.held));
+    let has_owner = permit.nodes.iter().any(|node| node.answer.as_ref().is_ok_and(|reply| reply.held));
     has_owner && !permit.is_held_by_nobody()
 }
 

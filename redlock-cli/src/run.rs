@@ -290,7 +290,7 @@ impl Args {
             Some(slots) => return format!("all {slots} slots of {name} are taken"),
             None => {}
         }
-        // The nodes are asked only if somebody reads the answer.
+        // The nodes are asked only if somebody reads the result.
         let view = if self.explains() { locks.look(name.as_bytes()).await.ok() } else { None };
         let is_reserved = view.as_ref().is_some_and(|view| view.is_free() && view.waiters() > Some(0));
         let is_free = view.as_ref().is_some_and(|view| view.is_free());
@@ -320,7 +320,7 @@ impl Args {
         keeper: &mut Keeper,
     ) -> Result<ExitCode, CliError> {
         if !margins.allow_start(guard.remaining()) {
-            // The nodes took long to answer.
+            // The nodes took long to reply.
             guard.extend().await.map_err(|error| CliError::Unavailable(error.to_string()))?;
         }
         if self.verbose {

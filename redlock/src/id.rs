@@ -146,7 +146,7 @@ pub enum InvalidName {
     Reserved,
 }
 
-/// What every tombstone begins with. A random token begins so once in 2^48 times.
+/// The prefix of every tombstone. A random token begins so once in 2^48 times.
 const REVOKED: &[u8] = b"revoke";
 
 /// 160 random bits that prove to a node who owns a lock. Every round uses a new token. It is never printed.
@@ -187,7 +187,7 @@ impl OwnerToken {
         Some(Self(bytes))
     }
 
-    /// What takes the place of this owner on a node when it is revoked. It names the owner by the owner's first
+    /// The token that replaces this owner on a node when it is revoked. It names the owner by the owner's first
     /// bytes. The tombstone of a tombstone is itself.
     #[must_use]
     pub fn tombstone(&self) -> Self {

@@ -106,8 +106,8 @@
 //! # Errors
 //! | error | when | what is still held |
 //! |---|---|---|
-//! | [`BuildError`] | A setting or a node is wrong ([`preflight`]), or no quorum answers. | nothing |
-//! | [`AcquireError`] | Somebody else holds the lock, too few nodes answer, or the request was wrong. | nothing |
+//! | [`BuildError`] | A setting or a node is wrong ([`preflight`]), or no quorum replies. | nothing |
+//! | [`AcquireError`] | Somebody else holds the lock, too few nodes reply, or the request was wrong. | nothing |
 //! | [`GroupsError`] | The groups cannot be used together. | nothing |
 //! | [`ExtendError`] | The validity was not extended. | the lock, unless the error says that it was lost or released |
 //! | [`ReleaseError`] | The lock was lost before the release, or no quorum has confirmed the release yet. | nothing |
@@ -118,7 +118,7 @@
 //! | [`LeaderError`] | The leader is not known. | nothing |
 //! | [`RunError`] | The lock was not acquired, or was lost before the work had ended. | nothing |
 //!
-//! Errors say what each node answered, and never contain a password or an owner token. [`RunError`],
+//! Errors have the reply of each node, and never contain a password or an owner token. [`RunError`],
 //! [`CampaignError`] and [`ProclaimError`] leave the details to their `source()`: print the whole chain, as
 //! `anyhow` does, or use `{error:#}`. [`LostReason`] says why a lock was lost.
 //!

@@ -22,7 +22,7 @@ async fn main() -> anyhow::Result<()> {
     };
     println!("winner: writes the report");
 
-    // `None` means that somebody else has the lock. An error means that too few nodes have answered.
+    // `None` means that somebody else has the lock. An error means that too few nodes have replied.
     match loser.lock("report:nightly").try_acquire().await? {
         Some(_guard) => anyhow::bail!("two hold one lock"),
         None => println!("loser: somebody else writes it"),

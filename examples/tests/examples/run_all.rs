@@ -352,7 +352,7 @@ fn quick_start_on_a_new_server_advises_init() {
 }
 
 #[test]
-fn nodes_that_do_not_answer_are_named() {
+fn unreachable_nodes_are_named() {
     let server = RedisServer::start().unwrap();
     server.kill();
     let ran = finish(&mut on_nodes(env!("CARGO_BIN_EXE_quorum_lock"), &server.address()));

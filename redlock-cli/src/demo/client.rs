@@ -17,7 +17,7 @@ const LOCK_NAME: &str = "demo";
 /// How long to wait for the last releases. Killed nodes never confirm any.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// What the contenders of one client have to do.
+/// The task of one client's contenders.
 #[derive(Debug, Clone)]
 pub(super) struct Workload {
     pub(super) counter: Counter,

@@ -23,7 +23,7 @@ pub(super) struct Clients {
     tasks: JoinSet<()>,
 }
 
-/// What comes from a client.
+/// A message from a client.
 #[derive(Debug)]
 pub(super) enum Update {
     Event(Event),

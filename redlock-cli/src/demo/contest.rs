@@ -17,7 +17,7 @@ const MAX_PRINTED_PROBLEMS: usize = 10;
 /// The longest time between two updates of the view.
 const TICK: Duration = Duration::from_millis(100);
 
-/// What a run has to do.
+/// The settings of a run.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Plan {
     pub(super) contenders: u32,
@@ -31,7 +31,7 @@ pub(super) struct Plan {
     pub(super) limit: Duration,
 }
 
-/// What has happened so far.
+/// The progress of a run.
 #[derive(Debug)]
 pub(super) struct Contest {
     plan: Plan,
@@ -49,7 +49,7 @@ pub(super) struct Contest {
     last_holder: Option<LastHolder>,
 }
 
-/// Who has the lock, or had it last.
+/// The current or last holder.
 #[derive(Debug, Clone, Copy)]
 struct LastHolder {
     client: usize,
@@ -62,7 +62,7 @@ struct LastHolder {
 #[derive(Debug, Clone, Copy, Default)]
 struct Progress {
     ready: bool,
-    /// It has finished and has sent its votes.
+    /// The client has finished and has sent its votes.
     done: bool,
     ended: bool,
     increments: u64,

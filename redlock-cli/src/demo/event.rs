@@ -1,4 +1,4 @@
-//! What contenders report. A worker process writes each event as one line.
+//! The events that contenders report. A worker process writes each event as one line.
 
 use std::fmt;
 use std::str::{FromStr, SplitAsciiWhitespace};

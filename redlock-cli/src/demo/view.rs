@@ -20,7 +20,7 @@ pub(super) struct View {
     pub(super) increments: (u64, u64),
     /// Those that have finished, and all.
     pub(super) contenders: (u64, u64),
-    /// Who has the lock, and the fencing token. The token is 0 without a lock.
+    /// The holder and its fencing token. The token is 0 without a lock.
     pub(super) holder: Option<(String, u64)>,
     /// The state of each node.
     pub(super) nodes: Vec<&'static str>,

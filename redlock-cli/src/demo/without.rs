@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use redlock::Protections;
 
-/// What is switched off.
+/// The safeguards that are switched off.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Without {
     #[default]

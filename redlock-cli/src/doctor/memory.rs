@@ -66,12 +66,12 @@ mod tests {
 
     #[test]
     fn a_node_that_forgot_is_a_warning_and_a_new_fleet_is_not() {
-        let charter = NodeSetConfig::new(1, 0, 3, 2, Duration::from_secs(30));
-        let marked = |floor| MemoryStatus::Marked(Marker::new(Incarnation::new(1), charter, 0, floor));
+        let config = NodeSetConfig::new(1, 0, 3, 2, Duration::from_secs(30));
+        let marked = |floor| MemoryStatus::Marked(Marker::new(Incarnation::new(1), config, 0, floor));
         let severity = |memory, fleet| judge(memory, fleet).map(|(severity, _)| severity);
         assert_eq!(severity(marked(Some(1)), Fleet::Marked), Some(Severity::Good));
         assert_eq!(severity(marked(None), Fleet::Marked), Some(Severity::Warning));
-        assert_eq!(severity(MemoryStatus::Unmarked(Some(charter)), Fleet::Marked), Some(Severity::Warning));
+        assert_eq!(severity(MemoryStatus::Unmarked(Some(config)), Fleet::Marked), Some(Severity::Warning));
         assert_eq!(severity(MemoryStatus::Unmarked(None), Fleet::Marked), Some(Severity::Warning));
         assert_eq!(severity(MemoryStatus::Unmarked(None), Fleet::New), Some(Severity::Note));
         assert_eq!(severity(MemoryStatus::Unguarded, Fleet::Marked), None);

@@ -68,7 +68,7 @@ async fn holder(node: &Arc<dyn Node>, name: &LockName) -> String {
 fn warn_of_forgotten_locks(nodes: &[Arc<dyn Node>], has_holders: bool) {
     let is_waiting = |node: &&Arc<dyn Node>| match node.standing() {
         MemoryStatus::Marked(marker) => marker.floor.is_none(),
-        standing => matches!(standing, MemoryStatus::Unmarked(_)),
+        status => matches!(status, MemoryStatus::Unmarked(_)),
     };
     let waiting: Vec<_> = nodes.iter().filter(is_waiting).map(|node| node.address()).collect();
     let has_marker = |node: &Arc<dyn Node>| {

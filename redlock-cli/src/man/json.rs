@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 fn keys(subcommand: &str) -> Vec<&'static (&'static str, &'static str)> {
     let all = match subcommand {
         "status" => STATUS,
-        // It shows locks as `status` does, but not node by node.
+        // `list` shows locks as `status` does, but not node by node.
         "list" => {
             let is_shown = |key: &str| {
                 key.starts_with("periods")

@@ -48,31 +48,31 @@ fn lock(lock: &LockView) -> Value {
     whole
 }
 
-/// What each node says about a lock.
+/// The state of a lock on each node.
 fn nodes(lock: &LockView) -> Value {
     let winner = winner(lock);
     let nodes = lock.nodes.iter().map(|node| {
-        let answer = node.answer.as_ref().ok();
-        let vote = match answer {
-            Some(answer) if answer.held => "held",
+        let reply = node.answer.as_ref().ok();
+        let vote = match reply {
+            Some(reply) if reply.held => "held",
             Some(_) => "free",
             None => "none",
         };
         json!({
             "address": &*node.address,
             "vote": vote,
-            "readers": answer.map(|answer| answer.readers.len()),
-            "is_holders": answer.is_some_and(|answer| winner.is_some() && answer.owner == winner),
-            "remaining_ms": answer.and_then(|answer| answer.remaining).map(millis),
-            "token": answer.and_then(|answer| answer.counter),
-            "holder": answer.and_then(|answer| answer.description.as_ref()).map(|text| holder(&text.into())),
+            "readers": reply.map(|reply| reply.readers.len()),
+            "is_holders": reply.is_some_and(|reply| winner.is_some() && reply.owner == winner),
+            "remaining_ms": reply.and_then(|reply| reply.remaining).map(millis),
+            "token": reply.and_then(|reply| reply.counter),
+            "holder": reply.and_then(|reply| reply.description.as_ref()).map(|text| holder(&text.into())),
             "error": node.answer.as_ref().err().map(NodeError::to_string),
         })
     });
     nodes.collect()
 }
 
-/// Who holds a lock, all nodes taken together.
+/// The holder of a lock, according to all nodes together.
 pub(crate) fn summary(lock: &LockView) -> Value {
     let holding = lock.holder();
     let state = match &holding {

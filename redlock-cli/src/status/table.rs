@@ -122,8 +122,8 @@ fn lock_section(lock: &LockView, view: &FleetView) -> String {
     for node in &lock.nodes {
         let mut row = vec![node.address.to_string()];
         match &node.answer {
-            Ok(answer) if answer.held => row.extend(held_cells(answer, winner)),
-            Ok(answer) => row.extend(["free".to_owned(), String::new(), token(answer)]),
+            Ok(reply) if reply.held => row.extend(held_cells(reply, winner)),
+            Ok(reply) => row.extend(["free".to_owned(), String::new(), token(reply)]),
             Err(_) => row.push("no reply".to_owned()),
         }
         rows.push(row);
@@ -167,7 +167,7 @@ fn verdict(lock: &LockView, all: &[LockView]) -> String {
             }
         };
     }
-    let held = lock.nodes.iter().filter(|node| matches!(&node.answer, Ok(answer) if answer.held)).count();
+    let held = lock.nodes.iter().filter(|node| matches!(&node.answer, Ok(reply) if reply.held)).count();
     match held {
         0 => format!("{name}: held by nobody, and too few nodes may grant it now\n"),
         _ => format!(
@@ -203,19 +203,19 @@ pub(super) fn winner(lock: &LockView) -> Option<OwnerId> {
     owners().find(|&owner| owners().filter(|&other| other == owner).count() >= lock.quorum.size())
 }
 
-fn held_cells(answer: &Inspection, winner: Option<OwnerId>) -> [String; 4] {
-    let is_others = winner.is_some() && answer.owner != winner;
+fn held_cells(reply: &Inspection, winner: Option<OwnerId>) -> [String; 4] {
+    let is_others = winner.is_some() && reply.owner != winner;
     let vote = if is_others { "another" } else { "held" };
-    let left = answer.remaining.map_or_else(|| "no end".to_owned(), readable);
-    let holder = match answer.readers.len() {
-        0 => answer.description.as_ref().map(|text| short_holder(&text.into())),
+    let left = reply.remaining.map_or_else(|| "no end".to_owned(), readable);
+    let holder = match reply.readers.len() {
+        0 => reply.description.as_ref().map(|text| short_holder(&text.into())),
         count => Some(count_readers(count)),
     };
-    [vote.to_owned(), left, token(answer), holder.unwrap_or_else(|| "-".to_owned())]
+    [vote.to_owned(), left, token(reply), holder.unwrap_or_else(|| "-".to_owned())]
 }
 
-fn token(answer: &Inspection) -> String {
-    answer.counter.map(|counter| counter.to_string()).unwrap_or_default()
+fn token(reply: &Inspection) -> String {
+    reply.counter.map(|counter| counter.to_string()).unwrap_or_default()
 }
 
 /// Such as `4.2 s` or `3 min 5 s`.

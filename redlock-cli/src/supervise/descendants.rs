@@ -41,7 +41,7 @@ pub(super) fn signal_all(signal: Signal, except: Option<Pid>) -> Delivery {
         match send(&process, signal) {
             Err(rustix::io::Errno::PERM) => delivery.refused.push(process.to_string()),
             Ok(()) => delivery.signalled.push(process.to_string()),
-            // It has ended.
+            // The process has ended.
             Err(_) => {}
         }
     }

@@ -20,7 +20,7 @@ pub(crate) struct Keeper {
     front_group: Pid,
     /// Until when the command may run.
     until: Option<Instant>,
-    /// What the front was told of that.
+    /// The value of `until` that the front was last told.
     reported: Option<Instant>,
     /// `killall redlock` signals the keeper as well as the front, which forwards the signal. So the keeper itself ignores it.
     signals: Signals,

@@ -1,4 +1,4 @@
-//! What a command runs under: a lock or a leadership.
+//! The lock or leadership under which a command runs.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What front and keeper tell each other, each message as a line of text.
+//! Messages between front and keeper, one line of text each.
 
 use std::fmt;
 

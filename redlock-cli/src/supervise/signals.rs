@@ -37,7 +37,7 @@ pub(super) fn is_fatal(number: i32) -> bool {
 pub(crate) struct Signals {
     wanted: &'static [Signal],
     streams: Vec<(Signal, tokio::signal::unix::Signal)>,
-    /// What this process ignored at its start.
+    /// The signals that this process ignored at its start.
     ignored: SignalSet,
 }
 
@@ -111,7 +111,7 @@ pub(super) fn is_ignored(process: Pid, number: i32) -> bool {
     Signal::from_named_raw(number).is_some_and(|signal| ignored.contains(signal))
 }
 
-/// What a process ignores, by its name in `/proc`. Nothing is known on other systems than Linux.
+/// The signals that a process ignores, by its name in `/proc`. Nothing is known on other systems than Linux.
 fn ignored_by(process: &str) -> SignalSet {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     parse_ignored(&status).unwrap_or(SignalSet(0))

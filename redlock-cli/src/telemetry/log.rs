@@ -46,7 +46,7 @@ pub(super) fn start(format: Format, verbose: bool) {
     }
     let level = if verbose { LevelFilter::DEBUG } else { LevelFilter::INFO };
     let log = tracing_subscriber::fmt().with_ansi(false).with_max_level(level).with_writer(|| QueueWriter);
-    // It fails only if another subscriber was set, and this program sets no other.
+    // Setting it fails only if another subscriber was set, and this program sets no other.
     let _ = match format {
         Format::Text => tracing::subscriber::set_global_default(log.finish()),
         Format::Json => tracing::subscriber::set_global_default(log.json().flatten_event(true).finish()),

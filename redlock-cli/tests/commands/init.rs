@@ -29,7 +29,7 @@ fn init(fleet: &RedisFleet) -> Finished {
     finish(on(fleet, &["init", "--yes"]))
 }
 
-/// What is printed about each server before the change (0), or after it (1).
+/// The printed state of each server before the change (0), or after it (1).
 fn states(ran: &Finished, fleet: &RedisFleet, section: usize) -> Vec<String> {
     let state = |address: String| {
         let mut lines =

@@ -14,7 +14,7 @@ use crate::support::{Finished, finish, redlock, until};
 
 /// How long a client waits for a lock on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
-/// The longest TTL of all clients. Nodes must answer within this time, and each change takes a little longer.
+/// The longest TTL of all clients. Nodes must reply within this time, and each change takes a little longer.
 const MAX: Duration = Duration::from_secs(3);
 
 /// Servers of which the first `nodes` are a fleet, and the others are spare.

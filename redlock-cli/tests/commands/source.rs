@@ -10,7 +10,7 @@ use crate::support::{Sandbox, assert_no_password, finish, fleet, on, redlock, un
 
 #[test]
 fn a_password_comes_from_a_file_or_a_variable_and_the_command_does_not_inherit_it() {
-    // It has characters with a meaning in URLs.
+    // The password has characters with a meaning in URLs.
     let server = RedisServer::options().arg("--requirepass", "a#b/c").start().unwrap();
     let url = format!("redis://{}", server.address());
     drop(Locks::builder().nodes([url.replace("://", "://:a%23b%2Fc@")]).init_blocking().unwrap());

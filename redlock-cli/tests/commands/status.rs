@@ -107,7 +107,7 @@ fn a_foreign_client_and_a_split_name_are_shown_as_they_are() {
 
 #[test]
 fn nodes_of_another_set_than_the_configured_one_are_named() {
-    // Nodes must answer within this time, and the machine may be busy. The change waits for as long.
+    // Nodes must reply within this time, and the machine may be busy. The change waits for as long.
     const MAX: Duration = Duration::from_secs(3);
     let fleet = RedisFleet::start(3).unwrap();
     drop(client(&fleet).ttl(MAX).max_ttl(MAX).init_blocking().unwrap());

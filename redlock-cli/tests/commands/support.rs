@@ -1,4 +1,4 @@
-//! What the tests share: the binary and its results, directories with locks, and fleets of servers.
+//! Common fixtures: the binary and its results, directories with locks, and fleets of servers.
 
 use std::borrow::BorrowMut;
 use std::ffi::OsStr;

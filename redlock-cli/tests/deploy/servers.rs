@@ -77,6 +77,6 @@ fn the_clients_configuration_is_one_that_the_command_takes() {
     fs::write(&file, text).unwrap();
     let mut doctor = Command::new(env!("CARGO_BIN_EXE_redlock"));
     let ran = doctor.args(["doctor", "--config"]).arg(&file).stdin(Stdio::null()).output().unwrap();
-    // Nothing is wrong but that no node answers.
+    // Nothing is wrong but that no node replies.
     assert_eq!(ran.status.code(), Some(69), "{}", String::from_utf8_lossy(&ran.stderr));
 }

@@ -1,6 +1,7 @@
 //! Leader election, built only on the public lock API. Of all candidates for a name, one leads at a time.
 
 mod candidate;
+mod eligibility;
 mod error;
 mod health;
 mod leadership;
@@ -8,7 +9,6 @@ mod observe;
 mod office;
 mod record;
 mod run;
-mod standing;
 mod term;
 mod view;
 
@@ -30,9 +30,9 @@ pub use view::{Disconnected, Leader};
 
 pub(crate) use record::describe_candidate;
 
+use eligibility::{Candidacy, Eligibility};
 use office::{ElectionState, OnOverrun};
 use record::CandidateText;
-use standing::{Candidacy, Eligibility};
 
 /// About how often an observer looks at the nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -63,7 +63,7 @@ enum Announcement {
 /// `locks.election("scheduler").campaign()` can be spawned, joined and selected directly.
 ///
 /// # What it promises
-/// It promises what the lock promises, and no more. At any time one leader of a name is within its validity,
+/// An election promises what the lock promises, and no more. At any time one leader of a name is within its validity,
 /// and every later leader has a greater [epoch](Term::epoch). A paused leader (`SIGSTOP`, a paused virtual
 /// machine) may continue after another one has taken over, and finish what it was about to do. Only the
 /// resource that it acts on can refuse that, by the epoch.

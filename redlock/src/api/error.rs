@@ -56,7 +56,7 @@ impl fmt::Display for Attempts {
     }
 }
 
-/// Who holds the lock, if that is known.
+/// Formats the holder, if it is known.
 struct By<'a>(Option<&'a Holding>, &'a [NodeReport]);
 
 impl fmt::Display for By<'_> {
@@ -78,7 +78,7 @@ impl fmt::Display for By<'_> {
     }
 }
 
-/// What else is known about a busy lock: the nodes' answers, or that this process held it itself.
+/// Formats the details of a busy lock: the nodes' replies, or that this process held it itself.
 struct Meanwhile<'a>(&'a [NodeReport], Option<&'a Holding>);
 
 impl fmt::Display for Meanwhile<'_> {
@@ -104,7 +104,7 @@ impl fmt::Display for Taken {
     }
 }
 
-/// Who holds the permits of a semaphore.
+/// Formats the holders of a semaphore's permits.
 struct Holders<'a>(&'a [Holding]);
 
 impl fmt::Display for Holders<'_> {
@@ -136,9 +136,9 @@ pub enum AcquireError {
          maxExpiration (`redlock init --max-ttl`)"
     )]
     TtlAboveMax {
-        /// What was asked for.
+        /// The requested value.
         ttl: Duration,
-        /// What is allowed.
+        /// The maximum.
         max: Duration,
     },
     /// The time of [`Lock::hold_at_least`](crate::Lock::hold_at_least) is longer than this `Locks` allows. A node that
@@ -148,9 +148,9 @@ pub enum AcquireError {
          (Lock::once_per) on an exclusive lock, or stop all clients and raise maxExpiration (`redlock init --max-ttl`)"
     )]
     LeastTimeAboveMax {
-        /// What was asked for.
+        /// The requested value.
         time: Duration,
-        /// What is allowed.
+        /// The maximum.
         max: Duration,
     },
     /// A node ends a lock together with its holder, so [`Lock::hold_at_least`](crate::Lock::hold_at_least) has no effect there.
@@ -173,11 +173,11 @@ pub enum AcquireError {
     /// A semaphore has at least one permit, and at most [`Semaphore::MAX_PERMITS`](crate::Semaphore::MAX_PERMITS).
     #[error("a semaphore cannot have {permits} permits; it must be 1 to {}", slot::MOST)]
     InvalidPermits {
-        /// What was asked for.
+        /// The requested value.
         permits: u32,
     },
     /// The lock did not become free before the wait limit or the last retry. This is also returned if the
-    /// nodes do answer, but the wait limit left them too little time.
+    /// nodes do reply, but the wait limit left them too little time.
     #[error(
         "{name} was not acquired in {waited:.1?} and {}: {} ({})",
         Attempts(*attempts),
@@ -191,11 +191,11 @@ pub enum AcquireError {
         waited: Duration,
         /// How many rounds it made.
         attempts: u32,
-        /// Who holds it, according to a look after the last attempt; `None` if no quorum of nodes named one
+        /// The holder, according to a look after the last attempt; `None` if no quorum of nodes named one
         /// holder.
         holder: Option<Box<Holding>>,
-        /// What the nodes answered in the last round, or in the one before it if the wait limit left them no
-        /// time to answer. Empty if no node was asked, because others in this process were always first or
+        /// The nodes' replies in the last round, or in the one before it if the wait limit left them no
+        /// time to reply. Empty if no node was asked, because others in this process were always first or
         /// held the lock all the time.
         nodes: Vec<NodeReport>,
     },
@@ -210,10 +210,10 @@ pub enum AcquireError {
         waited: Duration,
         /// How many attempts it made.
         attempts: u32,
-        /// Who holds the permits, as far as a look after the last attempt has shown.
+        /// The holders of the permits, as far as a look after the last attempt has shown.
         holders: Vec<Holding>,
     },
-    /// Too few nodes answered or may grant, so it is not known whether the lock is free.
+    /// Too few nodes replied or may grant, so it is not known whether the lock is free.
     /// [`AcquireError::readiness`] says which nodes are the problem, and until when.
     #[error("{name} was not acquired in {waited:.1?} and {}: {}", Attempts(*attempts), Why(nodes))]
     Unavailable {
@@ -223,8 +223,8 @@ pub enum AcquireError {
         waited: Duration,
         /// How many rounds it made.
         attempts: u32,
-        /// What the nodes answered in the last round, or in the one before it if the wait limit left them no
-        /// time to answer.
+        /// The nodes' replies in the last round, or in the one before it if the wait limit left them no
+        /// time to reply.
         nodes: Vec<NodeReport>,
     },
     /// The node set was changed, and these locks still have the earlier list. They can acquire nothing any
@@ -308,7 +308,7 @@ impl AcquireError {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RunError {
-    /// The lock was not acquired, and the closure was not called. The answers of the nodes are in the
+    /// The lock was not acquired, and the closure was not called. The replies of the nodes are in the
     /// [source](std::error::Error::source), and in `{error:#}`.
     #[error(fmt = did_not_run)]
     Acquire(#[from] AcquireError),

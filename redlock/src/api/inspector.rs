@@ -4,7 +4,7 @@ use crate::{InvalidName, Leader, LeaderError, ListError, LockView, Locks, Observ
 
 /// A client for dashboards and scripts, from [`LocksBuilder::inspector`](crate::LocksBuilder::inspector).
 ///
-/// It has the queries of [`Locks`], and takes no locks. Unlike `Locks` it never begins or ends the quarantine of a
+/// An inspector has the queries of [`Locks`], and takes no locks. Unlike `Locks` it never begins or ends the quarantine of a
 /// node, so wrong settings do no harm. Clones are cheap. All methods are cancel safe.
 #[derive(Debug, Clone)]
 pub struct Inspector(pub(crate) Locks);

@@ -102,7 +102,7 @@ impl Locks {
     }
 
     /// Checks the nodes: who they are, how they are configured, and whether they fit together. Changes
-    /// nothing on them. A node that does not answer takes a few seconds, and is reported as a finding.
+    /// nothing on them. A node that does not reply takes a few seconds, and is reported as a finding.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     pub fn preflight(&self) -> impl Future<Output = Report> + Send + use<> {
@@ -146,9 +146,9 @@ impl Locks {
             .filter(|found| !found.is_ready())
     }
 
-    /// Who holds a lock. Asks every node once, and changes nothing.
+    /// Shows who holds a lock. Asks every node once, and changes nothing.
     ///
-    /// Returns as soon as no further answer could change [`LockView::holder`] or [`LockView::is_free`], at
+    /// Returns as soon as no further reply could change [`LockView::holder`] or [`LockView::is_free`], at
     /// the latest after [`LocksBuilder::node_timeout`]. To wait for all nodes, use [`LocksBuilder::view`].
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
@@ -302,7 +302,7 @@ impl fmt::Debug for Locks {
     }
 }
 
-/// What was still open when [`Locks::shutdown`] returned. All zero means that nothing was.
+/// The work that was still open when [`Locks::shutdown`] returned. All zero means that nothing was.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShutdownReport {

@@ -63,7 +63,7 @@ pub fn default_locks() -> Option<Locks> {
 
 /// The lock with this name on the current [default](set_default); see [`Locks::lock`].
 ///
-/// It never fails or panics. If no default is set, acquiring the lock fails with
+/// This function never fails or panics. If no default is set, acquiring the lock fails with
 /// [`AcquireError::NoDefault`](crate::AcquireError::NoDefault). The lock keeps the default that was set when
 /// it was created.
 pub fn lock(name: impl AsRef<[u8]>) -> Lock {

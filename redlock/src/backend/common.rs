@@ -1,4 +1,4 @@
-//! What several backends need: connections, addresses, TLS, markers, and how files and URLs are read.
+//! Code that several backends use: connections, addresses, TLS, markers, files and URLs.
 #![cfg_attr(
     not(all(
         feature = "config",

@@ -57,8 +57,8 @@ const LOOK_LIMIT: Duration = Duration::from_secs(5);
 
 /// One etcd ensemble (3.4 or later) as a node.
 ///
-/// The node connects at its start and stays connected. The member that answered last is asked first. If it
-/// does not answer within a few usual round trips (12 to 250 ms, and a fifth of the request's time at most),
+/// The node connects at its start and stays connected. The member that replied last is asked first. If it
+/// does not reply within a few usual round trips (12 to 250 ms, and a fifth of the request's time at most),
 /// the other members are asked as well. So a member that hangs costs one request a fraction of its time. A
 /// member that fails, or says that it cannot serve, is left alone for growing, random times of at most 2 s
 /// while there are others. All reads are linearizable.
@@ -66,7 +66,7 @@ const LOOK_LIMIT: Duration = Duration::from_secs(5);
 /// # What it promises
 /// * Each lock has a lease of its own. Its TTL is rounded up to whole seconds, and etcd may raise it to one
 ///   and a half election time-outs. Every extension moves the lock to a new lease. Keep-alives are never
-///   used, since a leader that was replaced without knowing it still answers them.
+///   used, since a leader that was replaced without knowing it still confirms them.
 /// * A granted lock survives what etcd survives: the loss of any minority of the members, and restarts of
 ///   all.
 /// * Without a majority or a leader, nothing is granted, extended or released. A holder keeps its lock within

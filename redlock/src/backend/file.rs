@@ -280,7 +280,7 @@ impl FileNode {
             let expires = self.env.sleep_until(now.saturating_add(left));
             tokio::select! {
                 biased;
-                // It may have been extended, or taken again: it is looked at once more.
+                // The lock may have been extended or taken again, so it is read once more.
                 () = watcher.changed() => {}
                 () = expires => {}
             }

@@ -41,8 +41,8 @@ use crate::node::{
 };
 use crate::protections::Protections;
 
-/// A request is given up after this time. It takes so long only if the server answers a little now and then:
-/// a connection that answers nothing is closed much earlier.
+/// A request is given up after this time. It takes so long only if the server replies a little now and then:
+/// a silent connection is closed much earlier.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// One memcached, or several over which locks are spread, as a node.
@@ -91,7 +91,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// # Several servers
 /// With [`MemcachedConfig::sharded`] each lock lies on one of several servers, which is chosen as due chooses
 /// it. They are one node with one vote, and as reliable as the worst of them: [`probe`](Node::probe) succeeds
-/// only if all answer. Such a node has no restart guard, since one marker cannot speak for several memories,
+/// only if all reply. Such a node has no restart guard, since one marker cannot speak for several memories,
 /// and never gives a lock back to a server that has lost it. For safety, use independent servers as nodes of
 /// a quorum instead.
 pub struct MemcachedNode {

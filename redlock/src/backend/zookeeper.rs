@@ -5,6 +5,7 @@ mod change;
 mod clash;
 mod config;
 mod connect;
+mod core;
 mod examine;
 mod failure;
 mod four_letter_words;
@@ -18,7 +19,6 @@ mod queue;
 mod record;
 mod release;
 mod session;
-mod shared;
 mod sweep;
 #[cfg(feature = "_tls")]
 mod tls;
@@ -29,6 +29,7 @@ use std::sync::Arc;
 
 pub use config::{ZooKeeperConfig, ZooKeeperConfigError};
 
+use self::core::Core;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::incarnation_of;
 use crate::backend::common::task::Task;
@@ -42,7 +43,6 @@ use crate::node::{
 };
 use crate::protections::Protections;
 use change::{LockRequest, RequestKind};
-use shared::Shared;
 
 /// One ZooKeeper ensemble as a node. Version 3.5 or later.
 ///
@@ -74,7 +74,7 @@ use shared::Shared;
 /// the TTL.
 ///
 /// The leader ends a session that has shown no sign of life for the session timeout. A sign that a follower
-/// has answered may not have reached the leader yet. So only signs count that were sent at least
+/// has confirmed may not have reached the leader yet. So only signs count that were sent at least
 /// [`touch_delay`](ZooKeeperConfig::touch_delay) before the write; the session lives for the granted timeout
 /// after the latest of them. A request waits for a fresher sign where that helps. A TTL that does not fit is
 /// refused (`Unsupported`). All members must have the same bounds of session timeouts.
@@ -92,14 +92,14 @@ use shared::Shared;
 /// # Requests
 /// Each request takes two round trips: one look (a `sync` and reads, sent together), and one transaction that
 /// checks the versions that were seen. A late request ends in time ([`LateRequests::EndsInTime`]): the node
-/// that asked for a lock removes it when its time is over, or it ends with the session. An answered release
+/// that asked for a lock removes it when its time is over, or it ends with the session. A confirmed release
 /// settles everything that was requested before.
 ///
 /// Dropping a request's future leaves it running until its deadline.
 ///
 /// # Waiting
 /// Waiters of all processes form a queue below the name, so that a release wakes only one of them. A woken
-/// waiter keeps its place until its client's next acquire was answered, or for half a second. Clients that
+/// waiter keeps its place until its client's next acquire has got its reply, or for half a second. Clients that
 /// ask without waiting may come first. If a client hangs, those behind it wait until its session has ended,
 /// or until they ask without being told.
 ///
@@ -112,7 +112,7 @@ use shared::Shared;
 /// # Drop
 /// Dropping the last handle closes the session, which frees its locks at once.
 pub struct ZooKeeperNode {
-    shared: Arc<Shared>,
+    core: Arc<Core>,
     /// These keep the session open, and remove what is not needed any more.
     _tasks: [Task; 3],
 }
@@ -133,38 +133,38 @@ impl ZooKeeperNode {
             tls::check(files, &config.members)?;
         }
         let dialer = Dialer::new(&config.access, TlsProfile::default(), &env)?;
-        let shared = Arc::new(Shared::new(config, dialer, protections));
+        let core = Arc::new(Core::new(config, dialer, protections));
         let tasks = [
-            Task::start(&*shared.env, keeper::keep(Arc::clone(&shared))),
-            Task::start(&*shared.env, release::end_in_time(Arc::clone(&shared))),
-            Task::start(&*shared.env, sweep::sweep(Arc::clone(&shared))),
+            Task::start(&*core.env, keeper::keep(Arc::clone(&core))),
+            Task::start(&*core.env, release::end_in_time(Arc::clone(&core))),
+            Task::start(&*core.env, sweep::sweep(Arc::clone(&core))),
         ];
-        Ok(Arc::new(Self { shared, _tasks: tasks }))
+        Ok(Arc::new(Self { core, _tasks: tasks }))
     }
 
     /// Runs a request until `deadline`. It runs behind earlier requests about its name, or beside all others
     /// if it is about the ensemble. The node, and with it the session, lasts as long as somebody waits for
-    /// the answer.
+    /// the reply.
     fn run<T: Send + 'static, F: Future<Output = Result<T, NodeError>> + Send + 'static>(
         self: Arc<Self>,
         name: Option<LockName>,
         deadline: Instant,
-        work: impl FnOnce(Arc<Shared>) -> F,
+        work: impl FnOnce(Arc<Core>) -> F,
     ) -> NodeFuture<T> {
-        let answer = self.shared.dispatch.run(name, deadline, work(Arc::clone(&self.shared)));
+        let reply = self.core.dispatch.run(name, deadline, work(Arc::clone(&self.core)));
         Box::pin(async move {
             let _node = self;
-            answer.await
+            reply.await
         })
     }
 
     fn vote(self: Arc<Self>, request: LockRequest) -> NodeFuture<Reply> {
-        self.run(Some(request.name.clone()), request.deadline, |shared| async move {
-            opening::prepare_write(&shared).await?;
+        self.run(Some(request.name.clone()), request.deadline, |core| async move {
+            opening::prepare_write(&core).await?;
             let name = matches!(request.kind, RequestKind::Acquire(_)).then(|| request.name.clone());
-            let reply = request.run(&shared).await;
+            let reply = request.run(&core).await;
             if let Some(name) = name {
-                shared.woken.answered(&name);
+                core.woken.replied(&name);
             }
             reply
         })
@@ -173,11 +173,11 @@ impl ZooKeeperNode {
 
 impl Node for ZooKeeperNode {
     fn address(&self) -> &str {
-        &self.shared.address
+        &self.core.address
     }
 
     fn abilities(&self) -> Abilities {
-        let config = &self.shared.config;
+        let config = &self.core.config;
         let longest = config.requested().saturating_sub(config.overhead());
         Abilities {
             longest_ttl: Some(longest),
@@ -193,14 +193,14 @@ impl Node for ZooKeeperNode {
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
-        let deadline = self.shared.patience();
-        self.run(None, deadline, |shared| async move {
-            shared.session().await?;
-            let ceiling = Some(shared.ceiling().await?);
-            let mut identity = shared.identity();
+        let deadline = self.core.patience();
+        self.run(None, deadline, |core| async move {
+            core.session().await?;
+            let ceiling = Some(core.ceiling().await?);
+            let mut identity = core.identity();
             if identity.version.is_none() {
-                identity.version = four_letter_words::version(&shared).await.ok();
-                shared.saw_identity(identity.clone());
+                identity.version = four_letter_words::version(&core).await.ok();
+                core.saw_identity(identity.clone());
             }
             Ok(Identity { ceiling, ..identity })
         })
@@ -224,25 +224,25 @@ impl Node for ZooKeeperNode {
     }
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
-        let (name, deadline) = (request.name.clone(), self.shared.patience());
-        self.run(Some(name), deadline, |shared| async move {
-            opening::prepare_write(&shared).await?;
-            shared.release(&request.name, request.owner).await
+        let (name, deadline) = (request.name.clone(), self.core.patience());
+        self.run(Some(name), deadline, |core| async move {
+            opening::prepare_write(&core).await?;
+            core.release(&request.name, request.owner).await
         })
     }
 
     /// Names without a lock whose counters are still kept are listed too.
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
-        let deadline = self.shared.patience();
-        self.run(None, deadline, |shared| async move {
-            let session = shared.session().await?;
-            let listed = session.client.list_children(shared.tree.shown_root()).await;
+        let deadline = self.core.patience();
+        self.run(None, deadline, |core| async move {
+            let session = core.session().await?;
+            let listed = session.client.list_children(core.tree.shown_root()).await;
             let parts = match listed {
                 // No client has used this prefix yet.
                 Err(zookeeper_client::Error::NoNode) => Vec::new(),
-                listed => listed.map_err(|error| shared.failed(error))?,
+                listed => listed.map_err(|error| core.failed(error))?,
             };
-            Ok(parts.iter().filter_map(|part| shared.tree.listed_name(part)).collect())
+            Ok(parts.iter().filter_map(|part| core.tree.listed_name(part)).collect())
         })
     }
 
@@ -251,47 +251,47 @@ impl Node for ZooKeeperNode {
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        let deadline = self.shared.patience();
-        self.run(None, deadline, |shared| shared.period(request))
+        let deadline = self.core.patience();
+        self.run(None, deadline, |core| core.period(request))
     }
 
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
-        let deadline = self.shared.patience();
-        self.run(None, deadline, Shared::list_periods)
+        let deadline = self.core.patience();
+        self.run(None, deadline, Core::list_periods)
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
-        let deadline = self.shared.patience();
-        self.run(Some(name.clone()), deadline, |shared| async move { shared.inspect(&name).await })
+        let deadline = self.core.patience();
+        self.run(Some(name.clone()), deadline, |core| async move { core.inspect(&name).await })
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
-        if self.shared.config.for_reader {
+        if self.core.config.for_reader {
             let detail = "a reader takes no place in the queue of waiters".to_owned();
-            return Box::pin(std::future::ready(Err(self.shared.error(NodeErrorKind::Unsupported, detail))));
+            return Box::pin(std::future::ready(Err(self.core.error(NodeErrorKind::Unsupported, detail))));
         }
-        Box::pin(async move { queue::watch(Arc::clone(&self.shared), name).await })
+        Box::pin(async move { queue::watch(Arc::clone(&self.core), name).await })
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
-        let deadline = self.shared.patience();
-        self.run(None, deadline, |shared| async move {
-            let session = shared.session().await?;
-            examine::examine(&shared, &session).await
+        let deadline = self.core.patience();
+        self.run(None, deadline, |core| async move {
+            let session = core.session().await?;
+            examine::examine(&core, &session).await
         })
     }
 
     fn incarnation(&self) -> Option<Incarnation> {
-        self.shared.identity().instance.map(incarnation_of)
+        self.core.identity().instance.map(incarnation_of)
     }
 
     fn clock(&self) -> Option<ClockReading> {
-        self.shared.clock()
+        self.core.clock()
     }
 }
 
 impl fmt::Debug for ZooKeeperNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ZooKeeperNode").field("address", &self.shared.address).finish_non_exhaustive()
+        f.debug_struct("ZooKeeperNode").field("address", &self.core.address).finish_non_exhaustive()
     }
 }

@@ -86,7 +86,7 @@ pub enum Stage {
     Settled,
 }
 
-/// What a node stores about its own memory. It is part of that memory, so it is lost with it.
+/// A node's record of its own memory. It is part of that memory, so it is lost with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Marker {
@@ -111,8 +111,8 @@ impl Marker {
         Self { incarnation, charter, until, floor, provisional: false }
     }
 
-    /// The latest time at which the node is admitted even if too few other nodes answer: one longest TTL
-    /// after [`until`](Marker::until), in the node's own time. At least one admitted node must answer. The
+    /// The latest time at which the node is admitted even if too few other nodes reply: one longest TTL
+    /// after [`until`](Marker::until), in the node's own time. At least one admitted node must reply. The
     /// result is never `None`.
     pub fn latest_admission(&self) -> Option<u64> {
         let longest = u64::try_from(self.charter.max_ttl.as_micros()).unwrap_or(u64::MAX);
@@ -129,7 +129,7 @@ impl Marker {
     }
 }
 
-/// What a client knows about the memory of a node.
+/// The state of a node's memory, as a client knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MemoryStatus {

@@ -2,7 +2,7 @@
 
 use super::{InvalidName, LockName};
 
-/// What the name of every permit begins with. The slot in decimal digits follows, a colon, and the semaphore's name.
+/// The prefix of every permit's name. The slot in decimal digits follows, a colon, and the semaphore's name.
 pub(crate) const LEAD: &str = "#redlock:slot:";
 /// The most permits. Whoever waits watches as many names.
 pub(crate) const MOST: u32 = 64;

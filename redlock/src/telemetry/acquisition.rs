@@ -14,7 +14,7 @@ pub(crate) enum Outcome {
     Acquired,
     /// Somebody else held the lock.
     Busy,
-    /// Too few nodes answered.
+    /// Too few nodes replied.
     Unavailable,
     /// No round could start: the locks were shut down, or no owner token could be drawn.
     Failed,

@@ -11,7 +11,7 @@ use crate::protocol::LostReason;
 pub(crate) enum CampaignFailure {
     /// Somebody else leads.
     Busy,
-    /// Too few nodes answered.
+    /// Too few nodes replied.
     Unavailable,
     /// The leadership had already ended when it was won.
     Late,

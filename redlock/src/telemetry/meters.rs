@@ -69,7 +69,7 @@ labels! {
 }
 
 labels! {
-    /// The answer of a node.
+    /// The reply of a node.
     VoteLabel {
         Granted "granted",
         Held "held",
@@ -154,8 +154,8 @@ impl Meters {
         self.0.acquire_rounds.record(rounds);
     }
 
-    pub(crate) fn voted(&self, node: usize, answer: &Result<Reply, NodeError>) {
-        let vote = VoteLabel::of(answer);
+    pub(crate) fn voted(&self, node: usize, reply: &Result<Reply, NodeError>) {
+        let vote = VoteLabel::of(reply);
         self.node(node, |handles| handles.votes.get(vote as usize));
     }
 
@@ -262,8 +262,8 @@ impl EndLabel {
 }
 
 impl VoteLabel {
-    fn of(answer: &Result<Reply, NodeError>) -> Self {
-        match answer {
+    fn of(reply: &Result<Reply, NodeError>) -> Self {
+        match reply {
             Ok(Reply::Granted(_)) => Self::Granted,
             Ok(Reply::Refused(refusal)) => match refusal.reason {
                 RefusalReason::Held | RefusalReason::Queued => Self::Held,

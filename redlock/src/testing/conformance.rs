@@ -37,7 +37,7 @@
 //! to 300 ms. On a slower store, entries of the wait queue expire during their checks.
 //!
 //! # What it does to the store
-//! It takes and releases names in its namespaces, leaves fencing counters behind, takes some counters to their end, and
+//! The suite takes and releases names in its namespaces, leaves fencing counters behind, takes some counters to their end, and
 //! changes the marker of a node that has one (as an operator would who says that nobody holds a lock). Use a store that
 //! serves nobody else and is thrown away afterwards.
 //!

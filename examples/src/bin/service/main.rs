@@ -47,7 +47,7 @@ async fn main() -> anyhow::Result<()> {
         }
     };
     tokio::select! {
-        // Current requests are answered before the service stops.
+        // Current requests are completed before the service stops.
         served = axum::serve(listener, http::routes(service)).with_graceful_shutdown(asked_to_stop) => served?,
         never = report::every_day(&locks, &accounts) => match never {},
     }

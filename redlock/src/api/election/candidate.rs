@@ -7,7 +7,7 @@ use crate::Locks;
 
 /// The identity of a candidate, printed as `host:pid:started:random`.
 ///
-/// It stands for one [`Election`](crate::Election) in one run of a process. After a restart a process is a
+/// A candidate stands for one [`Election`](crate::Election) in one run of a process. After a restart a process is a
 /// new candidate, and so is a second election in the same process. Clones of an election are the same
 /// candidate. Always compare the whole value, because host names and process ids can repeat.
 #[derive(Clone, PartialEq, Eq, Hash)]

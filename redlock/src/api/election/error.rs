@@ -18,7 +18,7 @@ pub enum ProclaimError {
         /// The length of the value.
         bytes: usize,
     },
-    /// The candidate does not lead, or no quorum of nodes has stored the value in time. The answers of the
+    /// The candidate does not lead, or no quorum of nodes has stored the value in time. The replies of the
     /// nodes are in the [source](std::error::Error::source), and in `{error:#}`.
     #[error(fmt = not_proclaimed)]
     Extend(#[from] ExtendError),
@@ -29,7 +29,7 @@ pub enum ProclaimError {
 #[non_exhaustive]
 pub enum CampaignError {
     /// The lock of the election was not acquired: somebody else held it until a limit was reached, no quorum
-    /// answers, or the request was invalid. The answers of the nodes are in the
+    /// replies, or the request was invalid. The replies of the nodes are in the
     /// [source](std::error::Error::source), and in `{error:#}`.
     #[error(fmt = not_elected)]
     Acquire(#[from] AcquireError),

@@ -6,7 +6,7 @@ use crate::{Held, Instant, LockState};
 
 /// The health of a candidate, from [`Election::health`](crate::Election::health).
 ///
-/// It is made for a liveness probe, which restarts the process: [`is_ok`](Health::is_ok) is false only if a
+/// The value is made for a liveness probe, which restarts the process: [`is_ok`](Health::is_ok) is false only if a
 /// restart can help. A standby is healthy. So is a leader that cannot reach its nodes while its validity lasts,
 /// because it stops by itself. Do not use it as a readiness probe.
 ///
@@ -15,9 +15,9 @@ use crate::{Held, Instant, LockState};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Health {
-    /// It does not lead.
+    /// The candidate does not lead.
     Standby,
-    /// It leads.
+    /// The candidate leads.
     Leading {
         /// How much of the validity is left.
         remaining: Duration,

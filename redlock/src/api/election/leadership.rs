@@ -33,14 +33,14 @@ impl Leadership {
     /// the background.
     ///
     /// After [`ReleaseError::Unconfirmed`] the resignation goes on in the background. To know when the next
-    /// leader can begin, call it again: it asks the nodes again that have not answered.
+    /// leader can begin, call it again: it asks the nodes again that have not replied.
     ///
     /// Cancel safe: if the future is dropped, the resignation goes on in the background, and this can be
     /// called again.
     ///
     /// # Errors
     /// [`ReleaseError::NotHeld`]: the leadership was lost earlier, so the leader's latest actions may have
-    /// overlapped with the next leader. [`ReleaseError::Unconfirmed`]: too few nodes answered.
+    /// overlapped with the next leader. [`ReleaseError::Unconfirmed`]: too few nodes replied.
     pub async fn resign(&mut self) -> Result<(), ReleaseError> {
         self.guard.try_release().await
     }

@@ -27,7 +27,7 @@ const MAX_LOOKS_AT_WINNER: u32 = 8;
 /// notifies at once every time.
 const MAX_IDLE_NOTIFICATIONS: u32 = 8;
 
-/// What is currently known about the leader.
+/// The current state of an election.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Observation {
@@ -55,7 +55,7 @@ impl Observation {
 /// A stream of changes in who leads an election. From [`Election::observe`]. It does not end.
 /// [`next`](Observer::next) can be used without importing a `Stream` trait.
 ///
-/// It contacts the nodes only while it is polled. It holds nothing on them, so dropping it leaves nothing
+/// An observer contacts the nodes only while it is polled. It holds nothing on them, so dropping it leaves nothing
 /// behind.
 #[must_use = "an observer does nothing until it is polled"]
 pub struct Observer(BoxStream<'static, Observation>);
@@ -87,7 +87,7 @@ impl fmt::Debug for Observer {
     }
 }
 
-/// It is not known who leads.
+/// The leader is unknown.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum LeaderError {
@@ -102,14 +102,14 @@ pub enum LeaderError {
 impl Election {
     /// The current leader, on which a majority of nodes agrees. `None` if nobody leads.
     ///
-    /// Asks every node, as [`Locks::look`] does, and asks again if the answers meet a change of leader. A
-    /// node that hangs is waited for only if its answer matters. The result may be outdated when it is
+    /// Asks every node, as [`Locks::look`] does, and asks again if the replies meet a change of leader. A
+    /// node that hangs is waited for only if its reply matters. The result may be outdated when it is
     /// returned. A leader that has just died is still named until its lock has expired on the nodes.
     ///
     /// Cancel safe: it changes nothing.
     ///
     /// # Errors
-    /// [`LeaderError::Disconnected`] if too few nodes answered or have the winner's announcement, and
+    /// [`LeaderError::Disconnected`] if too few nodes replied or have the winner's announcement, and
     /// [`LeaderError::InvalidName`].
     pub fn leader(&self) -> impl Future<Output = Result<Option<Leader>, LeaderError>> + Send + use<> {
         let election = self.clone();
@@ -142,7 +142,7 @@ impl Election {
     /// Within one stream, neither epochs nor the values of one leader go backwards. A leadership that is
     /// shorter than a look at the nodes may be missed.
     ///
-    /// It looks when a node reports that the leader's lock is free, and every
+    /// The observer looks when a node reports that the leader's lock is free, and every
     /// [`poll_interval`](Election::poll_interval) in any case.
     ///
     /// # Errors
@@ -222,7 +222,7 @@ impl ObserverState {
             {
                 LeaderStatus::Unclear
             }
-            // The same leader as before. The nodes that know its announcement do not answer now.
+            // The same leader as before. The nodes that know its announcement do not reply now.
             LeaderStatus::Winner(owner) | LeaderStatus::NoCandidate(owner)
                 if latest.is_some_and(|latest| latest.owner == owner) =>
             {

@@ -24,7 +24,7 @@ pub(super) struct Record {
     pub(super) value: String,
 }
 
-/// What a candidate tells people about itself. Cheap to clone.
+/// A candidate's description of itself. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CandidateText(Arc<str>);
 
@@ -46,7 +46,7 @@ impl fmt::Display for CandidateText {
     }
 }
 
-/// What a candidate stores before it knows its epoch. Readers do not take it for a leader.
+/// The record that a candidate stores before it knows its epoch. Readers do not take it for a leader.
 pub(super) fn of_winner(candidate: &Candidate, description: &CandidateText) -> String {
     format!("wins {candidate}{description}")
 }

@@ -35,7 +35,7 @@ impl Election {
     /// older one.
     ///
     /// Returns the value of `Break`, or `None` after [`retire`](Election::retire) or a shutdown. While no
-    /// quorum of nodes answers, it continues to campaign. It also does while the nodes refuse this
+    /// quorum of nodes replies, it continues to campaign. It also does while the nodes refuse this
     /// candidate, but [`health`](Election::health) then reports that. If the work panics, the leadership is resigned.
     ///
     /// ```

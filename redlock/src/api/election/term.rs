@@ -7,25 +7,25 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 
 use super::candidate::Candidate;
+use super::eligibility::{Candidacy, Eligibility};
 use super::error::{MAX_VALUE_BYTES, ProclaimError};
 use super::record::{CandidateText, Record};
-use super::standing::{Candidacy, Eligibility};
 use crate::{ExtendError, FencingToken, Held, Instant, LockName, LockState, LostReason};
 
 /// The state of a leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LeadershipState {
-    /// It leads, and the last renewal succeeded.
+    /// The candidate leads, and the last renewal succeeded.
     Leading,
-    /// It leads, but renewals are failing. It is lost at `until` unless one succeeds.
+    /// The candidate leads, but renewals are failing. It is lost at `until` unless one succeeds.
     Suspect {
         /// The end of the validity.
         until: Instant,
     },
-    /// It no longer leads, and somebody else may.
+    /// The candidate no longer leads, and somebody else may.
     Lost(LostReason),
-    /// It was resigned, or its [`Leadership`](crate::Leadership) was dropped.
+    /// The term was resigned, or its [`Leadership`](crate::Leadership) was dropped.
     Resigned,
 }
 
@@ -87,7 +87,7 @@ impl fmt::Display for StopReason {
 /// leadership; dropping the [`Leadership`](crate::Leadership) does, and so does the end of the work in
 /// [`Election::run`](crate::Election::run).
 ///
-/// There is no `is_leader()`, because its answer could be outdated when it is returned. Use what fits the
+/// There is no `is_leader()`, because its result could be outdated when it is returned. Use what fits the
 /// purpose:
 ///
 /// * [`is_valid`](Term::is_valid) right before a side effect
@@ -141,7 +141,7 @@ impl Term {
     }
 
     /// Whether the leader may act now; see [`Held::is_valid`]. Check it right before a side effect, because
-    /// the answer can be outdated soon.
+    /// the result can be outdated soon.
     pub fn is_valid(&self) -> bool {
         self.held.is_valid()
     }
@@ -218,7 +218,7 @@ impl Term {
         tokio::select! {
             biased;
             reason = lost => reason,
-            standing = self.eligibility.until_not_eligible() => match standing {
+            candidacy = self.eligibility.until_not_eligible() => match candidacy {
                 Candidacy::Retired => StopReason::Retired,
                 _ => StopReason::Ineligible,
             },
@@ -264,7 +264,7 @@ impl Term {
     }
 
     /// Asks the nodes whether this candidate still leads, and returns the new end of its validity. Call it
-    /// before a step that needs much of the validity, or before answering a reader who must not get an answer
+    /// before a step that needs much of the validity, or before replying to a reader who must not get a reply
     /// from a former leader.
     ///
     /// Cancel safe, as [`Held::extend`].

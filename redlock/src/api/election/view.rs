@@ -1,4 +1,4 @@
-//! Who leads, according to the nodes.
+//! Determines the leader, according to the nodes.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::{FencingToken, Holder, LockView};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Leader {
-    /// Who leads.
+    /// The candidate that leads.
     pub candidate: Candidate,
     /// The number of its term: see [`Term::epoch`](crate::Term::epoch).
     pub epoch: FencingToken,
@@ -41,7 +41,7 @@ impl fmt::Display for Leader {
 #[error("the leader is unknown: no majority of nodes confirms one{}", Failures(view))]
 #[non_exhaustive]
 pub struct Disconnected {
-    /// What each node answered.
+    /// The reply of each node.
     pub view: LockView,
 }
 
@@ -72,7 +72,7 @@ impl LockView {
     }
 }
 
-/// What a look at the nodes has shown.
+/// The result of inspecting the nodes.
 #[derive(Debug)]
 pub(super) enum LeaderStatus {
     /// A majority has the same owner, which has announced itself as leader. The revision counts the values
@@ -90,9 +90,9 @@ pub(super) enum LeaderStatus {
 
 impl LeaderStatus {
     pub(super) fn of(view: &LockView) -> Self {
-        let answers = || view.answers();
-        let of = |owner: OwnerId| answers().filter(move |answer| answer.owner == Some(owner));
-        let mut owners = answers().filter_map(|answer| answer.owner);
+        let replies = || view.answers();
+        let of = |owner: OwnerId| replies().filter(move |reply| reply.owner == Some(owner));
+        let mut owners = replies().filter_map(|reply| reply.owner);
         match owners.find(|&owner| of(owner).count() >= view.quorum.size()) {
             // A revoked leader may not have noticed it yet.
             Some(owner) if owner.is_tombstone() => Self::Unclear,

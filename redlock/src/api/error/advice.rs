@@ -16,7 +16,7 @@ impl AcquireError {
         matches!(self, Self::Busy { .. } | Self::NotDue(_) | Self::NoPermit { .. })
     }
 
-    /// Whether too few nodes answer or may grant, whoever holds the lock: [`AcquireError::Unavailable`]. An
+    /// Whether too few nodes reply or may grant, whoever holds the lock: [`AcquireError::Unavailable`]. An
     /// error that is neither this nor [busy](AcquireError::is_busy) needs a change in the program or its
     /// settings.
     /// [`AcquireError::LostBeforeStart`] counts as unavailable.

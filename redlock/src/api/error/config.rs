@@ -92,7 +92,7 @@ impl ConfigError {
         self
     }
 
-    /// What kind of error it is.
+    /// The kind of error.
     pub fn kind(&self) -> ConfigErrorKind {
         self.0.kind
     }

@@ -68,17 +68,17 @@ fn all() -> Vec<AcquireError> {
 
 #[test]
 fn an_error_says_whether_the_lock_is_busy_or_the_nodes_are_down() {
-    let answers = |error: AcquireError| {
+    let kinds = |error: AcquireError| {
         let (run, campaign) = (RunError::from(error.clone()), CampaignError::from(error.clone()));
-        let answer = (error.is_busy(), error.is_unavailable());
-        assert_eq!((run.is_busy(), run.is_unavailable()), answer, "{error}");
-        assert_eq!((campaign.is_busy(), campaign.is_unavailable()), answer, "{error}");
-        answer
+        let kind = (error.is_busy(), error.is_unavailable());
+        assert_eq!((run.is_busy(), run.is_unavailable()), kind, "{error}");
+        assert_eq!((campaign.is_busy(), campaign.is_unavailable()), kind, "{error}");
+        kind
     };
-    let mut answers = all().into_iter().map(answers);
-    assert_eq!(answers.next(), Some((true, false)));
-    assert_eq!(answers.next(), Some((false, true)));
-    assert!(answers.all(|answer| answer == (false, false)));
+    let mut kinds = all().into_iter().map(kinds);
+    assert_eq!(kinds.next(), Some((true, false)));
+    assert_eq!(kinds.next(), Some((false, true)));
+    assert!(kinds.all(|kind| kind == (false, false)));
     let lost = RunError::Lost(LostReason::Expired);
     assert!(!lost.is_busy() && !lost.is_unavailable());
 }

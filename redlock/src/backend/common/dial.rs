@@ -65,7 +65,7 @@ impl Dialer {
         }))
     }
 
-    /// Runs one step of connecting within the connect timeout. `name` follows "no answer during".
+    /// Runs one step of connecting within the connect timeout. `name` follows "no reply during".
     pub(crate) fn step<T, E: From<Failure>>(
         &self,
         name: &str,

@@ -17,7 +17,7 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{NodeError, NodeErrorKind, NodeFuture};
 
-/// How many requests may wait for their answers on one node.
+/// How many requests may wait for their replies on one node.
 const MOST_WAITING: usize = 8_192;
 
 /// The requests to one node that have not ended yet.
@@ -66,13 +66,13 @@ impl Dispatch {
                 }
                 work.await
             };
-            let (answer, answered) = oneshot::channel();
+            let (sender, receiver) = oneshot::channel();
             let env = Arc::clone(&dispatch.env);
             dispatch.env.spawn(Box::pin(async move {
                 // Nobody may wait any more.
-                let _ = answer.send(until(&*env, deadline, in_turn).await);
+                let _ = sender.send(until(&*env, deadline, in_turn).await);
             }));
-            answered.await.ok().flatten().unwrap_or_else(|| {
+            receiver.await.ok().flatten().unwrap_or_else(|| {
                 let detail = "no reply in time";
                 Err(NodeError::with_unknown_effect(&dispatch.node, NodeErrorKind::Timeout, detail))
             })

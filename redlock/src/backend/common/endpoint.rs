@@ -12,7 +12,7 @@ pub(crate) struct Endpoint {
     pub(crate) port: u16,
 }
 
-/// What is wrong with a list of endpoints. Their numbers count from 1.
+/// An error in a list of endpoints. Their numbers count from 1.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ListError {
     Empty,

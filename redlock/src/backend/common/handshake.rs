@@ -5,7 +5,7 @@ use std::io;
 use super::failure::Failure;
 use crate::node::NodeErrorKind;
 
-/// What rustls' errors mean. Each is known by a part of its text or its name, since clients pass on either.
+/// Explanations of rustls' errors. Each is known by a part of its text or its name, since clients pass on either.
 const MEANINGS: &[(&[&str], &str)] = &[
     (
         &["presented: []", "not valid for any names"],

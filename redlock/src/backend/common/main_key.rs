@@ -4,7 +4,7 @@ use crate::id::LockName;
 
 /// All keys of ours begin like this, except main keys.
 pub(crate) const LEAD: &[u8] = b"#redlock:";
-/// What stands before a main key that would begin so.
+/// The prefix of a main key that would begin with [`LEAD`].
 pub(crate) const ESCAPED: &[u8] = b"#redlock:esc:";
 
 /// `prefix:name`, or the name alone without a prefix.

@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::marker_text::{self, Text};
 use crate::node::{Incarnation, Mark, MarkRequest, NodeSetConfig};
 
-/// What a new marker says.
+/// The content of a new marker.
 pub(crate) struct NewMarker<'a> {
     pub(crate) incarnation: Incarnation,
-    pub(crate) charter: &'a NodeSetConfig,
+    pub(crate) config: &'a NodeSetConfig,
     /// Birth and end of the quarantine, in the server's microseconds. `Err`: it begins now and lasts this
     /// long.
     pub(crate) times: Result<(u64, u64), Duration>,
@@ -24,11 +24,11 @@ pub(crate) fn changed<'a>(
     text: Option<&Text>,
     past: Duration,
 ) -> Option<NewMarker<'a>> {
-    let charter = &request.charter;
+    let config = &request.charter;
     let quarantined = text.filter(|text| text.marker.floor.is_none());
     let same = |text: &Text, floor| NewMarker {
         incarnation: text.marker.incarnation,
-        charter,
+        config,
         times: Ok((text.born, text.marker.until)),
         floor,
         not_before: None,
@@ -36,7 +36,7 @@ pub(crate) fn changed<'a>(
     match request.mark {
         Mark::Quarantine { incarnation, lasts } => {
             let times = Err(lasts.saturating_sub(past));
-            Some(NewMarker { incarnation, charter, times, floor: None, not_before: None })
+            Some(NewMarker { incarnation, config, times, floor: None, not_before: None })
         }
         Mark::Join => quarantined.map(|text| same(text, None)),
         Mark::Admit { floor } => match text {
@@ -59,7 +59,7 @@ pub(crate) fn changed<'a>(
             let incarnation = text.map_or(incarnation, |text| text.marker.incarnation);
             let floor = floor.max(text.and_then(|text| text.marker.floor).unwrap_or(0));
             let times = Err(Duration::ZERO);
-            Some(NewMarker { incarnation, charter, times, floor: Some(floor), not_before: None })
+            Some(NewMarker { incarnation, config, times, floor: Some(floor), not_before: None })
         }
         Mark::Raise { floor } => {
             let text = text?;
@@ -76,21 +76,21 @@ mod tests {
     const LONGEST: Duration = Duration::from_secs(30);
     const UNTIL: u64 = 1_700_000_030_302_000;
 
-    fn charter() -> NodeSetConfig {
+    fn config() -> NodeSetConfig {
         NodeSetConfig::new(0xfeed, 0, 3, 2, LONGEST)
     }
 
     fn quarantined() -> Text {
-        let head = marker_text::head(Incarnation::new(0xabc), &charter());
+        let head = marker_text::head(Incarnation::new(0xabc), &config());
         parse(&format!("{head} 1700000000000000 {UNTIL} - - 0a1b cdef")).unwrap()
     }
 
     /// As a server writes it down and the next client reads it, and from when on it may.
     fn after(text: &Text, mark: Mark) -> Option<(Text, Option<u64>)> {
-        let request = MarkRequest::new(charter(), mark);
+        let request = MarkRequest::new(config(), mark);
         let new = changed(&request, Some(text), Duration::ZERO)?;
         let (born, until) = new.times.unwrap();
-        let (head, floor) = (marker_text::head(new.incarnation, new.charter), marker_text::floor(new.floor));
+        let (head, floor) = (marker_text::head(new.incarnation, new.config), marker_text::floor(new.floor));
         let written = format!("{head} {born} {until} {floor} - 0a1b cdef");
         assert_eq!(written.split(' ').count(), 13, "as many fields as every client reads");
         Some((parse(&written).unwrap(), new.not_before))

@@ -1,14 +1,14 @@
 //! The marker that a server keeps about its own memory, as text.
 //!
-//! It is one line of fields with single blanks between them:
+//! A marker is one line of fields with single blanks between them:
 //! * `1`, the version of this format
 //! * the incarnation and the fleet
-//! * the epoch: `e` when settled, `e-n-q` while open to clients of the earlier set of n nodes with quorum q,
+//! * the number of the node set: `e` when settled, `e-n-q` while open to clients of the earlier set of n nodes with quorum q,
 //!   `e-` once closed to them
 //! * the number of nodes, the quorum, and maxExpiration in milliseconds
 //! * birth and end of the quarantine, in the server's microseconds
 //! * the floor, or `-` during the quarantine
-//! * `a` if every write is on disk before it is answered, else `-`
+//! * `a` if every write is on disk before its reply, else `-`
 //! * `run_id` and `master_replid`
 //!
 //! Whoever changes a marker compares the whole text first. So only one of two clients succeeds.
@@ -34,7 +34,7 @@ pub(crate) struct Text {
     pub(crate) history: String,
 }
 
-/// What a server's marker said at the last look. `S` is the form in which the server stores it.
+/// A server's marker as it was last read. `S` is the form in which the server stores it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum MarkerState<S> {
     /// Nobody has looked: the restart guard is off.
@@ -56,7 +56,7 @@ impl<S> MarkerState<S> {
         }
     }
 
-    /// What is stored under the marker's key. `None`: nobody has looked.
+    /// The value of the marker's key. `None`: it was not read.
     pub(crate) fn stored(&self) -> Option<&S> {
         match self {
             Self::Unguarded => None,
@@ -93,9 +93,9 @@ pub(crate) const PROVISIONAL: u64 = 0;
 const LONGEST: usize = 400;
 
 /// The fields before birth.
-pub(crate) fn head(incarnation: Incarnation, charter: &NodeSetConfig) -> String {
-    let NodeSetConfig { fleet, epoch, nodes, quorum, max_ttl, .. } = charter;
-    let stage = match charter.stage {
+pub(crate) fn head(incarnation: Incarnation, config: &NodeSetConfig) -> String {
+    let NodeSetConfig { fleet, epoch, nodes, quorum, max_ttl, .. } = config;
+    let stage = match config.stage {
         Stage::Settled => String::new(),
         Stage::Open { nodes, quorum } => format!("-{nodes}-{quorum}"),
         Stage::Closed => "-".to_owned(),
@@ -137,7 +137,7 @@ pub(crate) fn parse(text: &str) -> Option<Text> {
         version,
         incarnation,
         fleet,
-        epoch,
+        node_set,
         nodes,
         quorum,
         max,
@@ -152,8 +152,8 @@ pub(crate) fn parse(text: &str) -> Option<Text> {
         return None;
     };
     let hex = |text: &str| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
-    let (number, stage) = parse_epoch(epoch)?;
-    let charter = NodeSetConfig::new(
+    let (number, stage) = parse_node_set(node_set)?;
+    let config = NodeSetConfig::new(
         hex(fleet)?,
         number,
         nodes.parse().ok()?,
@@ -163,7 +163,7 @@ pub(crate) fn parse(text: &str) -> Option<Text> {
     .at(stage);
     let floor = if *floor == "-" { None } else { Some(floor.parse().ok()?) };
     let until = until.parse().ok()?;
-    let mut marker = Marker::new(Incarnation::new(hex(incarnation)?), charter, until, floor);
+    let mut marker = Marker::new(Incarnation::new(hex(incarnation)?), config, until, floor);
     marker.provisional = floor.is_some() && until == PROVISIONAL;
     let durable = match *durable {
         "a" => true,
@@ -175,7 +175,7 @@ pub(crate) fn parse(text: &str) -> Option<Text> {
 }
 
 /// The number of the node set, and the stage of the change to it.
-fn parse_epoch(text: &str) -> Option<(u64, Stage)> {
+fn parse_node_set(text: &str) -> Option<(u64, Stage)> {
     let Some((number, stage)) = text.split_once('-') else {
         return Some((text.parse().ok()?, Stage::Settled));
     };
@@ -194,10 +194,10 @@ mod tests {
     use super::*;
 
     fn text() -> String {
-        let charter = NodeSetConfig::new(0xfeed, 2, 5, 3, Duration::from_secs(30));
+        let config = NodeSetConfig::new(0xfeed, 2, 5, 3, Duration::from_secs(30));
         format!(
             "{} 1700000000000000 1700000030302000 {} {}",
-            head(Incarnation::new(0xabc), &charter),
+            head(Incarnation::new(0xabc), &config),
             floor(Some(77)),
             tail(true, "0a1b", "cdef")
         )
@@ -228,9 +228,9 @@ mod tests {
             [("2", Stage::Settled), ("2-", Stage::Closed), ("2-5-3", Stage::Open { nodes: 5, quorum: 3 })]
         {
             let written = text().replace(" 2 5 3 ", &format!(" {epoch} 5 3 "));
-            let charter = parse(&written).unwrap().marker.charter;
-            assert_eq!((charter.epoch, charter.stage), (2, stage), "{epoch}");
-            assert!(written.starts_with(&head(Incarnation::new(0xabc), &charter)), "{epoch}");
+            let config = parse(&written).unwrap().marker.charter;
+            assert_eq!((config.epoch, config.stage), (2, stage), "{epoch}");
+            assert!(written.starts_with(&head(Incarnation::new(0xabc), &config)), "{epoch}");
         }
         for epoch in ["-", "2-5", "2-5-", "2--", "2-5-3-", "-5-3"] {
             assert_eq!(parse(&text().replace(" 2 5 3 ", &format!(" {epoch} 5 3 "))), None, "{epoch}");

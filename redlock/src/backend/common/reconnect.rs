@@ -16,7 +16,7 @@ use crate::telemetry::Link;
 /// The longest pause before the first new attempt. It doubles with each failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// A connection is given up when requests wait on it and this many checks in a row have seen no answer.
+/// A connection is given up when requests wait on it and this many checks in a row have seen no reply.
 const SILENT_CHECKS: u32 = 4;
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// An idle connection is tested after this many checks.
@@ -96,12 +96,12 @@ impl<S> Connectivity<S> {
     }
 }
 
-/// What the task that keeps a connection is asked to do with it.
+/// A request to the task that keeps a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ControlRequest {
     /// Look at the server anew: it is not what it was when the connection was set up.
     SetUp,
-    /// Close the connection: its answers make no sense.
+    /// Close the connection: its replies make no sense.
     Close,
 }
 
@@ -171,12 +171,12 @@ pub(crate) fn pause(failures: u32, random: u64) -> Duration {
     Duration::from_nanos(random % nanos.max(1))
 }
 
-/// Completes when a connection answers nothing any more. `ping` sends a request and waits for its answer. It
+/// Completes when a connection has become silent. `ping` sends a request and waits for its reply. It
 /// fails when the connection has ended.
 pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
     env: &dyn Env,
     has_waiting: impl Fn() -> bool,
-    answers: impl Fn() -> u64,
+    replies: impl Fn() -> u64,
     ping: impl Fn() -> F,
 ) -> Failure {
     const STEP: u64 = CHECK_EVERY.as_nanos() as u64;
@@ -189,17 +189,17 @@ pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
             continue;
         }
         idle = 0;
-        // The answers may have come without anybody having read them yet. A request of our own shows it.
+        // The replies may have come without anybody having read them yet. A request of our own shows it.
         let mut ping = std::pin::pin!(ping());
-        let (mut silent, mut seen) = (0, answers());
+        let (mut silent, mut seen) = (0, replies());
         loop {
             match within(env, CHECK_EVERY, &mut ping).await {
                 Some(Ok(())) => break,
                 Some(Err(failure)) => return failure,
                 None => {
-                    // Checks are counted and not time: after a pause of this process the answers may be here,
+                    // Checks are counted and not time: after a pause of this process the replies may be here,
                     // unread.
-                    let now = answers();
+                    let now = replies();
                     silent = if now == seen { silent + 1 } else { 0 };
                     seen = now;
                     if silent >= SILENT_CHECKS {

@@ -12,7 +12,7 @@ use crate::node::{
 };
 use crate::protections::Protections;
 
-/// Who has a lock, and where its fencing counter stands.
+/// The holder and the fencing counter of a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Record {
     pub(crate) owner: Option<OwnerToken>,
@@ -24,12 +24,12 @@ pub(crate) struct Record {
     pub(crate) counter: u64,
     /// Until then nobody may forget the counter.
     pub(crate) kept: Instant,
-    /// What the owner says of itself.
+    /// The owner's description.
     pub(crate) description: Option<Description>,
 }
 
 impl Record {
-    /// Who has the lock now, and until when.
+    /// The current holder, and when its lock expires.
     pub(crate) fn holder(&self, now: Instant) -> Option<(OwnerToken, Instant)> {
         self.owner.filter(|_| now < self.ends).map(|owner| (owner, self.ends))
     }
@@ -61,7 +61,7 @@ pub(crate) struct Rules {
     pub(crate) protections: Protections,
 }
 
-/// The answer, and the record that must be written before it is given.
+/// The reply, and the record that must be written before it is sent.
 pub(crate) type Decision<T> = (T, Option<Record>);
 
 impl Rules {

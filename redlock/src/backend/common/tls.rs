@@ -22,7 +22,7 @@ use super::{handshake, lock, small_file};
 use crate::node::NodeErrorKind;
 use verifier::{Aliases, Verifier};
 
-/// What the files should hold, for errors.
+/// The expected content of the files, for errors.
 pub(crate) const CA: &str = "certificates of the authorities to trust";
 pub(crate) const CERT: &str = "the client's certificate";
 pub(crate) const KEY: &str = "the private key of the client's certificate";
@@ -82,7 +82,7 @@ pub(crate) async fn handshake(
     Box::pin(TlsConnector::from(config).connect(name, stream)).await.map_err(|error| handshake::of_io(&error))
 }
 
-/// What [`TlsFiles`] hold. Every file was read once and has what it should have.
+/// The content of [`TlsFiles`]. Every file was read once and validated.
 #[derive(PartialEq)]
 pub(crate) struct TlsPems {
     pub(crate) ca: Option<PemFile>,

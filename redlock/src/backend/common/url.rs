@@ -11,7 +11,7 @@ pub(crate) struct ServerUrl<'a> {
     pub(crate) endpoints: &'a str,
     /// With its first slash.
     pub(crate) path: &'a str,
-    /// What follows the path, for errors.
+    /// The kind of part that follows the path, for errors.
     pub(crate) trailing: Option<&'static str>,
 }
 

@@ -132,11 +132,11 @@ impl fmt::Debug for EtcdConfig {
     }
 }
 
-/// What is wrong with an [`EtcdConfig`]. Never contains a secret.
+/// An error in an [`EtcdConfig`]. Never contains a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EtcdConfigError {
-    /// It does not begin with a scheme of etcd.
+    /// The URL does not begin with a scheme of etcd.
     #[error("expected a URL such as etcd://host:2379,host2:2379, or etcds:// for TLS")]
     Scheme,
     /// The URL has something behind the endpoints.
@@ -145,7 +145,7 @@ pub enum EtcdConfigError {
          special characters in a password)"
     )]
     Trailing {
-        /// What it has.
+        /// The unexpected part.
         part: &'static str,
     },
     /// The URL has a character that no URL has.
@@ -195,9 +195,9 @@ pub enum EtcdConfigError {
     /// A certificate without its key, or the other way round.
     #[error("a client {given} is set but no {missing}; a client certificate needs both")]
     TlsIncomplete {
-        /// What is there.
+        /// The part that is set.
         given: &'static str,
-        /// What is not.
+        /// The part that is missing.
         missing: &'static str,
     },
     /// A file that cannot be used.
@@ -205,7 +205,7 @@ pub enum EtcdConfigError {
     TlsFile {
         /// The file.
         path: PathBuf,
-        /// What it should hold.
+        /// The expected content.
         expected: &'static str,
         /// Why not.
         reason: String,

@@ -1,4 +1,4 @@
-//! What all requests share: the ensemble, our leases, and the steps that they are made of.
+//! The state and steps that all requests use: the ensemble, our leases and transactions.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
@@ -23,11 +23,11 @@ const REVOKE_LIMIT: Duration = Duration::from_secs(2);
 const REVOKE_PAUSES: [u64; 7] = [0, 250, 1_000, 3_000, 5_000, 10_000, 10_000];
 /// The same pauses for leases that may never have been granted.
 const STRAY_PAUSES: [u64; 3] = [1_000, 9_000, 20_000];
-/// How long a shared lease is used for further counters.
+/// How long a counter lease is used for further counters.
 const COUNTERS_SHARE_FOR: Duration = Duration::from_secs(60);
-/// How often a shared lease is used. At each put, current versions of etcd check the user's permission for
+/// How often a counter lease is used. At each put, current versions of etcd check the user's permission for
 /// every key on the lease, and apply nothing else meanwhile.
-const MAX_SHARED_USES: u32 = 256;
+const MAX_COUNTER_USES: u32 = 256;
 /// This bit is set only in the ids of leases that keep counters or period records, and no lock.
 const COUNTERS_BIT: i64 = 1 << 62;
 /// How many names that were found held are remembered.
@@ -41,7 +41,7 @@ pub(super) struct Core {
     pub(super) protections: Protections,
     pub(super) leases: Leases,
     /// The lease that keeps recent counters.
-    counters: Mutex<Option<SharedLease>>,
+    counters: Mutex<Option<CounterLease>>,
     granting: tokio::sync::Mutex<()>,
     /// Names that were held at the last request. They are looked at first, so that no lease is made in vain.
     held_names: Mutex<HashSet<LockName>>,
@@ -49,7 +49,7 @@ pub(super) struct Core {
     cluster: Mutex<Option<Incarnation>>,
 }
 
-struct SharedLease {
+struct CounterLease {
     lease: Lease,
     uses: u32,
 }
@@ -173,7 +173,7 @@ impl Core {
 
     /// Runs a transaction, perhaps twice.
     pub(super) async fn txn(&self, txn: Txn, until: Instant) -> Result<TxnResponse> {
-        self.txn_counted(txn, until).await.map(|(answer, _)| answer)
+        self.txn_counted(txn, until).await.map(|(reply, _)| reply)
     }
 
     /// Runs a transaction, and says how many members were asked.
@@ -195,7 +195,7 @@ impl Core {
     }
 
     /// Makes a lease whose id has these bits set. Every copy of the request asks for an id of its own. An id
-    /// that was answered is never granted again, so nothing can be put on it after it was revoked.
+    /// that etcd has confirmed is never granted again, so nothing can be put on it after it was revoked.
     async fn grant_lease(self: &Arc<Self>, seconds: u64, bits: i64, until: Instant) -> Result<i64> {
         let ttl = i64::try_from(seconds).unwrap_or(i64::MAX);
         let copies = RequestedIds { core: Arc::clone(self), ids: Mutex::default() };
@@ -207,9 +207,9 @@ impl Core {
             }
         };
         match self.ensemble.call(until, request).await {
-            Ok(answer) => {
-                lock(&copies.ids).retain(|&id| id != answer.id());
-                Ok(answer.id())
+            Ok(reply) => {
+                lock(&copies.ids).retain(|&id| id != reply.id());
+                Ok(reply.id())
             }
             Err(failure) => {
                 if failure.effect == Effect::None {
@@ -222,17 +222,17 @@ impl Core {
 
     /// A lease that keeps a counter at least this long. Counters share leases.
     pub(super) async fn counter_lease(self: &Arc<Self>, keep: Duration, until: Instant) -> Result<i64> {
-        if let Some(id) = self.use_shared_lease(keep) {
+        if let Some(id) = self.use_counter_lease(keep) {
             return Ok(id);
         }
         let _granting = self.granting.lock().await;
-        if let Some(id) = self.use_shared_lease(keep) {
+        if let Some(id) = self.use_counter_lease(keep) {
             return Ok(id);
         }
         let seconds = whole_seconds(keep.saturating_add(COUNTERS_SHARE_FOR.max(keep / 8)));
         let ends = self.env.now().saturating_add(Duration::from_secs(seconds));
         let id = self.grant_lease(seconds, COUNTERS_BIT, until).await?;
-        *lock(&self.counters) = Some(SharedLease { lease: Lease { id, ends }, uses: 1 });
+        *lock(&self.counters) = Some(CounterLease { lease: Lease { id, ends }, uses: 1 });
         Ok(id)
     }
 
@@ -241,14 +241,14 @@ impl Core {
         self.grant_lease(whole_seconds(keep), COUNTERS_BIT, until).await
     }
 
-    fn use_shared_lease(&self, keep: Duration) -> Option<i64> {
+    fn use_counter_lease(&self, keep: Duration) -> Option<i64> {
         let needed = self.env.now().saturating_add(keep);
         let mut counters = lock(&self.counters);
-        let shared = counters
+        let current = counters
             .as_mut()
-            .filter(|shared| shared.lease.ends >= needed && shared.uses < MAX_SHARED_USES)?;
-        shared.uses += 1;
-        Some(shared.lease.id)
+            .filter(|current| current.lease.ends >= needed && current.uses < MAX_COUNTER_USES)?;
+        current.uses += 1;
+        Some(current.lease.id)
     }
 
     /// The lease of the counters may be gone.
@@ -319,8 +319,8 @@ impl Core {
     pub(super) async fn time_to_live(&self, lease: i64, until: Instant) -> Result<Option<Duration>> {
         let request =
             move |client: Client| async move { client.lease_client().time_to_live(lease, None).await };
-        let answer = self.ensemble.call(until, request).await.map_err(Failure::harmless)?;
-        Ok(u64::try_from(answer.ttl()).ok().map(Duration::from_secs))
+        let reply = self.ensemble.call(until, request).await.map_err(Failure::harmless)?;
+        Ok(u64::try_from(reply.ttl()).ok().map(Duration::from_secs))
     }
 
     pub(super) fn was_held(&self, name: &LockName) -> bool {

@@ -1,7 +1,7 @@
 //! Decides which member is asked, and which one next if that one hangs, is gone or is cut off.
 //!
-//! A member that has answered is asked first until another one answers sooner. If it does not answer within a
-//! few usual round trips, the next member is asked as well, and the first answer counts. So a member that
+//! A member that has replied is asked first until another one replies sooner. If it does not reply within a
+//! few usual round trips, the next member is asked as well, and the first reply counts. So a member that
 //! hangs costs one request a fraction of its time, and later requests nothing. This is safe because a request
 //! that runs twice does nothing the second time: transactions compare first, and all leases but one are
 //! revoked.
@@ -32,11 +32,11 @@ const FIRST_ROUND_TRIP: Duration = Duration::from_millis(10);
 pub(super) struct Ensemble {
     pub(super) env: Arc<dyn Env>,
     members: Vec<Arc<Member>>,
-    /// The index of the member that answered last.
+    /// The index of the member that replied last.
     preferred: watch::Sender<usize>,
     /// The average of recent round trips, in microseconds.
     round_trip: AtomicU64,
-    /// What operators are told of.
+    /// The state that is reported to operators.
     health: watch::Sender<Health>,
 }
 
@@ -83,14 +83,14 @@ impl Ensemble {
         Ok(())
     }
 
-    /// Who is asked first now, and how to learn when that changes.
+    /// The member that is asked first, and a receiver that reports when it changes.
     pub(super) fn preferred(&self) -> (Arc<Member>, watch::Receiver<usize>) {
         let mut changes = self.preferred.subscribe();
         let index = *changes.borrow_and_update();
         (Arc::clone(&self.members[index.min(self.members.len() - 1)]), changes)
     }
 
-    /// The member does not answer, so others are asked first from now on.
+    /// The member does not reply, so others are asked first from now on.
     pub(super) fn avoid(&self, member: &Arc<Member>) {
         self.preferred.send_if_modified(|preferred| {
             let is_it = self.members.get(*preferred).is_some_and(|known| Arc::ptr_eq(known, member));
@@ -112,10 +112,10 @@ impl Ensemble {
         T: Send,
         F: Future<Output = Result<T, Error>> + Send,
     {
-        self.call_counted(deadline, request).await.map(|(answer, _)| answer)
+        self.call_counted(deadline, request).await.map(|(reply, _)| reply)
     }
 
-    /// As [`call`](Self::call), and says how many members were asked. The answer may come from another copy
+    /// As [`call`](Self::call), and says how many members were asked. The reply may come from another copy
     /// than the one that took effect.
     pub(super) async fn call_counted<T, F>(
         &self,
@@ -131,7 +131,7 @@ impl Ensemble {
         let mut attempts: FuturesUnordered<BoxFuture<'_, Attempt<T>>> = FuturesUnordered::new();
         let mut worst: Option<Failure> = None;
         let patience = self.patience(deadline);
-        let mut unanswered = Unanswered { ensemble: self, is_answered: false };
+        let mut pending = Pending { ensemble: self, has_ended: false };
         loop {
             if let Some(index) = (!waiting.is_empty()).then(|| waiting.remove(0)) {
                 asked += 1;
@@ -142,23 +142,23 @@ impl Ensemble {
                 true => Box::pin(std::future::pending()),
             };
             match select(attempts.next(), timer).await {
-                // It takes too long, so the next member is asked as well.
+                // The request takes too long, so the next member is asked as well.
                 Either::Right(_) => {}
                 Either::Left((None, _)) => {
                     let failure = worst.unwrap_or_else(|| self.all_rest());
-                    unanswered.is_answered = true;
+                    pending.has_ended = true;
                     self.fails(&failure.detail);
                     return Err(failure);
                 }
-                Either::Left((Some((index, took, Ok(answer))), _)) => {
-                    unanswered.is_answered = true;
-                    self.answered(index, took);
-                    return Ok((answer, asked));
+                Either::Left((Some((index, took, Ok(reply))), _)) => {
+                    pending.has_ended = true;
+                    self.replied(index, took);
+                    return Ok((reply, asked));
                 }
                 Either::Left((Some((index, took, Err(failure))), _)) => {
                     if !failure.elsewhere {
-                        unanswered.is_answered = true;
-                        self.answered(index, took);
+                        pending.has_ended = true;
+                        self.replied(index, took);
                         // Another copy of the request may still run.
                         let doubt = !attempts.is_empty()
                             || worst.is_some_and(|worst| worst.effect == Effect::Unknown);
@@ -213,14 +213,14 @@ impl Ensemble {
     }
 
     /// The members to ask, in order. Those that failed a moment ago are left out. If all have failed, those
-    /// that did answer are asked again, since their problem may be over.
+    /// that did reply are asked again, since their problem may be over.
     fn order(&self) -> Vec<usize> {
         let (first, count) = (*self.preferred.borrow(), self.members.len());
         let all = (0..count).map(|step| (first + step) % count);
         let rested: Vec<_> = all.clone().filter(|&index| !self.members[index].rests()).collect();
         match rested.is_empty() {
             false => rested,
-            true => all.filter(|&index| self.members[index].has_answered()).collect(),
+            true => all.filter(|&index| self.members[index].has_replied()).collect(),
         }
     }
 
@@ -235,7 +235,7 @@ impl Ensemble {
         failure.harmless()
     }
 
-    fn answered(&self, index: usize, took: Duration) {
+    fn replied(&self, index: usize, took: Duration) {
         if let Some(member) = self.members.get(index) {
             member.works();
         }
@@ -256,15 +256,15 @@ impl Ensemble {
     }
 }
 
-/// Reports that the ensemble does not work if a request is given up without an answer.
-struct Unanswered<'a> {
+/// Reports that the ensemble does not work if a request is given up without a reply.
+struct Pending<'a> {
     ensemble: &'a Ensemble,
-    is_answered: bool,
+    has_ended: bool,
 }
 
-impl Drop for Unanswered<'_> {
+impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        if !self.is_answered {
+        if !self.has_ended {
             self.ensemble.fails("no reply in time");
         }
     }

@@ -23,7 +23,7 @@ const DEFAULT_QUOTA: u64 = 2 << 30;
 const ROUND_TRIPS: usize = 3;
 
 impl Core {
-    /// Who the ensemble is. Success shows that a majority answers, and that the user may read.
+    /// Identifies the ensemble. Success shows that a majority replies, and that the user may read.
     pub(super) async fn probe(self: Arc<Self>, until: Instant) -> Result<Identity> {
         let status = self.status(until).await?;
         let version = status.map(|status| supported(status.version())).transpose()?;
@@ -81,7 +81,7 @@ impl Core {
         }
     }
 
-    /// Finds out how many members there are, and which of the configured ones answer.
+    /// Finds out how many members there are, and which of the configured ones reply.
     async fn members_found(&self, until: Instant, findings: &mut Vec<FindingKind>) {
         let request = |client: Client| async move { client.cluster_client().member_list().await };
         match self.ensemble.call(until, request).await {

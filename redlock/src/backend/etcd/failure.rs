@@ -1,4 +1,4 @@
-//! What goes wrong with a request, put into the words and kinds of a node.
+//! Converts etcd's errors to the kinds and messages of a node.
 
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ impl Failure {
         Self::new(kind, detail).elsewhere()
     }
 
-    /// An answer that makes no sense.
+    /// A reply that makes no sense.
     pub(super) fn unexpected(what: &str) -> Self {
         let detail = format!("the reply is malformed: {what}; is this etcd, 3.4 or later?");
         Self::new(NodeErrorKind::Protocol, detail).with_unknown_effect()
@@ -60,7 +60,7 @@ impl Failure {
         NodeError::new(node, self.kind, self.effect, self.detail)
     }
 
-    /// What a member answered, or why it did not answer. `tls`: whether the connection is encrypted.
+    /// Classifies a member's error reply, or the lack of a reply. `tls`: whether the connection is encrypted.
     pub(super) fn of(error: &Error, tls: bool) -> Self {
         if let Some(failure) = dial_failure(error) {
             return failure.clone().into();
@@ -103,9 +103,9 @@ fn dial_failure(error: &Error) -> Option<&DialFailure> {
     std::iter::successors(Some(outer), |error| error.source()).find_map(|error| error.downcast_ref())
 }
 
-/// What etcd says of itself, and what it means.
+/// Classifies an error message of etcd.
 ///
-/// An answer proves that nothing was done only if etcd gives it before it proposes the request to the other
+/// A reply proves that nothing was done only if etcd gives it before it proposes the request to the other
 /// members, or instead of applying it. Time-outs, `leader changed` and `server stopped` come while etcd waits
 /// for its own proposal. `database space exceeded` may also come for a request that was just applied.
 fn of_server(said: &str) -> Failure {
@@ -141,7 +141,7 @@ fn of_server(said: &str) -> Failure {
     of_member(said, told)
 }
 
-/// What a member says of its own state or settings. Another member may do better.
+/// Classifies an error about a member's own state or settings. Another member may do better.
 fn of_member(said: &str, told: impl Fn(NodeErrorKind, &str) -> Failure) -> Failure {
     use NodeErrorKind::{NotReady, Overloaded, Unsupported};
     let has = |part: &str| said.contains(part);
@@ -188,7 +188,7 @@ fn of_transport(text: &str, causes: &str, tls: bool) -> Failure {
     if has("unknown service") || has("unknown method") {
         return speaks_otherwise();
     }
-    // A gateway may answer so although a member has the request already.
+    // A gateway may reply so although a member has the request already.
     if has("grpc-status header missing") || has("content-type") {
         return speaks_otherwise().with_unknown_effect();
     }

@@ -1,4 +1,4 @@
-//! What our keys are called in an etcd.
+//! The names of our keys in etcd.
 //!
 //! The main key of a lock is `prefix:name`. All other keys begin with a lead of their own. A main key that
 //! would begin so is escaped.
@@ -31,7 +31,7 @@ impl Keys {
     }
 }
 
-/// What the keys begin with that show which names are in use. With an empty prefix every key could be that of a
+/// The prefix of the keys that show which names are in use. With an empty prefix every key could be that of a
 /// lock, so these are the keys of the counters.
 pub(super) fn listed(prefix: &str) -> Vec<u8> {
     match prefix {

@@ -10,7 +10,7 @@ use super::{EtcdNode, LOOK_LIMIT, keys};
 use crate::id::{Instant, LockName};
 use crate::node::{NamePage, NodeFuture};
 
-/// How many keys one answer may have. An answer has a limited size.
+/// How many keys one reply may have. A reply has a limited size.
 const STEP: i64 = 2_000;
 
 #[derive(Clone, Copy)]
@@ -57,8 +57,8 @@ impl Core {
             let from = from.clone();
             async move { client.kv_client().get(from, Some(options)).await }
         };
-        let answer = self.ensemble.call(until, request).await.map_err(Failure::harmless)?;
-        let names = answer.kvs().iter().filter_map(|key| name_of(&self.prefix, key.key())).collect();
-        Ok((names, answer.kvs().last().filter(|_| answer.more()).map(|last| [last.key(), b"\0"].concat())))
+        let reply = self.ensemble.call(until, request).await.map_err(Failure::harmless)?;
+        let names = reply.kvs().iter().filter_map(|key| name_of(&self.prefix, key.key())).collect();
+        Ok((names, reply.kvs().last().filter(|_| reply.more()).map(|last| [last.key(), b"\0"].concat())))
     }
 }

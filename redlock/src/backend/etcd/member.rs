@@ -69,8 +69,8 @@ impl Member {
         self.state.borrow().latest.clone()
     }
 
-    /// Whether the latest failure was an answer of the member.
-    pub(super) fn has_answered(&self) -> bool {
+    /// Whether the latest failure was a reply of the member.
+    pub(super) fn has_replied(&self) -> bool {
         let latest = &self.state.borrow().latest;
         latest.as_ref().is_some_and(|failure| {
             matches!(failure.kind, NodeErrorKind::NotReady | NodeErrorKind::Overloaded)
@@ -148,7 +148,7 @@ impl Member {
         }
     }
 
-    /// The member has answered.
+    /// The member has replied.
     pub(super) fn works(&self) {
         self.state.send_if_modified(|state| {
             let changed = state.failures > 0;

@@ -7,7 +7,7 @@
 //! from before the request was sent, unless somebody revokes the lease.
 //!
 //! This client revokes only leases that cannot carry a lock of which an owner was told. It uses no
-//! keep-alives: a leader that was replaced without knowing it would still answer them.
+//! keep-alives: a leader that was replaced without knowing it would still confirm them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,8 +62,8 @@ impl Core {
             return Ok(refused(RefusalReason::Stale));
         }
         let least = request.least(Some(fence)).await?;
-        let answer = request.txn(txn::change(&request.keys, &owner, Change::None, least, None, true)).await?;
-        match txn::changed(&answer, least)? {
+        let reply = request.txn(txn::change(&request.keys, &owner, Change::None, least, None, true)).await?;
+        match txn::changed(&reply, least)? {
             Changed::Done(counter) => Ok(granted(request.settle_counter(counter, Some(fence)).await?)),
             Changed::Not(None) => Ok(refused(RefusalReason::Missing)),
             Changed::Not(Some(lock)) => Ok(request.held(&lock).await),
@@ -79,8 +79,8 @@ impl Core {
         let LockRequest { holder, keys, .. } = LockRequest::new(Arc::clone(&self), name, owner, until);
         let check_owner = self.protections.release_owner_check();
         let held_until = self.leases.current(&holder).map(|lease| lease.ends);
-        let (answer, asked) = self.txn_counted(txn::delete(&keys, &owner, check_owner), until).await?;
-        let gone = txn::deleted(&answer);
+        let (reply, asked) = self.txn_counted(txn::delete(&keys, &owner, check_owner), until).await?;
+        let gone = txn::deleted(&reply);
         // Another copy of the request may have deleted the key. The lease cannot have ended yet, so the owner
         // had the lock.
         let by_another_copy = asked > 1 && held_until.is_some_and(|ends| self.env.now() < ends);
@@ -91,7 +91,7 @@ impl Core {
             self.revoke_later(&holder, leases);
             return Ok(Released::new(was_held, true));
         }
-        // An unanswered transaction can take effect until its lease is gone. If the lease was never granted,
+        // A pending transaction can take effect until its lease is gone. If the lease was never granted,
         // the transaction was never sent.
         let mut settled = true;
         for lease in leases {
@@ -124,7 +124,7 @@ impl Core {
             }
             let left = match lock.as_ref().map(|lock| lock.lease) {
                 None | Some(0) => Duration::ZERO,
-                // It comes in whole seconds, rounded down.
+                // The remaining time comes in whole seconds, rounded down.
                 Some(lease) => {
                     self.time_to_live(lease, until).await?.unwrap_or_default() + Duration::from_secs(1)
                 }
@@ -174,8 +174,8 @@ impl LockRequest {
             };
             let (lease, count) = try_join(lease, self.count(next, fence)).await?;
             let id = lease.lease.id;
-            let answer = self.txn(txn::create(&self.keys, owner, id, count, said.as_ref())).await?;
-            match txn::created(&answer)? {
+            let reply = self.txn(txn::create(&self.keys, owner, id, count, said.as_ref())).await?;
+            match txn::created(&reply)? {
                 Created::Done => return self.confirm(lease, count.map(|count| count.next)),
                 Created::TooHigh(counter) => (known, made) = (counter, Some(lease)),
                 Created::Taken(NameState { lock: Some(lock), counter, .. }) if lock.is_of(owner) => {
@@ -199,7 +199,7 @@ impl LockRequest {
         Err(too_often())
     }
 
-    /// Answers that the lock is on this lease.
+    /// Grants the lock, which is on this lease.
     fn confirm(&self, mut made: NewLease, counter: Option<u64>) -> Result<Reply> {
         let core = &self.core;
         if core.env.now() >= made.lease.ends {
@@ -266,7 +266,7 @@ impl LockRequest {
             // From here on the lock may move to the new lease while its owner still counts on the old one's
             // end. So the new lease is revoked only when that can no longer happen.
             made.keep = true;
-            match self.txn(txn).await.and_then(|answer| txn::changed(&answer, least)) {
+            match self.txn(txn).await.and_then(|reply| txn::changed(&reply, least)) {
                 Ok(Changed::Done(counter)) => {
                     // The lock has moved to the new lease.
                     let counter = self.settle_counter(counter, raise).await;
@@ -328,8 +328,8 @@ impl LockRequest {
     /// The description of the owner whose lock is on this lease.
     async fn said_on(&self, lease: i64) -> Result<Option<Description>> {
         let request = |client: Client| async move { client.kv_client().get(&self.keys.said[..], None).await };
-        let answer = self.core.ensemble.call(self.until, request).await.map_err(Failure::harmless)?;
-        Ok(txn::said_on(&answer, lease))
+        let reply = self.core.ensemble.call(self.until, request).await.map_err(Failure::harmless)?;
+        Ok(txn::said_on(&reply, lease))
     }
 
     /// The next value of a counter that stands at `known`.
@@ -376,11 +376,11 @@ impl LockRequest {
 
     /// Runs a transaction that puts the lock on a lease, or the counter.
     async fn txn(&self, txn: Txn) -> Result<TxnResponse> {
-        let answer = self.core.txn(txn, self.until).await;
-        answer.map_err(|failure| match failure.is_lease_gone {
+        let reply = self.core.txn(txn, self.until).await;
+        reply.map_err(|failure| match failure.is_lease_gone {
             false => failure,
             true => {
-                // It may be the lease of the lock, or the one that the counters share.
+                // The missing lease may be that of the lock, or that of the counters.
                 self.core.forget_counter_lease();
                 let detail = "the lease has ended before it was used; the lock was not taken";
                 Failure { effect: failure.effect, ..Failure::new(NodeErrorKind::NotReady, detail) }

@@ -1,4 +1,4 @@
-//! What a request may do that the ensemble runs late: the very transactions, run when nobody waits for them any more.
+//! Tests late requests: the real transactions run when nobody waits for them any more.
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::sync::Arc;
@@ -24,11 +24,11 @@ fn lock_request(core: &Arc<Core>, lock: &str) -> LockRequest {
 
 /// Runs what needs the library's own executor around it.
 fn run<T: Send + 'static>(core: &Arc<Core>, work: impl Future<Output = T> + Send + 'static) -> T {
-    let (answer, answered) = tokio::sync::oneshot::channel();
+    let (sender, receiver) = tokio::sync::oneshot::channel();
     core.env.spawn(Box::pin(async move {
-        assert!(answer.send(work.await).is_ok());
+        assert!(sender.send(work.await).is_ok());
     }));
-    crate::env::block_on(answered).unwrap()
+    crate::env::block_on(receiver).unwrap()
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn a_transaction_that_runs_late_takes_no_lock_that_nobody_knows_of() {
         assert_eq!(failure.kind, NodeErrorKind::NotReady, "{failure:?}");
         assert_eq!(work.look(&phantom.keys, soon()).await.unwrap().lock, None);
 
-        // An acquisition that was never answered: once its release says so, it can no longer take effect.
+        // An acquisition that never got a reply: once its release says so, it can no longer take effect.
         let given_up = lock_request(&work, "given-up");
         let fresh = given_up.grant(MINUTE).await.unwrap();
         let late = txn::create(&given_up.keys, &given_up.holder.owner, fresh.lease.id, None, None);
@@ -91,7 +91,7 @@ fn a_transaction_that_runs_late_takes_no_lock_that_nobody_knows_of() {
         assert!(matches!(extended, Reply::Granted(_)), "{extended:?}");
         let current = work.leases.current(&twice.holder).unwrap();
         match work.txn(late, soon()).await {
-            Ok(answer) => assert!(matches!(txn::changed(&answer, None), Ok(Changed::Not(Some(_))))),
+            Ok(reply) => assert!(matches!(txn::changed(&reply, None), Ok(Changed::Not(Some(_))))),
             // Its lease was revoked already.
             Err(failure) => assert_eq!(failure.kind, NodeErrorKind::NotReady),
         }

@@ -1,4 +1,4 @@
-//! The transactions: what they compare, what they change, and what their answers mean.
+//! The transactions: what they compare, what they change, and what their replies mean.
 //!
 //! A counter is stored as 16 decimal digits, so that etcd can compare counters as bytes. Comparing the value
 //! of a missing key is always false. So transactions ask whether a counter is too high, never whether it is
@@ -17,7 +17,7 @@ use crate::node::{Description, NodeErrorKind};
 /// it.
 const STEP: u64 = 10_000_000;
 
-/// What a lock's key says.
+/// The content of a lock's key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Lock {
     pub(super) owner: Vec<u8>,
@@ -38,12 +38,12 @@ pub(super) struct Counter {
     pub(super) lease: i64,
 }
 
-/// What is stored for a name.
+/// The stored state of a name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct NameState {
     pub(super) lock: Option<Lock>,
     pub(super) counter: Option<Counter>,
-    /// What the owner of the lock says of itself.
+    /// The description of the lock's owner.
     pub(super) said: Option<Description>,
     /// The store's revision at that time.
     pub(super) revision: i64,
@@ -66,7 +66,7 @@ pub(super) struct Least {
     pub(super) lease: i64,
 }
 
-/// What happens to the key of an owner's lock.
+/// A change to the key of an owner's lock.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Change {
     /// The key stays as it is.
@@ -250,13 +250,13 @@ pub(super) fn delete(keys: &Keys, owner: &OwnerToken, check_owner: bool) -> Txn 
         .and_then([TxnOp::delete(&keys.main[..], Some(options)), TxnOp::delete(&keys.said[..], None)])
 }
 
-/// What [`look`] has shown.
-pub(super) fn seen(answer: &TxnResponse) -> Result<NameState> {
-    let revision = answer.header().map(etcd_client::ResponseHeader::revision);
+/// Parses the reply to [`look`].
+pub(super) fn seen(reply: &TxnResponse) -> Result<NameState> {
+    let revision = reply.header().map(etcd_client::ResponseHeader::revision);
     let Some(revision) = revision.filter(|&revision| revision > 0) else {
         return Err(Failure::unexpected("it has no revision"));
     };
-    match &answer.op_responses()[..] {
+    match &reply.op_responses()[..] {
         [TxnOpResponse::Get(lock), TxnOpResponse::Get(counter), TxnOpResponse::Get(said)] => {
             let lock = lock_of(lock);
             let said = lock.as_ref().and_then(|lock| said_on(said, lock.lease));
@@ -267,17 +267,17 @@ pub(super) fn seen(answer: &TxnResponse) -> Result<NameState> {
 }
 
 /// A description, if it belongs to the lock on this lease.
-pub(super) fn said_on(answer: &GetResponse, lease: i64) -> Option<Description> {
-    let said = answer.kvs().first().filter(|said| lease != 0 && said.lease() == lease)?;
+pub(super) fn said_on(reply: &GetResponse, lease: i64) -> Option<Description> {
+    let said = reply.kvs().first().filter(|said| lease != 0 && said.lease() == lease)?;
     Description::from_stored(said.value())
 }
 
-/// What [`create`] has done.
-pub(super) fn created(answer: &TxnResponse) -> Result<Created> {
-    if !answer.succeeded() {
-        return seen(answer).map(Created::Taken);
+/// Parses the reply to [`create`].
+pub(super) fn created(reply: &TxnResponse) -> Result<Created> {
+    if !reply.succeeded() {
+        return seen(reply).map(Created::Taken);
     }
-    match &answer.op_responses()[..] {
+    match &reply.op_responses()[..] {
         [TxnOpResponse::Put(_), ..] => Ok(Created::Done),
         [TxnOpResponse::Txn(inner)] if !inner.succeeded() => Ok(Created::Done),
         [TxnOpResponse::Txn(inner)] => match &inner.op_responses()[..] {
@@ -290,10 +290,10 @@ pub(super) fn created(answer: &TxnResponse) -> Result<Created> {
     }
 }
 
-/// What [`change`] has done.
-pub(super) fn changed(answer: &TxnResponse, least: Option<Least>) -> Result<Changed> {
-    let operations = answer.op_responses();
-    if !answer.succeeded() {
+/// Parses the reply to [`change`].
+pub(super) fn changed(reply: &TxnResponse, least: Option<Least>) -> Result<Changed> {
+    let operations = reply.op_responses();
+    if !reply.succeeded() {
         return match &operations[..] {
             [TxnOpResponse::Get(lock)] => Ok(Changed::Not(lock_of(lock))),
             _ => Err(Failure::unexpected("unexpected result of an update")),
@@ -318,19 +318,19 @@ pub(super) fn changed(answer: &TxnResponse, least: Option<Least>) -> Result<Chan
 }
 
 /// Whether [`delete`] has found the lock, and the lease that it was on.
-pub(super) fn deleted(answer: &TxnResponse) -> Option<i64> {
-    match (answer.succeeded(), &answer.op_responses()[..]) {
+pub(super) fn deleted(reply: &TxnResponse) -> Option<i64> {
+    match (reply.succeeded(), &reply.op_responses()[..]) {
         (true, [TxnOpResponse::Delete(gone), ..]) => Some(gone.prev_kvs().first().map_or(0, KeyValue::lease)),
         _ => None,
     }
 }
 
-fn lock_of(answer: &GetResponse) -> Option<Lock> {
-    answer.kvs().first().map(|key| Lock { owner: key.value().to_vec(), lease: key.lease() })
+fn lock_of(reply: &GetResponse) -> Option<Lock> {
+    reply.kvs().first().map(|key| Lock { owner: key.value().to_vec(), lease: key.lease() })
 }
 
-fn counter_of(answer: &GetResponse) -> Result<Option<Counter>> {
-    let Some(key) = answer.kvs().first() else { return Ok(None) };
+fn counter_of(reply: &GetResponse) -> Result<Option<Counter>> {
+    let Some(key) = reply.kvs().first() else { return Ok(None) };
     Ok(Some(Counter { value: number(key.value())?, lease: key.lease() }))
 }
 

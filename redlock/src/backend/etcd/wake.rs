@@ -1,7 +1,7 @@
 //! Tells waiters when the key of their lock is deleted. All of them share one watch stream.
 //!
 //! The stream is opened for the first waiter, on the preferred member, and closed some time after the last.
-//! It ends when that member stops answering or has no leader. Waiters learn that, and ask for another watch.
+//! A member that stops replying or has no leader ends it. Waiters learn that, and ask for another watch.
 //!
 //! A stream keeps the token that it was opened with. Once the token has expired, etcd refuses further
 //! watches, in some versions without saying which. The stream is then replaced by one with a fresh token and
@@ -35,7 +35,7 @@ enum WatchOrder {
     Cancel { id: i64 },
 }
 
-/// Who waits for a key to go away.
+/// A waiter for the deletion of a key.
 struct Waiter {
     key: Vec<u8>,
     /// The first revision that may have news.

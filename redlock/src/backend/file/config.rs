@@ -20,7 +20,7 @@ pub struct FileConfig {
     must_exist: bool,
 }
 
-/// What is wrong with a [`FileConfig`].
+/// An error in a [`FileConfig`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FileConfigError {
@@ -28,7 +28,7 @@ pub enum FileConfigError {
     /// password.
     #[error("invalid directory URL: {problem}; expected file:///directory, such as file:///run/lock/orders")]
     Url {
-        /// What is wrong with it.
+        /// The problem.
         problem: &'static str,
     },
     /// The path is empty, or relative in a process whose working directory cannot be found.
@@ -37,9 +37,9 @@ pub enum FileConfigError {
          /run/lock/orders"
     )]
     Directory {
-        /// What was given.
+        /// The given path.
         directory: PathBuf,
-        /// What is wrong with it.
+        /// The problem.
         problem: String,
     },
     /// The prefix is longer than [`FileConfig::MAX_PREFIX`].

@@ -80,7 +80,7 @@ pub(super) struct OpenDirectory {
     pub(super) new: OwnedFd,
     /// Device and inode of the directory.
     pub(super) instance: String,
-    /// What files are created with: the directory's own permissions.
+    /// The mode of new files: the directory's own permissions.
     pub(super) mode: Mode,
     /// The mark as this process knows it. It may be higher.
     mark: AtomicU64,

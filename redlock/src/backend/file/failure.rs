@@ -1,4 +1,4 @@
-//! What goes wrong with files, in the words of a node.
+//! Converts file errors to the kinds and messages of a node.
 
 use std::io;
 use std::path::{Path, PathBuf};

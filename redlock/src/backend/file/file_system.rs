@@ -1,4 +1,4 @@
-//! What the file system of the directory means for locks: whether other machines share it, whose flock(2) is
+//! Classifies the file system of the directory: whether other machines share it, whose flock(2) is
 //! visible there, and who clears it.
 
 use std::os::fd::OwnedFd;
@@ -91,7 +91,7 @@ impl FileSystem {
         self.is_in_memory() || OF_THIS_KERNEL.contains(&self.0)
     }
 
-    /// Who clears a directory at `path`, whose files belong to `user`. `has_logind`: users log in and out by systemd-logind.
+    /// Reports who clears a directory at `path`, whose files belong to `user`. `has_logind`: users log in and out by systemd-logind.
     pub(super) fn lifetime(self, path: &Path, user: u32, has_logind: bool) -> FindingKind {
         let is_persons = has_logind && user >= FIRST_PERSON;
         let cleared_by = if is_persons && path.starts_with("/dev/shm") {

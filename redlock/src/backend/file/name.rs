@@ -10,7 +10,7 @@ const LONGEST: usize = 200;
 /// This much of a longer name stays readable.
 const READABLE: usize = 150;
 
-/// What is locked, as it stands in the directory.
+/// The key of a lock in the directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Key {
     /// `prefix:name` on one line. Bytes that not every file system allows in names become `%XX`. Different

@@ -20,12 +20,12 @@ use crate::id::LockName;
 /// The files that somebody waits for.
 #[derive(Debug)]
 pub(super) struct Notifier {
-    shared: Arc<Shared>,
+    watches: Arc<Watches>,
     _task: Task,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct Watches {
     inotify: OwnedFd,
     /// The lock and the number of waiters of each watch.
     watched: Mutex<HashMap<i32, (LockName, usize)>>,
@@ -37,10 +37,10 @@ impl Notifier {
         let inotify = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC)?;
         let ours = inotify.try_clone()?;
         let watchers = Arc::clone(watchers);
-        let shared = Arc::new(Shared { inotify: ours, watched: Mutex::default(), watchers });
-        let listener = Arc::clone(&shared);
+        let watches = Arc::new(Watches { inotify: ours, watched: Mutex::default(), watchers });
+        let listener = Arc::clone(&watches);
         let task = Task::start(&**env, async move { listener.listen(inotify).await });
-        Ok(Self { shared, _task: task })
+        Ok(Self { watches, _task: task })
     }
 
     /// Tells the watchers of `name` about changes to the file. `None`: there is no such file.
@@ -48,17 +48,17 @@ impl Notifier {
         let changes =
             WatchFlags::MODIFY | WatchFlags::ATTRIB | WatchFlags::DELETE_SELF | WatchFlags::DONT_FOLLOW;
         // The table is locked first, since events may come as soon as the watch exists.
-        let mut watched = lock(&self.shared.watched);
-        let number = match inotify::add_watch(&self.shared.inotify, path, changes) {
+        let mut watched = lock(&self.watches.watched);
+        let number = match inotify::add_watch(&self.watches.inotify, path, changes) {
             Err(Errno::NOENT) => return Ok(None),
             number => number?,
         };
         watched.entry(number).or_insert_with(|| (name.clone(), 0)).1 += 1;
-        Ok(Some(Ticket { shared: Arc::clone(&self.shared), number }))
+        Ok(Some(Ticket { watches: Arc::clone(&self.watches), number }))
     }
 }
 
-impl Shared {
+impl Watches {
     async fn listen(&self, inotify: OwnedFd) {
         #[allow(
             deprecated,
@@ -97,19 +97,19 @@ impl Shared {
 /// One who waits for a file to change.
 #[derive(Debug)]
 pub(super) struct Ticket {
-    shared: Arc<Shared>,
+    watches: Arc<Watches>,
     number: i32,
 }
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        let mut watched = lock(&self.shared.watched);
+        let mut watched = lock(&self.watches.watched);
         let Some((_, waiters)) = watched.get_mut(&self.number) else { return };
         *waiters -= 1;
         if *waiters == 0 {
             watched.remove(&self.number);
             // The file may be gone, and the watch with it.
-            let _ = inotify::remove_watch(&self.shared.inotify, self.number);
+            let _ = inotify::remove_watch(&self.watches.inotify, self.number);
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::node::Description;
 const TITLE: &str = "redlock lock 2";
 /// The title of records without a description, which other clients may still write.
 const SILENT_TITLE: &str = "redlock lock 1";
-/// What stands in the place of an owner where there is none.
+/// The placeholder for a missing owner.
 const NOBODY: &str = "----------------------------------------";
 
 impl Record {

@@ -32,7 +32,7 @@ const SWEEP: usize = 3;
 /// Longer than any record.
 const LONGEST: usize = 8_192;
 
-/// What is found where a lock's file should be.
+/// The result of opening a lock's file.
 #[derive(Debug)]
 pub(super) enum Found {
     /// Somebody else is looking at it.
@@ -148,7 +148,7 @@ impl OpenDirectory {
             let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
             match openat(&self.locks, entry.file_name(), flags, Mode::empty()) {
                 _ if entry.file_name().to_bytes().starts_with(b".") => {}
-                // It was removed meanwhile.
+                // The file was removed meanwhile.
                 Err(Errno::NOENT) => {}
                 file => {
                     let file = File::from(file.map_err(cannot("open", &path))?);

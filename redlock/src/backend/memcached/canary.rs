@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use super::clock::LATEST_END;
-use super::codec::{Answer, Pipeline};
+use super::codec::{Pipeline, Response};
 use super::connection::Connection;
 use super::failure::protocol_error;
 use super::keys;
@@ -35,9 +35,9 @@ impl Session {
 pub(super) async fn lives(shard: &Shard, connection: &Arc<Connection>, text: &Text) -> Result<bool, Failure> {
     let unexpected = || protocol_error("its replies do not match the requests");
     let key = keys::canary(text.marker.incarnation);
-    let answered = call(shard, connection, Pipeline::default().peek(&key).stats()).await?;
-    let [canary, Answer::Stats(stats)] = answered.answers.as_slice() else { return Err(unexpected()) };
-    if matches!(canary, Answer::Item(_)) {
+    let exchange = call(shard, connection, Pipeline::default().peek(&key).stats()).await?;
+    let [canary, Response::Stats(stats)] = exchange.replies.as_slice() else { return Err(unexpected()) };
+    if matches!(canary, Response::Item(_)) {
         return Ok(true);
     }
     // Clients that know of no canary write none.
@@ -45,11 +45,11 @@ pub(super) async fn lives(shard: &Shard, connection: &Arc<Connection>, text: &Te
     if flushes(stats) != Some(known) {
         return Ok(false);
     }
-    let answered = call(shard, connection, Pipeline::default().add(&key, "", LATEST_END).stats()).await?;
-    match answered.answers.as_slice() {
+    let exchange = call(shard, connection, Pipeline::default().add(&key, "", LATEST_END).stats()).await?;
+    match exchange.replies.as_slice() {
         // Flushes are counted again, since one may have come just before the canary was stored.
-        [Answer::Stored | Answer::NotStored, Answer::Stats(stats)] => Ok(flushes(stats) == Some(known)),
-        [Answer::Refused(_), _] => Ok(false),
+        [Response::Stored | Response::NotStored, Response::Stats(stats)] => Ok(flushes(stats) == Some(known)),
+        [Response::Refused(_), _] => Ok(false),
         _ => Err(unexpected()),
     }
 }

@@ -5,10 +5,10 @@
 //! Between ticks, and after SIGCONT until the next tick, the clock is *stale*: it may be behind, and is never
 //! ahead. From this follow three rules:
 //!
-//! * The shown time minus the time of the answer never exceeds the true difference between the clocks. The
+//! * The shown time minus the time of the reply never exceeds the true difference between the clocks. The
 //!   largest such value of one process is the best one. Stale readings therefore never lower it.
 //! * The first reading must not be stale, since nothing corrects it yet. So it is taken on a second
-//!   connection, which is opened after the first one was answered. The main thread accepts one connection in
+//!   connection, which is opened after the first one got its reply. The main thread accepts one connection in
 //!   a turn of its event loop, and runs due timers at the end of that turn. By the time of the second
 //!   connection the timer has therefore run. The round trip of this reading is limited ([`LONGEST_FIRST`]),
 //!   so the reading is at most a second and a half behind.
@@ -51,7 +51,7 @@ impl fmt::Display for Process {
     }
 }
 
-/// What is known of the clock of one process.
+/// An estimate of the clock of one process.
 #[derive(Debug, Default)]
 pub(super) struct ServerClock {
     process: Option<Process>,
@@ -108,7 +108,7 @@ impl ServerClock {
         self.at(now).saturating_add(lasts).div_ceil(1_000_000).saturating_add(MARGIN)
     }
 
-    /// What is known of it; `None` before the first reading.
+    /// The current estimate; `None` before the first reading.
     pub(super) fn reading(&self) -> Option<ClockReading> {
         self.process?;
         let mut reading = ClockReading::new(0, self.taken, self.taken);
@@ -155,7 +155,7 @@ mod tests {
         assert_eq!(clock.reading(), None);
         clock.begin(PROCESS, 1_700_000_100, at(1_000), at(1_010));
         let end = clock.end(at(61_000), Duration::from_secs(3));
-        // It was stopped for a minute and has not looked at its clock yet.
+        // The server was stopped for a minute and has not looked at its clock yet.
         clock.read(1_700_000_100, at(61_000), at(61_010));
         assert_eq!(clock.end(at(61_000), Duration::from_secs(3)), end);
         assert!(clock.knows(PROCESS) && !clock.knows(Process { pid: 2, ..PROCESS }));
@@ -196,7 +196,7 @@ mod tests {
             }
             now += later;
             let end = clock.end(at(now), Duration::from_millis(lasts));
-            // It is gone when the server's clock shows its end, which it does not before the true clock does.
+            // The item is gone when the server's clock shows its end, which it does not before the true clock does.
             prop_assert!(end * 1_000 >= now + difference + lasts);
             prop_assert!(end * 1_000 <= now + difference + lasts + 3_000);
             prop_assert!(clock.at(at(now)) / 1_000 <= now + difference);

@@ -1,7 +1,7 @@
 //! memcached's text protocol, as far as a lock needs it.
 //!
-//! No existing client offers all that a node needs: ordered requests while earlier ones are unanswered,
-//! answers that nobody waits for, bounded answers, `stats`, compare-and-swap, and any byte stream below.
+//! No existing client offers all that a node needs: ordered requests while earlier ones are pending,
+//! replies that nobody waits for, bounded replies, `stats`, compare-and-swap, and any byte stream below.
 //!
 //! Locks are *read* and deleted by meta commands (`mg`, `md`), which tell the remaining TTL and compare the
 //! CAS value. They are *stored* by the classic `add` and `cas`. A meta `ms` that finds no free memory deletes
@@ -11,7 +11,7 @@
 use std::collections::VecDeque;
 use std::io::Write as _;
 
-/// The longest line of an answer; memcached's own are far shorter.
+/// The longest line of a reply; memcached's own are far shorter.
 const LONGEST_LINE: usize = 2_048;
 /// The longest value that is kept; a longer one is skipped, whatever its length.
 const LONGEST_VALUE: usize = crate::id::Roster::MAX_BYTES;
@@ -25,18 +25,18 @@ pub(super) const SETTINGS: &str = "stats settings";
 #[derive(Default)]
 pub(super) struct Pipeline {
     bytes: Vec<u8>,
-    /// The name of each request. Each has one answer.
+    /// The name of each request. Each has one reply.
     commands: Vec<&'static str>,
 }
 
 impl Pipeline {
-    /// Stores an item unless there is one: [`Answer::Stored`] or [`Answer::NotStored`].
+    /// Stores an item unless there is one: [`Response::Stored`] or [`Response::NotStored`].
     pub(super) fn add(self, key: &[u8], value: &str, ends: u64) -> Self {
         self.push("add", key, format_args!(" 0 {ends} {}\r\n{value}\r\n", value.len()))
     }
 
-    /// Stores an item in place of the one with this CAS value: [`Answer::Stored`], [`Answer::Changed`] or
-    /// [`Answer::Missing`].
+    /// Stores an item in place of the one with this CAS value: [`Response::Stored`], [`Response::Changed`] or
+    /// [`Response::Missing`].
     pub(super) fn swap(self, key: &[u8], value: &str, ends: u64, cas: u64) -> Self {
         self.push("cas", key, format_args!(" 0 {ends} {} {cas}\r\n{value}\r\n", value.len()))
     }
@@ -49,7 +49,7 @@ impl Pipeline {
         }
     }
 
-    /// Reads an item: [`Answer::Item`] or [`Answer::Missing`].
+    /// Reads an item: [`Response::Item`] or [`Response::Missing`].
     pub(super) fn get(self, key: &[u8]) -> Self {
         self.push("mg", key, format_args!(" v c t\r\n"))
     }
@@ -59,28 +59,28 @@ impl Pipeline {
         self.push("mg", key, format_args!(" v c t u\r\n"))
     }
 
-    /// Deletes the item with this CAS value: [`Answer::Deleted`], [`Answer::Changed`] or [`Answer::Missing`].
+    /// Deletes the item with this CAS value: [`Response::Deleted`], [`Response::Changed`] or [`Response::Missing`].
     pub(super) fn delete(self, key: &[u8], cas: u64) -> Self {
         self.push("md", key, format_args!(" C{cas}\r\n"))
     }
 
     /// Puts an item that has expired in place of the one with this CAS value. That is as good as deleting it, but needs memory:
-    /// [`Answer::Stored`], [`Answer::Changed`] or [`Answer::Missing`].
+    /// [`Response::Stored`], [`Response::Changed`] or [`Response::Missing`].
     pub(super) fn expire(self, key: &[u8], cas: u64) -> Self {
         self.push("cas", key, format_args!(" 0 -1 0 {cas}\r\n\r\n"))
     }
 
-    /// Asks what the server says of itself: [`Answer::Stats`].
+    /// Asks what the server says of itself: [`Response::Stats`].
     pub(super) fn stats(self) -> Self {
         self.push("stats", b"", format_args!("\r\n"))
     }
 
-    /// Asks how the server is set up: [`Answer::Stats`].
+    /// Asks how the server is set up: [`Response::Stats`].
     pub(super) fn settings(self) -> Self {
         self.push(SETTINGS, b"", format_args!("\r\n"))
     }
 
-    /// Logs in: [`Answer::Stored`].
+    /// Logs in: [`Response::Stored`].
     pub(super) fn log_in(self, user: &str, password: &str) -> Self {
         let length = user.len() + 1 + password.len();
         self.push("set", b"auth", format_args!(" 0 0 {length}\r\n{user} {password}\r\n"))
@@ -101,9 +101,9 @@ impl Pipeline {
     }
 }
 
-/// What the server answers.
+/// The server's reply to one command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum Response {
     Stored,
     NotStored,
     Changed,
@@ -113,11 +113,11 @@ pub(super) enum Answer {
     Stats(Vec<(String, String)>),
     /// The server's memory is full, and nothing was changed.
     Refused(String),
-    /// The server does not know the command. Later answers may then belong to nothing that was asked.
+    /// The server does not know the command. Later replies may then belong to nothing that was asked.
     Unsupported(String),
 }
 
-impl Answer {
+impl Response {
     pub(super) fn item(&self) -> Option<&Item> {
         match self {
             Self::Item(item) => Some(item),
@@ -141,11 +141,11 @@ pub(super) struct Item {
     pub(super) left: Option<u64>,
 }
 
-/// The answer does not follow memcached's protocol.
+/// The reply does not follow memcached's protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ProtocolError(pub(super) &'static str);
 
-/// Takes answers out of incoming bytes. It keeps no more than one of them.
+/// Takes replies out of incoming bytes. It keeps no more than one of them.
 #[derive(Debug, Default)]
 pub(super) struct Decoder {
     bytes: VecDeque<u8>,
@@ -161,21 +161,21 @@ impl Decoder {
         self.bytes.extend(bytes);
     }
 
-    /// The next answer; `None`: it is not complete yet.
-    pub(super) fn next(&mut self) -> Result<Option<Answer>, ProtocolError> {
+    /// The next reply; `None`: it is not complete yet.
+    pub(super) fn next(&mut self) -> Result<Option<Response>, ProtocolError> {
         loop {
             if let Some((item, rest)) = self.body.take() {
                 return self.body(item, rest);
             }
             let Some(line) = self.line()? else { return Ok(None) };
-            if let Some(answer) = self.meaning(&line)? {
-                return Ok(Some(answer));
+            if let Some(reply) = self.meaning(&line)? {
+                return Ok(Some(reply));
             }
         }
     }
 
     /// Reads a value and the end of its line. `rest` bytes of them are still to come.
-    fn body(&mut self, mut item: Item, rest: usize) -> Result<Option<Answer>, ProtocolError> {
+    fn body(&mut self, mut item: Item, rest: usize) -> Result<Option<Response>, ProtocolError> {
         match &mut item.value {
             Some(value) => {
                 if self.bytes.len() < rest {
@@ -199,7 +199,7 @@ impl Decoder {
             }
         }
         self.searched = 0;
-        Ok(Some(Answer::Item(item)))
+        Ok(Some(Response::Item(item)))
     }
 
     fn line(&mut self) -> Result<Option<String>, ProtocolError> {
@@ -224,18 +224,18 @@ impl Decoder {
         String::from_utf8(line).map(Some).map_err(|_| ProtocolError("a line is not text"))
     }
 
-    /// What a line means; `None`: more belongs to it.
-    fn meaning(&mut self, line: &str) -> Result<Option<Answer>, ProtocolError> {
+    /// Parses a line. `None`: the reply has more lines.
+    fn meaning(&mut self, line: &str) -> Result<Option<Response>, ProtocolError> {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         if word != "STAT" && word != "END" && !self.stats.is_empty() {
             return Err(ProtocolError("an unexpected line in its statistics"));
         }
         Ok(Some(match word {
-            "STORED" => Answer::Stored,
-            "NOT_STORED" => Answer::NotStored,
-            "EXISTS" | "EX" => Answer::Changed,
-            "NOT_FOUND" | "NF" | "EN" => Answer::Missing,
-            "HD" => Answer::Deleted,
+            "STORED" => Response::Stored,
+            "NOT_STORED" => Response::NotStored,
+            "EXISTS" | "EX" => Response::Changed,
+            "NOT_FOUND" | "NF" | "EN" => Response::Missing,
+            "HD" => Response::Deleted,
             "VA" => {
                 let (item, size) = item(rest).ok_or(ProtocolError("an item without its CAS value or TTL"))?;
                 let rest = size.checked_add(2).ok_or(ProtocolError("a value has an invalid length"))?;
@@ -249,9 +249,9 @@ impl Decoder {
                 self.stats.push((name.to_owned(), value.to_owned()));
                 return Ok(None);
             }
-            "END" => Answer::Stats(std::mem::take(&mut self.stats)),
-            "SERVER_ERROR" => Answer::Refused(rest.to_owned()),
-            "ERROR" | "CLIENT_ERROR" => Answer::Unsupported(line.to_owned()),
+            "END" => Response::Stats(std::mem::take(&mut self.stats)),
+            "SERVER_ERROR" => Response::Refused(rest.to_owned()),
+            "ERROR" | "CLIENT_ERROR" => Response::Unsupported(line.to_owned()),
             _ => return Err(ProtocolError("a line begins with an unknown keyword")),
         }))
     }
@@ -282,15 +282,15 @@ mod tests {
 
     use super::*;
 
-    fn all(bytes: &[u8], step: usize) -> Result<Vec<Answer>, ProtocolError> {
-        let (mut decoder, mut answers) = (Decoder::default(), Vec::new());
+    fn all(bytes: &[u8], step: usize) -> Result<Vec<Response>, ProtocolError> {
+        let (mut decoder, mut replies) = (Decoder::default(), Vec::new());
         for part in bytes.chunks(step.max(1)) {
             decoder.feed(part);
-            while let Some(answer) = decoder.next()? {
-                answers.push(answer);
+            while let Some(reply) = decoder.next()? {
+                replies.push(reply);
             }
         }
-        Ok(answers)
+        Ok(replies)
     }
 
     const TALK: &str = "STORED\r\nNOT_STORED\r\nEXISTS\r\nEX\r\nNOT_FOUND\r\nHD\r\nEN\r\nVA 3 c7 t-1\r\na\r\n\r\n\
@@ -298,24 +298,24 @@ mod tests {
         ERROR\r\nCLIENT_ERROR unauthenticated\r\n";
 
     #[test]
-    fn answers_are_understood_however_they_are_cut() {
-        let item = |value: &[u8], cas, left| Answer::Item(Item { value: Some(value.to_vec()), cas, left });
+    fn split_replies_are_decoded() {
+        let item = |value: &[u8], cas, left| Response::Item(Item { value: Some(value.to_vec()), cas, left });
         let stat = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let expected = [
-            Answer::Stored,
-            Answer::NotStored,
-            Answer::Changed,
-            Answer::Changed,
-            Answer::Missing,
-            Answer::Deleted,
-            Answer::Missing,
+            Response::Stored,
+            Response::NotStored,
+            Response::Changed,
+            Response::Changed,
+            Response::Missing,
+            Response::Deleted,
+            Response::Missing,
             item(b"a\r\n", 7, None),
             item(b"", u64::MAX, Some(5)),
-            Answer::Stats(vec![stat("pid", "1"), stat("time", "2 3")]),
-            Answer::Stats(vec![]),
-            Answer::Refused("out of memory".to_owned()),
-            Answer::Unsupported("ERROR".to_owned()),
-            Answer::Unsupported("CLIENT_ERROR unauthenticated".to_owned()),
+            Response::Stats(vec![stat("pid", "1"), stat("time", "2 3")]),
+            Response::Stats(vec![]),
+            Response::Refused("out of memory".to_owned()),
+            Response::Unsupported("ERROR".to_owned()),
+            Response::Unsupported("CLIENT_ERROR unauthenticated".to_owned()),
         ];
         for step in [1, 2, 3, 7, 1_000] {
             assert_eq!(all(TALK.as_bytes(), step).unwrap(), expected, "{step}");
@@ -334,12 +334,12 @@ mod tests {
         assert!(decoder.bytes.is_empty());
         decoder.feed(b"\r\nEN\r\n");
         let long = Item { value: None, cas: 1, left: Some(5) };
-        assert_eq!(decoder.next(), Ok(Some(Answer::Item(long))));
-        assert_eq!(decoder.next(), Ok(Some(Answer::Missing)));
+        assert_eq!(decoder.next(), Ok(Some(Response::Item(long))));
+        assert_eq!(decoder.next(), Ok(Some(Response::Missing)));
     }
 
     #[test]
-    fn what_no_memcached_answers_is_an_error() {
+    fn malformed_replies_are_errors() {
         for bad in [
             "\r\n",
             "STORED\n",
@@ -370,7 +370,7 @@ mod tests {
         }
 
         #[test]
-        fn bytes_that_look_like_answers_neither_panic_nor_depend_on_how_they_are_cut(
+        fn decoding_does_not_depend_on_splits(
             pieces in vec(prop_oneof![
                 Just("VA "), Just("STAT "), Just("END"), Just("\r\n"), Just("\n"), Just(" "), Just("c1"), Just("t5"), Just("t-1"),
                 Just("4"), Just("18446744073709551614"), Just("HD"), Just("STORED"), Just("SERVER_ERROR"), Just("é"),

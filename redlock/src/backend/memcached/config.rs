@@ -202,16 +202,16 @@ impl fmt::Debug for MemcachedConfig {
     }
 }
 
-/// What is wrong with a [`MemcachedConfig`]. Never contains a secret.
+/// An error in a [`MemcachedConfig`]. Never contains a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MemcachedConfigError {
-    /// It is no URL of a memcached.
+    /// The text is not a memcached URL.
     #[error(
         "not a memcached URL: {reason}; expected memcached://[user:password@]host[:port], or memcacheds:// for TLS, with characters like / # @ percent-encoded in user and password, and an IPv6 host in brackets"
     )]
     Url {
-        /// What is wrong; no part of the URL.
+        /// The problem, without any part of the URL.
         reason: String,
     },
     /// One of several addresses is none.
@@ -259,9 +259,9 @@ pub enum MemcachedConfigError {
     TlsFile {
         /// The file.
         path: PathBuf,
-        /// What should be in it.
+        /// The expected content.
         expected: &'static str,
-        /// What is wrong with it.
+        /// The problem.
         reason: String,
     },
     /// The client's certificate comes without its key, or the other way round.

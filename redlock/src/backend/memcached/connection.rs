@@ -1,7 +1,7 @@
 //! One connection, and the requests that wait on it.
 //!
 //! A connection is used once. When it breaks, every request on it fails, and nothing is ever sent twice.
-//! Answers come in the order of the requests. An answer that nobody waits for is read and thrown away.
+//! Replies come in the order of the requests. A reply that nobody waits for is read and thrown away.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, oneshot};
 
-use super::codec::{Answer, Decoder, Pipeline};
+use super::codec::{Decoder, Pipeline, Response};
 use super::failure;
 use crate::backend::common::dial::Stream;
 use crate::backend::common::failure::Failure;
@@ -28,19 +28,19 @@ const READ_AT_ONCE: usize = 16 * 1_024;
 #[derive(Debug)]
 pub(super) struct Connection {
     requests: mpsc::UnboundedSender<Request>,
-    /// Unanswered requests, abandoned ones included.
+    /// Pending requests, abandoned ones included.
     waiting: Arc<AtomicUsize>,
-    /// How many answers have come. This tells a slow server from a silent one.
-    answered: Arc<AtomicU64>,
+    /// How many replies have come. This tells a slow server from a silent one.
+    reply_count: Arc<AtomicU64>,
     pub(super) control: Control,
 }
 
-/// The side of the task that serves the connection, with the unanswered requests.
+/// The side of the task that serves the connection, with the pending requests.
 pub(super) struct Inbox {
     requests: mpsc::UnboundedReceiver<Request>,
     expected: VecDeque<Expected>,
     waiting: Arc<AtomicUsize>,
-    answered: Arc<AtomicU64>,
+    reply_count: Arc<AtomicU64>,
 }
 
 #[derive(Debug)]
@@ -51,10 +51,10 @@ struct Request {
 
 #[derive(Debug)]
 struct Expected {
-    /// What was asked.
+    /// The names of the commands.
     commands: Vec<&'static str>,
-    /// The answers that have come so far.
-    answers: Vec<Answer>,
+    /// The replies that have come so far.
+    replies: Vec<Response>,
     sent: Instant,
     tell: oneshot::Sender<Outcome>,
 }
@@ -62,17 +62,17 @@ struct Expected {
 /// How a request ended.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    Answered(Answered),
-    /// It was not sent: the connection had ended before.
+    Replied(Exchange),
+    /// The request was not sent: the connection had ended before.
     NotSent(Failure),
-    /// It may have been sent, and the connection ended without an answer.
+    /// The request may have been sent, and the connection ended without a reply.
     Lost(Failure),
 }
 
-/// The answers to a pipeline, in its order.
+/// The replies to a pipeline, in its order.
 #[derive(Debug)]
-pub(super) struct Answered {
-    pub(super) answers: Vec<Answer>,
+pub(super) struct Exchange {
+    pub(super) replies: Vec<Response>,
     pub(super) sent: Instant,
     pub(super) received: Instant,
 }
@@ -80,15 +80,15 @@ pub(super) struct Answered {
 /// The two sides of a new connection.
 pub(super) fn pair() -> (Arc<Connection>, Inbox) {
     let (sender, requests) = mpsc::unbounded_channel();
-    let (waiting, answered) = (Arc::default(), Arc::default());
+    let (waiting, reply_count) = (Arc::default(), Arc::default());
     let inbox = Inbox {
         requests,
         expected: VecDeque::new(),
         waiting: Arc::clone(&waiting),
-        answered: Arc::clone(&answered),
+        reply_count: Arc::clone(&reply_count),
     };
     let control = Control::default();
-    (Arc::new(Connection { requests: sender, waiting, answered, control }), inbox)
+    (Arc::new(Connection { requests: sender, waiting, reply_count, control }), inbox)
 }
 
 fn ended() -> Failure {
@@ -96,12 +96,12 @@ fn ended() -> Failure {
 }
 
 impl Connection {
-    /// Sends at once, behind all earlier requests. Dropping the returned future only abandons the answers.
+    /// Sends at once, behind all earlier requests. Dropping the returned future only abandons the replies.
     pub(super) fn call(&self, pipeline: Pipeline, env: &dyn Env) -> impl Future<Output = Outcome> + use<> {
         let (bytes, commands) = pipeline.into_parts();
         let (tell, told) = oneshot::channel();
-        let answers = Vec::with_capacity(commands.len());
-        let expected = Expected { commands, answers, sent: env.now(), tell };
+        let replies = Vec::with_capacity(commands.len());
+        let expected = Expected { commands, replies, sent: env.now(), tell };
         self.waiting.fetch_add(1, Ordering::AcqRel);
         let sent = self.requests.send(Request { bytes, expected }).is_ok();
         if !sent {
@@ -119,14 +119,14 @@ impl Connection {
         self.waiting.load(Ordering::Acquire) > 0
     }
 
-    /// How many answers have come.
-    pub(super) fn answered(&self) -> u64 {
-        self.answered.load(Ordering::Acquire)
+    /// How many replies have come.
+    pub(super) fn reply_count(&self) -> u64 {
+        self.reply_count.load(Ordering::Acquire)
     }
 }
 
 impl Inbox {
-    /// Writes requests and reads answers until the connection ends; returns why it did.
+    /// Writes requests and reads replies until the connection ends; returns why it did.
     pub(super) async fn serve(&mut self, stream: Stream, env: &dyn Env) -> Failure {
         let (mut reader, mut writer) = stream.split();
         let mut decoder = Decoder::default();
@@ -144,7 +144,7 @@ impl Inbox {
                     }
                 }
                 done = write(&mut writer, &output[written..]), if !flushed => match done {
-                    Ok(Some(0)) => return failure::closed("it accepts no more data", self.has_answered()),
+                    Ok(Some(0)) => return failure::closed("it accepts no more data", self.has_replied()),
                     Ok(Some(more)) => {
                         written += more;
                         if written == output.len() {
@@ -153,24 +153,24 @@ impl Inbox {
                         }
                     }
                     Ok(None) => flushed = true,
-                    Err(error) => return failure::of_io(&error, self.has_answered()),
+                    Err(error) => return failure::of_io(&error, self.has_replied()),
                 },
                 read = reader.read(&mut input) => match read {
-                    Ok(0) => return failure::closed("end of data", self.has_answered()),
+                    Ok(0) => return failure::closed("end of data", self.has_replied()),
                     Ok(read) => {
                         decoder.feed(input.get(..read).unwrap_or_default());
                         if let Err(failure) = self.deliver(&mut decoder, env) {
                             return failure;
                         }
                     }
-                    Err(error) => return failure::of_io(&error, self.has_answered()),
+                    Err(error) => return failure::of_io(&error, self.has_replied()),
                 },
             }
         }
     }
 
-    fn has_answered(&self) -> bool {
-        self.answered.load(Ordering::Acquire) > 0
+    fn has_replied(&self) -> bool {
+        self.reply_count.load(Ordering::Acquire) > 0
     }
 
     fn expect(&mut self, request: Request, output: &mut Vec<u8>) {
@@ -178,25 +178,25 @@ impl Inbox {
         self.expected.push_back(request.expected);
     }
 
-    /// Hands answers to those who asked.
+    /// Hands replies to those who asked.
     fn deliver(&mut self, decoder: &mut Decoder, env: &dyn Env) -> Result<(), Failure> {
-        while let Some(answer) = decoder.next().map_err(|why| failure::protocol_error(why.0))? {
-            if let Answer::Unsupported(text) = &answer {
+        while let Some(reply) = decoder.next().map_err(|why| failure::protocol_error(why.0))? {
+            if let Response::Unsupported(text) = &reply {
                 // The server may take the rest of the pipeline for commands now.
-                let asked = self.expected.front().and_then(|asked| asked.commands.get(asked.answers.len()));
+                let asked = self.expected.front().and_then(|asked| asked.commands.get(asked.replies.len()));
                 return Err(failure::unsupported(text, asked.copied().unwrap_or_default()));
             }
             let Some(expected) = self.expected.front_mut() else {
                 return Err(failure::protocol_error("it sent an unsolicited reply"));
             };
-            self.answered.fetch_add(1, Ordering::AcqRel);
-            expected.answers.push(answer);
-            if expected.answers.len() >= expected.commands.len()
-                && let Some(Expected { answers, sent, tell, .. }) = self.expected.pop_front()
+            self.reply_count.fetch_add(1, Ordering::AcqRel);
+            expected.replies.push(reply);
+            if expected.replies.len() >= expected.commands.len()
+                && let Some(Expected { replies, sent, tell, .. }) = self.expected.pop_front()
             {
                 self.waiting.fetch_sub(1, Ordering::AcqRel);
                 // Nobody may wait any more.
-                let _ = tell.send(Outcome::Answered(Answered { answers, sent, received: env.now() }));
+                let _ = tell.send(Outcome::Replied(Exchange { replies, sent, received: env.now() }));
             }
         }
         Ok(())

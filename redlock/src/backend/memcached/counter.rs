@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use super::clock::LATEST_END;
-use super::codec::{Answer, Item, Pipeline};
+use super::codec::{Item, Pipeline, Response};
 use super::keys;
 use super::shard::{Session, Shard};
 use crate::id::FencingToken;
@@ -57,7 +57,7 @@ pub(super) fn text(value: u64, owner: &str, said: Option<&Description>) -> Strin
     }
 }
 
-/// What a request asks of a counter, and the TTL of the lock.
+/// The requested change of a counter, and the TTL of the lock.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Count {
     Up(Fence, Duration),
@@ -128,16 +128,16 @@ pub(super) async fn note_top(shard: &Shard, session: &Session, value: u64) -> Re
     }
     let unknown = |error: NodeError| NodeError { effect: Effect::Unknown, ..error };
     for _ in 0..TRIES {
-        let answered = shard.run(session, Pipeline::default().get(keys::TOP)).await.map_err(unknown)?;
-        let [top] = answered.answers.as_slice() else { return Err(shard.unexpected(session)) };
+        let exchange = shard.run(session, Pipeline::default().get(keys::TOP)).await.map_err(unknown)?;
+        let [top] = exchange.replies.as_slice() else { return Err(shard.unexpected(session)) };
         if noted(top) >= value {
             return Ok(());
         }
         let pipeline = Pipeline::default().replace(top.item(), keys::TOP, &value.to_string(), LATEST_END);
-        match shard.run(session, pipeline).await.map_err(unknown)?.answers.as_slice() {
-            [Answer::Stored] => return Ok(()),
-            [Answer::NotStored | Answer::Changed | Answer::Missing] => {}
-            [Answer::Refused(_)] => return Err(shard.full(Effect::Unknown)),
+        match shard.run(session, pipeline).await.map_err(unknown)?.replies.as_slice() {
+            [Response::Stored] => return Ok(()),
+            [Response::NotStored | Response::Changed | Response::Missing] => {}
+            [Response::Refused(_)] => return Err(shard.full(Effect::Unknown)),
             _ => return Err(shard.unexpected(session)),
         }
     }
@@ -146,8 +146,8 @@ pub(super) async fn note_top(shard: &Shard, session: &Session, value: u64) -> Re
 }
 
 /// The highest counter that was noted. 0: there is none, or something else in its place.
-pub(super) fn noted(answer: &Answer) -> u64 {
-    answer.stored().and_then(|text| String::from_utf8(text).ok()?.parse().ok()).unwrap_or(0)
+pub(super) fn noted(reply: &Response) -> u64 {
+    reply.stored().and_then(|text| String::from_utf8(text).ok()?.parse().ok()).unwrap_or(0)
 }
 
 #[cfg(test)]

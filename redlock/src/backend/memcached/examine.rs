@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::codec::{Answer, Pipeline};
+use super::codec::{Pipeline, Response};
 use super::failure::protocol_error;
 use super::keys;
 use super::link::{call, field, number};
@@ -16,11 +16,11 @@ impl Shard {
     pub(super) async fn examine(&self, session: &Session) -> Result<Examination, Failure> {
         let mut round_trips = Vec::new();
         for _ in 0..3 {
-            let answered = call(self, &session.connection, Pipeline::default().get(keys::TOP)).await?;
-            round_trips.push(answered.received.saturating_since(answered.sent));
+            let exchange = call(self, &session.connection, Pipeline::default().get(keys::TOP)).await?;
+            round_trips.push(exchange.received.saturating_since(exchange.sent));
         }
-        let answered = call(self, &session.connection, Pipeline::default().stats().settings()).await?;
-        let [Answer::Stats(stats), Answer::Stats(settings)] = answered.answers.as_slice() else {
+        let exchange = call(self, &session.connection, Pipeline::default().stats().settings()).await?;
+        let [Response::Stats(stats), Response::Stats(settings)] = exchange.replies.as_slice() else {
             return Err(protocol_error("its reply to stats is malformed"));
         };
         let host = &self.server.host;
@@ -37,7 +37,7 @@ fn other(severity: Severity, what: impl Into<String>, advice: &str) -> FindingKi
     FindingKind::Other { severity, what: what.into(), advice: Some(advice.to_owned()) }
 }
 
-/// What the settings mean for locks.
+/// Reports the settings that matter for locks.
 fn judge(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &str) -> Vec<FindingKind> {
     let is = |name, value| field(settings, name) == Some(value);
     let mut findings = vec![

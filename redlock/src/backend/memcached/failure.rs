@@ -1,4 +1,4 @@
-//! What goes wrong with a connection or a request, in the words and kinds of a node.
+//! Converts errors of connections and requests to the kinds and messages of a node.
 
 use std::io;
 
@@ -10,16 +10,16 @@ use crate::node::NodeErrorKind;
 const HINT: &str = "is it memcached 1.6 or later, and do both sides agree on TLS?";
 
 /// The connection broke. rustls may tell of a certificate that was refused only now.
-pub(super) fn of_io(error: &io::Error, has_answered: bool) -> Failure {
+pub(super) fn of_io(error: &io::Error, has_replied: bool) -> Failure {
     match error.kind() {
         io::ErrorKind::InvalidData => handshake::of_io(error),
-        _ => closed(&io_message(error), has_answered),
+        _ => closed(&io_message(error), has_replied),
     }
 }
 
-/// The server ended the connection. Another kind of server does that before it has answered anything.
-pub(super) fn closed(why: &str, has_answered: bool) -> Failure {
-    let detail = match has_answered {
+/// The server ended the connection. Another kind of server does that before its first reply.
+pub(super) fn closed(why: &str, has_replied: bool) -> Failure {
+    let detail = match has_replied {
         true => format!("the server closed the connection ({why})"),
         false => format!("the server closed the connection before it answered anything ({why}); {HINT}"),
     };

@@ -1,6 +1,6 @@
 //! Properties of the memcached decoder for the fuzzer.
 
-use super::codec::{Answer, Decoder, ProtocolError};
+use super::codec::{Decoder, ProtocolError, Response};
 
 /// Panics if the decoded replies depend on how the input is split into reads.
 pub fn replies(input: &[u8]) {
@@ -11,7 +11,7 @@ pub fn replies(input: &[u8]) {
 }
 
 /// Decodes up to and including the first error.
-fn decode(input: &[u8], read_size: usize) -> Vec<Result<Answer, ProtocolError>> {
+fn decode(input: &[u8], read_size: usize) -> Vec<Result<Response, ProtocolError>> {
     let mut decoder = Decoder::default();
     let mut replies = Vec::new();
     for read in input.chunks(read_size) {

@@ -1,4 +1,4 @@
-//! What our items are called on a memcached.
+//! The keys of our items in memcached.
 //!
 //! The main key of a lock is what due uses: `prefix:name`. Keys of memcached have at most 250 bytes, and
 //! neither blanks nor control characters. Names that do not fit are escaped or hashed, behind a lead that no
@@ -22,7 +22,7 @@ pub(super) const ROSTER: &[u8] = b"#redlock:roster";
 /// The key of a random number that tells servers apart.
 pub(super) const ID: &[u8] = b"#redlock:id";
 
-/// What the key of a canary begins with.
+/// The prefix of a canary's key.
 const CANARY: &[u8] = b"#redlock:canary:";
 
 const LONGEST: usize = 250;

@@ -8,8 +8,8 @@ use futures::FutureExt;
 use futures::future::{Either, select};
 
 use super::clock::{LATEST_END, LONGEST_FIRST, LONGEST_RELATIVE, Process};
-use super::codec::{Answer, Pipeline};
-use super::connection::{self, Answered, Connection, Outcome};
+use super::codec::{Pipeline, Response};
+use super::connection::{self, Connection, Exchange, Outcome};
 use super::failure::protocol_error;
 use super::shard::{Marker, Session, Shard};
 use super::version::{self, Quirks};
@@ -129,7 +129,7 @@ async fn is_same_server(
     let compare = std::pin::pin!(async {
         log_in(shard, &connection, credentials.as_ref()).await?;
         let read = call(shard, &connection, Pipeline::default().stats().settings().get(keys::ID)).await?;
-        let [Answer::Stats(stats), Answer::Stats(settings), stored] = read.answers.as_slice() else {
+        let [Response::Stats(stats), Response::Stats(settings), stored] = read.replies.as_slice() else {
             return Ok(false);
         };
         let has_id = id.is_none_or(|id| stored.stored().as_deref() == Some(id.as_bytes()));
@@ -146,7 +146,8 @@ async fn log_in(
     let Some(credentials) = credentials else { return Ok(()) };
     let login =
         call(shard, connection, Pipeline::default().log_in(credentials.user(), &credentials.password));
-    if shard.dialer.step("the login; do both sides agree on TLS?", login).await?.answers != [Answer::Stored] {
+    if shard.dialer.step("the login; do both sides agree on TLS?", login).await?.replies != [Response::Stored]
+    {
         return Err(protocol_error("its reply to the login is malformed"));
     }
     Ok(())
@@ -157,8 +158,8 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
     log_in(shard, connection, attempt.credentials).await?;
     let stats = call(shard, connection, Pipeline::default().stats().settings());
     // A server with TLS takes a command for an unfinished handshake, and waits for its end.
-    let answered = shard.dialer.step("the first command (stats); do both sides agree on TLS?", stats).await?;
-    let [Answer::Stats(stats), Answer::Stats(settings)] = answered.answers.as_slice() else {
+    let exchange = shard.dialer.step("the first command (stats); do both sides agree on TLS?", stats).await?;
+    let [Response::Stats(stats), Response::Stats(settings)] = exchange.replies.as_slice() else {
         return Err(protocol_error("its reply to stats is malformed").into());
     };
     let (process, version, quirks, shown) = judge(stats, settings)?;
@@ -170,18 +171,18 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
         return failed(NodeErrorKind::Unsupported, detail.to_owned());
     }
     if shard.clock().knows(process) {
-        shard.note_time(shown, &answered);
+        shard.note_time(shown, &exchange);
     } else {
         if attempt.met != Some(process) {
             return Err(End::NewProcess(process));
         }
-        let round_trip = answered.received.saturating_since(answered.sent);
+        let round_trip = exchange.received.saturating_since(exchange.sent);
         if round_trip > LONGEST_FIRST {
             let detail =
                 format!("it took {round_trip:.1?} to report its time, which must be known to half a second");
             return failed(NodeErrorKind::Unreachable, detail);
         }
-        shard.clock().begin(process, shown, answered.sent, answered.received);
+        shard.clock().begin(process, shown, exchange.sent, exchange.received);
     }
     let (marker, id) =
         shard.dialer.step(READ_MARKER, read_marker(shard, connection, process, quirks)).await?;
@@ -190,7 +191,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
     Ok(Session { connection, number, process, process_at_address, version, quirks, id, marker })
 }
 
-/// What the statistics say under this name.
+/// The value of the statistic with this name.
 pub(super) fn field<'a>(stats: &'a [(String, String)], name: &str) -> Option<&'a str> {
     stats.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
 }
@@ -247,8 +248,8 @@ async fn read_marker(
         true => Pipeline::default(),
         false => Pipeline::default().add(keys::ID, &new_id, LATEST_END),
     };
-    let answered = call(shard, connection, pipeline.get(keys::ID).get(keys::MARKER)).await?;
-    let [.., id, marker @ (Answer::Item(_) | Answer::Missing)] = answered.answers.as_slice() else {
+    let exchange = call(shard, connection, pipeline.get(keys::ID).get(keys::MARKER)).await?;
+    let [.., id, marker @ (Response::Item(_) | Response::Missing)] = exchange.replies.as_slice() else {
         return Err(protocol_error("its reply to mg is malformed"));
     };
     let is_hex = |text: &String| text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -277,27 +278,27 @@ pub(super) async fn call(
     shard: &Shard,
     connection: &Connection,
     pipeline: Pipeline,
-) -> Result<Answered, Failure> {
+) -> Result<Exchange, Failure> {
     match connection.call(pipeline, &*shard.env).await {
-        Outcome::Answered(answered) => Ok(answered),
+        Outcome::Replied(exchange) => Ok(exchange),
         Outcome::NotSent(failure) | Outcome::Lost(failure) => Err(failure),
     }
 }
 
 /// Serves the connection until it must end, and returns why.
 async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
-    // The answer also shows the server's clock.
+    // The reply also shows the server's clock.
     let ping = || async {
         let read = call(shard, connection, Pipeline::default().stats()).await?;
-        if let [Answer::Stats(stats)] = read.answers.as_slice()
+        if let [Response::Stats(stats)] = read.replies.as_slice()
             && let Some(shown) = number(stats, "time")
         {
             shard.note_time(shown, &read);
         }
         Ok(())
     };
-    let (has_waiting, answers) = (|| connection.is_waited_for(), || connection.answered());
-    let mut silence = std::pin::pin!(until_silent(&*shard.env, has_waiting, answers, ping));
+    let (has_waiting, replies) = (|| connection.is_waited_for(), || connection.reply_count());
+    let mut silence = std::pin::pin!(until_silent(&*shard.env, has_waiting, replies, ping));
     loop {
         let request = match select(std::pin::pin!(connection.control.next()), silence.as_mut()).await {
             Either::Left((request, _)) => request,

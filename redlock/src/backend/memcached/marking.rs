@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::clock::LATEST_END;
-use super::codec::{Answer, Pipeline};
+use super::codec::{Pipeline, Response};
 use super::link::number;
 use super::shard::{Marker, Session, Shard};
 use super::{canary, counter, keys};
@@ -13,7 +13,7 @@ use crate::backend::common::reconnect::ControlRequest;
 use crate::node::{Effect, Identity, MarkRequest, MemoryStatus, NodeError};
 
 impl Shard {
-    /// Who the server is now.
+    /// Reads the server's current identity.
     pub(super) async fn look(&self, session: &Session) -> Result<Identity, NodeError> {
         let mut pipeline = Pipeline::default().stats();
         if session.marker.stored().is_some() {
@@ -23,13 +23,13 @@ impl Shard {
             pipeline = pipeline.peek(&key);
         }
         // The request changes nothing.
-        let answered =
+        let exchange =
             self.run(session, pipeline).await.map_err(|error| NodeError { effect: Effect::None, ..error })?;
-        let [Answer::Stats(stats), rest @ ..] = answered.answers.as_slice() else {
+        let [Response::Stats(stats), rest @ ..] = exchange.replies.as_slice() else {
             return Err(self.unexpected(session));
         };
         let shown = number(stats, "time").ok_or_else(|| self.unexpected(session))?;
-        self.note_time(shown, &answered);
+        self.note_time(shown, &exchange);
         let ceiling = match (session.marker.stored(), rest) {
             (None, _) => None,
             (Some(known), [_, marker, top, canary @ ..])
@@ -49,8 +49,8 @@ impl Shard {
     /// Replaces the roster if it is `expected`, and returns the stored one.
     pub(super) async fn swap_roster(&self, expected: &[u8], new: &[u8]) -> Result<Vec<u8>, NodeError> {
         let session = self.session()?;
-        let found = match self.run(&session, Pipeline::default().get(keys::ROSTER)).await?.answers.pop() {
-            Some(found @ (Answer::Item(_) | Answer::Missing)) => found,
+        let found = match self.run(&session, Pipeline::default().get(keys::ROSTER)).await?.replies.pop() {
+            Some(found @ (Response::Item(_) | Response::Missing)) => found,
             _ => return Err(self.unexpected(&session)),
         };
         let stored = found.stored().unwrap_or_default();
@@ -63,9 +63,9 @@ impl Shard {
             &String::from_utf8_lossy(new),
             LATEST_END,
         );
-        match self.run(&session, write.get(keys::ROSTER)).await?.answers.as_slice() {
-            [Answer::Refused(_), _] => Err(self.full(Effect::None)),
-            [_, now @ (Answer::Item(_) | Answer::Missing)] => Ok(now.stored().unwrap_or_default()),
+        match self.run(&session, write.get(keys::ROSTER)).await?.replies.as_slice() {
+            [Response::Refused(_), _] => Err(self.full(Effect::None)),
+            [_, now @ (Response::Item(_) | Response::Missing)] => Ok(now.stored().unwrap_or_default()),
             _ => Err(self.unexpected(&session)),
         }
     }
@@ -88,12 +88,12 @@ impl Shard {
         if let Some(key) = session.canary() {
             pipeline = pipeline.peek(&key);
         }
-        let answered = self.run(&session, pipeline).await?;
-        let [Answer::Stats(stats), marker, canary @ ..] = answered.answers.as_slice() else {
+        let exchange = self.run(&session, pipeline).await?;
+        let [Response::Stats(stats), marker, canary @ ..] = exchange.replies.as_slice() else {
             return Err(self.unexpected(&session));
         };
         let shown = number(stats, "time").ok_or_else(|| self.unexpected(&session))?;
-        self.note_time(shown, &answered);
+        self.note_time(shown, &exchange);
         if new.not_before.is_some_and(|point| shown.saturating_mul(1_000_000) < point) {
             return Ok(session.marker.status());
         }
@@ -108,7 +108,7 @@ impl Shard {
             let flushes = canary::flushes(stats).unwrap_or(0).to_string();
             let text_now = format!(
                 "{} {born} {until} {} {}",
-                marker_text::head(new.incarnation, new.charter),
+                marker_text::head(new.incarnation, new.config),
                 marker_text::floor(new.floor),
                 marker_text::tail(false, &session.process.to_string(), &flushes),
             );
@@ -118,12 +118,13 @@ impl Shard {
                 pipeline = pipeline.add(&keys::canary(new.incarnation), "", LATEST_END);
             }
             pipeline = pipeline.replace(marker.item(), keys::MARKER, &text_now, LATEST_END);
-            let answers = self.run(&session, pipeline).await?.answers;
-            if answers.iter().any(|answer| matches!(answer, Answer::Refused(_))) {
+            let replies = self.run(&session, pipeline).await?.replies;
+            if replies.iter().any(|reply| matches!(reply, Response::Refused(_))) {
                 return Err(self.full(Effect::None));
             }
             // Another client may have been first. What is stored now counts.
-            let Some(Answer::Stored | Answer::NotStored | Answer::Changed | Answer::Missing) = answers.last()
+            let Some(Response::Stored | Response::NotStored | Response::Changed | Response::Missing) =
+                replies.last()
             else {
                 return Err(self.unexpected(&session));
             };
@@ -134,6 +135,6 @@ impl Shard {
     }
 }
 
-fn are_items(answers: &[Answer]) -> bool {
-    answers.iter().all(|answer| answer.item().is_some())
+fn are_items(replies: &[Response]) -> bool {
+    replies.iter().all(|reply| reply.item().is_some())
 }

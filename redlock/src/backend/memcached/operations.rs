@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::clock::LATEST_END;
-use super::codec::{Answer, Pipeline};
+use super::codec::{Pipeline, Response};
 use super::counter::{Count, Counter};
 use super::keys;
 use super::shard::{Marker, Session, Shard};
@@ -22,8 +22,8 @@ impl Shard {
         let count = fence.map(|fence| Count::Up(fence, ttl.get()));
         let vote = Vote::new(self, &name, owner)?;
         let mut vote = Vote { ttl: ttl.get(), deadline, count, description, ..vote };
-        if let Some(answer) = vote.shard.may_not_grant(&vote.session).await? {
-            return Ok(answer);
+        if let Some(reply) = vote.shard.may_not_grant(&vote.session).await? {
+            return Ok(reply);
         }
         let end = vote.shard.end(ttl)?;
         if vote.is_late() {
@@ -95,7 +95,7 @@ impl Shard {
 
     pub(super) async fn release(self: Arc<Self>, request: ReleaseRequest) -> Result<Released, NodeError> {
         let ReleaseRequest { name, owner, unsettled, .. } = request;
-        let sent = unsettled.and_then(|_| self.never_answered(&owner));
+        let sent = unsettled.and_then(|_| self.pending_of(&owner));
         let mut vote = Vote::new(self, &name, owner)?;
         let was_held = vote.free().await?;
         let settled = match sent {
@@ -106,7 +106,7 @@ impl Shard {
             }
         };
         if settled && sent.is_some() {
-            vote.shard.answered(&owner);
+            vote.shard.settle(&owner);
         }
         Ok(Released::new(was_held, settled))
     }
@@ -138,11 +138,11 @@ impl Shard {
             let end = end.max(most.saturating_add(item.left.unwrap_or(0))).min(LATEST_END);
             let token = vote.token.clone();
             let pipeline = Pipeline::default().swap(&vote.main, &token, vote.sent_end(end), item.cas);
-            let (answer, seen) = vote.look(pipeline).await?;
-            match answer {
-                Some(Answer::Stored) => vote.touched = true,
-                Some(Answer::Changed | Answer::Missing) => {}
-                Some(Answer::Refused(_)) => return Err(vote.shard.full(Effect::None)),
+            let (reply, seen) = vote.look(pipeline).await?;
+            match reply {
+                Some(Response::Stored) => vote.touched = true,
+                Some(Response::Changed | Response::Missing) => {}
+                Some(Response::Refused(_)) => return Err(vote.shard.full(Effect::None)),
                 _ => return Err(vote.unexpected()),
             }
             look = seen;
@@ -195,16 +195,16 @@ impl Shard {
             return Ok(None);
         }
         // Somebody may have ended the quarantine since the marker was read.
-        let answered = self
+        let exchange = self
             .run(session, Pipeline::default().get(keys::MARKER))
             .await
             .map_err(|error| NodeError { effect: Effect::None, ..error })?;
-        match answered.answers.as_slice() {
-            [answer @ Answer::Item(_)] if answer.stored() == *stored => {
+        match exchange.replies.as_slice() {
+            [reply @ Response::Item(_)] if reply.stored() == *stored => {
                 let left = text.marker.grants_nothing_for(self.clock().at(self.env.now()));
                 Ok(Some(Reply::Refused(Refusal::new(RefusalReason::Quarantined, left))))
             }
-            [Answer::Item(_) | Answer::Missing] => Err(self.unmarked(session, Effect::None)),
+            [Response::Item(_) | Response::Missing] => Err(self.unmarked(session, Effect::None)),
             _ => Err(self.unexpected(session)),
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::clock::LATEST_END;
-use super::codec::{Answer, Pipeline};
+use super::codec::{Pipeline, Response};
 use super::keys;
 use super::shard::Shard;
 use crate::backend::common::period::parse;
@@ -21,8 +21,8 @@ impl Shard {
         let session = self.session()?;
         let key = keys::period(&main);
         for _ in 0..MAX_ATTEMPTS {
-            let found = match self.run(&session, Pipeline::default().get(&key)).await?.answers.pop() {
-                Some(found @ (Answer::Item(_) | Answer::Missing)) => found,
+            let found = match self.run(&session, Pipeline::default().get(&key)).await?.replies.pop() {
+                Some(found @ (Response::Item(_) | Response::Missing)) => found,
                 _ => return Err(self.unexpected(&session)),
             };
             let stored = found.stored().map(|text| parse(&key, &text)).transpose();
@@ -32,10 +32,10 @@ impl Shard {
             };
             let end = self.clock().end(self.env.now(), write.retention()).min(LATEST_END);
             let pipeline = Pipeline::default().replace(found.item(), &key, &write.record.to_text(), end);
-            match self.run(&session, pipeline).await?.answers.pop() {
-                Some(Answer::Stored) => return Ok(Some(write.record.clone())),
-                Some(Answer::NotStored | Answer::Changed | Answer::Missing) => {}
-                Some(Answer::Refused(_)) => return Err(self.full(Effect::None)),
+            match self.run(&session, pipeline).await?.replies.pop() {
+                Some(Response::Stored) => return Ok(Some(write.record.clone())),
+                Some(Response::NotStored | Response::Changed | Response::Missing) => {}
+                Some(Response::Refused(_)) => return Err(self.full(Effect::None)),
                 _ => return Err(self.unexpected(&session)),
             }
         }

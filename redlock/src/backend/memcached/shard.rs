@@ -1,5 +1,4 @@
-//! One server and what is known of it: its connection, its clock, its marker, and requests that were never
-//! answered.
+//! One server and what is known of it: its connection, its clock, its marker, and its pending requests.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +8,7 @@ use std::time::Duration;
 use super::clock::{LATEST_END, Process, ServerClock};
 use super::codec::Pipeline;
 use super::config::MemcachedConfig;
-use super::connection::{Answered, Connection, Outcome};
+use super::connection::{Connection, Exchange, Outcome};
 use super::version::Quirks;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
@@ -25,8 +24,8 @@ use crate::telemetry;
 /// The longest TTL. memcached takes a longer relative one for a date in 1970, so clients that send relative
 /// ends could not use it.
 pub(super) const LONGEST_TTL: Duration = Duration::from_secs(super::clock::LONGEST_RELATIVE);
-/// This many unanswered requests are remembered one by one.
-const MOST_UNANSWERED: usize = 65_536;
+/// This many pending requests are remembered one by one.
+const MOST_PENDING: usize = 65_536;
 
 /// One server.
 pub(super) struct Shard {
@@ -41,10 +40,10 @@ pub(super) struct Shard {
     pub(super) state: Connectivity<Session>,
     pub(super) telemetry: telemetry::Link,
     connections: AtomicU64,
-    unanswered: Mutex<Unanswered>,
+    pending: Mutex<Pending>,
 }
 
-/// What the server's marker said. It is stored as bytes, if there is one.
+/// The server's marker as it was last read. It is stored as bytes, if there is one.
 pub(super) type Marker = MarkerState<Option<Vec<u8>>>;
 
 /// A connection to a server that has been judged.
@@ -74,9 +73,9 @@ impl Session {
     }
 }
 
-/// Unanswered requests that could create a lock, by owner.
+/// Pending requests that could create a lock, by owner.
 #[derive(Default)]
-struct Unanswered {
+struct Pending {
     by_owner: HashMap<OwnerToken, Sent>,
     /// Stands for all that were too many to remember.
     others: Option<Sent>,
@@ -112,7 +111,7 @@ impl Shard {
             clock: Mutex::default(),
             state: Connectivity::new(),
             connections: AtomicU64::new(0),
-            unanswered: Mutex::default(),
+            pending: Mutex::default(),
         })
     }
 
@@ -136,10 +135,10 @@ impl Shard {
         NodeError::without_effect(&self.node, NodeErrorKind::Unreachable, detail)
     }
 
-    /// Sends, and waits for the answers.
-    pub(super) async fn run(&self, session: &Session, pipeline: Pipeline) -> Result<Answered, NodeError> {
+    /// Sends, and waits for the replies.
+    pub(super) async fn run(&self, session: &Session, pipeline: Pipeline) -> Result<Exchange, NodeError> {
         match session.connection.call(pipeline, &*self.env).await {
-            Outcome::Answered(answered) => Ok(answered),
+            Outcome::Replied(exchange) => Ok(exchange),
             Outcome::NotSent(why) => Err(self.not_connected(&why.detail)),
             Outcome::Lost(why) => {
                 let detail = format!("the connection ended before the reply: {}", why.detail);
@@ -148,7 +147,7 @@ impl Shard {
         }
     }
 
-    /// An answer that does not fit puts all later ones in doubt, so the connection is closed.
+    /// A reply that does not fit puts all later ones in doubt, so the connection is closed.
     pub(super) fn unexpected(&self, session: &Session) -> NodeError {
         session.connection.control.ask(ControlRequest::Close);
         let detail = "the replies do not match the requests; is this memcached?";
@@ -187,37 +186,37 @@ impl Shard {
     }
 
     /// Takes the server's time out of its statistics.
-    pub(super) fn note_time(&self, shown: u64, answered: &Answered) {
-        self.clock().read(shown, answered.sent, answered.received);
+    pub(super) fn note_time(&self, shown: u64, exchange: &Exchange) {
+        self.clock().read(shown, exchange.sent, exchange.received);
     }
 
     /// A request that can create a lock is about to be sent.
     pub(super) fn asked(&self, owner: &OwnerToken, session: &Session, end: u64) {
         let sent = Sent { session: session.number, process: session.process, end };
-        let mut unanswered = lock(&self.unanswered);
-        if unanswered.by_owner.len() >= MOST_UNANSWERED && !unanswered.by_owner.contains_key(owner) {
+        let mut pending = lock(&self.pending);
+        if pending.by_owner.len() >= MOST_PENDING && !pending.by_owner.contains_key(owner) {
             let least = self.clock().least();
-            unanswered.by_owner.retain(|_, sent| !sent.is_over(session, least));
+            pending.by_owner.retain(|_, sent| !sent.is_over(session, least));
         }
-        if unanswered.by_owner.len() >= MOST_UNANSWERED {
-            let end = unanswered.others.map_or(end, |others| others.end.max(end));
+        if pending.by_owner.len() >= MOST_PENDING {
+            let end = pending.others.map_or(end, |others| others.end.max(end));
             // No connection has the number 0, so only its end settles such a request.
-            unanswered.others = Some(Sent { end, session: 0, ..sent });
+            pending.others = Some(Sent { end, session: 0, ..sent });
             return;
         }
-        let later = unanswered.by_owner.get(owner).map_or(end, |earlier| earlier.end.max(end));
-        unanswered.by_owner.insert(*owner, Sent { end: later, ..sent });
+        let later = pending.by_owner.get(owner).map_or(end, |earlier| earlier.end.max(end));
+        pending.by_owner.insert(*owner, Sent { end: later, ..sent });
     }
 
-    /// It was answered.
-    pub(super) fn answered(&self, owner: &OwnerToken) {
-        lock(&self.unanswered).by_owner.remove(owner);
+    /// Forgets the owner's pending request, after its reply.
+    pub(super) fn settle(&self, owner: &OwnerToken) {
+        lock(&self.pending).by_owner.remove(owner);
     }
 
-    /// What is known of this owner's unanswered requests.
-    pub(super) fn never_answered(&self, owner: &OwnerToken) -> Option<Sent> {
-        let unanswered = lock(&self.unanswered);
-        unanswered.by_owner.get(owner).copied().or(unanswered.others)
+    /// The record of this owner's pending requests.
+    pub(super) fn pending_of(&self, owner: &OwnerToken) -> Option<Sent> {
+        let pending = lock(&self.pending);
+        pending.by_owner.get(owner).copied().or(pending.others)
     }
 
     /// The next connection's number.
@@ -228,7 +227,7 @@ impl Shard {
 
 impl Sent {
     /// Whether the request can have no effect any more. Something that was sent behind it on this session's
-    /// connection has been answered, and `least` is what the server's clock shows.
+    /// connection has got its reply, and `least` is what the server's clock shows.
     /// * Sent on the same connection: it has run.
     /// * Sent to another process: that one is dead.
     /// * Sent on an earlier connection: it may still lie in a buffer of a server that was stopped. Run after

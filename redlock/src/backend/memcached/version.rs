@@ -1,4 +1,4 @@
-//! What differs between the versions of memcached, as far as locks are concerned.
+//! The differences between the versions of memcached, as far as locks are concerned.
 
 use super::link::field;
 

@@ -2,7 +2,7 @@
 //! [`Look`]).
 //!
 //! A look reads the lock, its fencing counter and the server's marker, *behind* whatever the same pipeline
-//! has stored. A grant is answered only after a look has shown the owner's token and the expected marker. A
+//! has stored. A grant is returned only after a look has shown the owner's token and the expected marker. A
 //! server that was restarted or flushed before the lock was stored has no marker, so its grant does not
 //! count.
 //!
@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::clock::{LATEST_END, prolonged};
-use super::codec::{Answer, Item, Pipeline};
-use super::connection::Answered;
+use super::codec::{Item, Pipeline, Response};
+use super::connection::Exchange;
 use super::counter::{self, Count, Counter};
 use super::keys;
 use super::link;
@@ -29,7 +29,7 @@ use crate::node::{
 /// How often a change is tried when others change the item in between.
 pub(super) const TRIES: usize = 16;
 
-/// What a look has shown.
+/// The items of a lock as they were read.
 pub(super) struct Look {
     pub(super) main: Option<Item>,
     /// `None`: there is none, or it was not asked for.
@@ -56,7 +56,7 @@ pub(super) struct Vote {
     pub(super) touched: bool,
 }
 
-/// Who has a lock.
+/// The holder of a lock.
 pub(super) enum Holder {
     /// The owner that the request is for.
     Owner,
@@ -98,7 +98,7 @@ impl Vote {
         if self.touched { Effect::Unknown } else { Effect::None }
     }
 
-    pub(super) async fn run(&mut self, pipeline: Pipeline) -> Result<Answered, NodeError> {
+    pub(super) async fn run(&mut self, pipeline: Pipeline) -> Result<Exchange, NodeError> {
         let result = self.shard.run(&self.session, pipeline).await;
         // An earlier pipeline may have stored something, which stays whatever becomes of this one.
         result.map_err(|error| match self.touched {
@@ -107,9 +107,12 @@ impl Vote {
         })
     }
 
-    /// Sends a pipeline of at most one request, followed by a look. Returns the answer to that request, and
+    /// Sends a pipeline of at most one request, followed by a look. Returns the reply to that request, and
     /// what the look has shown.
-    pub(super) async fn look(&mut self, mut pipeline: Pipeline) -> Result<(Option<Answer>, Look), NodeError> {
+    pub(super) async fn look(
+        &mut self,
+        mut pipeline: Pipeline,
+    ) -> Result<(Option<Response>, Look), NodeError> {
         let (has_counter, canary) = (self.count.is_some(), self.session.canary());
         let is_guarded = self.session.marker.stored().is_some();
         pipeline = pipeline.get(&self.main);
@@ -122,11 +125,11 @@ impl Vote {
         if let Some(key) = &canary {
             pipeline = pipeline.peek(key);
         }
-        let mut answered = self.run(pipeline).await?;
-        // The answers are taken from the last to the first.
-        let mut item = |is_asked: bool| match is_asked.then(|| answered.answers.pop()) {
+        let mut exchange = self.run(pipeline).await?;
+        // The replies are taken from the last to the first.
+        let mut item = |is_asked: bool| match is_asked.then(|| exchange.replies.pop()) {
             None => Ok(None),
-            Some(answer) => self.item(&answer.ok_or_else(|| self.unexpected())?),
+            Some(reply) => self.item(&reply.ok_or_else(|| self.unexpected())?),
         };
         let is_whole = canary.is_none() || item(true)?.is_some();
         let (marker, counter, main) = (item(is_guarded)?, item(has_counter)?, item(true)?);
@@ -135,33 +138,33 @@ impl Vote {
             (Marker::Marked { stored, .. }, Some(marker)) if is_whole && marker.value == *stored => {
                 // The marker's end is known, so its remaining time shows the server's clock.
                 if let Some(left) = marker.left {
-                    self.shard.note_time(LATEST_END.saturating_sub(left), &answered);
+                    self.shard.note_time(LATEST_END.saturating_sub(left), &exchange);
                 }
                 true
             }
             _ => !self.shard.protections.marker_check(),
         };
-        Ok((answered.answers.pop(), Look { main, counter, is_marked }))
+        Ok((exchange.replies.pop(), Look { main, counter, is_marked }))
     }
 
-    /// A time that the server's clock has reached. The server is asked only where the answer matters, for a
+    /// A time that the server's clock has reached. The server is asked only where the result matters, for a
     /// request that was sent on an earlier connection.
     pub(super) async fn shown_time(&mut self, sent: Sent) -> Result<u64, NodeError> {
         let known = self.shard.clock().least();
         if sent.is_over(&self.session, known) {
             return Ok(known);
         }
-        let answered = self.run(Pipeline::default().stats()).await?;
-        let [Answer::Stats(stats)] = answered.answers.as_slice() else { return Err(self.unexpected()) };
+        let exchange = self.run(Pipeline::default().stats()).await?;
+        let [Response::Stats(stats)] = exchange.replies.as_slice() else { return Err(self.unexpected()) };
         let shown = link::number(stats, "time").ok_or_else(|| self.unexpected())?;
-        self.shard.note_time(shown, &answered);
+        self.shard.note_time(shown, &exchange);
         Ok(shown)
     }
 
-    pub(super) fn item(&self, answer: &Answer) -> Result<Option<Item>, NodeError> {
-        match answer {
-            Answer::Item(item) => Ok(Some(item.clone())),
-            Answer::Missing => Ok(None),
+    pub(super) fn item(&self, reply: &Response) -> Result<Option<Item>, NodeError> {
+        match reply {
+            Response::Item(item) => Ok(Some(item.clone())),
+            Response::Missing => Ok(None),
             _ => Err(self.unexpected()),
         }
     }
@@ -173,16 +176,16 @@ impl Vote {
         self.shard.asked(&self.owner, &self.session, end);
         let result = self.look(pipeline).await;
         if !result.as_ref().is_err_and(|error| error.effect == Effect::Unknown) {
-            self.shard.answered(&self.owner);
+            self.shard.settle(&self.owner);
         }
-        let (answer, look) = result?;
-        match answer {
-            Some(Answer::Stored) => {
+        let (reply, look) = result?;
+        match reply {
+            Some(Response::Stored) => {
                 self.touched = true;
                 Ok((true, look))
             }
-            Some(Answer::Refused(_)) if look.main.is_none() => Err(self.shard.full(Effect::None)),
-            Some(Answer::NotStored | Answer::Refused(_)) => Ok((false, look)),
+            Some(Response::Refused(_)) if look.main.is_none() => Err(self.shard.full(Effect::None)),
+            Some(Response::NotStored | Response::Refused(_)) => Ok((false, look)),
             _ => Err(self.unexpected()),
         }
     }
@@ -197,9 +200,9 @@ impl Vote {
                 _ => return Ok(false),
             };
             match self.delete(item.cas).await? {
-                Answer::Deleted => return Ok(true),
+                Response::Deleted => return Ok(true),
                 // Another request of the same owner has changed it, or it is gone.
-                Answer::Changed | Answer::Missing => {}
+                Response::Changed | Response::Missing => {}
                 _ => return Err(self.unexpected()),
             }
         }
@@ -259,17 +262,17 @@ impl Vote {
             let value = item.value.as_deref().and_then(|value| std::str::from_utf8(value).ok());
             let (value, end) = (value.unwrap_or_default(), self.sent_end(end));
             let pipeline = Pipeline::default().swap(&self.main, value, end, item.cas);
-            let (answer, seen) = self.look(pipeline).await?;
-            match answer {
-                Some(Answer::Stored) => {
+            let (reply, seen) = self.look(pipeline).await?;
+            match reply {
+                Some(Response::Stored) => {
                     self.touched = true;
                     return Ok(match self.refusal(&seen)? {
                         Some(refusal) if !is_taken_over => Err(refusal),
                         _ => Ok(seen),
                     });
                 }
-                Some(Answer::Changed | Answer::Missing) => look = seen,
-                Some(Answer::Refused(_)) => return Err(self.shard.full(Effect::None)),
+                Some(Response::Changed | Response::Missing) => look = seen,
+                Some(Response::Refused(_)) => return Err(self.shard.full(Effect::None)),
                 _ => return Err(self.unexpected()),
             }
         }
@@ -280,13 +283,13 @@ impl Vote {
     ///
     /// Lock and counter are two items, which no transaction holds together. None is needed, for three
     /// reasons. The counter only rises, and only by `cas`. It is raised after the lock was stored, while a
-    /// look has just shown that the owner has the lock. The grant is answered only when the new value is
+    /// look has just shown that the owner has the lock. The grant is returned only when the new value is
     /// stored.
     ///
     /// So a later owner, whose lock was stored later, reads this value or a greater one. A `cas` that arrives
     /// after the next owner has counted fails by its CAS value, and is not repeated, since the look then
     /// shows another owner. A `cas` that arrives between the end of the lock and the next owner's look only
-    /// raises the counter; its own answer comes too late to count.
+    /// raises the counter; its own reply comes too late to count.
     pub(super) async fn finish(&mut self, mut look: Look) -> Result<Reply, NodeError> {
         let Some(count) = self.count else { return Ok(self.granted(None)) };
         for _ in 0..TRIES {
@@ -312,18 +315,18 @@ impl Vote {
             let end = self.shard.clock().end(self.shard.env.now(), lasts).min(LATEST_END);
             let text = counter::text(next.value, &self.token, description);
             let pipeline = Pipeline::default().replace(look.counter.as_ref(), &self.auxiliary, &text, end);
-            let (answer, seen) = self.look(pipeline).await?;
-            match answer {
-                Some(Answer::Stored) => {
+            let (reply, seen) = self.look(pipeline).await?;
+            match reply {
+                Some(Response::Stored) => {
                     return Ok(self.refusal(&seen)?.unwrap_or_else(|| self.granted(Some(next.value))));
                 }
-                Some(Answer::NotStored | Answer::Changed | Answer::Missing) => {
+                Some(Response::NotStored | Response::Changed | Response::Missing) => {
                     if let Some(refusal) = self.refusal(&seen)? {
                         return Ok(refusal);
                     }
                     look = seen;
                 }
-                Some(Answer::Refused(_)) => return Err(self.shard.full(self.effect())),
+                Some(Response::Refused(_)) => return Err(self.shard.full(self.effect())),
                 _ => return Err(self.unexpected()),
             }
         }
@@ -353,23 +356,23 @@ impl Vote {
         let effect = match ours {
             None => Effect::None,
             Some(item) => match self.delete(item.cas).await? {
-                Answer::Deleted | Answer::Missing => Effect::None,
+                Response::Deleted | Response::Missing => Effect::None,
                 _ => Effect::Unknown,
             },
         };
         Err(self.shard.unmarked(&self.session, effect))
     }
 
-    async fn delete(&mut self, cas: u64) -> Result<Answer, NodeError> {
+    async fn delete(&mut self, cas: u64) -> Result<Response, NodeError> {
         let pipeline = match self.session.quirks.refuses_to_delete {
             true => Pipeline::default().expire(&self.main, cas),
             false => Pipeline::default().delete(&self.main, cas),
         };
         self.touched = true;
-        match self.run(pipeline).await?.answers.pop() {
-            Some(Answer::Stored) => Ok(Answer::Deleted),
-            Some(Answer::Refused(_)) => Err(self.shard.full(Effect::Unknown)),
-            answer => answer.ok_or_else(|| self.unexpected()),
+        match self.run(pipeline).await?.replies.pop() {
+            Some(Response::Stored) => Ok(Response::Deleted),
+            Some(Response::Refused(_)) => Err(self.shard.full(Effect::Unknown)),
+            reply => reply.ok_or_else(|| self.unexpected()),
         }
     }
 

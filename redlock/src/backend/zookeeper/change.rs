@@ -6,12 +6,12 @@ use std::time::Duration;
 use zookeeper_client::{CreateMode, Error, MultiWriter};
 
 use super::clash;
+use super::core::Core;
 use super::failure::is_conflict;
 use super::opening::number;
 use super::paths::NamePaths;
 use super::record::{Counter, Holder};
 use super::session::{NameState, Session, StoredLock};
-use super::shared::Shared;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::refused;
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
@@ -22,8 +22,8 @@ use crate::node::{
 
 /// How often a request is tried when others change the name in between.
 const TRIES: usize = 8;
-/// Added to a TTL for the time that the answer takes.
-const ANSWERED_WITHIN: Duration = Duration::from_millis(200);
+/// Added to a TTL for the time that the reply takes.
+const REPLY_TIME: Duration = Duration::from_millis(200);
 /// The bound of all counters is set this far ahead, so that not every lock has to write it.
 const TOP_LEAD: u64 = 60_000_000;
 
@@ -54,24 +54,24 @@ struct Count {
 /// One attempt to run a request, with what was seen just before.
 struct Attempt<'a> {
     request: &'a LockRequest,
-    shared: &'a Shared,
+    core: &'a Core,
     session: &'a Session,
     paths: &'a NamePaths,
     seen: NameState,
 }
 
 impl LockRequest {
-    pub(super) async fn run(self, shared: &Shared) -> Result<Reply, NodeError> {
-        let session = &*shared.session().await?;
-        shared.check_ttl(session, self.ttl.get())?;
-        let paths = &shared.tree.name(&self.name);
+    pub(super) async fn run(self, core: &Core) -> Result<Reply, NodeError> {
+        let session = &*core.session().await?;
+        core.check_ttl(session, self.ttl.get())?;
+        let paths = &core.tree.name(&self.name);
         for _ in 0..TRIES {
-            let seen = session.look(paths).await.map_err(|error| shared.failed(error))?;
-            let attempt = Attempt { request: &self, shared, session, paths, seen };
+            let seen = session.look(paths).await.map_err(|error| core.failed(error))?;
+            let attempt = Attempt { request: &self, core, session, paths, seen };
             if let Some(refusal) = attempt.refusal() {
                 if !self.is_raise() {
                     // Every earlier request of the owner has run by now, or never will.
-                    shared.leases.forget(&self.name, self.owner);
+                    core.leases.forget(&self.name, self.owner);
                 }
                 return refusal;
             }
@@ -81,9 +81,9 @@ impl LockRequest {
                 Err(refusal) => return Ok(refusal),
             };
             if !self.is_raise() {
-                session.prove(self.ttl.get().saturating_add(ANSWERED_WITHIN)).await;
+                session.prove(self.ttl.get().saturating_add(REPLY_TIME)).await;
             }
-            if shared.protections.stale_deadline() && shared.env.now() > self.deadline {
+            if core.protections.stale_deadline() && core.env.now() > self.deadline {
                 return Ok(refused(RefusalReason::Stale));
             }
             if let Some(reply) = attempt.write(count, swept).await? {
@@ -91,7 +91,7 @@ impl LockRequest {
             }
         }
         let detail = format!("gave up after {TRIES} write conflicts on the lock's znode; try again");
-        Err(shared.error(NodeErrorKind::NotReady, detail))
+        Err(core.error(NodeErrorKind::NotReady, detail))
     }
 
     fn is_raise(&self) -> bool {
@@ -100,22 +100,22 @@ impl LockRequest {
 }
 
 impl Attempt<'_> {
-    /// Who else has the lock, if anybody.
+    /// The refusal, if another owner has the lock.
     fn refusal(&self) -> Option<Result<Reply, NodeError>> {
-        let Self { request, shared, paths, seen, .. } = self;
+        let Self { request, core, paths, seen, .. } = self;
         let may_create =
             matches!(request.kind, RequestKind::Acquire(_) | RequestKind::Extend { restore: true, .. });
         let Some(lock) = &seen.lock else {
             return match may_create {
-                true => clash::refusal(shared, paths, seen).map(Err),
+                true => clash::refusal(core, paths, seen).map(Err),
                 false => Some(Ok(refused(RefusalReason::Missing))),
             };
         };
-        let Some(holder) = &lock.holder else { return Some(Err(wrong_type(shared, paths))) };
+        let Some(holder) = &lock.holder else { return Some(Err(wrong_type(core, paths))) };
         let is_anybodys =
-            matches!(request.kind, RequestKind::Extend { .. }) && !shared.protections.extend_owner_check();
+            matches!(request.kind, RequestKind::Extend { .. }) && !core.protections.extend_owner_check();
         (holder.owner != request.owner.to_hex() && !is_anybodys).then(|| {
-            let refusal = Refusal::new(RefusalReason::Held, left(shared, lock));
+            let refusal = Refusal::new(RefusalReason::Held, left(core, lock));
             Ok(Reply::Refused(refusal.of_owner(OwnerId::of_stored(holder.owner.as_bytes()))))
         })
     }
@@ -126,8 +126,8 @@ impl Attempt<'_> {
         match &self.seen.counter {
             Some((Counter { value, .. }, _)) if *value > 0 => Ok((*value, None)),
             counter => {
-                let swept = self.session.client.get_data(&self.shared.tree.swept()).await;
-                let (data, stat) = swept.map_err(|error| self.shared.failed(error))?;
+                let swept = self.session.client.get_data(&self.core.tree.swept()).await;
+                let (data, stat) = swept.map_err(|error| self.core.failed(error))?;
                 Ok((number(&data), counter.is_none().then_some(stat.version)))
             }
         }
@@ -135,7 +135,7 @@ impl Attempt<'_> {
 
     /// The new state of the counter. `None`: it stays as it is. `Err`: there is no higher value.
     fn count(&self, base: u64) -> Result<Option<Count>, Reply> {
-        let (now, protections) = (self.shared.leader_micros(), &self.shared.protections);
+        let (now, protections) = (self.core.leader_micros(), &self.core.protections);
         let (value, retention) = match &self.request.kind {
             RequestKind::Acquire(None) | RequestKind::Extend { fence: None, .. } => return Ok(None),
             RequestKind::Acquire(Some(fence)) => {
@@ -152,52 +152,52 @@ impl Attempt<'_> {
 
     /// Runs the transaction. `None`: something has changed since the look.
     async fn write(&self, count: Option<Count>, swept: Option<i32>) -> Result<Option<Reply>, NodeError> {
-        let Self { request, shared, session, seen, .. } = self;
+        let Self { request, core, session, seen, .. } = self;
         let LockRequest { name, owner, .. } = request;
         let ttl = request.ttl.get();
         let creates = seen.lock.is_none();
         // For a lock that is created now, only an earlier try of this request can have noted an end.
-        let known = shared.leases.end(name, *owner).filter(|_| !creates);
-        // The end is noted before the request is sent, so that the lock ends even if no answer comes.
+        let known = core.leases.end(name, *owner).filter(|_| !creates);
+        // The end is noted before the request is sent, so that the lock ends even if no reply comes.
         if creates {
-            shared.leases.keep(name, *owner, request.deadline.saturating_add(ttl));
+            core.leases.keep(name, *owner, request.deadline.saturating_add(ttl));
         }
         let top = match count {
-            Some(Count { value, .. }) if value > shared.top() => self.top(value).await?,
+            Some(Count { value, .. }) if value > core.top() => self.top(value).await?,
             _ => None,
         };
-        let sent = shared.env.now();
+        let sent = core.env.now();
         let lives_until = session.lives_until(sent);
-        let mut writer = self.transaction(count, swept, top).map_err(|error| shared.failed(error))?;
+        let mut writer = self.transaction(count, swept, top).map_err(|error| core.failed(error))?;
         match writer.commit().await.map_err(Error::from) {
-            Ok(results) => shared.saw_results(&results, sent),
+            Ok(results) => core.saw_results(&results, sent),
             Err(error) if is_conflict(&error) => return Ok(None),
-            Err(error) => return Err(Failure::from(error).to_error(&shared.address)),
+            Err(error) => return Err(Failure::from(error).to_error(&core.address)),
         }
         if let Some((_, value)) = top {
-            shared.saw_top(value);
+            core.saw_top(value);
         }
-        let now = shared.env.now();
-        shared.used.note(name, now, ttl, count.map_or(Duration::ZERO, |count| count.keep));
+        let now = core.env.now();
+        core.used.note(name, now, ttl, count.map_or(Duration::ZERO, |count| count.keep));
         let grant = count.map_or_else(Grant::default, |count| Grant::with_counter(count.value));
         if request.is_raise() {
             return Ok(Some(Reply::Granted(grant)));
         }
         let end = now.saturating_add(ttl);
-        shared.leases.set(name, *owner, known.map_or(end, |known| known.max(end)));
+        core.leases.set(name, *owner, known.map_or(end, |known| known.max(end)));
         if lives_until < end {
             let detail = "the reply came so late that the session may end before the TTL";
-            return Err(NodeError::with_unknown_effect(&shared.address, NodeErrorKind::NotReady, detail));
+            return Err(NodeError::with_unknown_effect(&core.address, NodeErrorKind::NotReady, detail));
         }
         Ok(Some(Reply::Granted(grant)))
     }
 
     /// A new bound of all counters, with the version of the old one; `None`: it need not be moved.
     async fn top(&self, value: u64) -> Result<Option<(i32, u64)>, NodeError> {
-        let found = self.session.client.get_data(&self.shared.tree.top()).await;
-        let (data, stat) = found.map_err(|error| self.shared.failed(error))?;
-        self.shared.saw_top(number(&data));
-        Ok((value > self.shared.top()).then(|| (stat.version, value.saturating_add(TOP_LEAD))))
+        let found = self.session.client.get_data(&self.core.tree.top()).await;
+        let (data, stat) = found.map_err(|error| self.core.failed(error))?;
+        self.core.saw_top(number(&data));
+        Ok((value > self.core.top()).then(|| (stat.version, value.saturating_add(TOP_LEAD))))
     }
 
     fn transaction(
@@ -206,17 +206,17 @@ impl Attempt<'_> {
         swept: Option<i32>,
         top: Option<(i32, u64)>,
     ) -> Result<MultiWriter<'_>, Error> {
-        let Self { request, shared, session, paths, seen } = self;
+        let Self { request, core, session, paths, seen } = self;
         let mut writer = session.begin()?;
         if let Some(version) = swept {
             // The check fails if another counter was removed meanwhile, perhaps this name's.
-            writer.add_check_version(&shared.tree.swept(), version)?;
+            writer.add_check_version(&core.tree.swept(), version)?;
         }
         if let Some((version, top)) = top {
-            writer.add_set_data(&shared.tree.top(), top.to_string().as_bytes(), Some(version))?;
+            writer.add_set_data(&core.tree.top(), top.to_string().as_bytes(), Some(version))?;
         }
         let counter = count.map(|Count { value, keep }| {
-            let keep_until = Duration::from_micros(shared.leader_micros()).saturating_add(keep).as_millis();
+            let keep_until = Duration::from_micros(core.leader_micros()).saturating_add(keep).as_millis();
             let known = seen.counter.map_or(0, |(counter, _)| counter.keep_until);
             Counter { value, keep_until: u64::try_from(keep_until).unwrap_or(u64::MAX).max(known) }
         });
@@ -240,7 +240,7 @@ impl Attempt<'_> {
         }
         match &seen.lock {
             Some(lock) if request.is_raise() => {
-                check_holder(&mut writer, shared, session, lock)?;
+                check_holder(&mut writer, core, session, lock)?;
                 writer.add_check_version(&paths.lock, lock.version)?;
             }
             lock => self.add_lock(&mut writer, lock.as_ref())?,
@@ -250,9 +250,9 @@ impl Attempt<'_> {
 
     /// Writes the lock in this session. It lasts for the TTL, or longer if its owner was granted more before.
     fn add_lock(&self, writer: &mut MultiWriter<'_>, lock: Option<&StoredLock>) -> Result<(), Error> {
-        let Self { request, shared, session, paths, .. } = self;
-        let known = shared.leases.end(&request.name, request.owner).filter(|_| lock.is_some());
-        let left = known.map_or(Duration::ZERO, |end| end.saturating_since(shared.env.now()));
+        let Self { request, core, session, paths, .. } = self;
+        let known = core.leases.end(&request.name, request.owner).filter(|_| lock.is_some());
+        let left = known.map_or(Duration::ZERO, |end| end.saturating_since(core.env.now()));
         let before = lock.and_then(|lock| lock.holder.as_ref()?.description.as_ref());
         let description = request.description.as_ref().or(before).cloned();
         let holder = Holder::new(&request.owner, request.ttl.get().max(left), &session.id, description);
@@ -264,7 +264,7 @@ impl Attempt<'_> {
         }
         // The znode would end with the session that created it. So it moves to this session, in one
         // transaction.
-        check_holder(writer, shared, session, lock)?;
+        check_holder(writer, core, session, lock)?;
         writer.add_delete(&paths.lock, Some(lock.version))?;
         writer.add_create(&paths.lock, text.as_bytes(), &options)
     }
@@ -274,14 +274,14 @@ impl Attempt<'_> {
 /// the same version.
 pub(super) fn check_holder(
     writer: &mut MultiWriter<'_>,
-    shared: &Shared,
+    core: &Core,
     session: &Session,
     lock: &StoredLock,
 ) -> Result<(), Error> {
     const ANY: i32 = -1;
     match &lock.holder {
         Some(holder) if holder.session != session.id => {
-            writer.add_check_version(&shared.tree.session(&holder.session), ANY)
+            writer.add_check_version(&core.tree.session(&holder.session), ANY)
         }
         _ => Ok(()),
     }
@@ -289,20 +289,20 @@ pub(super) fn check_holder(
 
 /// How long the lock lasts if nobody changes it. `None`: its TTL is over, but the session of its holder is
 /// not.
-pub(super) fn left(shared: &Shared, lock: &StoredLock) -> Option<Duration> {
+pub(super) fn left(core: &Core, lock: &StoredLock) -> Option<Duration> {
     let holder = lock.holder.as_ref()?;
     let written = Duration::from_millis(u64::try_from(lock.written).ok()?);
     // Only writes show the clock of the ensemble, so a reader estimates it by its own.
-    let now = shared.clock().map_or_else(|| shared.env.wall_micros(), |clock| clock.at(shared.env.now()));
+    let now = core.clock().map_or_else(|| core.env.wall_micros(), |clock| clock.at(core.env.now()));
     let now = Duration::from_micros(now);
     written.saturating_add(holder.ttl).checked_sub(now).filter(|left| !left.is_zero())
 }
 
-pub(super) fn wrong_type(shared: &Shared, paths: &NamePaths) -> NodeError {
+pub(super) fn wrong_type(core: &Core, paths: &NamePaths) -> NodeError {
     let detail = format!(
         "{} holds something that no lock has written, such as a name of another prefix; set another prefix, give the lock \
          another name, or remove it",
         paths.lock
     );
-    shared.error(NodeErrorKind::WrongType, detail)
+    core.error(NodeErrorKind::WrongType, detail)
 }

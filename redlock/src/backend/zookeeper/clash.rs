@@ -4,10 +4,10 @@
 
 use zookeeper_client::Client;
 
+use super::core::Core;
 use super::paths::NamePaths;
 use super::record::Counter;
 use super::session::{NameState, found};
-use super::shared::Shared;
 use crate::backend::common::failure::Failure;
 use crate::node::{NodeError, NodeErrorKind};
 
@@ -27,15 +27,14 @@ impl Above {
 }
 
 /// Why a name cannot be locked: its znode is another prefix's lock, or would be taken for it.
-pub(super) fn refusal(shared: &Shared, paths: &NamePaths, seen: &NameState) -> Option<NodeError> {
+pub(super) fn refusal(core: &Core, paths: &NamePaths, seen: &NameState) -> Option<NodeError> {
     let would_clash = seen.counter.is_none() && seen.above.is_some_and(|above| above.is_name);
-    (seen.is_anothers_lock || would_clash)
-        .then(|| shared.error(NodeErrorKind::WrongType, explain(&paths.name)))
+    (seen.is_anothers_lock || would_clash).then(|| core.error(NodeErrorKind::WrongType, explain(&paths.name)))
 }
 
 /// The same for the folders of the prefix, before they are created.
-pub(super) async fn check_folders(shared: &Shared, client: &Client) -> Result<(), Failure> {
-    for (above, folder) in shared.tree.folders_like_locks() {
+pub(super) async fn check_folders(core: &Core, client: &Client) -> Result<(), Failure> {
+    for (above, folder) in core.tree.folders_like_locks() {
         let is_name =
             found(client.get_data(&above).await)?.is_some_and(|(data, _)| Counter::parse(&data).is_some());
         let stat = client.check_stat(&folder).await?;

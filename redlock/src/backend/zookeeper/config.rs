@@ -25,7 +25,7 @@ pub struct ZooKeeperConfig {
     pub(super) for_reader: bool,
 }
 
-/// What is wrong with a [`ZooKeeperConfig`]. Never contains a secret.
+/// An error in a [`ZooKeeperConfig`]. Never contains a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ZooKeeperConfigError {
@@ -40,7 +40,7 @@ pub enum ZooKeeperConfigError {
     Member {
         /// Which one, from 1.
         position: usize,
-        /// What is wrong with it.
+        /// The problem.
         reason: &'static str,
     },
     /// A part of a URL that has no meaning here.
@@ -91,7 +91,7 @@ pub enum ZooKeeperConfigError {
     TlsFile {
         /// The file.
         path: PathBuf,
-        /// What it should hold.
+        /// The expected content.
         expected: &'static str,
         /// Why not.
         reason: String,
@@ -216,7 +216,7 @@ impl ZooKeeperConfig {
         Self { touch_delay: delay, ..self }
     }
 
-    /// How long a member may take to answer until another one is tried: 3 s by default.
+    /// How long a member may take to reply until another one is tried: 3 s by default.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.access.connect_timeout = timeout;
@@ -249,7 +249,7 @@ impl ZooKeeperConfig {
         self.touch_delay.saturating_add(self.touch_delay / 2)
     }
 
-    /// What can be checked without files and servers.
+    /// Validates all that needs no file and no server.
     pub(crate) fn validate(&self) -> Result<(), ZooKeeperConfigError> {
         const DAY: Duration = Duration::from_secs(86_400);
         let within = |what, value: Duration, least: Duration, expected| {

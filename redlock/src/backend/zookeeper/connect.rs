@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use futures::future::{FutureExt as _, join_all, select_all};
 use zookeeper_client::{Client, Error};
 
+use super::core::Core;
 use super::session::found;
-use super::shared::Shared;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
@@ -17,23 +17,23 @@ use crate::node::NodeErrorKind;
 /// The addresses of each member. A member whose name does not resolve has none.
 pub(super) type Addresses = Vec<Vec<SocketAddr>>;
 
-pub(super) async fn resolve(shared: &Shared) -> Addresses {
-    let lookups = join_all(shared.config.members.iter().map(|member| shared.dialer.resolve(member))).await;
+pub(super) async fn resolve(core: &Core) -> Addresses {
+    let lookups = join_all(core.config.members.iter().map(|member| core.dialer.resolve(member))).await;
     lookups.into_iter().map(Result::unwrap_or_default).collect()
 }
 
-pub(super) async fn credentials(shared: &Shared) -> Result<Option<Credentials>, Failure> {
-    shared.dialer.credentials(&shared.config.access.login, &shared.address).await
+pub(super) async fn credentials(core: &Core) -> Result<Option<Credentials>, Failure> {
+    core.dialer.credentials(&core.config.access.login, &core.address).await
 }
 
 pub(super) async fn connect(
-    shared: &Shared,
+    core: &Core,
     addresses: &Addresses,
     credentials: Option<&Credentials>,
 ) -> Result<Client, Failure> {
-    let timeout = shared.config.access.connect_timeout;
+    let timeout = core.config.access.connect_timeout;
     let mut connector = Client::connector()
-        .with_session_timeout(shared.config.requested())
+        .with_session_timeout(core.config.requested())
         .with_connection_timeout(timeout)
         .with_fail_eagerly();
     if let Some(credentials) = credentials {
@@ -41,18 +41,18 @@ pub(super) async fn connect(
         connector = connector.with_auth("digest", digest.as_bytes());
     }
     #[cfg(feature = "_tls")]
-    if let Some(options) = shared.certificates.refresh(&shared.dialer).await? {
+    if let Some(options) = core.certificates.refresh(&core.dialer).await? {
         connector = connector.with_tls(options);
     }
-    let targets = targets(shared, addresses);
+    let targets = targets(core, addresses);
     // Each target is tried once, with one timeout to connect and one to reply.
     let steps = u32::try_from(targets.len() * 2 + 1).unwrap_or(u32::MAX);
     let cluster = targets.join(",");
-    let connected = within(&*shared.env, timeout.saturating_mul(steps), connector.connect(&cluster)).await;
+    let connected = within(&*core.env, timeout.saturating_mul(steps), connector.connect(&cluster)).await;
     match connected.unwrap_or(Err(Error::Timeout)) {
         Ok(client) => Ok(client),
         Err(error @ (Error::NoHosts | Error::Timeout | Error::ConnectionLoss | Error::Custom(_))) => {
-            Err(diagnose(shared, error).await)
+            Err(diagnose(core, error).await)
         }
         Err(error) => Err(error.into()),
     }
@@ -60,9 +60,9 @@ pub(super) async fn connect(
 
 /// The client library resolves a name at each attempt, but never gets past an address that drops packets. So
 /// several addresses of a name are also listed one by one, unless TLS needs the name.
-fn targets(shared: &Shared, addresses: &Addresses) -> Vec<String> {
-    let members = shared.config.members.iter();
-    if shared.config.access.tls.is_some() {
+fn targets(core: &Core, addresses: &Addresses) -> Vec<String> {
+    let members = core.config.members.iter();
+    if core.config.access.tls.is_some() {
         return members.map(|member| format!("tcp+tls://{member}")).collect();
     }
     let several = addresses.iter().filter(|addresses| addresses.len() > 1).flatten();
@@ -71,16 +71,16 @@ fn targets(shared: &Shared, addresses: &Addresses) -> Vec<String> {
 }
 
 /// Finds out why no member could be reached, since the client library does not report it.
-async fn diagnose(shared: &Shared, error: Error) -> Failure {
-    let no_session = match shared.config.access.tls {
+async fn diagnose(core: &Core, error: Error) -> Failure {
+    let no_session = match core.config.access.tls {
         Some(_) => "TLS works, but no session was granted; does the ensemble have a leader?",
         None => {
             "it accepts connections but grants no session; does the ensemble have a leader, and is it \
              ZooKeeper without TLS?"
         }
     };
-    let attempts = shared.config.members.iter().map(|member| async move {
-        let failure = reach(&shared.dialer, member).await.err();
+    let attempts = core.config.members.iter().map(|member| async move {
+        let failure = reach(&core.dialer, member).await.err();
         failure
             .unwrap_or_else(|| Failure::new(NodeErrorKind::NotReady, no_session))
             .about(&member.to_string())
@@ -107,18 +107,17 @@ async fn reach(dialer: &Dialer, member: &Endpoint) -> Result<(), Failure> {
 }
 
 /// Completes when a member has new addresses, and a new client would not reach the current ensemble.
-pub(super) async fn until_moved(shared: &Shared, addresses: Addresses) -> Failure {
-    let members = shared.config.members.iter().zip(addresses);
-    let moves = members.map(|(member, known)| {
-        shared.dialer.until_moved(member, known, |_| is_same_ensemble(shared)).boxed()
-    });
+pub(super) async fn until_moved(core: &Core, addresses: Addresses) -> Failure {
+    let members = core.config.members.iter().zip(addresses);
+    let moves = members
+        .map(|(member, known)| core.dialer.until_moved(member, known, |_| is_same_ensemble(core)).boxed());
     select_all(moves).await.0
 }
 
-async fn is_same_ensemble(shared: &Shared) -> Result<bool, Failure> {
-    let client = connect(shared, &resolve(shared).await, credentials(shared).await?.as_ref()).await?;
+async fn is_same_ensemble(core: &Core) -> Result<bool, Failure> {
+    let client = connect(core, &resolve(core).await, credentials(core).await?.as_ref()).await?;
     // The session's own marker is the proof. A copy of the ensemble's data would have its id too.
-    let Some(marker) = shared.state.now().session().map(|session| shared.tree.session(&session.id)) else {
+    let Some(marker) = core.state.now().session().map(|session| core.tree.session(&session.id)) else {
         return Ok(false);
     };
     client.sync(&marker).await?;

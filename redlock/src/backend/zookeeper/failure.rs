@@ -1,4 +1,4 @@
-//! What an error of the client means for a request, in words that say what to do.
+//! Converts the client's errors to failures, with advice.
 
 use zookeeper_client::Error;
 

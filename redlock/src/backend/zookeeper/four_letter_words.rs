@@ -1,30 +1,28 @@
-//! What a member says to a four-letter word: a connection of its own, a word, and the answer until it closes.
+//! Sends four-letter words to a member. Each has its own connection, which closes after the reply.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::shared::Shared;
+use super::core::Core;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::within;
 
-/// Longer answers are cut off.
+/// Longer replies are cut off.
 const LONGEST: u64 = 64 * 1_024;
 
 /// The version of the first member that tells it.
-pub(super) async fn version(shared: &Shared) -> Result<String, String> {
+pub(super) async fn version(core: &Core) -> Result<String, String> {
     // The port takes nothing but TLS then.
-    if shared.config.access.tls.is_some() {
+    if core.config.access.tls.is_some() {
         return Err("four-letter words are not asked for over TLS".to_owned());
     }
     let mut reason = String::new();
-    for member in &shared.config.members {
-        let answer =
-            match within(&*shared.env, shared.config.access.connect_timeout, ask(shared, member, b"srvr"))
-                .await
-            {
-                Some(answer) => answer.map_err(|error| error.to_string()),
+    for member in &core.config.members {
+        let reply =
+            match within(&*core.env, core.config.access.connect_timeout, ask(core, member, b"srvr")).await {
+                Some(reply) => reply.map_err(|error| error.to_string()),
                 None => Err("no reply in time".to_owned()),
             };
-        match answer.and_then(|text| parse(&text)) {
+        match reply.and_then(|text| parse(&text)) {
             Ok(version) => return Ok(version),
             Err(problem) => reason = format!("{member}: {problem}"),
         }
@@ -32,12 +30,12 @@ pub(super) async fn version(shared: &Shared) -> Result<String, String> {
     Err(reason)
 }
 
-async fn ask(shared: &Shared, member: &Endpoint, word: &[u8]) -> std::io::Result<String> {
-    let mut stream = shared.dialer.open(member).await.map_err(std::io::Error::other)?.0.boxed();
+async fn ask(core: &Core, member: &Endpoint, word: &[u8]) -> std::io::Result<String> {
+    let mut stream = core.dialer.open(member).await.map_err(std::io::Error::other)?.0.boxed();
     stream.write_all(word).await?;
-    let mut answer = Vec::new();
-    stream.take(LONGEST).read_to_end(&mut answer).await?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    let mut reply = Vec::new();
+    stream.take(LONGEST).read_to_end(&mut reply).await?;
+    Ok(String::from_utf8_lossy(&reply).into_owned())
 }
 
 /// Reads the version out of a line such as `Zookeeper version: 3.8.0-5a02a05, built on ...`.

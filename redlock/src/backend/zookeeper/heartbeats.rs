@@ -1,8 +1,8 @@
 //! Calculates until when a session is certain to live. This is pure: time comes in as an argument.
 //!
 //! The leader ends a session that has shown no sign of life for the session timeout, by the leader's clock.
-//! An answered sign need not have reached the leader. The member that we are connected to answers reads by
-//! itself. It reports live sessions only with its answer to the leader's next ping, every half tick. From
+//! A confirmed sign need not have reached the leader. The member that we are connected to serves reads by
+//! itself. It reports live sessions only with its reply to the leader's next ping, every half tick. From
 //! this follow three rules:
 //!
 //! * A sign has reached the leader once the *touch delay* has passed: by then the member has either reported
@@ -30,27 +30,27 @@ pub(super) struct Heartbeats {
     opened: Instant,
     timeout: Duration,
     delay: Duration,
-    /// When the answered signs were sent, the latest last.
-    answered: VecDeque<Instant>,
+    /// When the confirmed signs were sent, the latest last.
+    confirmed: VecDeque<Instant>,
 }
 
 impl Heartbeats {
     pub(super) fn new(opened: Instant, timeout: Duration, delay: Duration) -> Self {
-        Self { opened, timeout, delay, answered: VecDeque::with_capacity(MOST) }
+        Self { opened, timeout, delay, confirmed: VecDeque::with_capacity(MOST) }
     }
 
-    /// A request that was sent at this time has been answered.
-    pub(super) fn answered(&mut self, sent: Instant) {
-        if self.answered.len() >= MOST {
-            self.answered.pop_front();
+    /// A request that was sent at this time has got its reply.
+    pub(super) fn confirmed(&mut self, sent: Instant) {
+        if self.confirmed.len() >= MOST {
+            self.confirmed.pop_front();
         }
-        self.answered.push_back(sent);
+        self.confirmed.push_back(sent);
     }
 
     /// Until when the session lives if a write that is sent at `sent` succeeds.
     pub(super) fn lives_until(&self, sent: Instant) -> Instant {
         let is_known = |&&sign: &&Instant| sign.saturating_add(self.delay) <= sent;
-        let known = self.answered.iter().rev().find(is_known).copied();
+        let known = self.confirmed.iter().rev().find(is_known).copied();
         known.map_or(self.opened, |sign| sign.max(self.opened)).saturating_add(self.timeout)
     }
 }
@@ -75,10 +75,10 @@ mod tests {
     #[test]
     fn a_sign_counts_only_once_it_has_reached_the_leader_for_certain() {
         let mut heartbeats = heartbeats();
-        heartbeats.answered(at(2_000));
+        heartbeats.confirmed(at(2_000));
         assert_eq!(heartbeats.lives_until(at(2_999)), at(10_100));
         assert_eq!(heartbeats.lives_until(at(3_000)), at(12_000));
-        heartbeats.answered(at(2_500));
+        heartbeats.confirmed(at(2_500));
         assert_eq!(heartbeats.lives_until(at(3_400)), at(12_000));
         assert_eq!(heartbeats.lives_until(at(3_500)), at(12_500));
     }
@@ -87,9 +87,9 @@ mod tests {
     fn what_is_remembered_covers_the_delay_and_does_not_grow() {
         let mut heartbeats = heartbeats();
         for sign in 0..1_000 {
-            heartbeats.answered(at(sign * 250));
+            heartbeats.confirmed(at(sign * 250));
         }
-        assert_eq!(heartbeats.answered.len(), MOST);
+        assert_eq!(heartbeats.confirmed.len(), MOST);
         assert_eq!(heartbeats.lives_until(at(249_750)), at(248_750 + 10_000));
     }
 }

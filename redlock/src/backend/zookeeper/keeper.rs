@@ -7,9 +7,9 @@ use std::time::Duration;
 use zookeeper_client::SessionState;
 
 use super::connect::{resolve, until_moved};
+use super::core::Core;
 use super::opening::open;
 use super::session::Session;
-use super::shared::Shared;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{ConnectionState, keep_connected};
 use crate::backend::common::task::{sleep, within};
@@ -22,16 +22,16 @@ const CLOSING: Duration = Duration::from_secs(3);
 const RELOAD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs until the node is dropped.
-pub(super) async fn keep(shared: Arc<Shared>) {
-    let _closing = CloseOnDrop(Arc::clone(&shared));
-    let link = Link::new(&shared.address);
-    let timeout = shared.config.access.connect_timeout;
-    keep_connected(&*shared.env, timeout, &link, &shared.state, || connect(&shared, &link)).await;
+pub(super) async fn keep(core: Arc<Core>) {
+    let _closing = CloseOnDrop(Arc::clone(&core));
+    let link = Link::new(&core.address);
+    let timeout = core.config.access.connect_timeout;
+    keep_connected(&*core.env, timeout, &link, &core.state, || connect(&core, &link)).await;
 }
 
 /// Closes the session when the node is dropped. Dropping the last handle of a session closes it, which
 /// removes all its znodes.
-struct CloseOnDrop(Arc<Shared>);
+struct CloseOnDrop(Arc<Core>);
 
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
@@ -53,24 +53,24 @@ impl Drop for CloseOnDrop {
 }
 
 /// Opens a session and serves it until it has ended; returns why it did.
-async fn connect(shared: &Shared, link: &Link) -> Failure {
-    let addresses = resolve(shared).await;
-    let session = match open(shared, &addresses).await {
+async fn connect(core: &Core, link: &Link) -> Failure {
+    let addresses = resolve(core).await;
+    let session = match open(core, &addresses).await {
         Ok(session) => Arc::new(session),
-        Err(failure) => return shared.dialer.on_failure(failure.with_effect(Effect::None)),
+        Err(failure) => return core.dialer.on_failure(failure.with_effect(Effect::None)),
     };
-    shared.dialer.on_accepted();
-    shared.leases.note_session(&session.id);
-    shared.state.set(ConnectionState::Connected(Arc::clone(&session)));
+    core.dialer.on_accepted();
+    core.leases.note_session(&session.id);
+    core.state.set(ConnectionState::Connected(Arc::clone(&session)));
     let moved = tokio::select! {
         biased;
-        reason = follow(shared, link, &session) => return Failure::new(NodeErrorKind::Disconnected, reason),
-        never = send_heartbeats(shared, &session) => match never {},
-        moved = until_moved(shared, addresses) => moved,
+        reason = follow(core, link, &session) => return Failure::new(NodeErrorKind::Disconnected, reason),
+        never = send_heartbeats(core, &session) => match never {},
+        moved = until_moved(core, addresses) => moved,
     };
     // Closing the session would free its locks at once, while their holders still rely on them.
-    let expired = sleep(&*shared.env, session.timeout);
-    shared.env.spawn(Box::pin(async move {
+    let expired = sleep(&*core.env, session.timeout);
+    core.env.spawn(Box::pin(async move {
         expired.await;
         drop(session);
     }));
@@ -78,7 +78,7 @@ async fn connect(shared: &Shared, link: &Link) -> Failure {
 }
 
 /// Reports the state of the connection until the session has ended, and returns why it did.
-async fn follow(shared: &Shared, link: &Link, session: &Session) -> &'static str {
+async fn follow(core: &Core, link: &Link, session: &Session) -> &'static str {
     let mut states = session.client.state_watcher();
     let mut state = session.client.state();
     let mut up = None;
@@ -98,17 +98,17 @@ async fn follow(shared: &Shared, link: &Link, session: &Session) -> &'static str
         }
         // The earlier certificates stay in use if this fails.
         #[cfg(feature = "_tls")]
-        drop(shared.certificates.refresh(&shared.dialer).await);
-        state = within(&*shared.env, RELOAD_INTERVAL, states.changed()).await.unwrap_or(state);
+        drop(core.certificates.refresh(&core.dialer).await);
+        state = within(&*core.env, RELOAD_INTERVAL, states.changed()).await.unwrap_or(state);
     }
 }
 
 /// Sends signs of life, so that there is always a recent one.
-async fn send_heartbeats(shared: &Shared, session: &Session) -> Infallible {
+async fn send_heartbeats(core: &Core, session: &Session) -> Infallible {
     loop {
         if session.is_connected() {
             session.send_heartbeat().await;
         }
-        sleep(&*shared.env, shared.config.touch_delay / 4).await;
+        sleep(&*core.env, core.config.touch_delay / 4).await;
     }
 }

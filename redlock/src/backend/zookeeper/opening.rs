@@ -6,43 +6,43 @@ use zookeeper_client::{Client, CreateMode, Error};
 
 use super::clash;
 use super::connect::{self, Addresses};
+use super::core::Core;
 use super::heartbeats::Heartbeats;
 use super::session::{Session, found};
-use super::shared::Shared;
 use crate::backend::common::failure::Failure;
 use crate::env::fresh_owner;
 use crate::id::Instant;
 use crate::node::{Identity, NodeError, NodeErrorKind};
 
-/// Opens a session. The time is limited, since a member that stands still answers nothing.
-pub(super) async fn open(shared: &Shared, addresses: &Addresses) -> Result<Session, Failure> {
+/// Opens a session. The time is limited, since a member that stands still never replies.
+pub(super) async fn open(core: &Core, addresses: &Addresses) -> Result<Session, Failure> {
     /// The first session below a prefix takes about a dozen round trips.
     const SET_UP_TIMEOUTS: u32 = 4;
-    let credentials = connect::credentials(shared).await?;
+    let credentials = connect::credentials(core).await?;
     // The session's life counts from here, before anything is sent.
-    let opened = shared.env.now();
-    let client = connect::connect(shared, addresses, credentials.as_ref()).await?;
+    let opened = core.env.now();
+    let client = connect::connect(core, addresses, credentials.as_ref()).await?;
     let session =
-        shared.dialer.long_step(SET_UP_TIMEOUTS, "the set-up of the session", set_up(shared, client, opened));
+        core.dialer.long_step(SET_UP_TIMEOUTS, "the set-up of the session", set_up(core, client, opened));
     session.await.map_err(|failure| failure.of_login(credentials.as_ref()))
 }
 
-async fn set_up(shared: &Shared, client: Client, opened: Instant) -> Result<Session, Failure> {
+async fn set_up(core: &Core, client: Client, opened: Instant) -> Result<Session, Failure> {
     let id = format!("{:016x}", client.session_id().0);
-    let marker = shared.tree.session(&id);
-    let heartbeats = Heartbeats::new(opened, client.session_timeout(), shared.config.touch_delay);
-    let session = Session::new(client, Arc::clone(&shared.env), marker, id, shared.acls(), heartbeats);
-    match shared.config.for_reader {
-        true => check_access(shared, &session).await?,
-        false => register(shared, &session).await?,
+    let marker = core.tree.session(&id);
+    let heartbeats = Heartbeats::new(opened, client.session_timeout(), core.config.touch_delay);
+    let session = Session::new(client, Arc::clone(&core.env), marker, id, core.acls(), heartbeats);
+    match core.config.for_reader {
+        true => check_access(core, &session).await?,
+        false => register(core, &session).await?,
     }
     Ok(session)
 }
 
 /// Fails as [`register`] would if the user may not write, and reads the id of the ensemble. Changes nothing.
-async fn check_access(shared: &Shared, session: &Session) -> Result<(), Failure> {
-    let (client, marker) = (&session.client, shared.tree.session(&session.id));
-    clash::check_folders(shared, client).await?;
+async fn check_access(core: &Core, session: &Session) -> Result<(), Failure> {
+    let (client, marker) = (&session.client, core.tree.session(&session.id));
+    clash::check_folders(core, client).await?;
     // Try to create the first missing znode of the path, in a transaction whose second step always fails.
     let mut path = marker.as_str();
     while let Some((parent, _)) = path.rsplit_once('/') {
@@ -55,70 +55,70 @@ async fn check_access(shared: &Shared, session: &Session) -> Result<(), Failure>
             Err(error) => return Err(error.into()),
         }
     }
-    let id = found(client.get_data(&shared.tree.identity()).await)?;
+    let id = found(client.get_data(&core.tree.identity()).await)?;
     let instance = id.map(|(data, _)| String::from_utf8_lossy(&data).into_owned());
-    shared.saw_identity(Identity { instance, ..Identity::default() });
+    core.saw_identity(Identity { instance, ..Identity::default() });
     Ok(())
 }
 
 /// Prepares the session of a reader for a request that writes. Other sessions are prepared when they are opened.
-pub(super) async fn prepare_write(shared: &Shared) -> Result<(), NodeError> {
-    if !shared.config.for_reader {
+pub(super) async fn prepare_write(core: &Core) -> Result<(), NodeError> {
+    if !core.config.for_reader {
         return Ok(());
     }
-    let session = shared.session().await?;
-    register(shared, &session).await.map_err(|failure| failure.to_error(&shared.address))
+    let session = core.session().await?;
+    register(core, &session).await.map_err(|failure| failure.to_error(&core.address))
 }
 
-async fn register(shared: &Shared, session: &Session) -> Result<(), Failure> {
-    let create = || create_marker(shared, &session.client, shared.tree.session(&session.id));
+async fn register(core: &Core, session: &Session) -> Result<(), Failure> {
+    let create = || create_marker(core, &session.client, core.tree.session(&session.id));
     session.registered.get_or_try_init(create).await.copied()
 }
 
-async fn create_marker(shared: &Shared, client: &Client, marker: String) -> Result<(), Failure> {
+async fn create_marker(core: &Core, client: &Client, marker: String) -> Result<(), Failure> {
     // The marker is noted first. If this session fails, the next one has to fence it off.
-    shared.former().push(marker.clone());
-    let options = CreateMode::Ephemeral.with_acls(shared.acls());
-    let mut sent = shared.env.now();
+    core.former().push(marker.clone());
+    let options = CreateMode::Ephemeral.with_acls(core.acls());
+    let mut sent = core.env.now();
     let stat = match client.create(&marker, b"", &options).await {
         Err(Error::NoNode) => {
-            clash::check_folders(shared, client).await?;
-            let lasting = CreateMode::Persistent.with_acls(shared.acls());
-            client.mkdir(&shared.tree.sessions(), &lasting).await?;
-            sent = shared.env.now();
+            clash::check_folders(core, client).await?;
+            let lasting = CreateMode::Persistent.with_acls(core.acls());
+            client.mkdir(&core.tree.sessions(), &lasting).await?;
+            sent = core.env.now();
             client.create(&marker, b"", &options).await?.0
         }
         created => created?.0,
     };
-    shared.saw_time(stat.mtime, sent);
-    fence_off(shared, client, &marker).await?;
-    read_top(shared, client).await?;
-    identify(shared, client).await
+    core.saw_time(stat.mtime, sent);
+    fence_off(core, client, &marker).await?;
+    read_top(core, client).await?;
+    identify(core, client).await
 }
 
 /// Fences off earlier sessions: each of their writes checks the version of its session's marker, and so fails
 /// from now on. The markers themselves go with their sessions, which may live on for a while.
-async fn fence_off(shared: &Shared, client: &Client, own: &str) -> Result<(), Failure> {
-    let former: Vec<_> = shared.former().iter().filter(|marker| *marker != own).cloned().collect();
+async fn fence_off(core: &Core, client: &Client, own: &str) -> Result<(), Failure> {
+    let former: Vec<_> = core.former().iter().filter(|marker| *marker != own).cloned().collect();
     for marker in former {
         match client.set_data(&marker, b"fenced off", None).await {
-            Ok(_) | Err(Error::NoNode) => shared.former().retain(|other| *other != marker),
+            Ok(_) | Err(Error::NoNode) => core.former().retain(|other| *other != marker),
             Err(error) => return Err(error.into()),
         }
     }
     Ok(())
 }
 
-async fn read_top(shared: &Shared, client: &Client) -> Result<(), Failure> {
-    let lasting = CreateMode::Persistent.with_acls(shared.acls());
-    for path in [shared.tree.top(), shared.tree.swept()] {
+async fn read_top(core: &Core, client: &Client) -> Result<(), Failure> {
+    let lasting = CreateMode::Persistent.with_acls(core.acls());
+    for path in [core.tree.top(), core.tree.swept()] {
         match client.create(&path, b"0", &lasting).await {
             Ok(_) | Err(Error::NodeExists) => {}
             Err(error) => return Err(error.into()),
         }
     }
-    let (data, _) = client.get_data(&shared.tree.top()).await?;
-    shared.saw_top(number(&data));
+    let (data, _) = client.get_data(&core.tree.top()).await?;
+    core.saw_top(number(&data));
     Ok(())
 }
 
@@ -128,16 +128,16 @@ pub(super) fn number(data: &[u8]) -> u64 {
 }
 
 /// Reads the id of the ensemble, or gives it one.
-async fn identify(shared: &Shared, client: &Client) -> Result<(), Failure> {
-    let path = shared.tree.identity();
+async fn identify(core: &Core, client: &Client) -> Result<(), Failure> {
+    let path = core.tree.identity();
     let (data, _) = loop {
         if let Some(found) = found(client.get_data(&path).await)? {
             break found;
         }
-        let id = fresh_owner(&*shared.env)
+        let id = fresh_owner(&*core.env)
             .map_err(|error| Failure::new(NodeErrorKind::NotReady, error.to_string()))?
             .to_hex();
-        let lasting = CreateMode::Persistent.with_acls(shared.acls());
+        let lasting = CreateMode::Persistent.with_acls(core.acls());
         match client.create(&path, id.as_bytes(), &lasting).await {
             Ok(_) | Err(Error::NodeExists) => {}
             Err(error) => return Err(error.into()),
@@ -145,6 +145,6 @@ async fn identify(shared: &Shared, client: &Client) -> Result<(), Failure> {
     };
     let id = String::from_utf8_lossy(&data).into_owned();
     // The version is read only when somebody wants to know it.
-    shared.saw_identity(Identity { instance: Some(id), ..Identity::default() });
+    core.saw_identity(Identity { instance: Some(id), ..Identity::default() });
     Ok(())
 }

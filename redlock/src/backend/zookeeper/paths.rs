@@ -114,7 +114,7 @@ pub(super) struct NamePaths {
 }
 
 impl NamePaths {
-    /// What the names of waiters begin with.
+    /// The prefix of the names of waiters.
     pub(super) const WAITER: &'static str = "wait-";
 
     /// The path of a new waiter, without its number.

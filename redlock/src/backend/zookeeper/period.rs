@@ -9,10 +9,10 @@ use futures::future::{join, join3};
 use percent_encoding::percent_decode_str;
 use zookeeper_client::{CreateMode, Error};
 
+use super::core::Core;
 use super::failure::is_conflict;
 use super::paths::escape;
 use super::session::{Session, found};
-use super::shared::Shared;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::period::{parse, sweep_sample};
 use crate::id::LockName;
@@ -23,7 +23,7 @@ const MAX_ATTEMPTS: usize = 8;
 /// A longer list of children may exceed the size limit of a reply.
 const MAX_SWEPT_CHILDREN: i32 = 10_000;
 
-impl Shared {
+impl Core {
     pub(super) async fn period(
         self: Arc<Self>,
         request: PeriodRequest,

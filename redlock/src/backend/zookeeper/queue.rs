@@ -9,10 +9,10 @@ use futures::future::{Either, select};
 use tokio::sync::oneshot;
 use zookeeper_client::{CreateMode, Error, EventType, OneshotWatcher, SessionState};
 
+use super::core::Core;
 use super::paths::NamePaths;
 use super::record::Counter;
 use super::session::Session;
-use super::shared::Shared;
 use crate::backend::common::lock;
 use crate::backend::common::reconnect::ConnectionState;
 use crate::backend::common::task::{sleep, within};
@@ -22,23 +22,23 @@ use crate::node::{NodeError, NodeErrorKind, Watch};
 /// How long a woken waiter keeps its place without asking for the lock.
 const KEEPS_PLACE: Duration = Duration::from_millis(500);
 
-/// Woken waiters, which keep their places until their client's next acquire for the name was answered.
+/// Woken waiters, which keep their places until their client's next acquire for the name has got its reply.
 #[derive(Debug, Default)]
 pub(super) struct WokenWaiters {
     woken: Mutex<HashMap<LockName, Vec<oneshot::Sender<()>>>>,
 }
 
 impl WokenWaiters {
-    /// An acquire for the name was answered, so its woken waiters may leave the queue.
-    pub(super) fn answered(&self, name: &LockName) {
+    /// An acquire for the name has got its reply, so its woken waiters may leave the queue.
+    pub(super) fn replied(&self, name: &LockName) {
         // Dropping the senders tells the waiters.
         drop(lock(&self.woken).remove(name));
     }
 
     fn wake(&self, name: &LockName) -> oneshot::Receiver<()> {
-        let (answered, answer) = oneshot::channel();
-        lock(&self.woken).entry(name.clone()).or_default().push(answered);
-        answer
+        let (sender, replied) = oneshot::channel();
+        lock(&self.woken).entry(name.clone()).or_default().push(sender);
+        replied
     }
 
     fn tidy(&self, name: &LockName) {
@@ -53,16 +53,16 @@ impl WokenWaiters {
 }
 
 /// Takes a place in the queue. Completes once no release can be missed.
-pub(super) async fn watch(shared: Arc<Shared>, name: LockName) -> Result<Watch, NodeError> {
+pub(super) async fn watch(core: Arc<Core>, name: LockName) -> Result<Watch, NodeError> {
     let (watching, watches) = oneshot::channel();
     let (tell, told) = oneshot::channel();
     let gone = {
-        let node = Arc::clone(&shared.address);
+        let node = Arc::clone(&core.address);
         move || NodeError::without_effect(&node, NodeErrorKind::Disconnected, "the session has ended")
     };
-    let task = Arc::clone(&shared);
-    shared.env.spawn(Box::pin(async move {
-        let mut waiter = Waiter { shared: task, name, watching: Some(watching), tell };
+    let task = Arc::clone(&core);
+    core.env.spawn(Box::pin(async move {
+        let mut waiter = Waiter { core: task, name, watching: Some(watching), tell };
         if let Err(error) = waiter.wait().await {
             waiter.fail(error);
         }
@@ -73,7 +73,7 @@ pub(super) async fn watch(shared: Arc<Shared>, name: LockName) -> Result<Watch, 
 }
 
 struct Waiter {
-    shared: Arc<Shared>,
+    core: Arc<Core>,
     name: LockName,
     /// Told once the waiter is in the queue and watches.
     watching: Option<oneshot::Sender<Result<(), NodeError>>>,
@@ -81,7 +81,7 @@ struct Waiter {
     tell: oneshot::Sender<Result<(), NodeError>>,
 }
 
-/// What came first.
+/// The event that came first.
 enum Turn {
     Changed,
     /// Nobody waits any more.
@@ -92,31 +92,31 @@ enum Turn {
 
 impl Waiter {
     async fn wait(&mut self) -> Result<(), NodeError> {
-        let session = self.shared.session().await?;
-        let paths = self.shared.tree.name(&self.name);
-        let mine = self.line_up(&session, &paths).await.map_err(|error| self.shared.failed(error))?;
+        let session = self.core.session().await?;
+        let paths = self.core.tree.name(&self.name);
+        let mine = self.line_up(&session, &paths).await.map_err(|error| self.core.failed(error))?;
         let path = paths.child(&mine);
         let turn = self.until_first(&session, &paths, &mine).await;
         match turn {
             Ok(Turn::Changed) => {
-                let answered = self.shared.woken.wake(&self.name);
+                let replied = self.core.woken.wake(&self.name);
                 let tell = std::mem::replace(&mut self.tell, oneshot::channel().0);
                 if tell.send(Ok(())).is_ok() {
-                    within(&*self.shared.env, KEEPS_PLACE, answered).await;
+                    within(&*self.core.env, KEEPS_PLACE, replied).await;
                 }
-                self.shared.woken.tidy(&self.name);
+                self.core.woken.tidy(&self.name);
             }
             Ok(Turn::Dropped) => {}
             Ok(Turn::Ended) => {
                 let detail = "the session has ended, and the place in the queue with it";
-                return Err(self.shared.error(NodeErrorKind::Disconnected, detail));
+                return Err(self.core.error(NodeErrorKind::Disconnected, detail));
             }
             Err(error) => {
-                remove(&self.shared, session, path).await;
-                return Err(self.shared.failed(error));
+                remove(&self.core, session, path).await;
+                return Err(self.core.failed(error));
             }
         }
-        remove(&self.shared, session, path).await;
+        remove(&self.core, session, path).await;
         Ok(())
     }
 
@@ -143,8 +143,8 @@ impl Waiter {
                         (Counter::default().text(), session.options(CreateMode::Persistent));
                     match session.client.create(&paths.name, text.as_bytes(), &lasting).await {
                         Ok(_) => {
-                            let now = self.shared.env.now();
-                            self.shared.used.note(&self.name, now, Duration::ZERO, Duration::ZERO);
+                            let now = self.core.env.now();
+                            self.core.used.note(&self.name, now, Duration::ZERO, Duration::ZERO);
                         }
                         Err(Error::NodeExists) => {}
                         Err(error) => return Err(error),
@@ -192,7 +192,7 @@ impl Waiter {
     }
 
     async fn event(&mut self, session: &Arc<Session>, watcher: OneshotWatcher) -> Turn {
-        let replaced = std::pin::pin!(self.shared.state.wait_for(|state| !is_of(state, session)));
+        let replaced = std::pin::pin!(self.core.state.wait_for(|state| !is_of(state, session)));
         let changed = std::pin::pin!(watcher.changed());
         let ended = select(changed, replaced);
         match select(ended, std::pin::pin!(self.tell.closed())).await {
@@ -219,16 +219,16 @@ fn before<'a>(children: &'a [String], mine: &str) -> Option<&'a String> {
 }
 
 /// Leaves the queue as soon as there is a connection. Without the session the place is gone anyway.
-async fn remove(shared: &Shared, session: Arc<Session>, path: String) {
+async fn remove(core: &Core, session: Arc<Session>, path: String) {
     loop {
         match session.client.delete(&path, None).await {
             Err(Error::ConnectionLoss | Error::Timeout | Error::Custom(_)) => {}
             _ => return,
         }
-        if !is_of(&shared.state.now(), &session) || session.client.state() == SessionState::Expired {
+        if !is_of(&core.state.now(), &session) || session.client.state() == SessionState::Expired {
             return;
         }
-        sleep(&*shared.env, Duration::from_millis(200)).await;
+        sleep(&*core.env, Duration::from_millis(200)).await;
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the znodes hold: short texts, which an operator can read.
+//! The content of the znodes: short texts, which an operator can read.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub(super) struct Holder {
     pub(super) ttl: Duration,
     /// The marker of the session that the znode belongs to.
     pub(super) session: String,
-    /// What the owner says of itself.
+    /// The owner's description.
     pub(super) description: Option<Description>,
 }
 

@@ -7,10 +7,10 @@ use futures::future::{join_all, select};
 use zookeeper_client::Error;
 
 use super::change::{check_holder, left, wrong_type};
+use super::core::Core;
 use super::failure::is_conflict;
 use super::record::Holder;
 use super::session::StoredLock;
-use super::shared::Shared;
 use crate::backend::common::failure::Failure;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{Inspection, NodeError, NodeErrorKind, OwnerId, Released};
@@ -20,7 +20,7 @@ const TRIES: usize = 8;
 /// How many expired locks are removed at a time.
 const AT_ONCE: usize = 64;
 
-impl Shared {
+impl Core {
     /// Takes the name from `owner`. Nothing that the owner has requested before can take effect afterwards:
     /// requests of this session run in order, before the look, and earlier sessions were fenced off before
     /// this one was opened.
@@ -111,26 +111,26 @@ impl Shared {
 /// they would live as long as the session.
 ///
 /// The holder's validity counts from before its request was sent, on the same clock. So it is over by then.
-pub(super) async fn end_in_time(shared: Arc<Shared>) {
+pub(super) async fn end_in_time(core: Arc<Core>) {
     loop {
-        let now = shared.env.now();
-        let (mut due, next) = shared.leases.due(now);
+        let now = core.env.now();
+        let (mut due, next) = core.leases.due(now);
         if due.is_empty() {
             let next = next.unwrap_or(Instant::from_nanos(u64::MAX));
-            select(shared.env.sleep_until(next), std::pin::pin!(shared.leases.changed())).await;
+            select(core.env.sleep_until(next), std::pin::pin!(core.leases.changed())).await;
             continue;
         }
         due.truncate(AT_ONCE);
         let ends = due.into_iter().map(|(name, owner)| {
-            let (work, same) = (Arc::clone(&shared), name.clone());
-            let ended = shared
+            let (work, same) = (Arc::clone(&core), name.clone());
+            let ended = core
                 .dispatch
-                .run(Some(name.clone()), shared.patience(), async move { work.end(&same, owner).await });
-            let shared = &shared;
+                .run(Some(name.clone()), core.patience(), async move { work.end(&same, owner).await });
+            let core = &core;
             async move {
                 if ended.await.is_err() {
-                    let again = shared.env.now().saturating_add(Duration::from_millis(500));
-                    shared.leases.put_off(&name, owner, again);
+                    let again = core.env.now().saturating_add(Duration::from_millis(500));
+                    core.leases.put_off(&name, owner, again);
                 }
             }
         });

@@ -31,13 +31,13 @@ pub(super) struct Session {
     pub(super) timeout: Duration,
     acls: Acls<'static>,
     heartbeats: Mutex<Heartbeats>,
-    /// Another sign of life was answered.
+    /// Another sign of life was confirmed.
     signed: Notify,
     /// Set once the marker exists. A reader creates it only before its first write.
     pub(super) registered: OnceCell<()>,
 }
 
-/// What is stored for a name.
+/// The stored state of a name.
 pub(super) struct NameState {
     /// The counter and its version; `None`: there is no such znode.
     pub(super) counter: Option<(Counter, i32)>,
@@ -89,7 +89,7 @@ impl Session {
     /// Looks at a name. The member catches up with its leader first. So the look shows everything that this
     /// session has requested before.
     pub(super) async fn look(&self, paths: &NamePaths) -> Result<NameState, Error> {
-        // All requests are sent at once, and answered in order.
+        // All requests are sent at once, and their replies come in order.
         let synced = self.client.sync(&paths.name);
         let (name, lock) = (self.client.get_data(&paths.name), self.client.get_data(&paths.lock));
         let above = async {
@@ -137,15 +137,15 @@ impl Session {
     pub(super) async fn send_heartbeat(&self) {
         let sent = self.env.now();
         if self.client.check_stat(&self.marker).await.is_ok() {
-            lock(&self.heartbeats).answered(sent);
+            lock(&self.heartbeats).confirmed(sent);
             self.signed.notify_waiters();
         }
     }
 }
 
 /// Turns the error for a missing znode into `None`.
-pub(super) fn found(answer: Result<(Vec<u8>, Stat), Error>) -> Result<Option<(Vec<u8>, Stat)>, Error> {
-    match answer {
+pub(super) fn found(reply: Result<(Vec<u8>, Stat), Error>) -> Result<Option<(Vec<u8>, Stat)>, Error> {
+    match reply {
         Ok(found) => Ok(Some(found)),
         Err(Error::NoNode) => Ok(None),
         Err(error) => Err(error),

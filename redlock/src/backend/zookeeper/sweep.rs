@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use zookeeper_client::Error;
 
+use super::core::Core;
 use super::failure::is_conflict;
 use super::opening::number;
 use super::paths::NamePaths;
 use super::record::Counter;
 use super::session::Session;
-use super::shared::Shared;
 use crate::backend::common::lock;
 use crate::backend::common::task::sleep;
 use crate::env::jitter;
@@ -57,28 +57,28 @@ impl UsedNames {
 }
 
 /// Runs until the node is dropped.
-pub(super) async fn sweep(shared: Arc<Shared>) {
+pub(super) async fn sweep(core: Arc<Core>) {
     let soon = || {
         let spread = u64::try_from(LISTING.as_millis()).unwrap_or(u64::MAX).max(1);
-        let wait = LISTING / 2 + Duration::from_millis(jitter(&*shared.env) % spread);
-        shared.env.now().saturating_add(wait)
+        let wait = LISTING / 2 + Duration::from_millis(jitter(&*core.env) % spread);
+        core.env.now().saturating_add(wait)
     };
     let mut listing = soon();
     loop {
-        sleep(&*shared.env, PAUSE).await;
-        let due = shared.used.due(shared.env.now());
-        let is_time = !shared.config.for_reader && shared.env.now() >= listing;
+        sleep(&*core.env, PAUSE).await;
+        let due = core.used.due(core.env.now());
+        let is_time = !core.config.for_reader && core.env.now() >= listing;
         if due.is_empty() && !is_time {
             continue;
         }
-        // What fails is tried again in the next round.
-        let Ok(session) = shared.session().await else { continue };
+        // A step that fails is tried again in the next round.
+        let Ok(session) = core.session().await else { continue };
         if is_time {
             listing = soon();
-            drop(list(&shared, &session).await);
+            drop(list(&core, &session).await);
         }
         for part in due {
-            if look_after(&shared, &session, part).await.is_err() {
+            if look_after(&core, &session, part).await.is_err() {
                 break;
             }
         }
@@ -86,48 +86,48 @@ pub(super) async fn sweep(shared: Arc<Shared>) {
 }
 
 /// Notes some of the existing names, whoever has used them: clients that crash remove nothing.
-async fn list(shared: &Shared, session: &Session) -> Result<(), Error> {
-    let root = shared.tree.shown_root();
+async fn list(core: &Core, session: &Session) -> Result<(), Error> {
+    let root = core.tree.shown_root();
     let stat = session.client.check_stat(root).await?;
     if stat.is_none_or(|stat| stat.num_children > MOST_LISTED) {
         return Ok(());
     }
     let parts = session.client.list_children(root).await?;
-    let now = shared.env.now();
-    let begin = usize::try_from(jitter(&*shared.env)).unwrap_or(0).checked_rem(parts.len()).unwrap_or(0);
+    let now = core.env.now();
+    let begin = usize::try_from(jitter(&*core.env)).unwrap_or(0).checked_rem(parts.len()).unwrap_or(0);
     for part in parts.iter().cycle().skip(begin).take(A_ROUND.min(parts.len())) {
-        if shared.tree.listed(part).is_some() && !lock(&shared.used.names).contains_key(part) {
-            shared.used.put(part.clone(), now);
+        if core.tree.listed(part).is_some() && !lock(&core.used.names).contains_key(part) {
+            core.used.put(part.clone(), now);
         }
     }
     Ok(())
 }
 
 /// Removes a counter if its time is up and nobody has the name, nor waits for it.
-async fn look_after(shared: &Shared, session: &Session, part: String) -> Result<(), Error> {
-    let Some(paths) = shared.tree.listed(&part) else {
-        lock(&shared.used.names).remove(&part);
+async fn look_after(core: &Core, session: &Session, part: String) -> Result<(), Error> {
+    let Some(paths) = core.tree.listed(&part) else {
+        lock(&core.used.names).remove(&part);
         return Ok(());
     };
-    let now = shared.env.now();
+    let now = core.env.now();
     let (counter, version) = match session.client.get_data(&paths.name).await {
         Ok((data, stat)) => (Counter::parse(&data).unwrap_or_default(), stat.version),
         Err(Error::NoNode) => {
-            lock(&shared.used.names).remove(&part);
+            lock(&core.used.names).remove(&part);
             return Ok(());
         }
         Err(error) => return Err(error),
     };
-    let leader = shared.leader_micros() / 1_000;
+    let leader = core.leader_micros() / 1_000;
     if leader <= counter.keep_until {
         let left = Duration::from_millis(counter.keep_until - leader);
-        shared.used.put(part, now.saturating_add(left).saturating_add(PAUSE));
+        core.used.put(part, now.saturating_add(left).saturating_add(PAUSE));
         return Ok(());
     }
-    match remove(shared, session, &paths, counter, version).await {
-        Ok(()) => drop(lock(&shared.used.names).remove(&part)),
+    match remove(core, session, &paths, counter, version).await {
+        Ok(()) => drop(lock(&core.used.names).remove(&part)),
         // The name is in use: ZooKeeper removes no znode that has children.
-        Err(error) if is_conflict(&error) => shared.used.put(part, now.saturating_add(AGAIN)),
+        Err(error) if is_conflict(&error) => core.used.put(part, now.saturating_add(AGAIN)),
         Err(error) => return Err(error),
     }
     Ok(())
@@ -135,16 +135,16 @@ async fn look_after(shared: &Shared, session: &Session, part: String) -> Result<
 
 /// Removes a counter and notes its value in one transaction, so that a new counter begins above it.
 async fn remove(
-    shared: &Shared,
+    core: &Core,
     session: &Session,
     paths: &NamePaths,
     counter: Counter,
     version: i32,
 ) -> Result<(), Error> {
-    let (data, swept) = session.client.get_data(&shared.tree.swept()).await?;
+    let (data, swept) = session.client.get_data(&core.tree.swept()).await?;
     let highest = number(&data).max(counter.value);
     let mut writer = session.begin()?;
-    writer.add_set_data(&shared.tree.swept(), highest.to_string().as_bytes(), Some(swept.version))?;
+    writer.add_set_data(&core.tree.swept(), highest.to_string().as_bytes(), Some(swept.version))?;
     writer.add_delete(&paths.name, Some(version))?;
     writer.commit().await.map_err(Error::from).map(drop)
 }

@@ -1,4 +1,4 @@
-//! What a check works with: clients, names of its own, and time.
+//! The fixture of a check: clients, names of its own, and time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -135,7 +135,7 @@ impl Bench {
         let step = until.saturating_since(started) / 24;
         loop {
             let look = self.other().inspect(&claim.name).await?;
-            // A look that was answered later says nothing of the time before.
+            // An inspection whose reply came later says nothing of the time before.
             if look.received >= until {
                 return Ok(());
             }
@@ -164,7 +164,7 @@ impl Bench {
         }
     }
 
-    /// Whether what an answer says is left can be true of a hold that was asked for at `sent` for `ttl`.
+    /// Whether what a reply says is left can be true of a hold that was asked for at `sent` for `ttl`.
     pub(super) fn is_left(&self, left: Duration, at: Instant, sent: Instant, ttl: Ttl) -> bool {
         let slack = self.stage.abilities.ttl_granularity.saturating_add(Duration::from_millis(5));
         let ends = at.saturating_add(left).saturating_add(slack);
@@ -200,7 +200,7 @@ impl Bench {
             for client in [&self.stage.one, &self.stage.elsewhere] {
                 if self.stage.is_guarded() && !is_admitted(client.node.standing()) {
                     let made = self.stage.init(client).await;
-                    return Ok(Err(made.map_or_else(|stop| stop.found, |standing| format!("{standing:?}"))));
+                    return Ok(Err(made.map_or_else(|stop| stop.found, |status| format!("{status:?}"))));
                 }
             }
             Ok(self.agreed())
@@ -227,6 +227,6 @@ impl Bench {
     }
 }
 
-fn is_admitted(standing: MemoryStatus) -> bool {
-    matches!(standing, MemoryStatus::Marked(marker) if marker.floor.is_some())
+fn is_admitted(status: MemoryStatus) -> bool {
+    matches!(status, MemoryStatus::Marked(marker) if marker.floor.is_some())
 }

@@ -8,7 +8,7 @@ use super::bench::Bench;
 use super::{Subject, stage};
 use crate::node::{Abilities, Durability, LateRequests, MemoryStatus, Node};
 
-/// What running a check's body comes to.
+/// The result of a check's body.
 pub(super) type Verdict<T = ()> = Result<T, Stop>;
 
 /// The clause is broken.
@@ -140,7 +140,7 @@ impl Need {
         matches!(self, Self::Marker | Self::Pausing | Self::Restarting | Self::Forgetting)
     }
 
-    pub(super) fn is_met(self, subject: &Subject, node: &dyn Node, standing: MemoryStatus) -> bool {
+    pub(super) fn is_met(self, subject: &Subject, node: &dyn Node, status: MemoryStatus) -> bool {
         let abilities: Abilities = node.abilities();
         match self {
             Self::Fencing => abilities.fencing,
@@ -156,8 +156,8 @@ impl Need {
             Self::LateEndsInTime => abilities.late_requests == LateRequests::EndsInTime,
             Self::Durable => abilities.durability == Durability::Durable,
             Self::SettableClock => abilities.settable_clock,
-            Self::Marker => standing != MemoryStatus::Unguarded,
-            Self::NoMarker => standing == MemoryStatus::Unguarded,
+            Self::Marker => status != MemoryStatus::Unguarded,
+            Self::NoMarker => status == MemoryStatus::Unguarded,
             Self::Pausing => subject.pause.is_some(),
             Self::Restarting => subject.restart.is_some(),
             Self::Forgetting => subject.forget.is_some(),
@@ -200,9 +200,9 @@ pub enum Outcome {
     NotApplicable(String),
     /// The clause is broken.
     Failed {
-        /// What the contract demands.
+        /// The behaviour that the contract demands.
         expected: String,
-        /// What the node did instead.
+        /// The node's actual behaviour.
         found: String,
     },
 }

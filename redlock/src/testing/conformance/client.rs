@@ -1,4 +1,4 @@
-//! One client of the store: every operation, with when it was sent and answered.
+//! One client of the store: every operation, with the times of its request and reply.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,14 +18,14 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 /// For how long counters are kept after their locks.
 const RETENTION: Duration = Duration::from_secs(600);
 
-/// Who wants what.
+/// A name, and the owner that wants it.
 #[derive(Debug, Clone)]
 pub(super) struct Claim {
     pub(super) name: LockName,
     pub(super) owner: OwnerToken,
 }
 
-/// An answer, and when it was asked for and came. The node did what it did in between.
+/// A reply, with the times of request and arrival. The node acted in between.
 #[derive(Debug, Clone)]
 pub(super) struct Timed<T> {
     pub(super) sent: Instant,
@@ -66,7 +66,7 @@ impl Client {
         expected: &str,
         mut look: impl AsyncFnMut() -> Verdict<Result<(), String>>,
     ) -> Verdict {
-        // What a node rounds up comes on top.
+        // Allow for the node's rounding of TTLs.
         let patience = PATIENCE.saturating_add(4 * self.node.abilities().ttl_granularity);
         let end = self.env.now().saturating_add(patience);
         let mut pause = Duration::from_millis(2);
@@ -91,8 +91,8 @@ impl Client {
         }
     }
 
-    /// Awaits an answer that must come.
-    pub(super) async fn answer<T>(&self, to: &str, future: NodeFuture<T>) -> Verdict<Timed<T>> {
+    /// Awaits a reply that must come.
+    pub(super) async fn reply<T>(&self, to: &str, future: NodeFuture<T>) -> Verdict<Timed<T>> {
         let expected = || format!("an answer to {to}");
         let sent = self.env.now();
         match select(future, self.env.sleep_until(sent.saturating_add(PATIENCE))).await {
@@ -106,7 +106,7 @@ impl Client {
     }
 
     pub(super) async fn probe(&self) -> Verdict<Identity> {
-        Ok(self.answer("a probe", self.node().probe()).await?.value)
+        Ok(self.reply("a probe", self.node().probe()).await?.value)
     }
 
     pub(super) fn acquisition(&self, claim: &Claim, ttl: Ttl) -> AcquireRequest {
@@ -128,7 +128,7 @@ impl Client {
     }
 
     pub(super) async fn ask_to_acquire(&self, request: AcquireRequest) -> Verdict<Timed<Reply>> {
-        self.answer("an acquire", self.node().acquire(request)).await
+        self.reply("an acquire", self.node().acquire(request)).await
     }
 
     pub(super) fn extension(&self, claim: &Claim, ttl: Ttl) -> ExtendRequest {
@@ -144,7 +144,7 @@ impl Client {
     }
 
     pub(super) async fn ask_to_extend(&self, request: ExtendRequest) -> Verdict<Timed<Reply>> {
-        self.answer("an extension", self.node().extend(request)).await
+        self.reply("an extension", self.node().extend(request)).await
     }
 
     pub(super) async fn raise(&self, claim: &Claim, ttl: Ttl, counter: u64) -> Verdict<Timed<Reply>> {
@@ -156,7 +156,7 @@ impl Client {
     }
 
     pub(super) async fn ask_to_raise(&self, request: RaiseRequest) -> Verdict<Timed<Reply>> {
-        self.answer("a raise", self.node().raise(request)).await
+        self.reply("a raise", self.node().raise(request)).await
     }
 
     pub(super) async fn release(&self, claim: &Claim) -> Verdict<Released> {
@@ -176,19 +176,19 @@ impl Client {
         unsettled: Option<Instant>,
     ) -> Verdict<Released> {
         let request = ReleaseRequest::new(claim.name.clone(), claim.owner, unsettled);
-        Ok(self.answer("a release", self.node().release(request)).await?.value)
+        Ok(self.reply("a release", self.node().release(request)).await?.value)
     }
 
     pub(super) async fn inspect(&self, name: &LockName) -> Verdict<Timed<Inspection>> {
-        self.answer("a look", self.node().inspect(name.clone())).await
+        self.reply("a look", self.node().inspect(name.clone())).await
     }
 
     pub(super) async fn mark(&self, request: MarkRequest) -> Verdict<MemoryStatus> {
-        Ok(self.answer("a change of the marker", self.node().mark(request)).await?.value)
+        Ok(self.reply("a change of the marker", self.node().mark(request)).await?.value)
     }
 
     pub(super) async fn roster(&self) -> Verdict<Option<Vec<u8>>> {
-        Ok(self.answer("a probe", self.node().probe()).await?.value.roster)
+        Ok(self.reply("a probe", self.node().probe()).await?.value.roster)
     }
 
     /// `None` if the node keeps no roster.
@@ -200,7 +200,7 @@ impl Client {
                 stored => stored.map(Some),
             }
         });
-        Ok(self.answer("a change of the roster", optional).await?.value)
+        Ok(self.reply("a change of the roster", optional).await?.value)
     }
 }
 

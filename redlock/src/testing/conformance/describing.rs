@@ -1,4 +1,4 @@
-//! What an owner says of itself, and whose a lock is.
+//! Checks of descriptions and owner ids.
 
 use super::bench::Bench;
 use super::check::{Verdict, checks, demand};

@@ -48,7 +48,7 @@ async fn nobody_prolongs_what_another_has(bench: Bench) -> Verdict {
     let (claim, sent) = bench.held_by(bench.one(), bench.short()).await?;
     let rival = bench.rival(&claim)?;
     let reply = bench.other().extend(&rival, bench.long()).await?;
-    // It may have ended on a machine that is slow.
+    // The lock may have expired on a slow machine.
     if reply.received < bench.lasts_until(sent, bench.short()) {
         let refusal = reply.refused(RefusalReason::Held, "the extension of what another has")?;
         let is_right = |left| bench.is_left(left, refusal.received, sent, bench.short());

@@ -178,7 +178,7 @@ async fn counters_outlive_their_locks(bench: Bench) -> Verdict {
     // Further ahead than time will have come when the lock has ended.
     let above = counter + 600_000_000;
     let reply = bench.one().raise(&claim, bench.short(), above).await?;
-    // It may have ended on a machine that is slow.
+    // The lock may have expired on a slow machine.
     let above = if matches!(reply.value, Reply::Granted(_)) { above } else { counter };
     bench.becomes_free(&claim, "a lock that ends some time after its TTL").await?;
     let next = acquired(&bench, bench.other(), &bench.rival(&claim)?, fence(0, 1)).await?;

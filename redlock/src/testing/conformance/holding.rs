@@ -1,4 +1,4 @@
-//! Who has a name, and for how long.
+//! Checks of exclusion and expiry.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a node says of its locks, and of itself.
+//! Checks of inspections and probes.
 
 use super::bench::Bench;
 use super::check::{Verdict, checks, demand};
@@ -55,7 +55,7 @@ async fn an_examination_changes_nothing(bench: Bench) -> Verdict {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     let free = bench.claim()?;
     for client in [bench.one(), bench.other(), bench.one()] {
-        client.answer("an examination", client.node.clone().examine()).await?;
+        client.reply("an examination", client.node.clone().examine()).await?;
     }
     bench.stays_held(&claim, "behind an examination").await?;
     bench.stays_free(&free, "behind an examination").await?;
@@ -132,14 +132,14 @@ async fn a_clock_that_can_be_set_is_told(bench: Bench) -> Verdict {
 }
 
 async fn without_a_marker_there_is_nothing_to_mark(bench: Bench) -> Verdict {
-    let request = MarkRequest::new(super::stage::charter(), Mark::Raise { floor: 1 });
+    let request = MarkRequest::new(super::stage::node_set(), Mark::Raise { floor: 1 });
     let marked = bench.one().node.clone().mark(request).await;
     let is_refused = match &marked {
-        Ok(standing) => *standing == MemoryStatus::Unguarded,
+        Ok(status) => *status == MemoryStatus::Unguarded,
         Err(error) => error.effect == Effect::None,
     };
     demand!(is_refused, "no marker is made where none is kept"; "{marked:?}");
-    let standing = bench.one().node.standing();
-    demand!(standing == MemoryStatus::Unguarded, "it keeps no marker still"; "{standing:?}");
+    let status = bench.one().node.standing();
+    demand!(status == MemoryStatus::Unguarded, "it keeps no marker still"; "{status:?}");
     Ok(())
 }

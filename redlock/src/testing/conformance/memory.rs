@@ -1,11 +1,11 @@
-//! What a node remembers over restarts, and its marker.
+//! Checks of durability and of the marker.
 
 use std::time::Duration;
 
 use super::bench::{Bench, MOMENT};
 use super::check::{Stop, Verdict, checks, demand};
 use super::client::{Claim, Client, fence};
-use super::stage::charter;
+use super::stage::node_set;
 use crate::id::FencingToken;
 use crate::node::{
     Effect, Incarnation, Mark, MarkRequest, Marker, MemoryStatus, NodeErrorKind, NodeSetConfig,
@@ -37,11 +37,11 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// Changes the marker by one client; returns how the node stands then.
 async fn mark(bench: &Bench, mark: Mark) -> Verdict<MemoryStatus> {
-    bench.one().mark(MarkRequest::new(charter(), mark)).await
+    bench.one().mark(MarkRequest::new(node_set(), mark)).await
 }
 
-fn marked(standing: MemoryStatus) -> Verdict<Marker> {
-    match standing {
+fn marked(status: MemoryStatus) -> Verdict<Marker> {
+    match status {
         MemoryStatus::Marked(marker) => Ok(marker),
         other => Err(Stop::new("a node that has a marker", format!("{other:?}"))),
     }
@@ -51,7 +51,7 @@ fn marked(standing: MemoryStatus) -> Verdict<Marker> {
 async fn quarantined(bench: &Bench, lasts: Duration) -> Verdict<Marker> {
     let incarnation = Incarnation::new(bench.now().as_nanos());
     let marker = marked(mark(bench, Mark::Quarantine { incarnation, lasts }).await?)?;
-    let is_new = marker.incarnation == incarnation && marker.floor.is_none() && marker.charter == charter();
+    let is_new = marker.incarnation == incarnation && marker.floor.is_none() && marker.charter == node_set();
     demand!(is_new, "the marker of a new memory in quarantine"; "{marker:?}");
     Ok(marker)
 }
@@ -165,8 +165,8 @@ async fn a_quarantine_lasts_its_time(bench: Bench) -> Verdict {
     let marker = quarantined(&bench, Duration::from_millis(150)).await?;
     bench
         .eventually("a quarantine that can be ended when it is over", async || {
-            let standing = marked(mark(&bench, Mark::Admit { floor }).await?)?;
-            Ok(if standing.floor == Some(floor) { Ok(()) } else { Err(format!("{standing:?}")) })
+            let status = marked(mark(&bench, Mark::Admit { floor }).await?)?;
+            Ok(if status.floor == Some(floor) { Ok(()) } else { Err(format!("{status:?}")) })
         })
         .await?;
     let (now, doubt) = bench.one().node_micros();
@@ -195,7 +195,7 @@ async fn to_init_admits_at_once(bench: Bench) -> Verdict {
 }
 
 async fn to_join_changes_the_charter_alone(bench: Bench) -> Verdict {
-    let joined = NodeSetConfig { epoch: 1, nodes: 3, quorum: 2, ..charter() };
+    let joined = NodeSetConfig { epoch: 1, nodes: 3, quorum: 2, ..node_set() };
     let join = || MarkRequest::new(joined, Mark::Join);
     let before = marked(bench.one().node.standing())?;
     let after = marked(bench.one().mark(join()).await?)?;

@@ -20,7 +20,7 @@ const PLAIN: &[u8] = b"a|A|a | a|a\n|a\r\n|a\0|\0|\0a|a\t|/|//|a/|/a|a/b|a//b|.|
 
 /// Names that a careless backend takes for another one, or for something of its own.
 fn odd_names(more: &[Vec<u8>]) -> Vec<Vec<u8>> {
-    // What backends call things of their own.
+    // Names that backends use internally.
     let own = ["redlock", "lock", "marker", "counter", "owner", "top"]
         .iter()
         .flat_map(|word| ["", "a:", "a/", "a.", "a\0", "#redlock:"].map(|lead| format!("{lead}{word}")));

@@ -19,7 +19,7 @@ fn record(version: u64) -> PeriodRecord {
 async fn ask(client: &Client, claim: &Claim, version: Option<u64>) -> Verdict<Option<PeriodRecord>> {
     let write = version.map(|version| PeriodWrite { record: record(version), now: 0 });
     let request = PeriodRequest { name: claim.name.clone(), write };
-    Ok(client.answer("a period request", client.node.clone().period(request)).await?.value)
+    Ok(client.reply("a period request", client.node.clone().period(request)).await?.value)
 }
 
 async fn the_greatest_period_record_stays(bench: Bench) -> Verdict {
@@ -44,7 +44,7 @@ async fn period_records_are_listed(bench: Bench) -> Verdict {
             page => page?.into_all().await.map(Some),
         }
     });
-    let names = bench.other().answer("a list of periods", list).await?.value;
+    let names = bench.other().reply("a list of periods", list).await?.value;
     demand!(names.is_none_or(|names| names.contains(&claim.name)), "the name is listed"; "a list without it");
     Ok(())
 }

@@ -33,7 +33,7 @@ async fn ask(bench: &Bench, claim: &Claim, rank: u64, ttl: Ttl) -> Verdict<Optio
 
 async fn leave(bench: &Bench, claim: &Claim, rank: u64) -> Verdict {
     let client = bench.one();
-    client.answer("a leave", client.node.clone().leave_queue(place(claim, rank))).await.map(drop)
+    client.reply("a leave", client.node.clone().leave_queue(place(claim, rank))).await.map(drop)
 }
 
 /// A free name whose queue has these ranks.
@@ -83,10 +83,10 @@ async fn leaving_notifies_the_waiter_behind(bench: Bench) -> Verdict {
     let claim = queue_of(&bench, &[1], bench.long()).await?;
     let client = bench.other();
     let watch =
-        || client.answer("a watch", client.node.clone().watch_blocker(Blocker::Waiter(place(&claim, 1))));
+        || client.reply("a watch", client.node.clone().watch_blocker(Blocker::Waiter(place(&claim, 1))));
     let mut early = watch().await?.value;
     demand!((&mut early).now_or_never().is_none(), "no notification while the ticket waits"; "a notification");
     leave(&bench, &claim, 1).await?;
-    client.answer("a notification", early).await?;
-    client.answer("a notification of an earlier leave", watch().await?.value).await.map(drop)
+    client.reply("a notification", early).await?;
+    client.reply("a notification of an earlier leave", watch().await?.value).await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! Releases, and what they say of requests that were never answered.
+//! Releases, and what they say of requests that never got a reply.
 
 use std::time::Duration;
 
@@ -83,7 +83,7 @@ async fn what_is_long_past_is_settled(bench: Bench) -> Verdict {
     release_until_settled(&bench, bench.one(), &claim, past).await
 }
 
-/// What was sent with this deadline, and abandoned, has left nothing once it is settled, and leaves nothing later.
+/// Checks that an abandoned request with this deadline leaves nothing once it is settled, or later.
 pub(super) async fn is_gone_when_settled(bench: &Bench, claim: &Claim, deadline: Instant) -> Verdict {
     release_until_settled(bench, bench.one(), claim, deadline).await?;
     let when = "behind a release that has settled an abandoned acquire";

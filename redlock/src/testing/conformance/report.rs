@@ -1,11 +1,11 @@
-//! What came out of a run, for people and for programs.
+//! The results of a run, for people and for programs.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::{Check, Outcome};
 
-/// What came out of the checks. Its `Display` is a table, one line a check, with the failures at length below.
+/// The results of the checks. Its `Display` is a table, one line a check, with the failures at length below.
 #[derive(Debug, Clone)]
 pub struct Report {
     pub(super) address: String,
@@ -13,7 +13,7 @@ pub struct Report {
     pub(super) entries: Vec<Entry>,
 }
 
-/// What came out of one check.
+/// The result of one check.
 #[derive(Debug, Clone)]
 pub struct Entry {
     pub(super) check: Check,
@@ -39,7 +39,7 @@ impl Entry {
 }
 
 impl Report {
-    /// What people call the node.
+    /// The node's address.
     pub fn address(&self) -> &str {
         &self.address
     }

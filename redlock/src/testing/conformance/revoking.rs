@@ -19,7 +19,7 @@ checks! {
 
 async fn revoke(client: &Client, claim: &Claim, ttl: Ttl) -> Verdict<Reply> {
     let request = RevokeRequest::new(claim.name.clone(), claim.owner, ttl, client.in_time());
-    Ok(client.answer("a revocation", client.node.clone().revoke(request)).await?.value)
+    Ok(client.reply("a revocation", client.node.clone().revoke(request)).await?.value)
 }
 
 async fn is_revoked(bench: &Bench, claim: &Claim, client: &Client) -> Verdict {
@@ -83,7 +83,7 @@ async fn every_name_that_is_held_is_listed(bench: Bench) -> Verdict {
             .await?
             .granted("a name that nobody has")?;
     }
-    let listed = bench.other().answer("a list", node.clone().list()).await?.value;
+    let listed = bench.other().reply("a list", node.clone().list()).await?.value;
     for claim in &claims {
         if !listed.contains(&claim.name) {
             return Err(Stop::new(

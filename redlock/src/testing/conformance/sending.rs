@@ -75,14 +75,14 @@ async fn requests_run_in_the_order_of_their_first_polls(bench: Bench) -> Verdict
         let mut release = node().release(ReleaseRequest::new(claim.name.clone(), claim.owner, None));
         let released = send(&mut release)?;
         // Every other one is abandoned.
-        let (is_awaited, is_answered) = (round % 4 < 2, early.is_some());
+        let (is_awaited, has_reply) = (round % 4 < 2, early.is_some());
         let earlier = if is_awaited { Some(earlier) } else { None };
         let released = match released {
             Some(released) => released,
-            None => bench.one().answer("a release behind an acquire", release).await?.value,
+            None => bench.one().reply("a release behind an acquire", release).await?.value,
         };
-        if let Some(earlier) = earlier.filter(|_| !is_answered) {
-            let reply = bench.one().answer("an acquire before a release", earlier).await?;
+        if let Some(earlier) = earlier.filter(|_| !has_reply) {
+            let reply = bench.one().reply("an acquire before a release", earlier).await?;
             reply.granted("a name that nobody has")?;
         }
         if is_awaited {
@@ -126,7 +126,7 @@ async fn a_request_takes_effect_once(bench: Bench) -> Verdict {
 async fn any_executor_will_do(bench: Bench) -> Verdict {
     let (client, node) = (bench.one(), || bench.one().node.clone());
     client.probe().await?;
-    client.answer("an examination", node().examine()).await?;
+    client.reply("an examination", node().examine()).await?;
     let claim = bench.claim()?;
     let granted = client.ask_to_acquire(bench.fenced(&claim, bench.long())).await?;
     granted.granted("a name that nobody has")?;
@@ -136,9 +136,9 @@ async fn any_executor_will_do(bench: Bench) -> Verdict {
     }
     client.inspect(&claim.name).await?;
     if bench.stage.abilities.notification {
-        let watch = client.answer("a watch", node().watch(claim.name.clone())).await?.value;
+        let watch = client.reply("a watch", node().watch(claim.name.clone())).await?.value;
         client.release(&claim).await?;
-        client.answer("a watch that was set", watch).await?;
+        client.reply("a watch that was set", watch).await?;
     }
     client.release(&claim).await?;
     bench.sleep(MOMENT / 10).await;

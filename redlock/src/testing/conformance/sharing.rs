@@ -52,7 +52,7 @@ async fn restore(bench: &Bench, claim: &Claim) -> Verdict<Timed<Reply>> {
 async fn release(bench: &Bench, claim: &Claim, had_entry: bool) -> Verdict {
     let request =
         ReleaseRequest { mode: Shared, ..ReleaseRequest::new(claim.name.clone(), claim.owner, None) };
-    let released = bench.one().answer("a release", bench.one().node.clone().release(request)).await?.value;
+    let released = bench.one().reply("a release", bench.one().node.clone().release(request)).await?.value;
     demand!(released.was_held == had_entry, "a release finds only the reader's own entry"; "{released:?}");
     Ok(())
 }
@@ -113,7 +113,7 @@ async fn a_reader_yields_to_earlier_writers(bench: Bench) -> Verdict {
     ask(&bench, &bench.rival(&first)?, bench.long()).await?.refused(Queued, "a reader without a ticket")?;
     queue(earlier).await?.granted("a reader ahead of the writer")?;
     extend(&bench, &first).await?.granted("a renewal while a writer waits")?;
-    bench.one().answer("a leave", bench.one().node.clone().leave_queue(place(writer))).await?;
+    bench.one().reply("a leave", bench.one().node.clone().leave_queue(place(writer))).await?;
     queue(last).await?.granted("a reader behind a reader")?;
     queue(Ticket::new(5, 0)).await?.refused(Queued, "a writer behind a waiting reader").map(drop)
 }
@@ -146,7 +146,7 @@ async fn a_reader_is_revoked_alone(bench: Bench) -> Verdict {
     for (revoked, lasts) in [(&stored, bench.short()), (&bench.rival(&writer)?, ttl)] {
         let request = RevokeRequest::new(writer.name.clone(), revoked.owner, lasts, client.in_time());
         let revocation = client.node.clone().revoke(RevokeRequest { mode: Shared, ..request });
-        client.answer("a revocation", revocation).await?.granted("the revocation of a reader")?;
+        client.reply("a revocation", revocation).await?.granted("the revocation of a reader")?;
         bench.sleep(bench.short().get() + MOMENT).await;
         let refusal = restore(&bench, revoked).await?.refused(Held, "a revoked reader")?.value;
         demand!(refusal.owner == Some((&revoked.owner.tombstone()).into()), "its tombstone"; "{refusal:?}");
@@ -161,11 +161,11 @@ async fn a_shared_name_does_not_block_a_reader(bench: Bench) -> Verdict {
     let (writer, _) = bench.held_by(bench.one(), bench.long()).await?;
     let client = bench.other();
     let watch =
-        || client.answer("a watch", client.node.clone().watch_blocker(Blocker::Writer(writer.name.clone())));
+        || client.reply("a watch", client.node.clone().watch_blocker(Blocker::Writer(writer.name.clone())));
     let mut early = watch().await?.value;
     demand!((&mut early).now_or_never().is_none(), "no notification while a writer holds it"; "a notification");
     bench.one().release(&writer).await?;
     reader(&bench, &writer, bench.long()).await?;
-    client.answer("a notification", early).await?;
-    client.answer("a notification for a shared name", watch().await?.value).await.map(drop)
+    client.reply("a notification", early).await?;
+    client.reply("a notification for a shared name", watch().await?.value).await.map(drop)
 }

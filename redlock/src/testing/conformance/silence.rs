@@ -1,4 +1,4 @@
-//! What a node says while its store says nothing, and what the store does when it goes on.
+//! Checks of a node while its store is paused, and after it resumes.
 
 use std::time::Duration;
 
@@ -51,22 +51,22 @@ impl Drop for Stopped {
 }
 
 type Asked = NodeFuture<Reply>;
-type Answered = Option<Result<Reply, NodeError>>;
+type EarlyReply = Option<Result<Reply, NodeError>>;
 
 /// Asks while the store stands still, waits until `deadline` has passed, and lets it go on.
 async fn ask_in_vain<const N: usize>(
     bench: &Bench,
     deadline: Instant,
     mut asked: [Asked; N],
-) -> [(Asked, Answered); N] {
+) -> [(Asked, EarlyReply); N] {
     let stopped = Stopped::new(bench);
     let first = asked.each_mut().map(|asked| asked.now_or_never());
     bench.sleep(deadline.saturating_since(bench.now()) + Duration::from_millis(20)).await;
     let mut first = first.into_iter();
     let asked = asked.map(|mut asked| {
         let early = first.next().flatten();
-        let answer = if early.is_some() { early } else { (&mut asked).now_or_never() };
-        (asked, answer)
+        let reply = if early.is_some() { early } else { (&mut asked).now_or_never() };
+        (asked, reply)
     });
     drop(stopped);
     asked
@@ -88,8 +88,8 @@ async fn a_silent_store_gives_no_vote(bench: Bench) -> Verdict {
     let asked = [acquire(bench.one(), taking), acquire(bench.other(), contending), extending];
     let asked = ask_in_vain(&bench, deadline, asked).await;
     let mut has_no_effect = false;
-    for (number, (_, answer)) in asked.iter().enumerate() {
-        match answer {
+    for (number, (_, reply)) in asked.iter().enumerate() {
+        match reply {
             None => {}
             Some(Err(error)) => has_no_effect |= number == 0 && error.effect == Effect::None,
             // A client need not ask to know that it is late.
@@ -132,14 +132,14 @@ async fn what_has_queued_up_takes_nothing_late(bench: Bench) -> Verdict {
     bench.be_ready().await?;
     match bench.stage.abilities.late_requests {
         LateRequests::Refused => {
-            // What was sent on a connection that has gone may still be run after the first answer on the next.
+            // A request on a closed connection may still run after the first reply on the next one.
             bench.stays_free(&claims[0], "when a stopped store has gone on").await?;
             bench.stays_free(&claims[1], "when a stopped store has gone on").await?;
             bench.stays_free(&claims[2], "when a stopped store has gone on").await?;
             bench.becomes_free(&held, "an extension that came too late prolongs nothing").await?;
         }
         LateRequests::EndsInTime => {
-            // What it is rounded to, twice, and a moment for the store to notice.
+            // Allow for two roundings, and a moment for the store to notice.
             let end = sent.saturating_add(ttl.get() + 3 * bench.stage.abilities.ttl_granularity);
             let end = end.saturating_add(Duration::from_secs(1));
             for claim in claims.iter().chain([&held]) {

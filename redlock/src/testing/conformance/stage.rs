@@ -20,7 +20,7 @@ use crate::node::{Abilities, Incarnation, Mark, MarkRequest, MemoryStatus, NodeS
 
 /// A check that has not ended after this hangs.
 const LIMIT: Duration = Duration::from_secs(60);
-/// How many run at a time: a slow store still answers them all within their patience.
+/// How many run at a time: a slow store still serves them all within their patience.
 const AT_ONCE: usize = 24;
 
 /// Two clients of one store, and one of another namespace of it.
@@ -30,11 +30,11 @@ pub(super) struct Stage {
     pub(super) other: Client,
     pub(super) elsewhere: Client,
     pub(super) abilities: Abilities,
-    standing: MemoryStatus,
+    status: MemoryStatus,
 }
 
-/// What the suite writes into a marker.
-pub(super) fn charter() -> NodeSetConfig {
+/// The node set config that the suite writes into a marker.
+pub(super) fn node_set() -> NodeSetConfig {
     NodeSetConfig::new(0xc0_4f04, 0, 1, 1, Duration::from_secs(60))
 }
 
@@ -62,13 +62,13 @@ impl Stage {
         let client = |namespace: &str| Client::new(subject.client(namespace), Arc::clone(&subject.env));
         let (one, two) = (format!("conformance-{run}"), format!("elsewhere-{run}"));
         let (one, other, elsewhere) = (client(&one), client(&one), client(&two));
-        let (abilities, standing) = (one.node.abilities(), MemoryStatus::Unguarded);
-        let mut stage = Self { subject: subject.clone(), one, other, elsewhere, abilities, standing };
+        let (abilities, status) = (one.node.abilities(), MemoryStatus::Unguarded);
+        let mut stage = Self { subject: subject.clone(), one, other, elsewhere, abilities, status };
         for client in [&stage.one, &stage.other, &stage.elsewhere] {
             let probed = async || Ok(client.probe().await.map(drop).map_err(|stop| stop.found));
             client.eventually("a node that can be probed", probed).await?;
         }
-        stage.standing = stage.one.node.standing();
+        stage.status = stage.one.node.standing();
         let stage = Arc::new(stage);
         Bench::new(&stage, "opening").be_ready().await?;
         Ok(stage)
@@ -91,7 +91,7 @@ impl Stage {
 
     /// Why the check does not apply, if it does not.
     fn applies(&self, check: &Check) -> Option<String> {
-        let unmet = |need: &&super::Need| !need.is_met(&self.subject, &*self.one.node, self.standing);
+        let unmet = |need: &&super::Need| !need.is_met(&self.subject, &*self.one.node, self.status);
         check.needs.iter().find(unmet).map(ToString::to_string)
     }
 
@@ -116,14 +116,14 @@ impl Stage {
 
     /// Whether the node keeps a marker.
     pub(super) fn is_guarded(&self) -> bool {
-        self.standing != MemoryStatus::Unguarded
+        self.status != MemoryStatus::Unguarded
     }
 
     /// Says that nobody holds a lock.
     pub(super) async fn init(&self, client: &Client) -> Verdict<MemoryStatus> {
         let incarnation = Incarnation::new(self.subject.env.now().as_nanos());
         let mark = Mark::Init { incarnation, floor: 0 };
-        client.mark(MarkRequest::new(charter(), mark)).await
+        client.mark(MarkRequest::new(node_set(), mark)).await
     }
 }
 

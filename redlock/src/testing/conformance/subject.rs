@@ -87,7 +87,7 @@ impl Subject {
         Self { names: names.into_iter().map(Into::into).collect(), ..self }
     }
 
-    /// What must not appear where people look: passwords, tokens.
+    /// Texts that must not appear in any output: passwords, tokens.
     #[must_use]
     pub fn secrets<S: Into<String>>(self, secrets: impl IntoIterator<Item = S>) -> Self {
         Self { secrets: secrets.into_iter().map(Into::into).collect(), ..self }

@@ -21,11 +21,11 @@ checks! {
 }
 
 async fn stands(client: &Client, name: &LockName) -> Verdict<Watch> {
-    Ok(client.answer("a watch", client.node.clone().watch(name.clone())).await?.value)
+    Ok(client.reply("a watch", client.node.clone().watch(name.clone())).await?.value)
 }
 
 async fn told(client: &Client, watch: Watch) -> Verdict {
-    client.answer("a watch on a name that has become free", watch).await.map(drop)
+    client.reply("a watch on a name that has become free", watch).await.map(drop)
 }
 
 async fn a_watch_on_a_free_name_completes(bench: Bench) -> Verdict {

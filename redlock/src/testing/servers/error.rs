@@ -41,7 +41,7 @@ pub enum ServerError {
         /// The program and its address.
         server: String,
     },
-    /// The server answered a command with an error.
+    /// The server replied to a command with an error.
     #[error("{server} answered `{command}` with: {message}")]
     Refused {
         /// The program and its address.
@@ -51,7 +51,7 @@ pub enum ServerError {
         /// The error message of the server.
         message: String,
     },
-    /// The operating system reported an error, or the server did not answer in time.
+    /// The operating system reported an error, or the server did not reply in time.
     #[error("{server}: cannot {action}: {source}")]
     Io {
         /// The program and its address.

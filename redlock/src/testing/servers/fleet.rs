@@ -68,7 +68,7 @@ impl RedisFleet {
     /// All keys on each server, sorted.
     ///
     /// # Errors
-    /// As [`RedisServer::command`], if a server does not answer.
+    /// As [`RedisServer::command`], if a server does not reply.
     pub fn all_keys(&self) -> Result<Vec<Vec<String>>, ServerError> {
         self.iter().map(RedisServer::keys).collect()
     }

@@ -116,25 +116,25 @@ impl MemcachedServer {
         self.home.with_clock(&self.name(), |clock| clock.set(at))
     }
 
-    /// Sends `request` unchanged on a new connection without TLS. Reads until the answer ends with `end` or
+    /// Sends `request` unchanged on a new connection without TLS. Reads until the reply ends with `end` or
     /// the server closes the connection, for up to 5 s. For example `talk("flush_all\r\n", "\r\n")`.
     ///
     /// # Errors
-    /// [`ServerError::Io`] if there is no answer in time.
+    /// [`ServerError::Io`] if there is no reply in time.
     pub fn talk(&self, request: &str, end: &str) -> Result<String, ServerError> {
         let run = || -> io::Result<String> {
             let mut stream = TcpStream::connect(self.address())?;
             stream.set_read_timeout(Some(COMMAND_LIMIT))?;
             stream.write_all(request.as_bytes())?;
-            let mut answer = Vec::new();
+            let mut reply = Vec::new();
             let mut part = [0; 4096];
-            while !answer.ends_with(end.as_bytes()) {
+            while !reply.ends_with(end.as_bytes()) {
                 match stream.read(&mut part)? {
                     0 => break,
-                    read => answer.extend_from_slice(&part[..read]),
+                    read => reply.extend_from_slice(&part[..read]),
                 }
             }
-            Ok(String::from_utf8_lossy(&answer).into_owned())
+            Ok(String::from_utf8_lossy(&reply).into_owned())
         };
         run().map_err(|error| self.failed("talk to it", error))
     }

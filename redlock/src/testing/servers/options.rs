@@ -55,7 +55,7 @@ impl RedisOptions {
         self
     }
 
-    /// Writes every change to disk before it is answered (`appendonly yes`, `appendfsync always`).
+    /// Writes every change to disk before it replies (`appendonly yes`, `appendfsync always`).
     #[must_use]
     pub fn persistent(mut self) -> Self {
         self.persistent = true;

@@ -161,11 +161,11 @@ impl RedisServer {
         self.home.with_clock(&self.name(), |clock| clock.slew(rate_ppm))
     }
 
-    /// Sends one command on a new connection, and waits up to 5 s for the answer.
+    /// Sends one command on a new connection, and waits up to 5 s for the reply.
     ///
     /// # Errors
-    /// [`ServerError::Refused`] if the server answers with an error, [`ServerError::Io`] if there is no
-    /// answer in time.
+    /// [`ServerError::Refused`] if the server replies with an error, [`ServerError::Io`] if there is no
+    /// reply in time.
     pub fn command(&self, command: &[&str]) -> Result<Reply, ServerError> {
         self.command_within(COMMAND_LIMIT, command)
     }

@@ -130,7 +130,7 @@ impl RedisSentinels {
         &self.servers[index]
     }
 
-    /// The master, according to all sentinels that answer. `None` if they disagree.
+    /// The master, according to all sentinels that reply. `None` if they disagree.
     pub fn master(&self) -> Option<&RedisServer> {
         let named = |sentinel: &RedisServer| {
             let question = ["SENTINEL", "get-master-addr-by-name", Self::MASTER_NAME];

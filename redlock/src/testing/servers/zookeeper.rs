@@ -156,7 +156,7 @@ impl ZooKeeperEnsemble {
     /// The names of the znodes directly below `path`, sorted. Empty if it does not exist.
     ///
     /// # Errors
-    /// [`ServerError::Io`] if no member answers within a few seconds.
+    /// [`ServerError::Io`] if no member replies within a few seconds.
     pub fn children(&self, path: &str) -> Result<Vec<String>, ServerError> {
         let mut children = self.ask(|member| member.children(path))?.unwrap_or_default();
         children.sort_unstable();
@@ -184,7 +184,7 @@ impl ZooKeeperEnsemble {
         Ok(paths)
     }
 
-    /// Asks the members one after the other, starting with the leader, until one answers. After a kill this
+    /// Asks the members one after the other, starting with the leader, until one replies. After a kill this
     /// can take a moment.
     fn ask<T>(
         &self,
@@ -196,7 +196,7 @@ impl ZooKeeperEnsemble {
             let leader = self.leader().unwrap_or(0);
             for index in (leader..self.members.len()).chain(0..leader) {
                 match question(&self.members[index]) {
-                    Ok(answer) => return Ok(answer),
+                    Ok(reply) => return Ok(reply),
                     // The other members would refuse it as well.
                     Err(ServerError::Io { source, server, action })
                         if source.kind() == std::io::ErrorKind::PermissionDenied =>

@@ -117,8 +117,8 @@ impl EtcdMember {
         let token = token.map_or_else(String::new, |token| format!("Authorization: {token}\r\n"));
         let length = request.len();
         let text = format!("POST /v3/{path} HTTP/1.0\r\n{token}Content-Length: {length}\r\n\r\n{request}");
-        let answer = self.talk(&text).map_err(|error| self.failed(&format!("ask for {path}"), error))?;
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
+        let reply = self.talk(&text).map_err(|error| self.failed(&format!("ask for {path}"), error))?;
+        let (head, body) = reply.split_once("\r\n\r\n").unwrap_or((&reply, ""));
         if head.lines().next().is_some_and(|line| line.contains(" 200 ")) {
             return Ok(body.to_owned());
         }
@@ -129,16 +129,16 @@ impl EtcdMember {
         })
     }
 
-    /// Sends one HTTP request on a new connection, and reads the answer.
+    /// Sends one HTTP request on a new connection, and reads the reply.
     fn talk(&self, text: &str) -> io::Result<String> {
         let limit = Duration::from_secs(5);
         let address = SocketAddr::from(([127, 0, 0, 1], self.operator_port));
         let mut connection = TcpStream::connect_timeout(&address, limit)?;
         connection.set_read_timeout(Some(limit))?;
         connection.write_all(text.as_bytes())?;
-        let mut answer = String::new();
-        connection.read_to_string(&mut answer)?;
-        Ok(answer)
+        let mut reply = String::new();
+        connection.read_to_string(&mut reply)?;
+        Ok(reply)
     }
 }
 

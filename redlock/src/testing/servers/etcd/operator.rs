@@ -6,11 +6,11 @@ use super::EtcdEnsemble;
 use crate::testing::servers::ServerError;
 
 impl EtcdEnsemble {
-    /// Sends a request with administrator rights to a running member, and returns the JSON of the answer. For
+    /// Sends a request with administrator rights to a running member, and returns the JSON of the reply. For
     /// example `ensemble.ask("lease/leases", "{}")`. Keys and values are in base64, numbers in quotes.
     ///
     /// # Errors
-    /// [`ServerError::Refused`] if etcd refuses it, [`ServerError::Io`] if there is no answer in time,
+    /// [`ServerError::Refused`] if etcd refuses it, [`ServerError::Io`] if there is no reply in time,
     /// [`ServerError::NotRunning`] if no member is running.
     pub fn ask(&self, path: &str, request: &str) -> Result<String, ServerError> {
         let token = match self.options.auth {
@@ -40,8 +40,8 @@ impl EtcdEnsemble {
     /// As [`ask`](Self::ask).
     pub fn keys(&self) -> Result<Vec<String>, ServerError> {
         // Start with the smallest possible key.
-        let answer = self.ask("kv/range", r#"{"key":"AA==","range_end":"AA==","keys_only":true}"#)?;
-        let mut keys: Vec<_> = texts(&answer, "key").iter().map(|key| decoded(key)).collect();
+        let reply = self.ask("kv/range", r#"{"key":"AA==","range_end":"AA==","keys_only":true}"#)?;
+        let mut keys: Vec<_> = texts(&reply, "key").iter().map(|key| decoded(key)).collect();
         keys.sort_unstable();
         Ok(keys)
     }
@@ -61,8 +61,8 @@ impl EtcdEnsemble {
     /// # Errors
     /// As [`ask`](Self::ask).
     pub fn value(&self, key: &str) -> Result<Option<String>, ServerError> {
-        let answer = self.ask("kv/range", &format!(r#"{{"key":"{}"}}"#, BASE64_STANDARD.encode(key)))?;
-        Ok(texts(&answer, "value").first().map(|value| decoded(value)))
+        let reply = self.ask("kv/range", &format!(r#"{{"key":"{}"}}"#, BASE64_STANDARD.encode(key)))?;
+        Ok(texts(&reply, "value").first().map(|value| decoded(value)))
     }
 
     /// The id of the lease of a key; `None` if it has none.
@@ -70,8 +70,8 @@ impl EtcdEnsemble {
     /// # Errors
     /// As [`ask`](Self::ask).
     pub fn lease_of(&self, key: &str) -> Result<Option<i64>, ServerError> {
-        let answer = self.ask("kv/range", &format!(r#"{{"key":"{}"}}"#, BASE64_STANDARD.encode(key)))?;
-        Ok(texts(&answer, "lease").first().and_then(|id| id.parse().ok()))
+        let reply = self.ask("kv/range", &format!(r#"{{"key":"{}"}}"#, BASE64_STANDARD.encode(key)))?;
+        Ok(texts(&reply, "lease").first().and_then(|id| id.parse().ok()))
     }
 
     /// Writes a key without a lease.
@@ -92,8 +92,8 @@ impl EtcdEnsemble {
     /// # Errors
     /// As [`ask`](Self::ask).
     pub fn leases(&self) -> Result<Vec<i64>, ServerError> {
-        let answer = self.ask("lease/leases", "{}")?;
-        Ok(texts(&answer, "ID").iter().filter_map(|id| id.parse().ok()).collect())
+        let reply = self.ask("lease/leases", "{}")?;
+        Ok(texts(&reply, "ID").iter().filter_map(|id| id.parse().ok()).collect())
     }
 
     /// How many seconds a lease still lasts; `None` if it does not exist.
@@ -101,8 +101,8 @@ impl EtcdEnsemble {
     /// # Errors
     /// As [`ask`](Self::ask).
     pub fn lease_lasts(&self, id: i64) -> Result<Option<u64>, ServerError> {
-        let answer = self.ask("lease/timetolive", &format!(r#"{{"ID":"{id}"}}"#))?;
-        Ok(texts(&answer, "TTL").first().and_then(|left| left.parse().ok()))
+        let reply = self.ask("lease/timetolive", &format!(r#"{{"ID":"{id}"}}"#))?;
+        Ok(texts(&reply, "TTL").first().and_then(|left| left.parse().ok()))
     }
 
     /// Ends a lease, and deletes its keys.

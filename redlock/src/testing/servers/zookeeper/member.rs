@@ -73,14 +73,14 @@ impl ZooKeeperMember {
 
     /// `leader`, `follower` or `standalone`, as reported by the server. `None` if it does not accept clients.
     pub fn mode(&self) -> Option<String> {
-        let answer = operator::word(self.port, "srvr").ok()?;
-        answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
+        let reply = operator::word(self.port, "srvr").ok()?;
+        reply.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
     }
 
-    /// The answer to a four-letter command such as `mntr`.
+    /// The reply to a four-letter command such as `mntr`.
     ///
     /// # Errors
-    /// [`ServerError::Io`] if there is no answer within a few seconds.
+    /// [`ServerError::Io`] if there is no reply within a few seconds.
     pub fn word(&self, word: &str) -> Result<String, ServerError> {
         operator::word(self.port, word).map_err(|error| self.failed(&format!("answer `{word}`"), error))
     }

@@ -20,13 +20,13 @@ fn open(port: u16) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// The answer to a four-letter command.
+/// The reply to a four-letter command.
 pub(super) fn word(port: u16, word: &str) -> io::Result<String> {
     let mut stream = open(port)?;
     stream.write_all(word.as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut reply = String::new();
+    stream.read_to_string(&mut reply)?;
+    Ok(reply)
 }
 
 pub(super) fn children(port: u16, path: &str) -> io::Result<Option<Vec<String>>> {
@@ -64,11 +64,11 @@ fn read(port: u16, operation: i32, path: &str) -> io::Result<Option<Vec<u8>>> {
     put(&mut question, path);
     question.push(0);
     send(&mut stream, &question)?;
-    let answer = receive(&mut stream)?;
+    let reply = receive(&mut stream)?;
     send(&mut stream, &request(3, CLOSE))?;
     let _ = receive(&mut stream);
 
-    let mut rest = answer.get(12..).ok_or(io::ErrorKind::UnexpectedEof)?;
+    let mut rest = reply.get(12..).ok_or(io::ErrorKind::UnexpectedEof)?;
     match number(&mut rest)? {
         0 => Ok(Some(rest.to_vec())),
         NO_NODE => Ok(None),

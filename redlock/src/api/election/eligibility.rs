@@ -13,7 +13,7 @@ pub(super) enum Candidacy {
     Retired,
 }
 
-/// The standing, shared by all clones of an election. Cheap to clone.
+/// The candidacy, which all clones of an election have in common. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(super) struct Eligibility(Arc<watch::Sender<Candidacy>>);
 
@@ -36,13 +36,13 @@ impl Eligibility {
         });
     }
 
-    /// Completes once `is` accepts the standing, and returns it. Cancel safe and level-triggered.
+    /// Completes once `is` accepts the candidacy, and returns it. Cancel safe and level-triggered.
     pub(super) async fn until(&self, is: impl Fn(Candidacy) -> bool) -> Candidacy {
         let mut receiver = self.0.subscribe();
         // Copy the value at once: a borrow held across the `await` would make campaigns not `Send`.
-        let standing = receiver.wait_for(|standing| is(*standing)).await.map(|standing| *standing);
-        match standing {
-            Ok(standing) => standing,
+        let candidacy = receiver.wait_for(|candidacy| is(*candidacy)).await.map(|candidacy| *candidacy);
+        match candidacy {
+            Ok(candidacy) => candidacy,
             // The channel cannot close while this sender exists.
             Err(_) => std::future::pending().await,
         }
@@ -50,11 +50,11 @@ impl Eligibility {
 
     /// Completes with `true` once the candidate may lead, or with `false` once it has retired.
     pub(super) async fn until_eligible(&self) -> bool {
-        self.until(|standing| standing != Candidacy::Ineligible).await == Candidacy::Eligible
+        self.until(|candidacy| candidacy != Candidacy::Ineligible).await == Candidacy::Eligible
     }
 
     /// Completes once the candidate may not lead.
     pub(super) async fn until_not_eligible(&self) -> Candidacy {
-        self.until(|standing| standing != Candidacy::Eligible).await
+        self.until(|candidacy| candidacy != Candidacy::Eligible).await
     }
 }

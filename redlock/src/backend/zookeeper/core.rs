@@ -1,4 +1,4 @@
-//! State that a node's requests and background tasks share.
+//! The state that a node's requests and background tasks use.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -24,7 +24,7 @@ use crate::id::Instant;
 use crate::node::{ClockReading, Effect, Identity, NodeError, NodeErrorKind};
 use crate::protections::Protections;
 
-pub(super) struct Shared {
+pub(super) struct Core {
     pub(super) address: Arc<str>,
     pub(super) env: Arc<dyn Env>,
     pub(super) config: ZooKeeperConfig,
@@ -46,7 +46,7 @@ pub(super) struct Shared {
     former: Mutex<Vec<String>>,
 }
 
-impl Shared {
+impl Core {
     pub(super) fn new(config: ZooKeeperConfig, dialer: Arc<Dialer>, protections: Protections) -> Self {
         let env = Arc::clone(&dialer.env);
         let address: Arc<str> = config.address().into();
@@ -115,7 +115,7 @@ impl Shared {
         Err(self.error(NodeErrorKind::Unsupported, detail))
     }
 
-    /// What the leader's clock shows, as far as it is known here.
+    /// The latest reading of the leader's clock.
     pub(super) fn clock(&self) -> Option<ClockReading> {
         *lock(&self.clock)
     }
@@ -125,7 +125,7 @@ impl Shared {
         self.clock().map_or(0, |clock| clock.at(self.env.now()))
     }
 
-    /// Notes the leader's time from the answer to a write, in whole milliseconds.
+    /// Notes the leader's time from the reply to a write, in whole milliseconds.
     pub(super) fn saw_time(&self, millis: i64, sent: Instant) {
         let Ok(millis) = u64::try_from(millis) else { return };
         let received = self.env.now();
