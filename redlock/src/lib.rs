@@ -13,20 +13,15 @@
 //! let nodes = ["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"];
 //! let locks = redlock::Locks::builder().nodes(nodes).build().await?;
 //!
-//! // The lock is renewed as long as the guard lives.
-//! let guard = locks.lock("orders/42").wait_at_most(Duration::from_secs(30)).acquire().await?;
-//! // Slow preparation comes first. Then, right before the step that needs the lock:
-//! if guard.is_valid() {
-//!     update_order(42, guard.fencing_token()).await?;
-//! }
-//! // This waits for the release, but returns no error: the work is done anyway.
-//! guard.finish().await;
+//! // Waits for the lock, and renews it while the work runs. A lost lock cancels the work, and is an error.
+//! let lock = locks.lock("orders/42").wait_at_most(Duration::from_secs(30));
+//! lock.run(|held| update_order(42, held.fencing_token())).await??;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! This page is the reference. `docs/guide.md` in the package has recipes by task: handling a lost lock, web
-//! services, elections, tests and more.
+//! This page is the reference. The [guide] has recipes by task: handling a lost lock, web services, elections and
+//! tests. Other pages cover [choosing a store][choosing], [configuration] and [operations].
 //!
 //! **A new Redis grants no locks for 30 s,** because it may have forgotten one. For tests and development, call
 //! [`.init()`](LocksBuilder::init) instead of `.build()`: it states that nobody holds a lock, so the nodes
@@ -39,7 +34,7 @@
 //!   moved) and lose its lock. When it continues, it may finish the write that it was about to make. Check
 //!   [`Held::is_valid`] right before a side effect to make this unlikely. Only the protected resource can rule
 //!   it out: send it the [fencing token](FencingToken) with every read and every write. It must store the
-//!   token each time, and refuse smaller ones. `docs/fencing.md` in the package has recipes.
+//!   token each time, and refuse smaller ones. The manual has [recipes][fencing].
 //! * **A node that lost its memory grants no new locks for [`LocksBuilder::max_ttl`].** It may have forgotten
 //!   a lock that is still held. If you switch off this [restart guard](LocksBuilder::restart_guard), run the
 //!   nodes with `appendonly yes` and `appendfsync always`, or keep a crashed node out for longer than the
@@ -57,7 +52,12 @@
 //! * **A dead holder blocks others until its TTL has passed.** While a majority of the nodes is unreachable,
 //!   nobody gets a lock.
 //!
-//! `docs/guarantees.md` in the package has all promises and their conditions.
+//! The manual lists all [promises and their conditions][guarantees].
+//!
+//! # Auditing
+//! `src/protocol/safety/` has the client-side rules that can cause two holders: about 3,500 lines without tests, and
+//! no I/O. Start with its [audit guide]. That names each rule's function, switch and test, and the few other files
+//! to read.
 //!
 //! # Main types
 //! | type | what it is |
@@ -65,6 +65,8 @@
 //! | [`Locks`] | A set of nodes and the locks on them. Create one per program; clones share everything. From [`Locks::builder`], or from a file (feature `config`). |
 //! | [`LockGroups`] | Several `Locks`, each with its own nodes, that divide the names among themselves: for more locks than one set of nodes can carry. [`LockSource`] is either of the two. |
 //! | [`Lock`] | A lock by name, not acquired yet: [`acquire`](Lock::acquire), [`try_acquire`](Lock::try_acquire), [`run`](Lock::run). |
+//! | [`Lock::shared`] | A [shared lock][shared-locks]: many readers or one writer hold the name. |
+//! | [`Lock::once_per`], [`Period`] | A job that starts at most once in a period, on whichever machine. |
 //! | [`Semaphore`], [`Permit`] | A lock that a few clients hold at the same time, and one of these holds. |
 //! | [`LockGuard`] | A lock that is held. It renews itself; dropping it releases the lock. |
 //! | [`Held`] | A view of a held lock that can be cloned and shared: how long it is valid, and when it is lost. |
@@ -126,35 +128,12 @@
 //! `is_unavailable()` and `retry_after()`. Their `public_text()` contains no addresses and names.
 //!
 //! # Features
-//! Each store is a feature: `redis` (the default), `memcached`, `etcd`, `zookeeper`, `file` and `memory`. `config`
-//! adds configuration by file and environment, and `serde` makes it a field of your own settings.
-//! `metrics` adds metrics, and `tls` adds encryption. `testing` adds
-//! real servers, faults and a virtual clock for tests; never use it in production. `docs/configuration.md` in the
-//! package has the details.
+//! Each store is a feature: `redis` (the default), `memcached`, `etcd`, `zookeeper`, `file` and `memory`. The
+//! [other features][features] are `config`, `serde`, `metrics`, `tls` and `testing`. Never use `testing` in production.
 //!
 //! # TLS
-//! TLS is implemented by rustls, which takes its cryptography from a *crypto provider*. If the program has
-//! installed one (`rustls::crypto::CryptoProvider::install_default`) before it builds [`Locks`], that one is
-//! used. Otherwise the feature decides which one is used; with `tls-no-provider` a missing provider is an
-//! error.
-//!
-//! `rustls::ClientConfig::builder()` panics in a program that has **two** providers compiled in and none
-//! installed. Cargo unites the features that all crates of a program ask for, so no library can remove a
-//! provider. This library compiles in:
-//!
-//! | nodes | `tls` | `tls-aws-lc-rs` | `tls-no-provider` |
-//! |---|---|---|---|
-//! | Redis, etcd | ring | aws-lc-rs | ring: their client libraries need one |
-//! | memcached | ring | aws-lc-rs | none |
-//! | ZooKeeper | ring and aws-lc-rs: its client library needs aws-lc-rs | aws-lc-rs | aws-lc-rs |
-//!
-//! So choose the feature whose provider the rest of the program uses. For most programs that is
-//! `tls-aws-lc-rs`, the default of rustls. Alternatively, install a provider at the start of `main`; that
-//! always works.
-//!
-//! The library does not install a provider, with one exception. ZooKeeper's client library only uses an
-//! installed one. If none is installed when a ZooKeeper node with TLS starts, the feature's provider is
-//! installed, and the program cannot install another one afterwards.
+//! rustls uses the crypto provider that the program has installed. Without one, the feature decides: `tls` (ring),
+//! `tls-aws-lc-rs` or `tls-no-provider`. Choose [the provider that the rest of the program uses][providers].
 //!
 //! # Observability
 //! The library reports events and spans through [`tracing`](https://docs.rs/tracing), under targets that
@@ -166,11 +145,23 @@
 //! that is installed later receives nothing.
 //!
 //! Owner tokens, passwords and URLs never appear. Names of locks appear only in events and spans, never in
-//! metrics. `docs/monitoring.md` in the package lists all events, spans and metrics.
+//! metrics. The manual lists all [events, spans and metrics][monitoring].
 //!
 //! # Platforms
 //! Linux, and macOS on a best-effort basis. Other platforms do not compile, because the library needs a clock
 //! that counts the time a machine sleeps. Rust 1.88 or later; raising that is not a breaking change.
+//!
+//! [audit guide]: ../../../redlock/src/protocol/safety.rs
+//! [choosing]: ../../../docs/choosing.md
+//! [configuration]: ../../../docs/configuration.md
+//! [features]: ../../../docs/configuration.md#cargo-features
+//! [fencing]: ../../../docs/fencing.md
+//! [guarantees]: ../../../docs/guarantees.md
+//! [guide]: ../../../docs/guide.md
+//! [monitoring]: ../../../docs/monitoring.md
+//! [operations]: ../../../docs/operations.md
+//! [providers]: ../../../docs/configuration.md#tls-providers
+//! [shared-locks]: ../../../docs/shared-locks.md
 #![deny(missing_docs)]
 // Marks each item on docs.rs with the cargo feature that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
