@@ -126,7 +126,7 @@ fn from_document(document: &Document<'_>, lock: Option<Item>, folder: &Path) -> 
     Ok(Config {
         settings: timing::read(&table, backend)?,
         nodes: store::read(&table, backend, folder)?,
-        start_without_quorum: table.get("startWithoutQuorum").map_or(Ok(false), |entry| entry.boolean())?,
+        start_without_quorum: table.boolean("startWithoutQuorum")?.unwrap_or(false),
     })
 }
 

@@ -120,7 +120,7 @@ pub struct Election {
     candidate: Candidate,
     description: CandidateText,
     eligibility: Eligibility,
-    shared: Arc<ElectionState>,
+    office: Arc<ElectionState>,
 }
 
 impl Election {
@@ -141,7 +141,7 @@ impl Election {
             candidate,
             description: CandidateText::new(""),
             eligibility: Eligibility::new(),
-            shared: ElectionState::new(ElectionMeters::new(&label)),
+            office: ElectionState::new(ElectionMeters::new(&label)),
         }
         .description("")
     }
@@ -252,7 +252,7 @@ impl Election {
     /// Nodes that are down do not make it unhealthy, because restarting this program does not bring them
     /// back. See [`Health`].
     pub fn health(&self) -> Health {
-        match self.shared.health(self.locks.env().now()) {
+        match self.office.health(self.locks.env().now()) {
             Health::Standby if self.why_cannot_win().is_some() => Health::CannotWin,
             health => health,
         }
@@ -263,19 +263,19 @@ impl Election {
     ///
     /// [`run`](Election::run) continues to campaign while nodes refuse it. This becomes `None` when they accept it again.
     pub fn why_cannot_win(&self) -> Option<String> {
-        let refusal = self.shared.refusal().clone();
+        let refusal = self.office.refusal().clone();
         refusal.or_else(|| self.locks.settings_conflict().map(|readiness| readiness.to_string()))
     }
 
     /// Acquires the lock. A refused campaign fails at once, so one that waits shows that an earlier refusal is over.
     async fn acquire(&self) -> Result<LockGuard, AcquireError> {
         let mut acquiring = std::pin::pin!(self.lock.acquire());
-        if self.shared.refusal().is_some() {
+        if self.office.refusal().is_some() {
             let env = self.locks.env();
             tokio::select! {
                 biased;
                 result = &mut acquiring => return result,
-                () = env.sleep_until(env.now().saturating_add(REFUSED_WITHIN)) => *self.shared.refusal() = None,
+                () = env.sleep_until(env.now().saturating_add(REFUSED_WITHIN)) => *self.office.refusal() = None,
             }
         }
         acquiring.await
@@ -344,7 +344,7 @@ impl Election {
         match self.lock.try_acquire().await.map_err(|error| self.failed(error))? {
             Some(guard) => Box::pin(self.begin_leadership(guard, Announcement::First)).await,
             None => {
-                *self.shared.refusal() = None;
+                *self.office.refusal() = None;
                 Ok(None)
             }
         }
@@ -358,10 +358,10 @@ impl Election {
     ) -> Result<Option<Leadership>, CampaignError> {
         let held = guard.held();
         let Some(epoch) = guard.fencing_token() else {
-            self.shared.meters.failed(CampaignFailure::Invalid);
+            self.office.meters.failed(CampaignFailure::Invalid);
             return Err(self.note_refusal(CampaignError::NoFencing));
         };
-        *self.shared.refusal() = None;
+        *self.office.refusal() = None;
         let ttl = guard.ttl().get();
         let term = Term {
             held,
@@ -371,7 +371,7 @@ impl Election {
             eligibility: self.eligibility.clone(),
             shutdown: self.locks.watch_shutdown(),
             stop_margin: self.stop_margin.unwrap_or(ttl / 4),
-            shared: Arc::clone(&self.shared),
+            office: Arc::clone(&self.office),
             revision: Arc::default(),
         };
         if announcement == Announcement::First {
@@ -382,14 +382,14 @@ impl Election {
             }
         }
         if self.locks.protections().campaign_recheck() && !guard.is_valid() {
-            self.shared.meters.failed(CampaignFailure::Late);
+            self.office.meters.failed(CampaignFailure::Late);
             events::won_too_late(guard.name(), epoch);
             return Ok(None);
         }
         if !self.is_eligible() {
             return Ok(None);
         }
-        self.shared.began(&term, self.locks.env(), self.on_overrun.clone());
+        self.office.began(&term, self.locks.env(), self.on_overrun.clone());
         if announcement == Announcement::Meanwhile {
             let winner = term.clone();
             self.locks.env().spawn(Box::pin(async move { winner.announce_win().await }));
@@ -398,7 +398,7 @@ impl Election {
     }
 
     fn failed(&self, error: AcquireError) -> CampaignError {
-        self.shared.meters.failed(match error {
+        self.office.meters.failed(match error {
             AcquireError::Busy { .. } => CampaignFailure::Busy,
             AcquireError::Unavailable { .. } => CampaignFailure::Unavailable,
             _ => CampaignFailure::Invalid,
@@ -408,7 +408,7 @@ impl Election {
 
     /// Keeps a lasting error for [`health`](Election::health).
     fn note_refusal(&self, error: CampaignError) -> CampaignError {
-        *self.shared.refusal() = error.needs_people().then(|| format!("{error:#}"));
+        *self.office.refusal() = error.needs_people().then(|| format!("{error:#}"));
         error
     }
 }

@@ -84,6 +84,10 @@ impl<'a> Table<'a> {
         self.entries().find(|entry| entry.key == key && entry.is_set())
     }
 
+    pub(super) fn boolean(&self, key: &str) -> Result<Option<bool>, ConfigError> {
+        self.get(key).map(|entry| entry.boolean()).transpose()
+    }
+
     /// The password from [`Reader::password`](super::Reader::password).
     #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
     pub(super) fn other_password(&self) -> Option<&Password> {

@@ -70,7 +70,7 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
 /// Fails if another key contradicts `cluster = true`.
 fn validate_cluster(table: &Table<'_>) -> Result<(), ConfigError> {
     let Some(cluster) = table.get("cluster") else { return Ok(()) };
-    let has_guard = table.get("restartGuard").map(|entry| entry.boolean()).transpose()? == Some(true);
+    let has_guard = table.boolean("restartGuard")? == Some(true);
     let problem = match cluster.boolean()? {
         true if has_guard => "a Redis Cluster has no restart guard; remove restartGuard = true",
         true if table.filled("masterName")?.is_some() => {

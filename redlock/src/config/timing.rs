@@ -88,31 +88,22 @@ pub(super) fn read(table: &Table<'_>, backend: Backend) -> Result<Settings, Conf
         settings.handoff =
             handoff.ok_or_else(|| entry.invalid(format!("expected 0 to {MOST_HANDOFF}, 0 for none")))?;
     }
-    if let Some(entry) = table.get("waitQueue") {
-        settings.wait_queue = entry.boolean()?;
-    }
+    settings.wait_queue = table.boolean("waitQueue")?.unwrap_or(settings.wait_queue);
     if let Some(entry) = table.get("fencingRetention") {
         settings.fencing = Some(at_least_1ms(&entry, "")?);
     }
-    let fencing = table.get("fencing").map(|entry| entry.boolean()).transpose()?;
-    if fencing == Some(false) {
+    if table.boolean("fencing")? == Some(false) {
         settings.fencing = None;
     }
-    if let Some(entry) = table.get("restartGuard") {
-        settings.restart_guard = entry.boolean()?;
-    }
+    settings.restart_guard = table.boolean("restartGuard")?.unwrap_or(settings.restart_guard);
     if let Some(entry) = table.get("trustAof") {
         settings.trust_aof = entry.boolean()?;
         if settings.trust_aof && !settings.restart_guard {
             return Err(entry.invalid("it needs restartGuard = true".to_owned()));
         }
     }
-    if let Some(entry) = table.get("allowEviction") {
-        settings.allow_eviction = entry.boolean()?;
-    }
-    if let Some(entry) = table.get("cluster") {
-        settings.cluster = entry.boolean()?;
-    }
+    settings.allow_eviction = table.boolean("allowEviction")?.unwrap_or(settings.allow_eviction);
+    settings.cluster = table.boolean("cluster")?.unwrap_or(settings.cluster);
     if let Some(entry) = table.get("nodeSet") {
         let number = u64::try_from(entry.integer()?);
         settings.node_set = number.map_err(|_| entry.invalid("expected 0 or more".to_owned()))?;

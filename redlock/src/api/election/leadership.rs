@@ -56,7 +56,7 @@ impl Deref for Leadership {
 
 impl Drop for Leadership {
     fn drop(&mut self) {
-        self.term.shared.ended(&self.term);
+        self.term.office.ended(&self.term);
     }
 }
 

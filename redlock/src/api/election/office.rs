@@ -69,8 +69,8 @@ impl ElectionState {
         *self.current() = Some(term.held.clone());
         self.meters.won(term.epoch);
         events::leads(term.name(), term.epoch, &term.candidate);
-        let (shared, held, epoch, watch) = (Arc::clone(self), term.held.clone(), term.epoch, Arc::clone(env));
-        env.spawn(Box::pin(async move { shared.watch(held, epoch, watch, on_overrun).await }));
+        let (office, held, epoch, watch) = (Arc::clone(self), term.held.clone(), term.epoch, Arc::clone(env));
+        env.spawn(Box::pin(async move { office.watch(held, epoch, watch, on_overrun).await }));
     }
 
     /// The [`Leadership`](crate::Leadership) was dropped.

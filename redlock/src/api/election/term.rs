@@ -104,7 +104,7 @@ pub struct Term {
     pub(super) eligibility: Eligibility,
     pub(super) shutdown: watch::Receiver<bool>,
     pub(super) stop_margin: Duration,
-    pub(super) shared: Arc<super::ElectionState>,
+    pub(super) office: Arc<super::ElectionState>,
     /// How many values were proclaimed. Locked during each announcement, so that they are stored in order.
     pub(super) revision: Arc<Mutex<u64>>,
 }

@@ -1,4 +1,4 @@
-//! Builds an etcd client on connections of the shared [`Dialer`].
+//! Builds an etcd client on connections of the common [`Dialer`].
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -33,8 +33,12 @@ impl Shard {
     }
 }
 
-fn other(severity: Severity, what: impl Into<String>, advice: &str) -> FindingKind {
-    FindingKind::Other { severity, what: what.into(), advice: Some(advice.to_owned()) }
+fn warning(what: impl Into<String>, advice: &str) -> FindingKind {
+    FindingKind::Other { severity: Severity::Warning, what: what.into(), advice: Some(advice.to_owned()) }
+}
+
+fn note(what: &str, advice: &str) -> FindingKind {
+    FindingKind::Other { severity: Severity::Note, what: what.into(), advice: Some(advice.to_owned()) }
 }
 
 /// Reports the settings that matter for locks.
@@ -42,8 +46,7 @@ fn judge(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &s
     let is = |name, value| field(settings, name) == Some(value);
     let mut findings = vec![
         FindingKind::Version { version: version.to_owned() },
-        other(
-            Severity::Warning,
+        warning(
             "a restart loses all locks",
             "nothing to do while the restart guard is on; without it, start the server again only after maxExpiration",
         ),
@@ -53,15 +56,13 @@ fn judge(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &s
         Some("off") => {
             findings.push(FindingKind::NeverEvicts);
             if is("slab_reassign", "yes") {
-                findings.push(other(
-                    Severity::Note,
+                findings.push(note(
                     "moves memory between sizes of items (slab_reassign yes), and may drop items for that when it is full",
                     "start it with -o no_slab_reassign, or give it far more memory than it uses",
                 ));
             }
         }
-        Some(_) => findings.push(other(
-            Severity::Warning,
+        Some(_) => findings.push(warning(
             "evicts items when its memory is full, locks among them",
             "start it with -M, which refuses new items instead, and use it for locks alone",
         )),
@@ -71,15 +72,13 @@ fn judge(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &s
         }),
     }
     if is("proxy_enabled", "yes") {
-        findings.push(other(
-            Severity::Warning,
+        findings.push(warning(
             "is memcached's built-in proxy, which hides the clocks and restarts of the servers behind it",
             "name those servers instead",
         ));
     }
     if let Some(evictions) = number(stats, "evictions").filter(|&evictions| evictions > 0) {
-        findings.push(other(
-            Severity::Warning,
+        findings.push(warning(
             format!("has evicted data since its start (evictions {evictions})"),
             "give it more memory (-m), and start it with -M",
         ));
@@ -88,15 +87,13 @@ fn judge(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &s
         && limit > 0
         && used >= limit / 10 * 9
     {
-        findings.push(other(
-            Severity::Warning,
+        findings.push(warning(
             format!("its memory is nearly full ({used} of {limit} bytes)"),
             "give it more memory (-m), or move other data elsewhere",
         ));
     }
     if is("flush_enabled", "yes") {
-        findings.push(other(
-            Severity::Note,
+        findings.push(note(
             "accepts flush_all, which deletes all locks",
             "start it with -F; the restart guard protects locks, but each flush_all stops new ones for maxExpiration",
         ));
@@ -112,18 +109,13 @@ fn judge(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &s
     if has_tls {
         findings.push(FindingKind::Encrypted);
     } else if !is_this_machine(host) {
-        findings.push(other(
-            Severity::Warning,
+        findings.push(warning(
             "everything goes over the network in plain text",
             "use TLS (memcacheds://), or a network that nobody else can read",
         ));
     }
     if is("auth_enabled_ascii", "no") && !is_this_machine(host) {
-        findings.push(other(
-            Severity::Warning,
-            "requires no login",
-            "start it with -Y and a file of users, and log in",
-        ));
+        findings.push(warning("requires no login", "start it with -Y and a file of users, and log in"));
     }
     findings
 }

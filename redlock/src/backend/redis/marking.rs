@@ -100,7 +100,7 @@ impl RedisNode {
         };
         let texts = [
             stored.clone(),
-            marker_text::head(new.incarnation, new.charter),
+            marker_text::head(new.incarnation, new.config),
             born,
             until,
             lasts.to_string(),

@@ -109,14 +109,16 @@ async fn fence_off(core: &Core, client: &Client, own: &str) -> Result<(), Failur
     Ok(())
 }
 
-async fn read_top(core: &Core, client: &Client) -> Result<(), Failure> {
-    let lasting = CreateMode::Persistent.with_acls(core.acls());
-    for path in [core.tree.top(), core.tree.swept()] {
-        match client.create(&path, b"0", &lasting).await {
-            Ok(_) | Err(Error::NodeExists) => {}
-            Err(error) => return Err(error.into()),
-        }
+async fn create_if_missing(core: &Core, client: &Client, path: &str, data: &[u8]) -> Result<(), Failure> {
+    match client.create(path, data, &CreateMode::Persistent.with_acls(core.acls())).await {
+        Ok(_) | Err(Error::NodeExists) => Ok(()),
+        Err(error) => Err(error.into()),
     }
+}
+
+async fn read_top(core: &Core, client: &Client) -> Result<(), Failure> {
+    create_if_missing(core, client, &core.tree.top(), b"0").await?;
+    create_if_missing(core, client, &core.tree.swept(), b"0").await?;
     let (data, _) = client.get_data(&core.tree.top()).await?;
     core.saw_top(number(&data));
     Ok(())
@@ -137,11 +139,7 @@ async fn identify(core: &Core, client: &Client) -> Result<(), Failure> {
         let id = fresh_owner(&*core.env)
             .map_err(|error| Failure::new(NodeErrorKind::NotReady, error.to_string()))?
             .to_hex();
-        let lasting = CreateMode::Persistent.with_acls(core.acls());
-        match client.create(&path, id.as_bytes(), &lasting).await {
-            Ok(_) | Err(Error::NodeExists) => {}
-            Err(error) => return Err(error.into()),
-        }
+        create_if_missing(core, client, &path, id.as_bytes()).await?;
     };
     let id = String::from_utf8_lossy(&data).into_owned();
     // The version is read only when somebody wants to know it.

@@ -188,7 +188,7 @@ impl Client {
     }
 
     pub(super) async fn roster(&self) -> Verdict<Option<Vec<u8>>> {
-        Ok(self.reply("a probe", self.node().probe()).await?.value.roster)
+        Ok(self.probe().await?.roster)
     }
 
     /// `None` if the node keeps no roster.

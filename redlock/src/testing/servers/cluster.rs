@@ -151,7 +151,7 @@ impl RedisCluster {
     }
 
     fn meet(&self, server: &RedisServer) -> Result<(), ServerError> {
-        let port = server.tls_port().unwrap_or_else(|| server.port()).to_string();
+        let port = server.tls_port.unwrap_or_else(|| server.port()).to_string();
         self.masters[0].command(&["CLUSTER", "MEET", "127.0.0.1", &port]).map(drop)
     }
 

@@ -39,17 +39,11 @@ pub fn memcached() -> Result<PathBuf, ServerError> {
 }
 
 /// The path of the etcd program.
-///
-/// # Errors
-/// [`ServerError::NotInstalled`] says what to install.
 pub(super) fn etcd() -> Result<PathBuf, ServerError> {
     find(&["etcd"], INSTALL_ETCD)
 }
 
 /// The path of the Java runtime for ZooKeeper.
-///
-/// # Errors
-/// [`ServerError::NotInstalled`] says what to install.
 pub(super) fn java() -> Result<PathBuf, ServerError> {
     find(&["java"], INSTALL_JAVA)
 }
@@ -58,9 +52,6 @@ const INSTALL_POSTGRES: &str = "`apt-get install postgresql`, `dnf install postg
                                 `apk add postgresql` or `brew install postgresql`";
 
 /// The path of PostgreSQL's `initdb`. The server program is in the same directory.
-///
-/// # Errors
-/// [`ServerError::NotInstalled`] says what to install.
 pub(super) fn initdb() -> Result<PathBuf, ServerError> {
     // Debian and Homebrew keep each version in a directory that is not on PATH.
     let installed = ["/usr/lib/postgresql", "/opt/homebrew/opt", "/usr/local/opt"]

@@ -22,7 +22,7 @@ pub struct RedisServer {
     pub(super) options: RedisOptions,
     /// Changes if this server takes the place of another one.
     pub(super) port: AtomicU16,
-    tls_port: Option<u16>,
+    pub(super) tls_port: Option<u16>,
     /// The password of the user in [`url`](Self::url).
     pub(super) password: String,
     pub(super) home: Home,
@@ -81,11 +81,6 @@ impl RedisServer {
     /// The TLS address, `127.0.0.1:PORT`, if there is one.
     pub(super) fn tls_address(&self) -> Option<String> {
         self.tls_port.map(|port| format!("{}:{port}", self.options.host))
-    }
-
-    /// The TLS port, if there is one.
-    pub(super) fn tls_port(&self) -> Option<u16> {
-        self.tls_port
     }
 
     /// `redis://127.0.0.1:PORT`: the default user, who may do everything, without a password unless one was

@@ -70,7 +70,7 @@ impl RedisSentinels {
             options = options.arg("--masterauth", password).arg("--requirepass", password);
         }
         let master = options.start()?;
-        let (host, port) = ("127.0.0.1", master.tls_port().unwrap_or_else(|| master.port()).to_string());
+        let (host, port) = ("127.0.0.1", master.tls_port.unwrap_or_else(|| master.port()).to_string());
         let mut servers = vec![master];
         for _ in 0..REPLICAS {
             servers.push(options.clone().args(["--replicaof", host, &port]).start()?);
