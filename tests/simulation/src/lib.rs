@@ -5,7 +5,7 @@
 pub mod model;
 pub mod simulation;
 
-/// The safeguards that no seed catches. They need a real server, or a fault after which the invariants require nothing.
+/// The safeguards that no seed catches: they need a real server, or a fault that no plan injects.
 pub const ON_REAL_SERVERS: &[&str] = &[
     "settle_everywhere",
     "sentinel_majority",
@@ -13,8 +13,4 @@ pub const ON_REAL_SERVERS: &[&str] = &[
     "moved_name",
     "max_ttl_lowered",
     "reader_clock_shift",
-    "period_read_all",
-    "period_order",
-    "period_token",
-    "period_rollback",
 ];

@@ -1,4 +1,4 @@
-//! What runs are about.
+//! The plans of runs, and the seeds that have each plan.
 
 mod absences;
 mod clocks;
@@ -6,6 +6,7 @@ mod deletions;
 mod erosion;
 mod growth;
 mod heirlooms;
+mod jobs;
 mod mixed;
 mod operators;
 mod setback;
@@ -23,18 +24,18 @@ use super::setting::{Network, Profile, Setting};
 use super::workload::{Feature, Operation};
 use super::world::World;
 
-/// What a run is about: the world that it draws, and the course of it.
+/// A kind of run: the world that it draws, and its course.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) name: &'static str,
     /// Draws the world that the run begins with.
     pub(crate) setting: fn(&Dice<'_>) -> Setting,
-    /// What goes wrong while the clients live.
+    /// Injects faults while the clients live.
     pub(crate) course: fn(Arc<World>) -> BoxFuture<'static, ()>,
 }
 
 /// Plans for faults that need a script, or that suspend some promises.
-const SPECIAL: [&Plan; 13] = [
+const SPECIAL: [&Plan; 14] = [
     &operators::RIVALS,
     &operators::RETURNS,
     &operators::OVERLAP,
@@ -48,6 +49,7 @@ const SPECIAL: [&Plan; 13] = [
     &swaps::PLAN,
     &growth::PLAN,
     &absences::PLAN,
+    &jobs::PLAN,
 ];
 
 /// One of this many seeds has a special plan. The others have the mixed plan.

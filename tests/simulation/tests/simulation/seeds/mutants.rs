@@ -42,8 +42,9 @@ missed! {
     mixed ["Alias"]: distinct_servers 100 @ 25;
     mixed ["ChangeSet", "ForgetOne"]: late_admission_in_change 200 @ 86;
     mixed ["Shared"]: reader_exclusion 100 @ 2 reader_expiry 100 @ 3 reader_release 100 @ 2;
-    mixed ["OncePer", "BadNetwork"]: period_quorum 200 @ 997 period_latest 200 @ 1387;
-    mixed ["OncePer", "Cancel", "Stall"]: period_recheck 200 @ 682;
+    mixed ["OncePer", "Stall"]: period_recheck 300 @ 682;
+    jobs []: period_quorum 40 @ 279 period_read_all 40 @ 69 period_latest 40 @ 69 period_order 40 @ 699;
+    jobs []: period_token 100 @ 69 period_rollback 40 @ 69;
     rivals []: node_set_plan 40 @ 69 copy_all_periods 100 @ 4 period_repair 100 @ 4;
     mistakes []: roster 40 @ 19;
     overlap []: query_sets 200 @ 274;

@@ -1,0 +1,91 @@
+//! Clients start one job in turn. Starts are cancelled, writes of the period record are lost or arrive again, and
+//! at the end only one node remembers it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use redlock::testing::faulty::{Fault, Op};
+
+use super::{Dice, Plan, quiet};
+use crate::simulation::call::{Kind, Request, Target};
+use crate::simulation::event::Event;
+use crate::simulation::health::Link;
+use crate::simulation::network::Cut;
+use crate::simulation::setting::{Network, Profile, Setting};
+use crate::simulation::world::World;
+
+pub(super) const PLAN: Plan = Plan { name: "jobs", setting, course };
+
+const TTL: Duration = Duration::from_millis(500);
+const WAIT: Duration = Duration::from_secs(3);
+const DAY: Duration = Duration::from_secs(86_400);
+/// A connection applies the faults of this operation to writes of period records.
+const WRITE: Op = Op::Release;
+
+fn setting(dice: &Dice<'_>) -> Setting {
+    let clients = dice.alike(2, &Profile { rounds: 0, ..Profile::new(400..500) });
+    Setting { names: 2, late: 0, network: Network::Slow, tracks_health: true, ..quiet(dice, 3, TTL, clients) }
+}
+
+fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        // A start must be rolled back only if its client has been free of faults for a while.
+        world.sim.sleep(Duration::from_millis(2_500)).await;
+        for _ in 0..6 {
+            start(&world, world.any_client(), 0, TTL / 2, world.millis(20)).await;
+            world.sim.sleep(world.millis(300)).await;
+        }
+        let node = world.any_node();
+        for _ in 0..16 {
+            let client = world.any_client();
+            disturb(&world, client, node);
+            start(&world, client, 0, TTL * world.dice().one_of(&[1, 2]), 2 * WAIT).await;
+            world.mend();
+            world.sim.sleep(world.millis(800)).await;
+        }
+        outlive_memories(&world, node).await;
+    })
+}
+
+/// Lets a client try the job with this name, and cancels the call after `limit`. Returns whether the job started.
+async fn start(world: &Arc<World>, client: usize, name: usize, period: Duration, limit: Duration) -> bool {
+    let Some(process) = world.first_processes()[client].upgrade() else { return false };
+    let target = Target::new(&world.names[name], Kind::Lock);
+    let request = Request { once_per: Some(period), ..Request::new(target, TTL, WAIT) };
+    let own_world = Arc::clone(world);
+    let attempt = async move { own_world.within(client, limit, Box::pin(process.take(request))).await?.ok() };
+    let Some(held) = world.clients[client].env.run(attempt).await.flatten() else { return false };
+    world.give_back(client, held).await;
+    true
+}
+
+/// Gives the next start of a client one fault, or none.
+fn disturb(world: &World, client: usize, node: usize) {
+    let on_writes = |to: usize, fault: Fault| {
+        world.ledger.tell(&Event::Fault(format_args!("writes of client {client} to node {to}: {fault:?}")));
+        world.ledger.now().scene.health.set_link(client, to, Link::Lossy, world.sim.now());
+        world.clients[client].ways[to].set_for(WRITE, fault);
+    };
+    let nodes = 0..world.nodes.len();
+    match world.below(5) {
+        0 => nodes.filter(|&other| other != node).for_each(|other| on_writes(other, Fault::refuse())),
+        1 => nodes.for_each(|to| on_writes(to, Fault::duplicate(2 * TTL))),
+        2 | 3 => world.cut(client, node, Cut::Refused),
+        _ => {}
+    }
+}
+
+/// Requires that a period lasts while one node that replies has its record.
+async fn outlive_memories(world: &Arc<World>, keeper: usize) {
+    let has_started = start(world, 0, 1, DAY, 2 * WAIT).await;
+    for node in (0..world.nodes.len()).filter(|&node| node != keeper) {
+        world.forget(node);
+        world.all_admitted().await;
+    }
+    if has_started && start(world, 1, 1, DAY, 2 * WAIT).await {
+        world
+            .ledger
+            .violate("once per period", format!("a job starts again, and node {keeper} has its record"));
+    }
+}
