@@ -232,7 +232,7 @@ impl Lock {
     /// process itself has held the lock for a TTL while it waits, an event says so (WARN, "acquisition waits
     /// for a lock that this process holds itself"): the waiting task may hold it itself.
     ///
-    /// Outages of nodes are waited through as well: no quorum answers, or too many nodes are in quarantine.
+    /// Outages of nodes are waited through as well: no quorum replies, or too many nodes are in quarantine.
     /// If that lasts longer than a TTL, an event says why (INFO, "acquisition waits for nodes");
     /// [`Locks::readiness`](crate::Locks::readiness) tells at any time. Problems that waiting cannot solve
     /// are an error at once if they keep a quorum from granting: a missing permission, a wrong password, a
@@ -268,7 +268,7 @@ impl Lock {
     ///
     /// # Errors
     /// With a limit: [`AcquireError::Busy`] or [`AcquireError::Unavailable`] when it is reached, with the
-    /// last answer of each node.
+    /// last reply of each node.
     ///
     /// At once:
     /// * [`AcquireError::Unavailable`] if waiting does not help
@@ -308,7 +308,7 @@ impl Lock {
     /// Cancel safe, as [`acquire`](Lock::acquire).
     ///
     /// # Errors
-    /// [`AcquireError::Unavailable`] if too few nodes answered to decide. Otherwise as
+    /// [`AcquireError::Unavailable`] if too few nodes replied to decide. Otherwise as
     /// [`acquire`](Lock::acquire), but never [`AcquireError::Busy`].
     pub fn try_acquire(
         &self,

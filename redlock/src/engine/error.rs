@@ -20,7 +20,7 @@ pub enum ExtendError {
     Failed {
         /// The lock.
         name: LockName,
-        /// What each node answered.
+        /// The reply of each node.
         nodes: Vec<NodeReport>,
     },
 }
@@ -39,7 +39,7 @@ pub enum ReleaseError {
         /// How it was lost, if this was noticed before the release.
         reason: Option<LostReason>,
     },
-    /// Too few nodes answered, so it is not certain that the lock was held to the end.
+    /// Too few nodes replied, so it is not certain that the lock was held to the end.
     #[error(
         "the release of {name} is not confirmed by a quorum yet; it goes on in the background ({})",
         Nodes(nodes)
@@ -47,7 +47,7 @@ pub enum ReleaseError {
     Unconfirmed {
         /// The lock.
         name: LockName,
-        /// What each node answered. "Granted" means "released" here.
+        /// The reply of each node. "Granted" means "released" here.
         nodes: Vec<NodeReport>,
     },
 }

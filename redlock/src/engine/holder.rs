@@ -64,7 +64,7 @@ impl fmt::Display for Holder {
     }
 }
 
-/// What a client stores about itself and one hold.
+/// A client's description of itself and one hold.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HolderInfo {
     /// Host and process id; `None` if they are not stored.

@@ -99,7 +99,7 @@ impl State {
 struct Line {
     /// How many waiters there are, including the one at the head.
     waiting: usize,
-    /// What the waiters wait on. Created when the first one has to wait.
+    /// The signals of the waiters. Created when the first one has to wait.
     signals: Option<Arc<Signals>>,
     /// The head must look at the queue again, but `signals` did not exist when this was noticed.
     must_look: bool,
@@ -123,7 +123,7 @@ struct Signals {
     changed: Notify,
 }
 
-/// What the waiter at the head finds in the queue.
+/// The state of the queue for the waiter at the head.
 #[derive(Debug)]
 pub(crate) enum QueueView {
     /// The lock, handed over by its previous holder.

@@ -1,6 +1,6 @@
 //! A single scheduler renews every lock of a `Locks`, instead of one task for each guard.
 //!
-//! It runs on the library's own I/O thread, so locks are renewed even if the caller's runtime is starved.
+//! The scheduler runs on the library's own I/O thread, so locks are renewed even if the caller's runtime is starved.
 //!
 //! Renewals that are due at about the same time are sent together, so that a node can process them together.
 //! If more are due than may run at once, the lock that ends first is renewed first. While no renewal is
@@ -59,7 +59,7 @@ struct Schedule {
     closed: bool,
 }
 
-/// What the scheduler must do now.
+/// The scheduler's work for one turn.
 struct DueWork {
     begin: Vec<(RenewalTicket, Arc<Lease>)>,
     /// More renewals are due than were taken for this turn.

@@ -1,4 +1,4 @@
-//! What each node answered in a round, for errors and events.
+//! The reply of each node in a round, for errors and events.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use crate::engine::readiness::{Obstacle, ObstacleKind, Outlook, Readiness};
 use crate::node::{NodeError, NodeErrorKind, Refusal, RefusalReason, Reply};
 use crate::protocol::Quorum;
 
-/// What one node answered in a round.
+/// The reply of one node in a round.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeReport {
@@ -31,9 +31,9 @@ pub enum NodeVote {
     Granted,
     /// The node refused the request.
     Refused(Refusal),
-    /// The node failed, or did not answer in time.
+    /// The node failed, or did not reply in time.
     Failed(NodeError),
-    /// The round was decided before the node answered.
+    /// The round was decided before the node replied.
     Pending,
 }
 
@@ -90,7 +90,7 @@ impl fmt::Display for Nodes<'_> {
 }
 
 impl NodeReport {
-    /// Whether the node had no time to answer: no answer came, or the request reached it too late.
+    /// Whether the node had no time to reply: no reply came, or the request reached it too late.
     pub(crate) fn is_silent(&self) -> bool {
         match &self.vote {
             NodeVote::Failed(error) => error.kind == NodeErrorKind::Timeout,
@@ -122,7 +122,7 @@ impl NodeReport {
     }
 }
 
-/// Which nodes prevented the success of a round; `None` if the nodes were not the cause.
+/// The nodes that prevented the success of a round; `None` if the nodes were not the cause.
 pub(crate) fn readiness_of(reports: &[NodeReport]) -> Option<Readiness> {
     let first = reports.first()?;
     let readiness = Readiness::new(first.quorum, reports.iter().filter_map(NodeReport::obstacle));
@@ -132,7 +132,7 @@ pub(crate) fn readiness_of(reports: &[NodeReport]) -> Option<Readiness> {
     Some(Readiness { pending, ..readiness }).filter(|readiness| !readiness.is_ready())
 }
 
-/// Whether the nodes that did answer leave a quorum possible, so that a lack of time may be the only problem.
+/// Whether the nodes that did reply leave a quorum possible, so that a lack of time may be the only problem.
 pub(crate) fn had_no_time(reports: &[NodeReport]) -> bool {
     let others: Vec<NodeReport> = reports.iter().filter(|node| !node.is_silent()).cloned().collect();
     readiness_of(&others).is_none()

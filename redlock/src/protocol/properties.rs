@@ -1,4 +1,4 @@
-//! Properties of the pure protocol code that hold for any order, number and repetition of answers.
+//! Properties of the pure protocol code that hold for any order, number and repetition of replies.
 
 mod backoffs;
 mod clocks;
@@ -25,26 +25,26 @@ fn quorum() -> impl Strategy<Value = Quorum> {
         .prop_map(|(nodes, size)| Quorum::new(nodes, size).unwrap())
 }
 
-/// A quorum, with answers in any order. Some are repeated or missing, or come from nodes that do not exist.
-fn quorum_and_answers<T: std::fmt::Debug + Clone + 'static>(
-    answer: impl Strategy<Value = T> + Clone + 'static,
+/// A quorum, with replies in any order. Some are repeated or missing, or come from nodes that do not exist.
+fn quorum_and_replies<T: std::fmt::Debug + Clone + 'static>(
+    reply: impl Strategy<Value = T> + Clone + 'static,
 ) -> impl Strategy<Value = (Quorum, Vec<(usize, T)>)> {
     quorum().prop_flat_map(move |quorum| {
         let node = prop_oneof![9 => 0..quorum.nodes(), 1 => any::<usize>()];
-        (Just(quorum), prop::collection::vec((node, answer.clone()), 0..30))
+        (Just(quorum), prop::collection::vec((node, reply.clone()), 0..30))
     })
 }
 
-/// The answers that count: the first one of each node.
-fn first_answers<T: Clone>(quorum: Quorum, answers: &[(usize, T)]) -> Vec<Option<T>> {
-    let first = |node| answers.iter().find(|(from, _)| *from == node).map(|(_, answer)| answer.clone());
+/// The replies that count: the first one of each node.
+fn first_replies<T: Clone>(quorum: Quorum, replies: &[(usize, T)]) -> Vec<Option<T>> {
+    let first = |node| replies.iter().find(|(from, _)| *from == node).map(|(_, reply)| reply.clone());
     (0..quorum.nodes()).map(first).collect()
 }
 
-/// Every way to fill in the missing answers.
-fn completions<T: Clone>(answers: &[Option<T>], possible: &[T]) -> Vec<Vec<T>> {
-    answers.iter().fold(vec![Vec::new()], |all, answer| {
-        let choices = answer.as_ref().map_or(possible, std::slice::from_ref);
+/// Every way to fill in the missing replies.
+fn completions<T: Clone>(replies: &[Option<T>], possible: &[T]) -> Vec<Vec<T>> {
+    replies.iter().fold(vec![Vec::new()], |all, reply| {
+        let choices = reply.as_ref().map_or(possible, std::slice::from_ref);
         let extend = |done: &Vec<T>| {
             choices
                 .iter()

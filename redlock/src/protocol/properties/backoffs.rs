@@ -82,7 +82,7 @@ fn pauses_after_split_votes_double_and_shrink_again_when_somebody_was_first() {
 }
 
 #[test]
-fn pauses_double_up_to_half_a_second_while_too_few_nodes_answer() {
+fn outage_pauses_double_up_to_a_limit() {
     let mut backoff = Backoff::new(20 * MS);
     for longest in [20, 40, 80, 160, 320, 500, 500] {
         takes_any_of(&mut backoff, RoundFailure::Unreachable, longest * MS);

@@ -24,7 +24,7 @@ fn at(micros: u64) -> Instant {
     Instant::from_nanos(micros * 1_000)
 }
 
-/// One reading of a node: the pause before it, and the travel times of request and answer, in microseconds.
+/// One reading of a node: the pause before it, and the travel times of request and reply, in microseconds.
 #[derive(Debug, Clone, Copy)]
 struct Read {
     pause: u64,
@@ -41,7 +41,7 @@ fn read() -> impl Strategy<Value = Read> {
     (pause, way(), way()).prop_map(|(pause, there, back)| Read { pause, there, back })
 }
 
-/// Reads a node whose clock shows `node_time` of our time, in microseconds. Returns when the answer was
+/// Reads a node whose clock shows `node_time` of our time, in microseconds. Returns when the reply was
 /// received.
 fn take(clocks: &mut Clocks, node: usize, now: u64, read: Read, node_time: impl Fn(u64) -> i64) -> u64 {
     let sent = now + read.pause;
@@ -196,9 +196,9 @@ fn the_only_node_and_two_of_two_that_move_mean_that_our_clock_is_wrong() {
 }
 
 #[test]
-fn an_answer_from_before_a_pause_of_ours_does_not_blame_the_node_that_answers_after_it() {
+fn own_pause_blames_no_node() {
     let (mut clocks, now) = watched(5, 60);
-    // Our clock stood still for a minute. One node is asked after that; the answers of the others had already
+    // Our clock stood still for a minute. One node is asked after that; the replies of the others had already
     // arrived.
     let behind = |time: u64| steady(time) + 60_000_000;
     let noticed = take(&mut clocks, 0, now, Read { pause: 0, there: 100, back: 100 }, behind);

@@ -21,7 +21,7 @@ fn at(millis: u64) -> Instant {
     Instant::from_nanos(millis * 1_000_000)
 }
 
-/// What can happen next. A step that does not apply is skipped.
+/// The next event. A step that does not apply is skipped.
 #[derive(Debug, Clone)]
 enum Step {
     /// Sends an extension that must run within this many milliseconds. It may restore the key unless releases
@@ -77,7 +77,7 @@ enum Reply {
     Release { was_held: bool, settled: bool },
 }
 
-/// What the client waits for.
+/// A request that the client waits for.
 #[derive(Debug, Clone, Copy)]
 enum Awaited {
     Acquire { deadline: u64 },
@@ -329,7 +329,7 @@ proptest! {
     }
 }
 
-/// What happens to the rounds of a session.
+/// An event in the rounds of a session.
 #[derive(Debug, Clone)]
 enum Event {
     /// An extension begins. A quorum would make the lock valid for this long.

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::{completions, first_answers, quorum_and_answers};
+use super::{completions, first_replies, quorum_and_replies};
 use crate::protocol::{Quorum, ReleaseOutcome, Vote, VoteTally};
 
 const VOTES: [Vote; 4] = [Vote::Granted, Vote::Taken, Vote::NotGranted, Vote::Unknown];
@@ -36,7 +36,7 @@ proptest! {
     #![proptest_config(super::cases(2_000))]
 
     #[test]
-    fn each_node_has_one_vote_and_what_is_decided_stays_decided((quorum, votes) in quorum_and_answers(vote())) {
+    fn decided_tally_stays_decided((quorum, votes) in quorum_and_replies(vote())) {
         let mut tally = VoteTally::new(quorum);
         let decided = |tally: &VoteTally| [tally.has_quorum(), tally.is_blocked(), tally.is_lost(), tally.is_taken()];
         let mut seen = Vec::new();
@@ -53,9 +53,9 @@ proptest! {
     }
 
     #[test]
-    fn a_tally_says_what_a_count_by_hand_says((quorum, votes) in quorum_and_answers(vote())) {
+    fn tally_matches_a_plain_count((quorum, votes) in quorum_and_replies(vote())) {
         let tally = tally_of(quorum, &votes);
-        let first = first_answers(quorum, &votes);
+        let first = first_replies(quorum, &votes);
         let count = |which: &[Vote]| first.iter().flatten().filter(|vote| which.contains(vote)).count();
         let (nodes, size) = (quorum.nodes(), quorum.size());
         prop_assert_eq!(tally.has_quorum(), count(&[Vote::Granted]) >= size);
@@ -66,10 +66,10 @@ proptest! {
     }
 
     #[test]
-    fn a_release_is_pending_exactly_while_missing_answers_can_change_what_is_said(
-        (quorum, votes) in quorum_and_answers(vote()).prop_filter("few enough to try all", |(q, _)| q.nodes() <= 5),
+    fn release_is_pending_while_replies_matter(
+        (quorum, votes) in quorum_and_replies(vote()).prop_filter("few enough to try all", |(q, _)| q.nodes() <= 5),
     ) {
-        let all = completions(&first_answers(quorum, &votes), &VOTES);
+        let all = completions(&first_replies(quorum, &votes), &VOTES);
         let mut possible: Vec<_> = all.iter().map(|votes| truth(quorum, votes)).collect();
         possible.dedup();
         let expected = if possible.len() == 1 { possible[0] } else { ReleaseOutcome::Pending };

@@ -24,7 +24,7 @@ const FIRST_SPLIT_PAUSE: Duration = Duration::from_millis(1);
 /// The longest pause after repeated split votes, unless the interval is longer. With shorter pauses, fifty
 /// clients that poll every 20 ms on slow machines keep splitting each other's votes.
 const MAX_SPLIT_PAUSE: Duration = Duration::from_millis(256);
-/// The longest pause while too few nodes answer, unless the interval is longer.
+/// The longest pause while too few nodes reply, unless the interval is longer.
 const MAX_UNREACHABLE_PAUSE: Duration = Duration::from_millis(500);
 /// The first and the longest pause of a waiter that found the wait queue full.
 const FIRST_OVERFLOW_PAUSE: Duration = Duration::from_millis(250);

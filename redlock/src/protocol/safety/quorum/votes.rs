@@ -2,7 +2,7 @@
 
 use crate::protocol::{NodeMask, Quorum};
 
-/// The answer of one node.
+/// The reply of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Vote {
     /// The owner has the lock on this node. For a release: it had the lock until now.
@@ -11,7 +11,7 @@ pub(crate) enum Vote {
     Taken,
     /// The owner does not have the lock on this node, and the node names no other owner.
     NotGranted,
-    /// No answer, or an error. The state of the node is unknown.
+    /// No reply, or an error. The state of the node is unknown.
     Unknown,
 }
 
@@ -25,16 +25,16 @@ pub(crate) struct VoteTally {
     unknown: NodeMask,
 }
 
-/// What the answers say about a release.
+/// The outcome of a release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReleaseOutcome {
-    /// Not decided yet. Missing answers can still change the outcome.
+    /// Not decided yet. Missing replies can still change the outcome.
     Pending,
     /// A quorum had the lock and has released it, so it was held to the end.
     Released,
     /// So many nodes did not have the lock that no quorum can have had it.
     NotHeld,
-    /// Too few nodes answered to decide.
+    /// Too few nodes replied to decide.
     Unconfirmed,
 }
 
@@ -87,7 +87,7 @@ impl VoteTally {
     }
 
     /// Whether so many nodes certainly do not have the lock that no quorum can be left. The lock is lost
-    /// then, whatever the other nodes answer.
+    /// then, whatever the other nodes reply.
     pub(crate) fn is_lost(&self) -> bool {
         self.quorum.blocked_by(self.taken.len() + self.not_granted.len())
     }
@@ -97,7 +97,7 @@ impl VoteTally {
         self.taken.len() >= self.quorum.size()
     }
 
-    /// What these votes say about a release.
+    /// The outcome of a release with these votes.
     pub(crate) fn release_outcome(&self) -> ReleaseOutcome {
         let (released, not_held) = (self.granted.len(), self.taken.len() + self.not_granted.len());
         let missing = self.quorum.nodes() - released - not_held - self.unknown.len();
