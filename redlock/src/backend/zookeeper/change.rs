@@ -209,7 +209,7 @@ impl Attempt<'_> {
         let Self { request, core, session, paths, seen } = self;
         let mut writer = session.begin()?;
         if let Some(version) = swept {
-            // The check fails if another counter was removed meanwhile, perhaps this name's.
+            // The check fails if a sweep has begun meanwhile, which may have removed this name's counter.
             writer.add_check_version(&core.tree.swept(), version)?;
         }
         if let Some((version, top)) = top {

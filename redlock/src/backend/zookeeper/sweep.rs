@@ -10,9 +10,8 @@ use zookeeper_client::Error;
 use super::core::Core;
 use super::failure::is_conflict;
 use super::opening::number;
-use super::paths::NamePaths;
 use super::record::Counter;
-use super::session::Session;
+use super::session::{Session, found};
 use crate::backend::common::lock;
 use crate::backend::common::task::sleep;
 use crate::env::jitter;
@@ -77,11 +76,7 @@ pub(super) async fn sweep(core: Arc<Core>) {
             listing = soon();
             drop(list(&core, &session).await);
         }
-        for part in due {
-            if look_after(&core, &session, part).await.is_err() {
-                break;
-            }
-        }
+        drop(remove_expired(&core, &session, due).await);
     }
 }
 
@@ -103,48 +98,58 @@ async fn list(core: &Core, session: &Session) -> Result<(), Error> {
     Ok(())
 }
 
-/// Removes a counter if its time is up and nobody has the name, nor waits for it.
-async fn look_after(core: &Core, session: &Session, part: String) -> Result<(), Error> {
-    let Some(paths) = core.tree.listed(&part) else {
-        lock(&core.used.names).remove(&part);
-        return Ok(());
-    };
-    let now = core.env.now();
-    let (counter, version) = match session.client.get_data(&paths.name).await {
-        Ok((data, stat)) => (Counter::parse(&data).unwrap_or_default(), stat.version),
-        Err(Error::NoNode) => {
-            lock(&core.used.names).remove(&part);
-            return Ok(());
-        }
-        Err(error) => return Err(error),
-    };
-    let leader = core.leader_micros() / 1_000;
-    if leader <= counter.keep_until {
-        let left = Duration::from_millis(counter.keep_until - leader);
-        core.used.put(part, now.saturating_add(left).saturating_add(PAUSE));
-        return Ok(());
+/// Removes the counters whose time is up, unless somebody has the name or waits for it.
+async fn remove_expired(core: &Core, session: &Session, due: Vec<String>) -> Result<(), Error> {
+    let mut expired = Vec::new();
+    for part in due {
+        expired.extend(read_expired(core, session, part).await?);
     }
-    match remove(core, session, &paths, counter, version).await {
-        Ok(()) => drop(lock(&core.used.names).remove(&part)),
-        // The name is in use: ZooKeeper removes no znode that has children.
-        Err(error) if is_conflict(&error) => core.used.put(part, now.saturating_add(AGAIN)),
-        Err(error) => return Err(error),
+    let Some(highest) = expired.iter().map(|counter| counter.value).max() else { return Ok(()) };
+    // New counters begin above this value, so it is stored before any removal. Each write makes the acquires of
+    // new names start over. So there is one write for all counters.
+    let path = core.tree.swept();
+    let (data, before) = session.client.get_data(&path).await?;
+    let highest = highest.max(number(&data));
+    let swept = session.client.set_data(&path, highest.to_string().as_bytes(), Some(before.version)).await?;
+    for Expired { part, .. } in expired {
+        // Another client may have replaced the znode before that write. After it, the version check notices that.
+        let again = read_expired(core, session, part).await?.filter(|counter| counter.value <= highest);
+        let Some(Expired { part, path: counter, version, .. }) = again else { continue };
+        let mut writer = session.begin()?;
+        writer.add_check_version(&path, swept.version)?;
+        writer.add_delete(&counter, Some(version))?;
+        match writer.commit().await.map_err(Error::from) {
+            Ok(_) => drop(lock(&core.used.names).remove(&part)),
+            // The name is in use: ZooKeeper removes no znode that has children.
+            Err(error) if is_conflict(&error) => core.used.put(part, core.env.now().saturating_add(AGAIN)),
+            Err(error) => return Err(error),
+        }
     }
     Ok(())
 }
 
-/// Removes a counter and notes its value in one transaction, so that a new counter begins above it.
-async fn remove(
-    core: &Core,
-    session: &Session,
-    paths: &NamePaths,
-    counter: Counter,
+/// A counter whose time is up, and its znode.
+struct Expired {
+    part: String,
+    path: String,
     version: i32,
-) -> Result<(), Error> {
-    let (data, swept) = session.client.get_data(&core.tree.swept()).await?;
-    let highest = number(&data).max(counter.value);
-    let mut writer = session.begin()?;
-    writer.add_set_data(&core.tree.swept(), highest.to_string().as_bytes(), Some(swept.version))?;
-    writer.add_delete(&paths.name, Some(version))?;
-    writer.commit().await.map_err(Error::from).map(drop)
+    value: u64,
+}
+
+/// Reads a counter. Forgets its name if it is gone, and postpones it if it must stay.
+async fn read_expired(core: &Core, session: &Session, part: String) -> Result<Option<Expired>, Error> {
+    let found = match core.tree.listed(&part) {
+        Some(paths) => found(session.client.get_data(&paths.name).await)?.map(|read| (paths.name, read)),
+        None => None,
+    };
+    let Some((path, (data, stat))) = found else {
+        lock(&core.used.names).remove(&part);
+        return Ok(None);
+    };
+    let Counter { value, keep_until } = Counter::parse(&data).unwrap_or_default();
+    let Some(left) = keep_until.checked_sub(core.leader_micros() / 1_000) else {
+        return Ok(Some(Expired { part, path, version: stat.version, value }));
+    };
+    core.used.put(part, core.env.now().saturating_add(Duration::from_millis(left)).saturating_add(PAUSE));
+    Ok(None)
 }

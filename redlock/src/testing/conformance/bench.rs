@@ -90,9 +90,8 @@ impl Bench {
         self.ttl(SHORT.max(self.stage.abilities.ttl_granularity))
     }
 
-    /// Stays below the node's longest TTL. At that limit, a store with sessions must fail a grant whose reply is slow.
     pub(super) fn long(&self) -> Ttl {
-        self.ttl(self.stage.abilities.longest_ttl.map_or(LONG, |longest| LONG.min(longest / 2)))
+        self.ttl(LONG)
     }
 
     /// The nearest TTL that the node accepts.

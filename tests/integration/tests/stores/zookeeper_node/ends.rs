@@ -65,3 +65,22 @@ fn a_client_does_not_end_what_another_client_of_the_owner_has_extended() {
     eventually("a later lock of the first client has ended", || !look(&one, "later").held);
     assert!(look(&one, "a").held);
 }
+
+#[test]
+fn new_names_are_granted_during_a_sweep() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let node = connected(config(&ensemble, "sweep").session_timeout(Duration::from_secs(60)));
+    let brief = |number| {
+        let mut request = acquisition(format!("old-{number}"), 1, 50);
+        request.deadline = from_now(20_000);
+        Arc::clone(&node).acquire(request)
+    };
+    assert!(block_on(futures::future::join_all((0..100).map(brief))).iter().all(is_granted));
+    let has_old = || ensemble.children("/sweep").unwrap().iter().any(|name| name.starts_with("old-"));
+    std::thread::scope(|scope| {
+        let swept = scope.spawn(|| eventually("the old counters are removed", || !has_old()));
+        for number in (0..).take_while(|_| !swept.is_finished()) {
+            counter(acquire(&node, &format!("new-{number}"), 2, 1_000));
+        }
+    });
+}
