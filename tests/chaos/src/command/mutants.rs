@@ -18,7 +18,7 @@ pub(crate) struct Options {
     #[arg(long)]
     fast: bool,
     /// How many seeds a mutant must survive in the simulation
-    #[arg(long, default_value_t = 3_000)]
+    #[arg(long, default_value_t = 10_000)]
     seeds: u64,
     /// Puts the table into this document, between its two marks
     #[arg(long, value_name = "FILE")]

@@ -45,9 +45,9 @@ missed! {
     mixed ["OncePer", "Stall"]: period_recheck 300 @ 682;
     jobs []: period_quorum 40 @ 279 period_read_all 40 @ 69 period_latest 40 @ 69 period_order 40 @ 699;
     jobs []: period_token 100 @ 69 period_rollback 40 @ 69;
-    rivals []: node_set_plan 40 @ 69 copy_all_periods 100 @ 4 period_repair 100 @ 4;
+    rivals []: node_set_plan 40 @ 74 copy_all_periods 100 @ 4 period_repair 100 @ 4;
     mistakes []: roster 40 @ 19;
-    overlap []: query_sets 200 @ 274;
+    overlap []: query_sets 200 @ 294;
     returns []: returned_server 40 @ 9;
     rates []: drift_allowance 40 @ 29 lost_ahead 10 @ 29;
     deletions []: extend_owner_check 10 @ 169 lost_on_majority 10 @ 39 restore_new_only 100 @ 39;
