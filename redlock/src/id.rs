@@ -1,6 +1,8 @@
 //! Small value types, each validated when it is created.
 
+mod mark;
 mod marker;
+pub(crate) mod owner;
 mod period;
 mod readable;
 mod roster;
@@ -14,7 +16,9 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use mark::{Mark, MarkRequest};
 pub use marker::{Incarnation, Marker, MemoryStatus, NodeSetConfig, Stage};
+pub use owner::OwnerId;
 pub use period::PeriodRecord;
 pub use readable::Readable;
 pub(crate) use readable::shortened;

@@ -206,7 +206,7 @@ pub use api::guard::{Held, LockGuard};
 pub use api::inspector::Inspector;
 pub use api::lock::{Lock, Several};
 pub use api::locks::{Locks, ShutdownReport};
-pub use api::node_set::{NodeChange, NodeSetChange, NodeSetError, Progress};
+pub use api::node_set::{NodeChange, NodeSetChange, NodeSetError};
 pub use api::process_default::{close_default, default_locks, lock, set_default};
 pub use api::revoke::RevokeError;
 pub use api::semaphore::{Permit, Semaphore};
@@ -225,4 +225,4 @@ pub use id::{
 };
 #[cfg(feature = "testing")]
 pub use protections::Protections;
-pub use protocol::{DriftFactor, InvalidDriftFactor, InvalidQuorum, LostReason, Quorum};
+pub use protocol::{DriftFactor, InvalidDriftFactor, InvalidQuorum, LostReason, Progress, Quorum};

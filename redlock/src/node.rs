@@ -15,7 +15,6 @@ mod error;
 mod examination;
 pub(crate) mod fence;
 mod finding;
-mod mark;
 mod page;
 mod period;
 mod queue;
@@ -34,16 +33,17 @@ use crate::id::{Instant, LockName};
 pub use crate::id::MemoryStatus as Standing;
 /// Another name of [`NodeSetConfig`].
 pub use crate::id::NodeSetConfig as Charter;
-pub use crate::id::{Incarnation, Marker, MemoryStatus, NodeSetConfig, PeriodRecord, Stage};
+pub use crate::id::{
+    Incarnation, Mark, MarkRequest, Marker, MemoryStatus, NodeSetConfig, OwnerId, PeriodRecord, Stage,
+};
 pub use abilities::{Abilities, Durability, LateRequests};
 pub use clock::ClockReading;
-pub use description::{Description, OwnerId};
+pub use description::Description;
 pub use error::{Effect, NodeError, NodeErrorKind};
 pub use examination::Examination;
 pub(crate) use examination::is_this_machine;
 pub use fence::{Fence, Raise};
 pub use finding::{Finding, FindingKind, Persistence, Severity};
-pub use mark::{Mark, MarkRequest};
 pub use page::NamePage;
 pub use period::{PeriodRequest, PeriodWrite};
 pub use queue::{Blocker, QueuePlace, Ticket};

@@ -8,6 +8,7 @@ mod waiting;
 
 pub(crate) use safety::clocks::{ClockFault, Clocks, Moved, Trust};
 pub use safety::lost::LostReason;
+pub use safety::membership::change::Progress;
 pub use safety::quorum::{DriftFactor, InvalidDriftFactor, InvalidQuorum, Quorum};
 pub(crate) use safety::quorum::{Fencing, NodeMask, ReleaseOutcome, Vote, VoteTally};
 pub(crate) use safety::session::LockSession;

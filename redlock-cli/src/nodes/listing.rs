@@ -24,10 +24,10 @@ pub(crate) fn print(nodes: &[Arc<dyn Node>]) {
 pub(crate) fn describe(memory: MemoryStatus, clock: Option<ClockReading>) -> String {
     match memory {
         MemoryStatus::Unmarked(None) => "new".to_owned(),
-        MemoryStatus::Unmarked(Some(charter)) => {
+        MemoryStatus::Unmarked(Some(config)) => {
             format!(
                 "has lost its memory (restarted, flushed or promoted); it was in {}",
-                describe_fleet(charter)
+                describe_fleet(config)
             )
         }
         MemoryStatus::Marked(marker) => {
@@ -55,8 +55,8 @@ pub(crate) fn describe(memory: MemoryStatus, clock: Option<ClockReading>) -> Str
     }
 }
 
-fn describe_fleet(charter: NodeSetConfig) -> String {
-    let NodeSetConfig { fleet, epoch, nodes, max_ttl, stage, .. } = charter;
+fn describe_fleet(config: NodeSetConfig) -> String {
+    let NodeSetConfig { fleet, epoch, nodes, max_ttl, stage, .. } = config;
     let set = match (epoch, stage) {
         (0, Stage::Settled) => String::new(),
         (_, Stage::Settled) => format!("node set {epoch}, "),
@@ -79,9 +79,9 @@ mod tests {
 
     #[test]
     fn every_state_has_its_words() {
-        let charter = NodeSetConfig::new(0xabc, 0, 3, 2, Duration::from_secs(30));
+        let config = NodeSetConfig::new(0xabc, 0, 3, 2, Duration::from_secs(30));
         let marker =
-            |until, floor| MemoryStatus::Marked(Marker::new(Incarnation::new(1), charter, until, floor));
+            |until, floor| MemoryStatus::Marked(Marker::new(Incarnation::new(1), config, until, floor));
         let now = Instant::now();
         let clock = Some(ClockReading::new(1_000_000, now, now));
         let fleet = "fleet 0000000000000abc (3 nodes, maxExpiration 30s)";
@@ -95,7 +95,7 @@ mod tests {
                 "at the end of its quarantine (29 s more if other nodes are unreachable)".to_owned(),
             ),
             (
-                MemoryStatus::Marked(Marker::new(Incarnation::new(1), charter, 0, None)),
+                MemoryStatus::Marked(Marker::new(Incarnation::new(1), config, 0, None)),
                 "at the end".to_owned(),
             ),
             // Some of it may have passed since.
@@ -105,14 +105,14 @@ mod tests {
             assert!(found.starts_with(&words), "{found} instead of {words}");
         }
         let second = NodeSetConfig::new(0xabc, 2, 3, 2, Duration::from_secs(30));
-        for (charter, set) in [
+        for (config, set) in [
             (second, "node set 2, 3 nodes"),
             (second.at(Stage::Closed), "node set 2, not settled yet, 3 nodes"),
             (second.at(Stage::Open { nodes: 4, quorum: 3 }), "node set 2, open to clients of 1 too, 3 nodes"),
         ] {
-            assert!(describe_fleet(charter).contains(set), "{} instead of {set}", describe_fleet(charter));
+            assert!(describe_fleet(config).contains(set), "{} instead of {set}", describe_fleet(config));
         }
-        let lost = describe(MemoryStatus::Unmarked(Some(charter)), clock);
+        let lost = describe(MemoryStatus::Unmarked(Some(config)), clock);
         assert!(lost.contains("has lost its memory") && lost.ends_with(fleet), "{lost}");
     }
 }

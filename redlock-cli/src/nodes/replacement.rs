@@ -100,8 +100,8 @@ fn awaits_removal(error: &NodeSetError, removal: &NodeSetChange) -> bool {
     }
 }
 
-/// Fails if the new node cannot be reached, is a member under another name, or serves another fleet.
-/// The library validates this only after the removal.
+/// Fails if the new node cannot be reached, or serves another fleet. The library validates this only when it opens
+/// the addition, after the removal.
 async fn validate_new_node(addition: &NodeSetChange) -> Result<(), CliError> {
     // A node that is not in the given list comes last.
     let Some((new, members)) = addition.nodes().split_last() else { return Ok(()) };
@@ -110,16 +110,7 @@ async fn validate_new_node(addition: &NodeSetChange) -> Result<(), CliError> {
         _ => None,
     };
     let unusable = |error| format!("nothing was changed: the new node cannot be used: {error}");
-    let identity = Arc::clone(new).probe().await.map_err(|error| CliError::Unavailable(unusable(error)))?;
-    for member in members.iter().filter(|member| member.standing() != MemoryStatus::Unknown) {
-        let instance = Arc::clone(member).probe().await.ok().and_then(|identity| identity.instance);
-        let is_same_process = instance.is_some() && instance == identity.instance;
-        let markers = marker(member).zip(marker(new));
-        if is_same_process || markers.is_some_and(|(one, other)| one.incarnation == other.incarnation) {
-            let (first, second) = (member.address().to_owned(), new.address().to_owned());
-            return Err(NodeSetError::SameServer { first, second }.into());
-        }
-    }
+    Arc::clone(new).probe().await.map_err(|error| CliError::Unavailable(unusable(error)))?;
     match marker(new).filter(|marker| marker.floor.is_some()).map(|marker| marker.charter.fleet) {
         Some(fleet) if members.iter().filter_map(marker).all(|member| member.charter.fleet != fleet) => {
             Err(NodeSetError::InUse { node: new.address().to_owned(), fleet }.into())

@@ -22,11 +22,11 @@ impl Args {
         let builder = self.source.builder()?;
         let nodes = builder.look().await?;
         listing::print(&nodes);
-        let charters = nodes.iter().filter_map(|node| match node.standing() {
+        let configs = nodes.iter().filter_map(|node| match node.standing() {
             MemoryStatus::Marked(marker) => Some(marker.charter),
             _ => None,
         });
-        let charters: Vec<NodeSetConfig> = charters.collect();
+        let configs: Vec<NodeSetConfig> = configs.collect();
         let reached = nodes.iter().filter(|node| node.standing() != MemoryStatus::Unknown).count();
         if reached <= nodes.len() / 2 {
             let s = if nodes.len() == 1 { "" } else { "s" };
@@ -34,7 +34,7 @@ impl Args {
                 format!("the node set in force is unknown: {reached} of {} node{s} reached", nodes.len());
             return Err(CliError::Unavailable(why));
         }
-        output::line(summary(&charters, nodes.len()));
+        output::line(summary(&configs, nodes.len()));
         // These errors name the addresses of the right list.
         let obstacles = builder.preflight(&nodes).await?.readiness().obstacles;
         let is_refusal = |one: &&Obstacle| matches!(&one.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign);
@@ -46,19 +46,19 @@ impl Args {
 }
 
 /// Describes the latest state that any marker has. `listed` is the number of configured nodes.
-fn summary(charters: &[NodeSetConfig], listed: usize) -> String {
+fn summary(configs: &[NodeSetConfig], listed: usize) -> String {
     let rank = |stage| match stage {
         Stage::Open { .. } => 0,
         Stage::Closed => 1,
         Stage::Settled => 2,
     };
-    let Some(latest) = charters.iter().max_by_key(|charter| (charter.epoch, rank(charter.stage))) else {
+    let Some(latest) = configs.iter().max_by_key(|config| (config.epoch, rank(config.stage))) else {
         return "No node set is stored: these nodes are new, were restarted, or have no restart guard."
             .to_owned();
     };
     let NodeSetConfig { epoch, nodes, quorum, stage, .. } = *latest;
     let s = if nodes == 1 { "" } else { "s" };
-    let alike = charters.iter().filter(|charter| **charter == *latest).count();
+    let alike = configs.iter().filter(|config| **config == *latest).count();
     let before = epoch.saturating_sub(1);
     match stage {
         // An added node may be open too, without being listed.
@@ -70,7 +70,7 @@ fn summary(charters: &[NodeSetConfig], listed: usize) -> String {
             "Node set {epoch} ({nodes} node{s}) is being made: clients of node sets {before} and {epoch} work. Restart all clients \
              with node set {epoch}; then run the command that began the change again."
         ),
-        Stage::Settled if alike < quorum as usize && charters.len() == alike => format!(
+        Stage::Settled if alike < quorum as usize && configs.len() == alike => format!(
             "Node set {epoch} ({nodes} node{s}) is the latest one found, but only {alike} of its nodes can confirm it."
         ),
         // Without a quorum the new set is not in force yet.
@@ -89,11 +89,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_what_is_in_force_and_what_is_to_be_done() {
+    fn summary_names_the_set_and_the_next_step() {
         let four = NodeSetConfig::new(1, 1, 4, 3, Duration::from_secs(30));
         let five = NodeSetConfig::new(1, 0, 5, 3, Duration::from_secs(30));
         let open = four.at(Stage::Open { nodes: 5, quorum: 3 });
-        for (charters, expected) in [
+        for (configs, expected) in [
             (&[][..], "No node set"),
             (&[five; 2], "only 2 of its nodes can confirm it"),
             (&[five; 5], "Node set 0 (5 nodes) is in force"),
@@ -103,7 +103,7 @@ mod tests {
             (&[four.at(Stage::Closed), four.at(Stage::Closed), four], "node set 0 are being shut out"),
             (&[four; 3], "Node set 1 (4 nodes) is in force"),
         ] {
-            assert!(summary(charters, 5).contains(expected), "{}", summary(charters, 5));
+            assert!(summary(configs, 5).contains(expected), "{}", summary(configs, 5));
         }
     }
 }

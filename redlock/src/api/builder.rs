@@ -10,7 +10,6 @@ mod look_alikes;
 mod max_ttl;
 mod node_config;
 mod node_set;
-mod start;
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,10 +17,11 @@ use std::time::Duration;
 
 #[cfg(doc)]
 use crate::api::locks::Locks;
-use crate::engine::settings::{DEFAULT_FENCING_RETENTION, DEFAULT_TTL, MaxTtlSource, Settings};
+use crate::engine::settings::{DEFAULT_FENCING_RETENTION, DEFAULT_TTL, Settings};
 use crate::env::Env;
 use crate::node::Node;
 use crate::protections::Protections;
+use crate::protocol::safety::restart::MaxTtlSource;
 
 #[cfg(feature = "etcd")]
 use crate::backend::etcd::EtcdConfig;
@@ -198,7 +198,7 @@ impl LocksBuilder {
         self
     }
 
-    /// Lets [`build`](LocksBuilder::build) succeed even if too few nodes answer. It then waits for at most
+    /// Lets [`build`](LocksBuilder::build) succeed even if too few nodes reply. It then waits for at most
     /// two seconds, and the missing nodes are tried again in the background. Until a quorum is there,
     /// acquiring waits as long as its limits allow.
     pub fn start_without_quorum(mut self) -> Self {
@@ -209,7 +209,7 @@ impl LocksBuilder {
     /// Whether [preflight](crate::preflight) warnings make the build fail too. By default they are only
     /// logged, once.
     ///
-    /// Settings that could not be read are not warnings. Nodes that do not answer are not affected either:
+    /// Settings that could not be read are not warnings. Nodes that do not reply are not affected either:
     /// the quorum and [`start_without_quorum`](LocksBuilder::start_without_quorum) decide about them.
     pub fn strict(mut self, strict: bool) -> Self {
         self.strict = strict;
@@ -235,7 +235,7 @@ impl LocksBuilder {
         self
     }
 
-    /// How long a node may take to answer a request to acquire, extend or release: at least 1 ms, and never
+    /// How long a node may take to reply to a request to acquire, extend or release: at least 1 ms, and never
     /// more than the TTL.
     ///
     /// The default is a twentieth of the TTL, but at least 50 ms and at most 500 ms. If a kind of node needs
@@ -371,7 +371,7 @@ impl LocksBuilder {
     /// A guard that is dropped in the last line of `main` may not be released, because the library's threads
     /// end with the process. Others then wait for the TTL. With this setting, dropping the last part of a
     /// [`Locks`] (clones, [`Lock`](crate::Lock)s and guards) blocks its thread until all releases were
-    /// answered, for at most `longest`. A node that hangs uses up all of this time.
+    /// replied, for at most `longest`. A node that hangs uses up all of this time.
     ///
     /// ```
     /// # #[cfg(feature = "memory")]

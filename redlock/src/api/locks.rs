@@ -10,14 +10,15 @@ use tokio::sync::watch;
 use crate::api::builder::LocksBuilder;
 use crate::api::election::Election;
 use crate::api::lock::Lock;
-use crate::api::preflight::{self, Criteria, Report};
-use crate::api::revoke::{self, RevokeError};
+use crate::api::revoke::RevokeError;
 use crate::api::semaphore::Semaphore;
 use crate::engine::core::Core;
 use crate::engine::driver::Driver;
 use crate::engine::look::{self, Holding, ListError, LockView};
 use crate::engine::period::{self, Period, PeriodError};
+use crate::engine::preflight::{self, Criteria, Report};
 use crate::engine::readiness::{Obstacle, Readiness};
+use crate::engine::revoke::revoke;
 use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::id::{InvalidName, LockName};
@@ -224,7 +225,10 @@ impl Locks {
         name: N,
     ) -> impl Future<Output = Result<Option<Holding>, RevokeError>> + Send + use<N> {
         let (core, name) = (Arc::clone(&self.core), LockName::new(name));
-        async move { revoke::revoke(&core, name?).await }
+        async move {
+            let name = name?;
+            revoke(&core, name.clone()).await.map_err(|failure| RevokeError::new(name, failure))
+        }
     }
 
     /// Stops acquiring, and waits until all guards are dropped and all releases are done, but at most for

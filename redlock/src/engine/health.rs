@@ -11,16 +11,15 @@ mod votes;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use crate::engine::settings::Settings;
-use crate::id::{Incarnation, Instant, NodeSetConfig};
+use crate::id::{Incarnation, Instant};
 use crate::node::Node;
 use crate::protections::Protections;
 use crate::protocol::safety::membership::{RosterCopy, ServerHistory};
-use crate::protocol::safety::restart::ConfigMismatch;
+use crate::protocol::safety::restart::{ConfigMismatch, RestartGuard, ShortQuarantines};
 use crate::protocol::{Clocks, Quorum};
 pub(super) use shift::Shift;
 use usage::UsageRecord;
@@ -28,12 +27,7 @@ use usage::UsageRecord;
 /// The known state of the nodes, shared by all rounds.
 #[derive(Debug)]
 pub(crate) struct NodeHealth {
-    pub(super) quorum: Quorum,
-    pub(super) protections: Protections,
-    /// The expected content of the markers, except for the fleet if there is one already.
-    pub(super) wanted: NodeSetConfig,
-    /// How long a node with a new memory grants no new locks.
-    pub(super) quarantine: Duration,
+    pub(super) guard: RestartGuard,
     /// For each node, whether its clock can be set, and so must be watched.
     pub(super) watched: Vec<bool>,
     pub(super) state: Mutex<State>,
@@ -51,8 +45,7 @@ pub(crate) struct NodeHealth {
 pub(super) struct State {
     pub(super) clocks: Clocks,
     pub(super) nodes: Vec<NodeRecord>,
-    /// From this time on, clients with a smaller `maxExpiration` may get locks that this one holds.
-    pub(super) short_quarantine_end: Option<Instant>,
+    pub(super) short_quarantines: ShortQuarantines,
 }
 
 /// The known state of a node, apart from its clock.
@@ -60,15 +53,13 @@ pub(super) struct State {
 pub(super) struct NodeRecord {
     pub(super) mismatch: Option<ConfigMismatch>,
     /// The minimum for its fencing counters. They may have reached it before the node's clock was set back.
-    pub(super) floor: u64,
+    pub(super) min_floor: u64,
     /// When the node was last asked for its identity.
     pub(super) asked: Option<Instant>,
     /// The last state that was logged, to log each state once.
     pub(super) logged: Option<LoggedState>,
     /// When the last logged jump of its clock was noticed.
     pub(super) moved: Option<Instant>,
-    /// Its last memory with a sufficient `maxExpiration`. The keys in it stay if `init` lowers the value.
-    pub(super) safe_memory: Option<Incarnation>,
     pub(super) roster: RosterCopy,
     pub(super) history: ServerHistory,
 }
@@ -91,32 +82,21 @@ impl NodeHealth {
         fleet: u64,
     ) -> Self {
         let &Settings { ttl, max_ttl, drift_factor: drift, node_set, .. } = settings;
-        let whole = Duration::from_millis(crate::id::millis_up(max_ttl.get()));
-        let size = |nodes: usize| u32::try_from(nodes).unwrap_or(u32::MAX);
-        let wanted = NodeSetConfig::new(fleet, node_set, size(quorum.nodes()), size(quorum.size()), whole);
-        let quarantine = whole.saturating_add(drift.allowance(max_ttl));
-        let clocks = Clocks::new(quorum, quarantine, ttl, drift);
-        let state = Mutex::new(State {
-            clocks,
+        let guard = RestartGuard::new(fleet, node_set, quorum, max_ttl, drift, protections);
+        let state = State {
+            clocks: Clocks::new(quorum, guard.quarantine, ttl, drift),
             nodes: vec![NodeRecord::default(); quorum.nodes()],
-            short_quarantine_end: None,
-        });
-        let (wake, closed, own_moves) = (Notify::new(), AtomicBool::new(false), AtomicU64::new(0));
-        let watched = nodes.iter().map(|node| node.abilities().settable_clock).collect();
-        let replaced = OnceLock::new();
-        let usage = UsageRecord::default();
+            short_quarantines: ShortQuarantines::default(),
+        };
         Self {
-            quorum,
-            protections,
-            wanted,
-            quarantine,
-            watched,
-            state,
-            wake,
-            closed,
-            own_moves,
-            replaced,
-            usage,
+            guard,
+            watched: nodes.iter().map(|node| node.abilities().settable_clock).collect(),
+            state: Mutex::new(state),
+            wake: Notify::new(),
+            closed: AtomicBool::new(false),
+            own_moves: AtomicU64::new(0),
+            replaced: OnceLock::new(),
+            usage: UsageRecord::default(),
         }
     }
 
@@ -129,7 +109,7 @@ impl NodeHealth {
     /// The number of this client's node set and of the one that has replaced it. `None` until so many nodes
     /// refuse this client that it can get no lock any more.
     pub(crate) fn replaced(&self) -> Option<(u64, u64)> {
-        self.replaced.get().map(|&theirs| (self.wanted.epoch, theirs))
+        self.replaced.get().map(|&theirs| (self.guard.wanted.epoch, theirs))
     }
 
     /// This is final, even if nodes forget the new set later.
@@ -145,7 +125,7 @@ impl NodeHealth {
 
     /// Whether the clock of this node is watched.
     pub(super) fn is_watched(&self, node: usize) -> bool {
-        self.protections.clock_guard() && self.watched.get(node).is_some_and(|&is_watched| is_watched)
+        self.guard.watches(self.watched.get(node) == Some(&true))
     }
 
     /// Ends the monitor.

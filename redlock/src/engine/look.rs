@@ -14,10 +14,11 @@ use crate::engine::driver::{Answered, Doubt, Driver, Inquiry};
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::id::LockName;
 use crate::node::{
-    Inspection, MemoryStatus, Node, NodeError, NodeErrorKind, OwnerId, Refusal, RefusalReason,
+    Inspection, MemoryStatus, Node, NodeError, NodeErrorKind, OwnerId, ReaderEntry, Refusal, RefusalReason,
 };
 use crate::protocol::Quorum;
 use crate::protocol::safety::admit::Purpose;
+use crate::protocol::safety::query::{Content, Key, NodeReply, Snapshot};
 
 pub use fleet::{FleetView, NodeState};
 pub use holding::Holding;
@@ -38,7 +39,7 @@ pub struct LockView {
     pub name: LockName,
     /// How many nodes there are, and how many must grant.
     pub quorum: Quorum,
-    /// The answer of every node, in the order in which the nodes were given.
+    /// The reply of every node, in the order in which the nodes were given.
     pub nodes: Vec<NodeView>,
     /// The wall clock of this machine at the time of the look, in milliseconds since 1970.
     pub at: u64,
@@ -56,8 +57,8 @@ pub struct NodeView {
     pub address: Arc<str>,
     /// What is known of the node's memory, which decides whether it may grant.
     pub standing: MemoryStatus,
-    /// Who holds the lock on this node, or why it did not answer. [`Locks::look`](crate::Locks::look) does
-    /// not wait for nodes whose answer cannot change the result. They are shown with an error of the kind
+    /// Who holds the lock on this node, or why it did not reply. [`Locks::look`](crate::Locks::look) does
+    /// not wait for nodes whose reply cannot change the result. They are shown with an error of the kind
     /// [`NodeErrorKind::Timeout`](crate::node::NodeErrorKind::Timeout).
     pub answer: Result<Inspection, NodeError>,
     /// The reason why its reply does not count.
@@ -95,22 +96,28 @@ impl LockView {
     /// The nodes that cannot rule out a holder, with the reasons. They have not replied, have lost their data, or
     /// do not count for this client. Or they have the key of an owner that may hold the lock in another node set.
     pub fn doubts(&self) -> Vec<NodeError> {
+        let seen = self.snapshot();
+        let may_hold_in_another_set =
+            |owner| seen.could_hold(Some(owner)) && seen.possible_votes(Some(owner)) < self.quorum.size();
         let doubt = |node: &NodeView| match (&node.answer, &node.doubt) {
             (Err(error), _) | (_, Some(Doubt { error, .. })) => Some(error.clone()),
-            (Ok(reply), None) => self.may_hold_in_another_set(reply).then(|| of_another_set(node)),
+            (Ok(reply), None) => {
+                let readers = reply.readers.iter().map(|reader| reader.owner);
+                let mut owners = readers.chain(reply.owner.filter(|_| reply.readers.is_empty()));
+                owners.any(may_hold_in_another_set).then(|| of_another_set(node))
+            }
         };
         self.nodes.iter().filter_map(doubt).collect()
     }
 
-    /// Whether the reply names an owner that has too few votes for this client's quorum, but not for every quorum.
-    fn may_hold_in_another_set(&self, reply: &Inspection) -> bool {
-        let is_between = |votes: usize| votes < self.quorum.size() && self.may_suffice(votes);
-        match reply.readers.as_slice() {
-            [] => reply.owner.is_some_and(|owner| is_between(self.possible_votes(Some(owner)))),
-            readers => readers
-                .iter()
-                .any(|reader| is_between(self.of_reader(reader.owner).possible_votes(Some(reader.owner)))),
-        }
+    /// The replies in the form that the safety rules take.
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        let nodes = self.nodes.iter().map(|node| NodeReply {
+            content: node.reply().map_or(Content::Unknown, content),
+            objection: node.doubt.as_ref().map(|doubt| doubt.objection),
+            status: node.standing,
+        });
+        Snapshot { quorum: self.quorum, witnesses: self.witnesses, nodes: nodes.collect() }
     }
 
     /// The holder: one owner on a quorum of nodes. `None` if nobody holds the lock, or if that is unknown:
@@ -119,19 +126,13 @@ impl LockView {
     /// For a shared lock it is the first of the [readers](LockView::readers), with their number and their latest
     /// expiry.
     pub fn holder(&self) -> Option<Holding> {
-        let writer = self.owners().find(|&owner| self.is_held_by(owner));
+        let writer = self.writers().find(|&owner| self.is_held_by(owner));
         writer.map(|owner| Holding::of(self, owner)).or_else(|| Holding::of_readers(&self.readers()))
-    }
-
-    /// The owner that most nodes name. A tombstone counts for its owner, and is returned only if no node names that.
-    pub(crate) fn likely_owner(&self) -> Option<OwnerId> {
-        let votes = |owner| self.nodes.iter().filter(|node| node.has_lease_of(owner)).count();
-        self.owners().max_by_key(|&owner| (votes(owner), !owner.is_tombstone()))
     }
 
     /// Whether this owner has the lock on a quorum of nodes.
     pub(crate) fn is_held_by(&self, owner: OwnerId) -> bool {
-        let as_writer = self.answers().filter(|answer| answer.owner == Some(owner)).count();
+        let as_writer = self.replies().filter(|reply| reply.owner == Some(owner)).count();
         as_writer + self.votes_of_reader(owner) >= self.quorum.size()
     }
 
@@ -141,7 +142,7 @@ impl LockView {
     /// Nodes store at most [64](crate::node::QueuePlace::MAX_ENTRIES) entries. The waiters of a semaphore are
     /// counted at its highest slot.
     pub fn waiters(&self) -> Option<usize> {
-        let mut counts: Vec<usize> = self.answers().map(|answer| answer.waiters).collect();
+        let mut counts: Vec<usize> = self.replies().map(|reply| reply.waiters).collect();
         counts.sort_unstable();
         (self.has_queue && counts.len() >= self.quorum.size()).then(|| counts[(counts.len() - 1) / 2])
     }
@@ -152,39 +153,21 @@ impl LockView {
     }
 
     /// Whether it is certain that nobody holds the lock: no owner can have a quorum, whatever the nodes
-    /// without an answer have stored. A node that has lost its data counts as one without an answer, because
+    /// without a reply have stored. A node that has lost its data counts as one without a reply, because
     /// the holder may restore the lock there. So does a node whose vote would not count for this client.
     ///
     /// With an even number of nodes that keep markers, half of them rule out no owner. The other half may be part of
     /// a quorum of the previous or the next [node set](crate::LocksBuilder::change_nodes).
     pub fn is_held_by_nobody(&self) -> bool {
-        !self.owners().map(Some).chain([None]).any(|owner| self.could_hold(owner))
-            && self.possible_readers().next().is_none()
+        self.snapshot().is_held_by_nobody()
     }
 
-    /// Whether this owner may have a quorum. `None` stands for an owner that no reply names.
-    pub(crate) fn could_hold(&self, owner: Option<OwnerId>) -> bool {
-        self.may_suffice(self.possible_votes(owner))
-    }
-
-    /// Whether the votes of this many nodes may be part of a quorum, in any node set.
-    fn may_suffice(&self, votes: usize) -> bool {
-        self.quorum.nodes().saturating_sub(votes) < self.witnesses
-    }
-
-    /// The number of nodes that may have granted to this owner.
-    pub(crate) fn possible_votes(&self, owner: Option<OwnerId>) -> usize {
-        let could_vote =
-            |node: &&NodeView| node.is_inconclusive() || owner.is_some_and(|owner| node.has_lease_of(owner));
-        self.nodes.iter().filter(could_vote).count()
-    }
-
-    /// Whether a quorum of nodes has answered. The [holder](LockView::occupancy) can be unknown all the same.
+    /// Whether a quorum of nodes has replied. The [holder](LockView::occupancy) can be unknown all the same.
     pub fn is_known(&self) -> bool {
         self.nodes.iter().filter(|node| node.answer.is_ok()).count() >= self.quorum.size()
     }
 
-    /// Whether `more` further answers could change neither the holder nor whether the lock is free.
+    /// Whether `more` further replies could change neither the holder nor whether the lock is free.
     fn is_settled(&self, more: usize) -> bool {
         if self.has_undecided_reader(more) {
             return false;
@@ -194,47 +177,27 @@ impl LockView {
         self.holder().is_some() || self.is_free() || (self.is_held_by_nobody() && !could_be_free())
     }
 
-    fn owners(&self) -> impl Iterator<Item = OwnerId> {
-        self.nodes.iter().filter_map(NodeView::owner)
+    /// The exclusive owner of each node that has one.
+    pub(crate) fn writers(&self) -> impl Iterator<Item = OwnerId> {
+        self.replies().filter(|reply| reply.held && reply.readers.is_empty()).filter_map(|reply| reply.owner)
     }
 
     /// The replies whose keys count.
-    pub(crate) fn answers(&self) -> impl Iterator<Item = &Inspection> {
+    pub(crate) fn replies(&self) -> impl Iterator<Item = &Inspection> {
         self.nodes.iter().filter_map(NodeView::reply)
     }
 }
 
 impl NodeView {
     /// The reply, if its keys count.
-    pub(crate) fn reply(&self) -> Option<&Inspection> {
+    fn reply(&self) -> Option<&Inspection> {
         self.answer
             .as_ref()
             .ok()
             .filter(|_| self.doubt.as_ref().is_none_or(|doubt| doubt.objection.keeps_keys()))
     }
 
-    /// Whether the reply proves that nobody has the lock on this node.
-    pub(crate) fn is_vacant(&self) -> bool {
-        self.doubt.is_none() && matches!(&self.answer, Ok(answer) if !answer.held)
-    }
-
-    /// The exclusive owner that the node names.
-    pub(crate) fn owner(&self) -> Option<OwnerId> {
-        self.reply().filter(|answer| answer.held && answer.readers.is_empty())?.owner
-    }
-
-    /// Whether the node has the key of this owner, or its tombstone.
-    pub(crate) fn has_lease_of(&self, owner: OwnerId) -> bool {
-        self.owner().is_some_and(|found| is_same_lease(found, owner))
-    }
-
-    /// Whether an owner that the reply does not name could have this node's vote.
-    fn is_inconclusive(&self) -> bool {
-        self.doubt.is_some()
-            || !self.answer.as_ref().is_ok_and(|answer| !answer.held || answer.owner.is_some())
-    }
-
-    /// The vote of a node that did not answer in time during a round, as this later look shows it.
+    /// The vote of a node that did not reply in time during a round, as this later look shows it.
     pub(crate) fn vote_after(&self, round: &NodeReport) -> NodeVote {
         match (&self.answer, &self.doubt) {
             _ if !round.is_silent() => round.vote.clone(),
@@ -248,25 +211,23 @@ impl NodeView {
 
     /// Whether the state of its memory lets the node grant new locks.
     pub fn may_grant(&self) -> bool {
-        match self.standing {
-            MemoryStatus::Unguarded => true,
-            MemoryStatus::Marked(marker) => marker.floor.is_some(),
-            _ => false,
-        }
+        self.standing.may_grant()
     }
 
     /// Whether nobody has the lock on this node, and the node may grant it.
     fn is_free(&self) -> bool {
-        self.may_grant() && self.is_vacant()
+        self.may_grant() && self.doubt.is_none() && self.answer.as_ref().is_ok_and(|reply| !reply.held)
     }
 }
 
-/// Whether both are the same owner, before or after a revocation.
-fn is_same_lease(one: OwnerId, other: OwnerId) -> bool {
-    one == other
-        || one.token().zip(other.token()).is_some_and(|(one, other)| {
-            one.is_tombstone() != other.is_tombstone() && one.tombstone() == other.tombstone()
-        })
+fn content(reply: &Inspection) -> Content {
+    let key = |reader: &ReaderEntry| Key { owner: reader.owner, remaining: Some(reader.remaining) };
+    match reply.owner {
+        _ if !reply.readers.is_empty() => Content::Readers(reply.readers.iter().map(key).collect()),
+        _ if !reply.held => Content::Vacant,
+        Some(owner) => Content::Writer(Key { owner, remaining: reply.remaining }),
+        None => Content::Anonymous,
+    }
 }
 
 fn of_another_set(node: &NodeView) -> NodeError {
@@ -278,20 +239,20 @@ fn of_another_set(node: &NodeView) -> NodeError {
 /// Looks at a name on every node, and waits for all of them.
 pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     let inquiry = driver.inquiry(Purpose::Query);
-    let answers = driver.inspect(&name, timeout, |_| false).await;
-    view(driver, name, answers, &inquiry)
+    let replies = driver.inspect(&name, timeout, |_| false).await;
+    view(driver, name, replies, &inquiry)
 }
 
 /// Looks at a name on every node, and returns as soon as the holder is certain.
 pub(crate) async fn look(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     let inquiry = driver.inquiry(Purpose::Query);
-    let is_enough = |answers: &[Answered<Inspection>]| {
-        let more = driver.nodes().len() - answers.len();
-        answers.len() >= driver.quorum.size()
-            && view(driver, name.clone(), answers.to_vec(), &inquiry).is_settled(more)
+    let is_enough = |replies: &[Answered<Inspection>]| {
+        let more = driver.nodes().len() - replies.len();
+        replies.len() >= driver.quorum.size()
+            && view(driver, name.clone(), replies.to_vec(), &inquiry).is_settled(more)
     };
-    let answers = driver.inspect(&name, timeout, is_enough).await;
-    view(driver, name, answers, &inquiry)
+    let replies = driver.inspect(&name, timeout, is_enough).await;
+    view(driver, name, replies, &inquiry)
 }
 
 /// As [`look`], and repeats it a few times while the result is unknown.
@@ -309,23 +270,23 @@ pub(crate) async fn look_with_retries(driver: &Driver, name: LockName, timeout: 
 fn view(
     driver: &Driver,
     name: LockName,
-    mut answers: Vec<Answered<Inspection>>,
+    mut replies: Vec<Answered<Inspection>>,
     inquiry: &Inquiry<'_>,
 ) -> LockView {
-    let mut doubts = inquiry.doubts(&answers);
+    let mut doubts = inquiry.doubts(&replies);
     let at = driver.env.wall_micros() / 1_000;
     let node = |(index, node): (usize, &Arc<dyn Node>)| {
         let address: Arc<str> = node.address().into();
-        let answered = answers.iter().position(|&(of, _)| of == index);
-        let answer = answered.map(|at| answers.swap_remove(at).1).unwrap_or_else(|| {
+        let replied = replies.iter().position(|&(of, _)| of == index);
+        let reply = replied.map(|at| replies.swap_remove(at).1).unwrap_or_else(|| {
             Err(NodeError::without_effect(
                 &address,
                 NodeErrorKind::Timeout,
                 "not awaited: the other replies decide the result",
             ))
         });
-        let (doubt, is_awaited) = (doubts[index].take(), answered.is_some());
-        NodeView { address, standing: node.standing(), answer, doubt, is_awaited }
+        let (doubt, is_awaited) = (doubts[index].take(), replied.is_some());
+        NodeView { address, standing: node.standing(), answer: reply, doubt, is_awaited }
     };
     let nodes = driver.nodes().iter().enumerate().map(node).collect();
     LockView {

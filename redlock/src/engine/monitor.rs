@@ -1,11 +1,10 @@
 //! Monitors the nodes of one `Locks`: which nodes have lost their memory, and which clocks are wrong.
 //!
-//! Pure code in `protocol::safety::membership`, `protocol::safety::restart` and `protocol::safety::clocks` decides what to do. This module does it, in one
+//! Pure code in `protocol::safety::{membership, restart, clocks}` decides what to do. This module does it, in one
 //! background task. The task looks at the nodes regularly, and at once when a vote shows a problem.
 
 mod clocks;
 mod init;
-mod max_ttl;
 mod memories;
 mod roster;
 
@@ -17,14 +16,10 @@ use crate::engine::driver::Driver;
 use crate::engine::health::NodeHealth;
 use crate::engine::renewal::Renewal;
 use crate::env::{jitter, random_number};
-use crate::id::{Incarnation, Instant, Marker, MemoryStatus};
-use crate::node::ClockReading;
-use crate::protocol::safety::restart::ObservedNode;
+use crate::id::{Incarnation, Instant, MemoryStatus};
+use crate::protocol::LostReason;
+use crate::protocol::safety::restart::{ObservedNode, Risk};
 use crate::telemetry::events;
-
-/// Fencing counters are at most one second ahead of their node's time, unless the node has recorded a higher
-/// value. In microseconds.
-const SECOND: u64 = 1_000_000;
 
 /// Every node is asked for its identity this often, because votes do not show every problem.
 const ASK_EVERY: Duration = Duration::from_secs(5);
@@ -55,7 +50,8 @@ impl<'a> NodeMonitor<'a> {
     async fn run(&self, renewal: &Renewal) {
         loop {
             let odd = self.look(Some(renewal)).await;
-            let share = if odd { self.health.quarantine / 64 } else { self.health.quarantine / 8 };
+            let share =
+                if odd { self.health.guard.quarantine / 64 } else { self.health.guard.quarantine / 8 };
             let longest = if odd { Duration::from_millis(250) } else { Duration::from_secs(2) };
             let pause = share.clamp(Duration::from_millis(5), longest);
             // Shorten the pause by up to a quarter, so that clients do not look at the same time.
@@ -81,23 +77,20 @@ impl<'a> NodeMonitor<'a> {
     /// another look soon.
     pub(crate) async fn look(&self, renewal: Option<&Renewal>) -> bool {
         self.health.usage.observe_markers(self.driver.nodes());
-        let nodes = 0..self.health.quorum.nodes();
-        let before = self.driver.nodes().iter().map(|node| self.effective_standing(node.standing()));
-        let before: Vec<MemoryStatus> = before.collect();
-        let timeout = Duration::from_millis(500).min(self.health.quarantine);
+        let nodes = 0..self.health.guard.quorum.nodes();
+        let before: Vec<MemoryStatus> = self.driver.nodes().iter().map(|node| node.standing()).collect();
+        let timeout = Duration::from_millis(500).min(self.health.guard.quarantine);
         let now = self.driver.env.now();
-        let fresh = now.saturating_sub(self.health.quarantine / 10);
-        // Decide which quarantines are over before the nodes are asked. Only then have the other nodes stored
-        // every token that these nodes may have forgotten, and report it in their ceilings.
-        let needs_floor =
-            |node: usize| self.needs_floor(before[node], self.driver.nodes()[node].clock(), now);
+        let fresh = now.saturating_sub(self.health.guard.quarantine / 10);
+        // Decide which quarantines are over before the nodes are asked: see `NodeTiming::was_due`.
+        let needs_floor = |node: usize| self.health.guard.needs_floor(before[node], self.time_of(node, now));
         let quarantine_over: Vec<bool> = nodes.clone().map(needs_floor).collect();
-        let is_at_risk = self.health.state().short_quarantine_end.is_some();
+        let is_at_risk = self.health.state().short_quarantines.end.is_some();
         let must_ask_all =
             is_at_risk || self.health.state().clocks.any_moved() || quarantine_over.contains(&true);
         let due: Vec<usize> = {
             let mut state = self.health.state();
-            // Latecomers are asked by the code that judges them.
+            // Latecomers are asked by the task that validates them.
             let due = nodes.clone().filter(|&node| !self.driver.latecomers.contains(node)).filter(|&node| {
                 let is_fresh =
                     self.driver.nodes()[node].clock().is_some_and(|reading| reading.taken >= fresh);
@@ -112,61 +105,41 @@ impl<'a> NodeMonitor<'a> {
             });
             due.collect()
         };
-        let mut seen: Vec<ObservedNode> =
-            vec![ObservedNode { standing: MemoryStatus::Unknown, ceiling: None }; self.health.quorum.nodes()];
-        for (node, answer) in self.driver.survey(due, timeout).await {
-            match answer {
-                Ok(identity) => seen[node].ceiling = identity.ceiling,
-                Err(error) => events::node_said_nothing(&error),
-            }
+        let mut ceilings = vec![None; before.len()];
+        for (node, reply) in self.driver.survey(due, timeout).await {
+            ceilings[node] =
+                reply.inspect_err(events::node_said_nothing).ok().and_then(|identity| identity.ceiling);
         }
-        for node in nodes {
-            seen[node].standing = self.effective_standing(self.driver.nodes()[node].standing());
-            if seen[node].standing != before[node] {
-                // The answer may concern an earlier memory, or the time before its admission.
-                seen[node].ceiling = None;
-            }
-        }
+        let observe = |node: usize| {
+            self.health.guard.observed(before[node], ceilings[node], self.driver.nodes()[node].standing())
+        };
+        let seen: Vec<ObservedNode> = nodes.map(observe).collect();
         let max_ttls_are_odd = self.look_at_max_ttls(renewal, &seen);
         let clocks_are_odd = self.look_at_clocks(renewal, &seen, timeout).await;
         let memories_are_odd = self.look_at_memories(&seen, &quarantine_over, timeout).await;
         max_ttls_are_odd || memories_are_odd || clocks_are_odd
     }
 
-    /// With this protection switched off, a provisional floor counts like a final one.
-    fn effective_standing(&self, standing: MemoryStatus) -> MemoryStatus {
-        match standing {
-            MemoryStatus::Marked(marker) if !self.health.protections.provisional_floor() => {
-                MemoryStatus::Marked(Marker { provisional: false, ..marker })
-            }
-            standing => standing,
+    /// Gives up all locks if clients with a smaller `maxExpiration` may soon get them. Returns whether there is
+    /// such a risk.
+    fn look_at_max_ttls(&self, renewal: Option<&Renewal>, seen: &[ObservedNode]) -> bool {
+        let now = self.driver.env.now();
+        let times: Vec<_> = (0..seen.len()).map(|node| self.time_of(node, now)).collect();
+        let risk = self.health.state().short_quarantines.observe(&self.health.guard, seen, &times, now);
+        match (risk, renewal) {
+            (Risk::New, _) => self.health.wake.notify_one(),
+            (Risk::Imminent, Some(renewal)) => renewal.lose_all(LostReason::MaxTtlLowered),
+            _ => {}
         }
+        risk != Risk::None
     }
 
-    /// Whether the quarantine of a node is over by its own clock, or its floor is only provisional. In both
-    /// cases it needs a floor for its counters.
-    fn needs_floor(&self, standing: MemoryStatus, reading: Option<ClockReading>, now: Instant) -> bool {
-        match (standing, reading) {
-            (MemoryStatus::Marked(marker), Some(reading)) => {
-                marker.provisional || (marker.floor.is_none() && reading.at(now) >= marker.until)
-            }
-            _ => false,
-        }
-    }
-
-    /// Whether a quarantine has more time left than any quarantine lasts. The clock of the node was set back
-    /// meanwhile.
-    fn is_endless(&self, standing: MemoryStatus, reading: Option<ClockReading>, now: Instant) -> bool {
-        let (MemoryStatus::Marked(marker), Some(reading)) = (standing, reading) else { return false };
-        // Clients may use different drift factors, up to a half.
-        marker.until > reading.at(now).saturating_add(micros(2 * self.health.quarantine))
+    /// The time of a node's clock in microseconds.
+    fn time_of(&self, node: usize, now: Instant) -> Option<u64> {
+        Some(self.driver.nodes()[node].clock()?.at(now))
     }
 }
 
-fn new_incarnation(driver: &Driver) -> Incarnation {
+pub(super) fn new_incarnation(driver: &Driver) -> Incarnation {
     Incarnation::new(random_number(&*driver.env))
-}
-
-fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

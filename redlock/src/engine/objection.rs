@@ -1,5 +1,6 @@
 //! Words the reason why a reply does not count.
 
+use std::fmt;
 use std::sync::Arc;
 
 use crate::engine::health::{NodeHealth, Shift};
@@ -38,7 +39,7 @@ pub(crate) fn error(
             "its vote does not count",
         ),
         Objection::ClockUnwatched(distance) => {
-            let window = health.map(|health| health.quarantine).unwrap_or_default();
+            let window = health.map(|health| health.guard.quarantine).unwrap_or_default();
             let state = match distance {
                 Some(distance) => format!("is {}", Shift(distance).relative_to(MEDIAN)),
                 None => "cannot be compared with those of a quorum of nodes yet".to_owned(),
@@ -69,4 +70,52 @@ pub(crate) fn kind_of(mismatch: ConfigMismatch) -> NodeErrorKind {
 /// The detail for an address that leads to the server of `first`.
 pub(crate) fn same_server(first: &str) -> String {
     format!("it is the same server as {first}, which counts only once; give every node a server of its own")
+}
+
+impl fmt::Display for ConfigMismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::MaxTtl { theirs, ours } => write!(
+                f,
+                "its clients use maxExpiration = {theirs:?}, and this one {ours:?}; all clients of a node must agree on it: \
+                 set {theirs:?} here (maxExpiration, --max-ttl or REDLOCK_MAX_EXPIRATION), or give all clients \
+                 {ours:?} and, with all of them stopped, run \
+                 `redlock init --max-ttl={ours:?}`"
+            ),
+            Self::Size { theirs, their_quorum, ours, our_quorum } => write!(
+                f,
+                "it belongs to a set of {theirs} {} with a quorum of {their_quorum}, and this client has {ours} \
+                 with a quorum of {our_quorum}; all clients must name the same nodes. To change the list, stop all \
+                 clients and run `redlock init` with the new one; while clients run, use `redlock nodes add` or \
+                 `redlock nodes remove`",
+                if theirs == 1 { "node" } else { "nodes" }
+            ),
+            Self::Fleet { theirs, ours } => write!(
+                f,
+                "it belongs to another set of nodes than the others (fleet {theirs:016x} instead of {ours:016x}); \
+                 check the list of nodes, and if it is right, stop all clients and run `redlock init`"
+            ),
+            Self::Replaced { theirs, ours } => write!(
+                f,
+                "it belongs to node set {theirs}, and this client is configured with node set {ours}, which has been replaced; \
+                 restart it with the list of nodes of set {theirs} and nodeSet = {theirs}"
+            ),
+            Self::Behind { theirs, ours } => write!(
+                f,
+                "it still belongs to node set {theirs}, and this client has node set {ours}; `redlock nodes` moves the nodes to \
+                 the new set: run it, or run it again if this node was unreachable then. If the change has removed this node, \
+                 correct the list"
+            ),
+            Self::Stranger { ours } => write!(
+                f,
+                "it is not a member of node set {ours}, so it does not vote; was the list of nodes edited? Use the list of \
+                 that set, and `redlock nodes replace OLD NEW` to change an address"
+            ),
+            Self::Returned => write!(
+                f,
+                "its address leads to an earlier server again, which knows no lock that was granted since; it votes \
+                 after a quarantine"
+            ),
+        }
+    }
 }

@@ -53,14 +53,14 @@ pub struct Obstacle {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ObstacleKind {
-    /// It does not answer, refuses the client, or its vote does not count.
+    /// It does not reply, refuses the client, or its vote does not count.
     Failed(NodeError),
     /// It has lost its memory, and may have forgotten locks that are still held.
     Quarantined {
         /// How long its quarantine still lasts. Zero if it is over, and the node only waits for other nodes
-        /// to answer.
+        /// to reply.
         left: Duration,
-        /// How long it takes until the node grants even if too few other nodes answer. They would have to say
+        /// How long it takes until the node grants even if too few other nodes reply. They would have to say
         /// how far fencing tokens have come. `None` if it waits for them without limit.
         alone: Option<Duration>,
     },
@@ -80,7 +80,7 @@ impl Readiness {
                 obstacles.push(obstacle);
             }
         }
-        // Clocks can only be compared if a quorum answers. If it does not, they are not the cause.
+        // Clocks can only be compared if a quorum replies. If it does not, they are not the cause.
         let others = obstacles.iter().filter(|obstacle| !obstacle.is_clock()).count();
         if quorum.blocked_by(others) {
             obstacles.retain(|obstacle| !obstacle.is_clock());
@@ -159,9 +159,8 @@ impl Readiness {
             let ObstacleKind::Quarantined { left, alone } = obstacle.kind else { return None };
             let known = predicted.as_ref().and_then(|(outlook, waits)| {
                 let mut nodes = outlook.nodes.iter().zip(waits);
-                nodes.find(|(node, _)| {
-                    node.address == obstacle.node && node.standing != MemoryStatus::Unguarded
-                })
+                nodes
+                    .find(|(node, _)| node.address == obstacle.node && node.status != MemoryStatus::Unguarded)
             });
             // Without markers to compare, only the node's own statement is known.
             known.map_or(if has_failures { alone } else { Some(left) }, |(_, wait)| *wait)
@@ -176,7 +175,7 @@ impl Readiness {
             || self.quorum.blocked_by(self.obstacles.iter().filter(|one| one.needs_people()).count())
     }
 
-    /// Whether these nodes are all unused, as far as they answer, and a quorum of them does. A client only
+    /// Whether these nodes are all unused, as far as they reply, and a quorum of them does. A client only
     /// has to begin using them. `false` if they store locks or periods, or if this client has seen them in use.
     pub fn is_new(&self) -> bool {
         let count = |wanted: fn(&ObstacleKind) -> bool| {
@@ -227,7 +226,7 @@ impl Obstacle {
     fn needs_people(&self) -> bool {
         match &self.kind {
             // These kinds may pass: an operator may be changing the nodes for this client (`redlock nodes`,
-            // `redlock init`), and an unintelligible answer may be the only one.
+            // `redlock init`), and an unintelligible reply may be the only one.
             ObstacleKind::Failed(error) => {
                 !error.kind.is_transient()
                     && !matches!(error.kind, NodeErrorKind::Foreign | NodeErrorKind::Protocol)
@@ -247,8 +246,8 @@ impl ObstacleKind {
     }
 
     /// The obstacle that follows from the marker of a node. `clock` is the node's own time in microseconds.
-    pub(crate) fn of_marker(standing: MemoryStatus, clock: Option<u64>) -> Option<Self> {
-        match standing {
+    pub(crate) fn of_marker(status: MemoryStatus, clock: Option<u64>) -> Option<Self> {
+        match status {
             MemoryStatus::Marked(marker) if marker.floor.is_none() => {
                 let left =
                     |until: u64| Duration::from_micros(until.saturating_sub(clock.unwrap_or(marker.until)));

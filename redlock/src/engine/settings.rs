@@ -4,20 +4,10 @@ use std::time::Duration;
 
 use crate::id::Ttl;
 use crate::protocol::DriftFactor;
+use crate::protocol::safety::restart::{DEFAULT_MAX_TTL, MaxTtlSource};
 
 /// The default TTL.
 pub(crate) const DEFAULT_TTL: Ttl = Ttl::from_const(Duration::from_secs(10));
-
-/// The origin of the longest TTL.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MaxTtlSource {
-    /// This client's configuration, or its default.
-    Client,
-    /// The markers of the nodes.
-    Nodes,
-    /// The markers, unless their value is below the default. For `init`, which must not lower it unasked.
-    NodesIfLonger,
-}
 
 /// How locks are acquired, renewed and released. A single lock can override some of these settings.
 #[derive(Debug, Clone, PartialEq)]
@@ -101,11 +91,8 @@ impl Settings {
     }
 
     /// Splits a TTL into the part that a holder may rely on, and the rest, which only keeps others out.
-    ///
-    /// A longest TTL that was read from the nodes is lost with their memory. The next client then begins a
-    /// quarantine of the default length, and every validity must end within it.
     pub(crate) fn split_ttl(&self, ttl: Ttl) -> (Ttl, Duration) {
-        let valid = if self.max_ttl_source == MaxTtlSource::Client { ttl } else { ttl.min(DEFAULT_MAX_TTL) };
+        let valid = self.max_ttl_source.reliable_part(ttl);
         (valid, ttl.get().saturating_sub(valid.get()))
     }
 
@@ -132,9 +119,6 @@ pub(crate) const DEFAULT_HANDOFF: u32 = 128;
 /// Each acquisition advances the fencing counter by this many microseconds. With a larger number, a name that
 /// is constantly acquired on the nodes would push its counter further and further ahead of the time.
 pub(crate) const MOST_HANDOFF: u32 = 256;
-
-/// `maxExpiration` is at least this, or the default TTL if that is longer.
-pub(crate) const DEFAULT_MAX_TTL: Ttl = Ttl::from_const(Duration::from_secs(30));
 
 #[cfg(test)]
 mod tests {

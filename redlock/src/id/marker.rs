@@ -144,6 +144,38 @@ pub enum MemoryStatus {
     Marked(Marker),
 }
 
+impl MemoryStatus {
+    pub(crate) fn marker(self) -> Option<Marker> {
+        match self {
+            Self::Marked(marker) => Some(marker),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn incarnation(self) -> Option<Incarnation> {
+        Some(self.marker()?.incarnation)
+    }
+
+    /// The configuration in the current marker, or in an earlier one.
+    pub(crate) fn stored(self) -> Option<NodeSetConfig> {
+        match self {
+            Self::Marked(marker) => Some(marker.charter),
+            Self::Unmarked(earlier) => earlier,
+            Self::Unguarded | Self::Unknown => None,
+        }
+    }
+
+    /// The configuration of a node that is out of quarantine.
+    pub(crate) fn admitted(self) -> Option<NodeSetConfig> {
+        self.marker().filter(|marker| marker.floor.is_some()).map(|marker| marker.charter)
+    }
+
+    /// Whether the node may grant new locks.
+    pub(crate) fn may_grant(self) -> bool {
+        self == Self::Unguarded || self.admitted().is_some()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -97,6 +97,18 @@ fn last_copy_is_saved_before_its_node_may_be_stopped() {
 }
 
 #[test]
+fn dead_node_of_two_causes_no_warning() {
+    let fleet = start(2, 0);
+    fleet.iter().for_each(allow_scan);
+    assert!(runs(client(&fleet, 0..2, 0), "redlock", "job"));
+    fleet.server(1).kill();
+    let remove = ["remove", &fleet.server(1).address(), "--yes"];
+    for code in [75, 0] {
+        run(&fleet, &[0, 1], 0, &remove).exits(code).prints("the record of 1 job");
+    }
+}
+
+#[test]
 fn memcached_receives_other_prefixes_and_cannot_list() {
     let (fleet, memcached) = (start(1, 0), MemcachedServer::start().unwrap());
     allow_scan(fleet.server(0));

@@ -1,21 +1,20 @@
 //! Validates the settings of a builder, connects to its nodes and starts the `Locks`.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-
-use super::{BuildError, LocksBuilder, Source, start};
+use super::{BuildError, LocksBuilder, Source};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
-use crate::api::preflight::{self, Criteria};
 use crate::engine::driver::Driver;
 use crate::engine::monitor::NodeMonitor;
+use crate::engine::preflight::{self, Criteria};
 use crate::engine::settings::{MOST_HANDOFF, Settings};
+use crate::engine::start;
 use crate::env::{Env, RealEnv};
 use crate::id::Ttl;
-use crate::node::{Identity, Node, NodeError};
+use crate::node::{Node, NodeError};
 use crate::protocol::{DriftFactor, Quorum};
 use crate::telemetry::events;
 
@@ -23,20 +22,20 @@ use crate::telemetry::events;
 #[derive(Clone, Copy)]
 pub(super) enum WaitFor {
     All,
-    /// A quorum, and nodes that answer soon after it.
+    /// A quorum, and nodes that reply soon after it.
     Quorum,
 }
 
 impl LocksBuilder {
     /// Checks all settings, starts the library's threads, and connects to all nodes at once.
     ///
-    /// Returns when every node has answered or failed once, or soon after a quorum that can grant has answered.
+    /// Returns when every node has replied or failed once, or soon after a quorum that can grant has replied.
     /// Nodes that are replicas, or refuse the login or the TLS handshake, are logged and do not vote. They are an
     /// error only if the others are too few, or in [strict](LocksBuilder::strict) mode. A server of the wrong
     /// kind or of another fleet is always an error. It is also an error if
     /// [preflight](crate::preflight) finds that locks can get lost ([`BuildError::Preflight`]).
     ///
-    /// Nodes that have not answered by then are tried again in the background. They are checked in the same
+    /// Nodes that have not replied by then are tried again in the background. They are checked in the same
     /// way before their votes count. Problems are logged (ERROR, "node cannot be used").
     ///
     /// Cancel safe: a dropped future leaves no connection and no thread.
@@ -59,11 +58,7 @@ impl LocksBuilder {
     }
 
     pub(super) fn start(self, driver: Arc<Driver>, settings: Settings) -> Locks {
-        for node in (0..driver.nodes().len()).filter(|&node| driver.latecomers.contains(node)) {
-            // The start is over, so this check must not ask for a quorum again.
-            let builder = self.clone().start_without_quorum();
-            driver.spawn_service(builder.await_latecomer(Arc::clone(&driver), node, settings.clone()));
-        }
+        start::validate_latecomers(&driver, Criteria::new(driver.quorum, &settings), self.strict);
         Locks::start(driver, settings)
     }
 
@@ -90,17 +85,20 @@ impl LocksBuilder {
         let env = self.environment()?;
         let nodes = self.start_nodes(&env, &settings)?;
         refuse_duplicates(&nodes)?;
-        let answers = match wanted {
-            WaitFor::All => join_all(nodes.iter().map(|node| Arc::clone(node).probe())).await,
-            WaitFor::Quorum => start::introductions(&*env, &nodes, quorum, self.start_without_quorum).await,
+        let replies = match wanted {
+            WaitFor::All => start::probe_all(&nodes).await,
+            WaitFor::Quorum => start::probe_quorum(&*env, &nodes, quorum, self.start_without_quorum).await,
         };
-        self.validate_probes(quorum, &nodes, &answers)?;
+        if let Some([first, second]) = start::same_server(&nodes, &replies) {
+            return Err(BuildError::SameServer { first, second });
+        }
+        self.tolerate(quorum, replies.iter().filter_map(|reply| reply.as_ref().err().cloned()).collect())?;
         let settings = self.agreed_settings(settings, &nodes)?;
-        let late: Vec<usize> = (0..nodes.len()).filter(|&node| answers[node].is_err()).collect();
-        let health = self.guard(quorum, &settings, &env, &nodes, &answers);
+        let late: Vec<usize> = (0..nodes.len()).filter(|&node| replies[node].is_err()).collect();
+        let health = self.guard(quorum, &settings, &env, &nodes, &replies);
         if self.protections.preflight() {
             let mut report =
-                preflight::run_on_probed(&env, &nodes, answers, Criteria::new(quorum, &settings)).await;
+                preflight::run_on_probed(&env, &nodes, replies, Criteria::new(quorum, &settings)).await;
             self.add_look_alike_warnings(&mut report);
             let mut findings = report.refused(self.strict);
             // Nodes that failed the probe do not vote before they pass these checks.
@@ -174,32 +172,15 @@ impl LocksBuilder {
         Ok(nodes)
     }
 
-    pub(super) fn validate_probes(
-        &self,
-        quorum: Quorum,
-        nodes: &[Arc<dyn Node>],
-        answers: &[Result<Identity, NodeError>],
-    ) -> Result<(), BuildError> {
-        // Each server's instance, with the address of its node. One node may consist of several servers;
-        // their instances are joined by `+`.
-        let mut known: HashMap<&str, &str> = HashMap::new();
-        let mut failed = Vec::new();
-        for (node, answer) in nodes.iter().zip(answers) {
-            let identity = match answer {
-                Ok(identity) => identity,
-                Err(error) => {
-                    failed.push(error.clone());
-                    continue;
-                }
-            };
-            let Some(instance) = &identity.instance else { continue };
-            if let Some(first) = instance.split('+').find_map(|server| known.get(server)) {
-                let (first, second) = ((*first).to_owned(), node.address().to_owned());
-                return Err(BuildError::SameServer { first, second });
-            }
-            known.extend(instance.split('+').map(|server| (server, node.address())));
+    /// Decides whether a start can continue without the nodes whose probes have failed.
+    fn tolerate(&self, quorum: Quorum, failed: Vec<NodeError>) -> Result<(), BuildError> {
+        let lacks_quorum = quorum.blocked_by(failed.len()) && !self.start_without_quorum;
+        let lasting: Vec<_> = failed.iter().filter(|error| !error.kind.is_transient()).cloned().collect();
+        let are_outvoted = !self.strict && !lacks_quorum && !quorum.blocked_by(lasting.len());
+        if lasting.iter().any(|error| !(are_outvoted && start::only_costs_a_vote(error))) {
+            return Err(BuildError::Misconfigured { nodes: lasting });
         }
-        self.tolerate(quorum, failed)
+        if lacks_quorum { Err(BuildError::NoQuorum { quorum, nodes: failed }) } else { Ok(()) }
     }
 }
 

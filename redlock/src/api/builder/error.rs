@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::api::error::NodeSets;
-use crate::api::preflight;
 #[cfg(feature = "etcd")]
 use crate::backend::etcd::EtcdConfigError;
 #[cfg(feature = "file")]
@@ -16,6 +15,7 @@ use crate::backend::memcached::MemcachedConfigError;
 use crate::backend::redis::RedisConfigError;
 #[cfg(feature = "zookeeper")]
 use crate::backend::zookeeper::ZooKeeperConfigError;
+use crate::engine::{preflight, start};
 use crate::id::InvalidTtl;
 use crate::node::{Finding, NodeError};
 use crate::protocol::{InvalidDriftFactor, InvalidQuorum, Quorum};
@@ -100,7 +100,7 @@ pub enum BuildError {
         address: String,
     },
     /// Two addresses lead to the same server. One node must not have two votes.
-    #[error("{first} and {second} are the same server; every node must be a separate server")]
+    #[error("{}", start::same_server_text(first, second))]
     SameServer {
         /// One address.
         first: String,
@@ -129,7 +129,7 @@ pub enum BuildError {
     NoQuorum {
         /// How many are needed.
         quorum: Quorum,
-        /// Those that did not answer, each with its reason.
+        /// Those that did not reply, each with its reason.
         nodes: Vec<NodeError>,
     },
     /// [`init`](crate::LocksBuilder::init) did not reach every node, or could not change its marker. Repeat

@@ -4,20 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::future::join_all;
 
-use super::{BuildError, LocksBuilder, Source, WaitFor, refuse_duplicates, start};
+use super::{BuildError, LocksBuilder, Source, WaitFor, refuse_duplicates};
 use crate::api::inspector::Inspector;
 use crate::api::locks::Locks;
-use crate::api::preflight::{self, Criteria, Finding, FindingKind, Report};
 use crate::engine::driver::Driver;
 use crate::engine::health::NodeHealth;
 use crate::engine::look::{self, FleetView, NodeState};
-use crate::engine::period;
+use crate::engine::preflight::{self, Criteria, Report};
 use crate::engine::settings::Settings;
+use crate::engine::{period, start};
 use crate::env::{Env, random_number};
 use crate::id::LockName;
-use crate::node::{Identity, Node, NodeError};
+use crate::node::{Finding, FindingKind, Identity, Node, NodeError};
 use crate::protocol::Quorum;
 
 /// How long a node may take to reply to [`LocksBuilder::view`], unless the node timeout is longer.
@@ -37,7 +36,7 @@ impl LocksBuilder {
         let (quorum, env) = (self.quorum_of(self.nodes.len())?, self.environment()?);
         let nodes = self.start_nodes(&env, &self.read_only_settings()?)?;
         // Slow nodes get as much time to connect as in a start that needs a quorum.
-        let identities = start::introductions(&*env, &nodes, quorum, false).await;
+        let identities = start::probe_quorum(&*env, &nodes, quorum, false).await;
         let settings = self.check_start(&env, &nodes).await?;
         let health = self.guard(quorum, &settings, &env, &nodes, &identities);
         let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, health);
@@ -84,8 +83,8 @@ impl LocksBuilder {
         Quorum::majority(self.nodes.len())?;
         let nodes = self.start_nodes(&self.environment()?, &settings)?;
         refuse_duplicates(&nodes)?;
-        // The answers do not matter. Afterwards each node was tried once, and knows its state.
-        join_all(nodes.iter().map(|node| Arc::clone(node).probe())).await;
+        // The replies do not matter. Afterwards each node was tried once, and knows its state.
+        start::probe_all(&nodes).await;
         Ok(nodes)
     }
 
@@ -118,7 +117,7 @@ impl LocksBuilder {
 
     /// Connects, and shows the state of all nodes and of these locks on them, for people and reports. Unlike
     /// [`build`](LocksBuilder::build) it changes nothing on the nodes, not even the markers of new ones. Only
-    /// the settings of this builder are checked. It waits for every node; a node that does not answer is
+    /// the settings of this builder are checked. It waits for every node; a node that does not reply is
     /// shown with the reason.
     ///
     /// Cancel safe: a dropped future leaves no connection and no thread.
@@ -131,7 +130,7 @@ impl LocksBuilder {
         let env = self.environment()?;
         let nodes = self.start_nodes(&env, &settings)?;
         refuse_duplicates(&nodes)?;
-        let identities = join_all(nodes.iter().map(|node| Arc::clone(node).probe())).await;
+        let identities = start::probe_all(&nodes).await;
         let settings = self.agreed_settings(settings, &nodes)?;
         let health = self.guard(quorum, &settings, &env, &nodes, &identities);
         let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, health);

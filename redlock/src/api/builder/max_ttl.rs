@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use super::{BuildError, LocksBuilder};
-use crate::engine::settings::{DEFAULT_MAX_TTL, MaxTtlSource, Settings};
-use crate::id::Ttl;
+use crate::engine::settings::Settings;
 use crate::node::Node;
-use crate::protocol::safety::restart;
+use crate::protocol::safety::restart::MaxTtlSource;
 
 impl LocksBuilder {
     /// Takes [`max_ttl`](LocksBuilder::max_ttl) from the nodes when it connects, or 30 s if none of those that
@@ -31,13 +30,8 @@ impl LocksBuilder {
     ) -> Result<Settings, BuildError> {
         let steps = nodes.iter().map(|node| node.abilities().steps).max().unwrap_or(1).max(1);
         let settings = Settings { steps, ..settings };
-        let standings: Vec<_> = nodes.iter().map(|node| node.standing()).collect();
-        let stored = restart::stored_max_ttl(&standings).and_then(|max| Ttl::new(max).ok());
-        let max_ttl = match settings.max_ttl_source {
-            MaxTtlSource::Client => return Ok(settings),
-            MaxTtlSource::Nodes => stored.unwrap_or(DEFAULT_MAX_TTL),
-            MaxTtlSource::NodesIfLonger => stored.unwrap_or(DEFAULT_MAX_TTL).max(DEFAULT_MAX_TTL),
-        };
+        let statuses: Vec<_> = nodes.iter().map(|node| node.standing()).collect();
+        let Some(max_ttl) = settings.max_ttl_source.read(&statuses) else { return Ok(settings) };
         match self.ttl {
             Some(ttl) if ttl > max_ttl.get() => Err(BuildError::TtlAboveMax { ttl, max: max_ttl.get() }),
             _ => Ok(settings.with_max_ttl(max_ttl)),

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use futures::future::join_all;
-
-use super::{LocksBuilder, NodeConfig, Source, refuse_duplicates};
-use crate::api::node_set::{Members, NodeChange, NodeSetChange, NodeSetError, Plan};
+use super::{BuildError, LocksBuilder, NodeConfig, Source, refuse_duplicates};
+use crate::api::node_set::{NodeChange, NodeSetChange, NodeSetError};
 use crate::engine::driver::Driver;
-use crate::id::millis_up;
+use crate::engine::node_set::Change;
+use crate::engine::start;
 use crate::protocol::Quorum;
+use crate::protocol::safety::membership::change::{Plan, Role};
+use crate::protocol::safety::restart::RestartGuard;
 
 impl LocksBuilder {
     /// Prepares to add or remove a node **while locks are held**. This builder must have the list of nodes
@@ -31,7 +32,7 @@ impl LocksBuilder {
         if self.quorum.is_some_and(|quorum| quorum != nodes.len() / 2 + 1) {
             return Err(NodeSetError::NotMajority);
         }
-        join_all(nodes.iter().map(|node| Arc::clone(node).probe())).await;
+        start::probe_all(&nodes).await;
         let settings = self.agreed_settings(settings, &nodes)?;
         let (text, adds) = match &change {
             NodeChange::Add(text) => (text, true),
@@ -44,7 +45,7 @@ impl LocksBuilder {
             let node = config.start(nodes.len(), &env, &settings, self.protections)?;
             place = nodes.iter().position(|known| known.address() == node.address());
             if place.is_none() {
-                // The answer does not matter. Afterwards the node was tried once, and knows its state.
+                // The reply does not matter. Afterwards the node was tried once, and knows its state.
                 let _ = Arc::clone(&node).probe().await;
                 nodes.push(node);
                 sources.push(Source::Config(config));
@@ -64,19 +65,19 @@ impl LocksBuilder {
         {
             return Err(NodeSetError::OnlyNode { node: only.address().to_owned() });
         }
-        let (all, others) = (Quorum::majority(nodes.len()), Quorum::majority(nodes.len() - 1));
-        let (all, others) = (all.map_err(super::BuildError::from)?, others.map_err(super::BuildError::from)?);
+        let all = Quorum::majority(nodes.len()).map_err(BuildError::from)?;
+        let others = Quorum::majority(nodes.len() - 1).map_err(BuildError::from)?;
         if !adds {
             sources.remove(changing);
         }
         let after = Self { nodes: sources, ..self.clone() }.node_set(number);
-        let max_ttl = std::time::Duration::from_millis(millis_up(settings.max_ttl.get()));
-        let wait = max_ttl.saturating_add(settings.drift_factor.allowance(settings.max_ttl));
-        let members = if adds { Members::Joins(changing) } else { Members::Leaves(changing) };
-        let (before, later) = if adds { (others, all) } else { (all, others) };
-        let plan = Plan { number, members, before, after: later, max_ttl };
+        let (role, before, quorum) =
+            if adds { (Role::Joins, others, all) } else { (Role::Leaves, all, others) };
+        let new =
+            RestartGuard::new(0, number, quorum, settings.max_ttl, settings.drift_factor, self.protections);
+        let plan = Plan { changed: (changing, role), before, new };
         let driver = Driver::new(env, nodes, all, settings.drift_factor, self.protections, None);
-        Ok(NodeSetChange::new(driver, plan, wait, has_old_list, after))
+        Ok(NodeSetChange { change: Change { driver, plan, has_old_list, gone: Vec::new() }, after })
     }
 
     /// Takes credentials and TLS settings from the first node, where the URL has none.

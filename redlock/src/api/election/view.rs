@@ -49,7 +49,7 @@ struct Failures<'a>(&'a LockView);
 
 impl fmt::Display for Failures<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.nodes.iter().any(|node| node.owner().is_some_and(|owner| owner.is_tombstone())) {
+        if self.0.writers().any(|owner| owner.is_tombstone()) {
             return f.write_str("; the leader was revoked, and may not have stopped yet");
         }
         if let LeaderStatus::Winner(_) = LeaderStatus::of(self.0) {
@@ -90,7 +90,7 @@ pub(super) enum LeaderStatus {
 
 impl LeaderStatus {
     pub(super) fn of(view: &LockView) -> Self {
-        let replies = || view.answers();
+        let replies = || view.replies();
         let of = |owner: OwnerId| replies().filter(move |reply| reply.owner == Some(owner));
         let mut owners = replies().filter_map(|reply| reply.owner);
         match owners.find(|&owner| of(owner).count() >= view.quorum.size()) {

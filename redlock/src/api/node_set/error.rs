@@ -1,7 +1,10 @@
 //! Errors of changing the node set.
 
+use super::NodeSetChange;
 use crate::api::builder::BuildError;
+use crate::id::Members;
 use crate::node::NodeError;
+use crate::protocol::safety::membership::change::{Refusal, Role};
 
 /// The node set was not changed, or not completely. Completed steps stay completed; they block nobody and
 /// endanger no lock. Solve the problem, and repeat the call.
@@ -161,6 +164,40 @@ pub enum NodeSetError {
         /// The number of the new set.
         number: u64,
     },
+}
+
+impl NodeSetChange {
+    /// The error for a refusal. `nodes` are the failures that have preceded it.
+    pub(super) fn error(&self, refusal: Refusal, nodes: Vec<NodeError>) -> NodeSetError {
+        use NodeSetError as Error;
+        let address = |node: usize| self.nodes()[node].address().to_owned();
+        let addresses = |set: Option<Members>| set.map(|set| set.addresses()).unwrap_or_default();
+        let plan = &self.change.plan;
+        let (node, number, from) = (address(plan.changed.0), plan.number(), plan.number().saturating_sub(1));
+        match refusal {
+            Refusal::Unguarded(node) => Error::Unguarded { node: address(node) },
+            Refusal::MaxTtl(theirs) => Error::MaxTtl { theirs, ours: plan.new.wanted.max_ttl },
+            Refusal::NoFleet if nodes.is_empty() => Error::Unused,
+            Refusal::NoFleet => Error::TooFew { needed: 1, found: 0, nodes },
+            Refusal::SameServer(one, other) => {
+                Error::SameServer { first: address(one), second: address(other) }
+            }
+            Refusal::InUse(fleet) => Error::InUse { node, fleet },
+            Refusal::OtherSet(found) => Error::OtherSet { found, from, to: number },
+            Refusal::NotOpen => Error::NotOpen,
+            Refusal::AlreadyOpen => Error::AlreadyOpen { number },
+            Refusal::StillServing(away) => {
+                Error::StillServing { nodes: away.into_iter().map(address).collect(), number: from }
+            }
+            Refusal::TooFew { needed, found } => Error::TooFew { needed, found, nodes },
+            Refusal::OtherPlan(list) => Error::OtherPlan { number, nodes: list.addresses() },
+            Refusal::OtherChange(set) => Error::OtherChange { number, nodes: addresses(set) },
+            Refusal::OtherList(set) => Error::OtherList { number: from, nodes: addresses(set) },
+            Refusal::Unfinished => Error::Unfinished { number: from },
+            Refusal::Mistyped if plan.changed.1 == Role::Joins => Error::AlreadyIn { node },
+            Refusal::Mistyped => Error::NotIn { node },
+        }
+    }
 }
 
 fn with(addresses: &[String]) -> String {

@@ -5,8 +5,8 @@
 
 use super::{MemoryNode, Table};
 use crate::backend::common::rules::{Decision, Record, Rules};
+use crate::id::owner::SHARED_OWNER;
 use crate::id::{Instant, LockName, OwnerToken};
-use crate::node::description::SHARED_OWNER;
 use crate::node::{AcquireRequest, Description, LockMode, OwnerId, ReaderEntry, Refusal, RefusalReason};
 
 #[derive(Debug, Clone)]

@@ -1,4 +1,4 @@
-//! Nodes that had not answered when the start went on with a quorum: their votes count once they were judged.
+//! The nodes that had not replied when the start went on with a quorum. Their votes count once they are validated.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
@@ -12,33 +12,33 @@ use crate::protocol::Quorum;
 /// A bit for each node.
 const _: () = assert!(Quorum::MAX_NODES <= 64);
 
-/// The nodes that are still to be judged.
+/// The nodes that are still to be validated.
 #[derive(Debug, Default)]
 pub(crate) struct Latecomers {
     nodes: AtomicU64,
-    /// Those that were found unfit. They are still checked, but nobody waits for them.
+    /// The nodes that were found unfit. They are still validated, but nobody waits for them.
     rejected: AtomicU64,
     /// The reason why each one has failed its latest check.
     causes: std::sync::Mutex<BTreeMap<usize, (NodeErrorKind, String)>>,
     closed: AtomicBool,
-    /// One of them has granted something, or all is over.
-    news: Notify,
-    /// Two of them may be one server: they are judged one after the other.
+    /// Signals a grant of a latecomer, or the end of the client.
+    changed: Notify,
+    /// Serialises the validations, because two latecomers may be one server.
     turn: Mutex<()>,
 }
 
 impl Latecomers {
-    /// The votes of this node do not count from now on.
+    /// Stops counting the votes of this node.
     pub(crate) fn hold_back(&self, node: usize) {
         self.nodes.fetch_or(1 << node, Ordering::SeqCst);
     }
 
-    /// Who has it judges, and lets in, alone.
+    /// Waits for the exclusive right to validate a node and let it in.
     pub(crate) async fn turn(&self) -> MutexGuard<'_, ()> {
         self.turn.lock().await
     }
 
-    /// It was judged.
+    /// Lets the votes of a validated node count.
     pub(crate) fn let_in(&self, node: usize) {
         self.nodes.fetch_and(!(1 << node), Ordering::SeqCst);
     }
@@ -69,35 +69,35 @@ impl Latecomers {
         self.nodes.load(Ordering::SeqCst) & (1 << node) != 0
     }
 
-    /// A node that is held back has granted something: it is worth a look.
+    /// Triggers the validations, because a latecomer has replied.
     pub(super) fn knock(&self) {
-        self.news.notify_waiters();
+        self.changed.notify_waiters();
     }
 
-    /// Nobody needs them any more.
+    /// Ends the validations.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
-        self.news.notify_waiters();
+        self.changed.notify_waiters();
     }
 
-    /// Waits until one has granted something, or for `pause`.
+    /// Waits for a [`knock`](Self::knock), or for `pause`.
     pub(crate) async fn wait(&self, pause: impl Future<Output = ()>) {
         tokio::select! {
             biased;
-            () = self.news.notified() => {}
+            () = self.changed.notified() => {}
             () = pause => {}
         }
     }
 
-    /// Completes when nobody needs them any more.
+    /// Completes after [`close`](Self::close).
     pub(crate) async fn closed(&self) {
         loop {
-            // Made before the look, so that a close in between is not missed.
-            let news = self.news.notified();
+            // Subscribe before checking, so that a close in between is not missed.
+            let changed = self.changed.notified();
             if self.closed.load(Ordering::SeqCst) {
                 return;
             }
-            news.await;
+            changed.await;
         }
     }
 }

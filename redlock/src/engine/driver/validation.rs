@@ -212,7 +212,7 @@ impl Inquiry<'_> {
 
     /// The number of replies that rule out a holder, whichever node set it has.
     pub(crate) fn witnesses(&self) -> usize {
-        admit::witnesses(self.driver.quorum, self.has_markers() && self.driver.protections.query_sets())
+        admit::witnesses(self.driver.quorum, self.has_markers(), &self.driver.protections)
     }
 
     fn has_markers(&self) -> bool {

@@ -47,8 +47,8 @@ impl NodeHealth {
 
     /// For each node, why this client must not count its replies. Asks and changes nothing.
     pub(crate) fn exclusions(&self, nodes: &[Arc<dyn Node>]) -> Vec<Option<ConfigMismatch>> {
-        let seen = nodes.iter().map(|node| ObservedNode { standing: node.standing(), ceiling: None });
-        let judge = |list: &[Entry<'_>]| membership::judge(self.wanted, list, &self.protections);
+        let seen = nodes.iter().map(|node| ObservedNode { status: node.standing(), ceiling: None });
+        let judge = |list: &[Entry<'_>]| membership::judge(self.guard.wanted, list, &self.guard.on);
         self.with_list(nodes, &seen.collect::<Vec<_>>(), judge).exclusions
     }
 
@@ -61,7 +61,7 @@ impl NodeHealth {
         use ConfigMismatch::{Behind, Returned, Stranger};
         let found = || mismatches.iter().flatten();
         found().all(|mismatch| matches!(mismatch, Behind { .. } | Stranger { .. } | Returned))
-            && !self.quorum.blocked_by(found().count())
+            && !self.guard.quorum.blocked_by(found().count())
     }
 
     pub(super) fn errors(

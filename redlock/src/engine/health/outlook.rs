@@ -35,13 +35,13 @@ impl NodeHealth {
         let known: Vec<_> =
             nodes.iter().map(|node| (node.address().into(), node.standing(), node.clock())).collect();
         let state = self.state();
-        let nodes = known.into_iter().enumerate().map(|(index, (address, standing, reading))| NodeOutlook {
+        let nodes = known.into_iter().enumerate().map(|(index, (address, status, reading))| NodeOutlook {
             address,
-            standing,
+            status,
             clock: reading.map(|reading| reading.at(now)),
             is_clock_trusted: !self.is_watched(index) || state.clocks.trust(index, now) == Trust::Trusted,
         });
-        Arc::new(Outlook { wanted: self.wanted, usage: self.usage.get(), nodes: nodes.collect() })
+        Arc::new(Outlook { wanted: self.guard.wanted, usage: self.usage.get(), nodes: nodes.collect() })
     }
 
     fn observe_clocks(&self, nodes: &[Arc<dyn Node>]) {
@@ -60,22 +60,19 @@ impl NodeHealth {
         let mut counted = Servers::default();
         let kind = |(index, node): (usize, &Arc<dyn Node>)| {
             let address: Arc<str> = node.address().into();
-            let (standing, reading) = (node.standing(), node.clock());
+            let (status, reading) = (node.standing(), node.clock());
             if let Some(error) = foreign.iter().find(|error| error.node == address) {
                 return Some(Obstacle { node: address, kind: ObstacleKind::Failed(error.clone()) });
             }
-            let kind = match ObstacleKind::of_marker(standing, reading.map(|reading| reading.at(now))) {
+            let kind = match ObstacleKind::of_marker(status, reading.map(|reading| reading.at(now))) {
                 Some(kind) => kind,
-                None if standing == MemoryStatus::Unknown => return None,
+                None if status == MemoryStatus::Unknown => return None,
                 // Check whether a grant of this node would count.
                 None => {
-                    let charter = match standing {
-                        MemoryStatus::Marked(marker) => Some(marker.charter),
-                        _ => None,
-                    };
+                    let config = status.marker().map(|marker| marker.charter);
                     let mut evidence = Evidence::new(Purpose::Vote, node.incarnation());
-                    self.examine_grant(index, &Grant::default().under(charter), reading, now, &mut evidence);
-                    let found = admit(index, &evidence, &mut counted, &self.protections).err()?;
+                    self.examine_grant(index, &Grant::default().under(config), reading, now, &mut evidence);
+                    let found = admit(index, &evidence, &mut counted, &self.guard.on).err()?;
                     ObstacleKind::Failed(objection::error(found, Purpose::Vote, index, nodes, Some(self)))
                 }
             };

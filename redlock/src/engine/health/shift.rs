@@ -20,7 +20,7 @@ impl std::fmt::Display for Shift {
 }
 
 #[test]
-fn a_difference_between_clocks_is_a_sentence_in_both_directions() {
+fn shift_names_its_direction() {
     assert_eq!(Shift(60_000_000).relative_to("the others"), "60.0s ahead of the others");
     assert_eq!(Shift(-1_500_000).relative_to("the others"), "1.5s behind the others");
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::NodeHealth;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{ClockReading, Grant, Node, NodeError, NodeErrorKind, RefusalReason, Reply};
-use crate::protocol::Clocks;
 use crate::protocol::safety::admit::{Evidence, Objection};
 use crate::protocol::safety::restart::ConfigMismatch;
 
@@ -20,14 +19,12 @@ impl NodeHealth {
         evidence: &mut Evidence,
     ) {
         // Use the marker that came with the grant. The known marker may be older or newer.
-        evidence.charters = grant.charter.map(|theirs| (theirs, self.wanted));
+        evidence.configs = grant.charter.map(|theirs| (theirs, self.guard.wanted));
         let mut state = self.state();
         evidence.mismatch = state.nodes.get(node).and_then(|known| {
             // The monitor may not have seen yet that this server has returned.
-            let is_former = grant.incarnation.is_some_and(|server| known.history.is_former(server));
-            known
-                .mismatch
-                .or((is_former && self.protections.returned_server()).then_some(ConfigMismatch::Returned))
+            let has_returned = known.history.has_returned(grant.incarnation, &self.guard.on);
+            known.mismatch.or(has_returned.then_some(ConfigMismatch::Returned))
         });
         if evidence.mismatch.is_some() || !self.is_watched(node) {
             return;
@@ -36,7 +33,8 @@ impl NodeHealth {
             state.clocks.observe(node, reading.least, reading.most, reading.taken);
         }
         evidence.clock = state.clocks.trust(node, now);
-        evidence.clock_too_far = grant.counter.and_then(|_| self.clock_too_far(&state.clocks, node, now));
+        evidence.clock_too_far =
+            grant.counter.and_then(|_| self.guard.clock_too_far(&state.clocks, node, now));
     }
 
     /// Completes the evidence about the replies of all nodes to a query. Changes nothing, so it needs no monitor.
@@ -55,7 +53,7 @@ impl NodeHealth {
         for (index, ((node, mismatch), evidence)) in nodes.iter().zip(exclusions).zip(evidence).enumerate() {
             evidence.mismatch = mismatch;
             if let MemoryStatus::Marked(marker) = node.standing() {
-                evidence.charters = Some((marker.charter, self.wanted));
+                evidence.configs = Some((marker.charter, self.guard.wanted));
             }
             if self.is_watched(index) {
                 evidence.clock = clocks.trust(index, now);
@@ -81,10 +79,5 @@ impl NodeHealth {
         if is_problem {
             self.wake.notify_one();
         }
-    }
-
-    /// How far the clock of a node is from the others, if that is too far for fencing tokens.
-    pub(crate) fn clock_too_far(&self, clocks: &Clocks, node: usize, now: Instant) -> Option<i64> {
-        clocks.distance_if_above(node, now, self.wanted.max_ttl).filter(|_| self.protections.near_clocks())
     }
 }

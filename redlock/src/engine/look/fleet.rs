@@ -7,7 +7,6 @@ use super::LockView;
 use crate::engine::period::{Period, PeriodError};
 use crate::engine::readiness::Readiness;
 use crate::env::Env;
-use crate::id::NodeSetConfig;
 use crate::node::{ClockReading, Identity, MemoryStatus, Node, NodeError};
 use crate::protocol::Quorum;
 
@@ -48,12 +47,12 @@ pub struct NodeState {
 }
 
 impl FleetView {
-    /// How many nodes have answered.
+    /// How many nodes have replied.
     pub fn reached(&self) -> usize {
         self.nodes.iter().filter(|node| node.identity.is_ok()).count()
     }
 
-    /// Whether a quorum of nodes has answered.
+    /// Whether a quorum of nodes has replied.
     pub fn has_quorum(&self) -> bool {
         self.reached() >= self.quorum.size()
     }
@@ -68,19 +67,12 @@ impl FleetView {
 impl NodeState {
     /// The number of the node set in the node's marker; `None` if it has no marker.
     pub fn node_set(&self) -> Option<u64> {
-        Some(self.charter()?.epoch)
+        Some(self.standing.marker()?.charter.epoch)
     }
 
     /// Whether the node refuses clients that are configured with this node set.
     pub fn is_of_another_set(&self, node_set: u64) -> bool {
-        self.charter().is_some_and(|charter| !charter.serves(node_set))
-    }
-
-    fn charter(&self) -> Option<NodeSetConfig> {
-        match self.standing {
-            MemoryStatus::Marked(marker) => Some(marker.charter),
-            _ => None,
-        }
+        self.standing.marker().is_some_and(|marker| !marker.charter.serves(node_set))
     }
 
     pub(crate) fn of(node: &dyn Node, identity: Result<Identity, NodeError>, env: &dyn Env) -> Self {

@@ -24,7 +24,7 @@ pub struct Holding {
     /// this number, or a smaller one if the holder may hand the lock over within its process. The next
     /// holder's token is greater. `None` for readers.
     pub token: Option<FencingToken>,
-    /// How many of the nodes that answered have granted the lock to this holder.
+    /// How many of the nodes that replied have granted the lock to this holder.
     pub votes: usize,
     /// Nobody holds the lock: its holder was [revoked](crate::Locks::revoke), and others are kept out until its
     /// validity would have ended. [`Holding::holder`] and [`Holding::held_for`] tell who has revoked it, and how long
@@ -39,16 +39,18 @@ pub struct Holding {
 impl Holding {
     /// Describes an owner by the replies that name it.
     pub(crate) fn of(view: &LockView, owner: OwnerId) -> Self {
-        let replies: Vec<&Inspection> = view.answers().filter(|answer| answer.owner == Some(owner)).collect();
+        Self::of_replies(view, owner, view.replies().filter(|reply| reply.owner == Some(owner)).collect())
+    }
+
+    pub(super) fn of_replies(view: &LockView, owner: OwnerId, replies: Vec<&Inspection>) -> Self {
         let votes = replies.len();
         // Take the n-th largest value with n = quorum: that many nodes have at least this value.
         let last = view.quorum.size().min(votes).saturating_sub(1);
-        let left = nth_largest(replies.iter().map(|answer| answer.remaining.unwrap_or(Duration::MAX)), last);
+        let left = nth_largest(replies.iter().map(|reply| reply.remaining.unwrap_or(Duration::MAX)), last);
         let remaining = left.filter(|left| *left < Duration::MAX);
-        let counter = nth_largest(replies.iter().filter_map(|answer| answer.counter), last);
+        let counter = nth_largest(replies.iter().filter_map(|reply| reply.counter), last);
         // Some nodes may still have the text from before the last renewal, so take the most frequent one.
-        let said: Vec<&Description> =
-            replies.iter().filter_map(|answer| answer.description.as_ref()).collect();
+        let said: Vec<&Description> = replies.iter().filter_map(|reply| reply.description.as_ref()).collect();
         let most = said.iter().max_by_key(|one| said.iter().filter(|other| other == one).count());
         let holder = most.map(|&most| Holder::from(most));
         let since = holder.as_ref().and_then(|holder| holder.since);

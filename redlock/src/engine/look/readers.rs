@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use super::{Holding, LockView, NodeView, is_same_lease};
+use super::{Holding, LockView};
 use crate::node::{Inspection, OwnerId, ReaderEntry};
 
 impl LockView {
@@ -18,18 +18,13 @@ impl LockView {
     }
 
     pub(crate) fn describe_reader(&self, reader: OwnerId) -> Holding {
+        let entries = self.replies().flat_map(|reply| &reply.readers).filter(|entry| entry.owner == reader);
         // Later readers have moved the counter, so it does not show this reader's token.
-        Holding { readers: 1, token: None, ..Holding::of(&self.of_reader(reader), reader) }
-    }
-
-    /// The readers that may hold the lock. A tombstone is returned only if no node names its reader.
-    pub(crate) fn possible_readers(&self) -> impl Iterator<Item = OwnerId> {
-        let is_duplicate = |reader: OwnerId| {
-            reader.is_tombstone()
-                && self.named_readers().any(|other| other != reader && is_same_lease(other, reader))
+        let as_lock = |entry: &ReaderEntry| {
+            Inspection::new(true, Some(entry.remaining)).of_owner(reader, entry.description.clone())
         };
-        self.named_readers()
-            .filter(move |&reader| !is_duplicate(reader) && self.of_reader(reader).could_hold(Some(reader)))
+        let replies: Vec<_> = entries.map(as_lock).collect();
+        Holding { readers: 1, ..Holding::of_replies(self, reader, replies.iter().collect()) }
     }
 
     /// Whether `more` further replies could complete the quorum of a reader.
@@ -38,36 +33,14 @@ impl LockView {
         self.named_readers().any(|reader| undecided.contains(&self.votes_of_reader(reader)))
     }
 
-    /// The view without the other readers. The entry of this one, or its tombstone, looks like an exclusive lock.
-    pub(crate) fn of_reader(&self, reader: OwnerId) -> Self {
-        let narrow = |reply: &Inspection| match reply
-            .readers
-            .iter()
-            .find(|entry| is_same_lease(entry.owner, reader))
-        {
-            Some(ReaderEntry { owner, remaining, description }) => {
-                Inspection::new(true, Some(*remaining)).of_owner(*owner, description.clone())
-            }
-            None if reply.readers.is_empty() => reply.clone(),
-            None => Inspection::new(false, None),
-        };
-        let node = |node: &NodeView| NodeView {
-            address: node.address.clone(),
-            answer: node.answer.as_ref().map(narrow).map_err(Clone::clone),
-            doubt: node.doubt.clone(),
-            ..*node
-        };
-        Self { name: self.name.clone(), nodes: self.nodes.iter().map(node).collect(), ..*self }
-    }
-
     fn named_readers(&self) -> impl Iterator<Item = OwnerId> {
         let mut seen = HashSet::new();
-        let named = self.answers().flat_map(|reply| &reply.readers).map(|entry| entry.owner);
+        let named = self.replies().flat_map(|reply| &reply.readers).map(|entry| entry.owner);
         named.filter(move |&reader| seen.insert(reader))
     }
 
     pub(super) fn votes_of_reader(&self, reader: OwnerId) -> usize {
-        self.answers().filter(|reply| reply.readers.iter().any(|entry| entry.owner == reader)).count()
+        self.replies().filter(|reply| reply.readers.iter().any(|entry| entry.owner == reader)).count()
     }
 }
 

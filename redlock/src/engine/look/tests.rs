@@ -3,16 +3,16 @@ use crate::id::{FencingToken, OwnerToken};
 use crate::node::Description;
 use crate::protocol::safety::admit::Objection;
 
-fn view(answers: Vec<Result<Inspection, NodeError>>) -> LockView {
-    let quorum = Quorum::majority(answers.len()).unwrap();
-    let node = |answer| NodeView {
+fn view(replies: Vec<Result<Inspection, NodeError>>) -> LockView {
+    let quorum = Quorum::majority(replies.len()).unwrap();
+    let node = |reply| NodeView {
         address: "n".into(),
         standing: MemoryStatus::Unguarded,
-        answer,
+        answer: reply,
         doubt: None,
         is_awaited: true,
     };
-    let nodes = answers.into_iter().map(node).collect();
+    let nodes = replies.into_iter().map(node).collect();
     LockView {
         name: LockName::new("x").unwrap(),
         quorum,
@@ -66,7 +66,7 @@ fn node_that_was_not_awaited_is_not_blamed_for_an_outage() {
 }
 
 #[test]
-fn who_has_a_quorum_holds_it_for_as_long_as_a_quorum_keeps_it() {
+fn holder_is_described_by_its_quorum() {
     let view = view(vec![
         held(b"a", 9_000, 7),
         held(b"b", 9_500, 9),
@@ -81,7 +81,7 @@ fn who_has_a_quorum_holds_it_for_as_long_as_a_quorum_keeps_it() {
 }
 
 #[test]
-fn without_a_quorum_nobody_holds_it_and_it_may_be_free_or_unknown() {
+fn minority_is_no_holder() {
     let split = view(vec![held(b"a", 1, 1), held(b"b", 1, 1), free()]);
     assert!(split.holder().is_none() && split.is_known() && !split.is_free());
     let unknown = view(vec![held(b"a", 1, 1), silent(), silent()]);
@@ -93,9 +93,9 @@ fn without_a_quorum_nobody_holds_it_and_it_may_be_free_or_unknown() {
 }
 
 #[test]
-fn a_look_is_over_when_no_further_answer_could_change_what_it_says() {
+fn look_ends_when_the_result_is_certain() {
     let not_yet = silent;
-    let settled = |answers: Vec<_>, more| view(answers).is_settled(more);
+    let settled = |replies: Vec<_>, more| view(replies).is_settled(more);
     let (a, b) = (|| held(b"a", 1, 1), || held(b"b", 1, 1));
     assert!(settled(vec![a(), b(), a(), a(), not_yet()], 1), "it has a majority");
     assert!(settled(vec![free(), free(), free(), not_yet(), not_yet()], 2), "nobody can have one");
@@ -112,13 +112,13 @@ fn a_look_is_over_when_no_further_answer_could_change_what_it_says() {
 }
 
 #[test]
-fn locks_whose_owner_is_not_told_are_nobodys() {
+fn anonymous_keys_make_no_holder() {
     let anonymous = || Ok(Inspection::new(true, None));
     assert!(view(vec![anonymous(), anonymous(), anonymous()]).holder().is_none());
 }
 
 #[test]
-fn a_revoked_lock_says_who_has_revoked_it_and_when_it_is_free() {
+fn revoked_lock_names_its_revoker() {
     let tombstone = OwnerToken::from_bytes([1; 20]).tombstone().to_hex();
     let of_tombstone = || held(tombstone.as_bytes(), 2_100, 7);
     let view = view(vec![of_tombstone(), of_tombstone(), held(b"a", 9_000, 7)]);
@@ -128,13 +128,13 @@ fn a_revoked_lock_says_who_has_revoked_it_and_when_it_is_free() {
 }
 
 #[test]
-fn a_silent_node_that_could_complete_a_quorum_makes_the_result_unknown() {
+fn deciding_silent_node_means_unknown() {
     assert_eq!(view(vec![silent(), held(b"a", 1, 1), free()]).occupancy(), Occupancy::Unknown);
     assert_eq!(view(vec![silent(), free(), free()]).occupancy(), Occupancy::Vacant);
 }
 
 #[test]
-fn a_half_revoked_lock_is_not_vacant() {
+fn half_revoked_lock_is_not_vacant() {
     let owner = OwnerToken::from_bytes([1; 20]);
     let [key, tombstone] = [owner, owner.tombstone()].map(|token| held(token.to_hex().as_bytes(), 1, 1));
     assert_eq!(view(vec![key, tombstone, free()]).occupancy(), Occupancy::Unknown);

@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::{NodeMonitor, SECOND, new_incarnation};
+use super::{NodeMonitor, new_incarnation};
 use crate::engine::health::Shift;
 use crate::engine::renewal::Renewal;
 use crate::id::{Instant, MemoryStatus};
-use crate::node::{ClockReading, Mark, MarkRequest};
+use crate::node::MarkRequest;
 use crate::protocol::LostReason;
 use crate::protocol::safety::restart::ObservedNode;
 use crate::protocol::{ClockFault, Moved};
@@ -21,9 +21,6 @@ impl NodeMonitor<'_> {
         seen: &[ObservedNode],
         timeout: Duration,
     ) -> bool {
-        if !self.health.protections.clock_guard() {
-            return false;
-        }
         let now = self.driver.env.now();
         let culprit = {
             let mut state = self.health.state();
@@ -44,9 +41,8 @@ impl NodeMonitor<'_> {
             ClockFault::Own => {
                 events::own_clock_moved();
                 self.driver.meters.own_clock_moved();
-                let is_on = self.health.protections.own_clock();
-                self.health.state().clocks.forget_all(if is_on { now } else { Instant::from_nanos(0) });
-                if is_on {
+                let are_lost = self.health.guard.after_own_clock_move(&mut self.health.state().clocks, now);
+                if are_lost {
                     // Do this before the leases are ended, so that no acquisition that is under way slips
                     // through.
                     self.health.own_moves.fetch_add(1, Ordering::SeqCst);
@@ -67,7 +63,7 @@ impl NodeMonitor<'_> {
             let is_done = if asked.contains(&node) {
                 failed.iter().all(|error| *error.node != *address)
             } else {
-                seen[node].standing != MemoryStatus::Unknown
+                seen[node].status != MemoryStatus::Unknown
             };
             if is_done {
                 state.clocks.forget(node, now);
@@ -90,7 +86,7 @@ impl NodeMonitor<'_> {
         for error in self.driver.mark(requests, timeout).await {
             events::marker_not_changed(&error);
         }
-        let then = now.saturating_sub(self.health.quarantine);
+        let then = now.saturating_sub(self.health.guard.quarantine);
         let mut state = self.health.state();
         moved.iter().for_each(|&(node, _)| state.clocks.forget(node, then));
     }
@@ -102,33 +98,12 @@ impl NodeMonitor<'_> {
         seen: &[ObservedNode],
         now: Instant,
     ) -> Vec<(usize, MarkRequest)> {
+        let mut state = self.health.state();
         let request = |(node, moved): (usize, Moved)| {
-            let MemoryStatus::Marked(marker) = seen[node].standing else { return None };
-            // A quarantine of this client would have the wrong length for the clients of that node.
-            if marker.charter.max_ttl != self.health.wanted.max_ttl {
-                return None;
-            }
-            let mark = self.mark_for(node, moved, marker.floor.is_some(), now)?;
-            Some((node, MarkRequest::new(marker.charter, mark)))
+            let (floor, fresh) = (&mut state.nodes[node].min_floor, || new_incarnation(self.driver));
+            Some((node, self.health.guard.after_clock_move(seen[node].status, moved, now, floor, fresh)?))
         };
         moved.filter_map(request).collect()
-    }
-
-    /// The change of this node's marker that is needed because its clock has moved.
-    fn mark_for(&self, node: usize, moved: Moved, is_admitted: bool, now: Instant) -> Option<Mark> {
-        if moved.by > 0 {
-            // Keys on the node may have expired too early, which has the same effect as a loss of memory.
-            return Some(Mark::Quarantine {
-                incarnation: new_incarnation(self.driver),
-                lasts: self.health.quarantine,
-            });
-        }
-        // The time that the node would have without the change. Its counters may have reached it.
-        let before = ClockReading { least: moved.before, most: moved.before, taken: now }.at(now);
-        let mut state = self.health.state();
-        let known = state.nodes.get_mut(node)?;
-        known.floor = known.floor.max(before.saturating_add(SECOND));
-        is_admitted.then_some(Mark::Raise { floor: known.floor })
     }
 
     /// Logs that the clock of a node has moved: once for each move, even if it takes several attempts to

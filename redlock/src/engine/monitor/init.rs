@@ -1,12 +1,13 @@
-//! Admits all nodes at once, because the operator states that nobody holds a lock.
+//! Admits all nodes at once, because the operator states that nobody holds a lock. Several clients may do so
+//! at the same time.
 
 use std::time::Duration;
 
 use super::{NodeMonitor, new_incarnation};
 use crate::engine::driver::Driver;
-use crate::id::{Members, MemoryStatus, Roster};
+use crate::id::{Incarnation, Members, MemoryStatus, NodeSetConfig, Roster};
 use crate::node::{Mark, MarkRequest, NodeError, NodeErrorKind};
-use crate::protocol::safety::restart::{InitStep, init_step};
+use crate::protocol::safety::restart::most_frequent;
 
 /// The timeout of each request.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -18,8 +19,19 @@ const PAUSE: Duration = Duration::from_millis(4);
 impl NodeMonitor<'_> {
     /// Whether `init` would change a marker, by what is known without a request.
     pub(crate) fn needs_init(&self) -> bool {
-        let nodes: Vec<_> = self.driver.nodes().iter().map(|node| node.standing()).enumerate().collect();
-        init_step(self.health.wanted, &nodes) != InitStep::Done
+        let statuses: Vec<_> = self.driver.nodes().iter().map(|node| node.standing()).collect();
+        let config = self.existing_fleet(&statuses);
+        statuses.iter().any(|status| {
+            *status != MemoryStatus::Unguarded && (config.is_none() || status.admitted() != config)
+        })
+    }
+
+    /// This client's configuration, in the fleet of most nodes that are admitted with it.
+    fn existing_fleet(&self, statuses: &[MemoryStatus]) -> Option<NodeSetConfig> {
+        let wanted = self.health.guard.wanted;
+        let admitted = statuses.iter().filter_map(|status| status.admitted());
+        let fitting: Vec<_> = admitted.filter(|theirs| theirs.has_settings_of(&wanted)).collect();
+        Some(NodeSetConfig { fleet: most_frequent(&fitting)?, ..wanted })
     }
 
     /// Admits every node in one fleet with this client's settings. Changes nothing unless every node replies.
@@ -42,12 +54,9 @@ impl NodeMonitor<'_> {
     /// Makes this client's list the only one of the fleet, if it has new members or a change of the node set is left.
     async fn start_roster(&self, has_changed_markers: bool) -> Result<(), Vec<NodeError>> {
         let nodes = self.driver.nodes();
-        let fleet = nodes.iter().find_map(|node| match node.standing() {
-            MemoryStatus::Marked(marker) => Some(marker.charter.fleet),
-            _ => None,
-        });
+        let fleet = nodes.iter().find_map(|node| Some(node.standing().marker()?.charter.fleet));
         let Some(fleet) = fleet else { return Ok(()) };
-        let number = self.health.wanted.epoch;
+        let number = self.health.guard.wanted.epoch;
         let list = Members::of(nodes.iter().map(|node| node.address()));
         let copies: Vec<Roster> =
             self.health.state().nodes.iter().filter_map(|node| node.roster.roster().cloned()).collect();
@@ -68,7 +77,7 @@ impl NodeMonitor<'_> {
     /// Reads all markers and takes the next step. Returns the nodes that were written to.
     async fn init_pass(&self) -> Result<Vec<usize>, Vec<NodeError>> {
         let (mut floor, mut nodes, mut errors) = (0, Vec::new(), Vec::new());
-        for (node, reply) in self.driver.survey(0..self.health.quorum.nodes(), TIMEOUT).await {
+        for (node, reply) in self.driver.survey(0..self.health.guard.quorum.nodes(), TIMEOUT).await {
             match reply {
                 Ok(identity) if self.driver.is_current(node, &identity) => {
                     floor = floor.max(identity.ceiling.unwrap_or(0));
@@ -83,20 +92,23 @@ impl NodeMonitor<'_> {
         }
         // Clients may list the servers in different orders, and by different names.
         nodes.sort_unstable();
-        let standing = |node: usize| self.driver.nodes()[node].standing();
-        let nodes: Vec<_> = nodes.into_iter().map(|(_, _, node)| (node, standing(node))).collect();
-        let request = |charter, incarnation| MarkRequest::new(charter, Mark::Init { incarnation, floor });
-        let requests = match init_step(self.health.wanted, &nodes) {
-            InitStep::Done => Vec::new(),
-            InitStep::Create(node) => vec![(node, request(self.health.wanted, new_incarnation(self.driver)))],
-            InitStep::Admit(nodes, charter) => {
-                // A node leaves another fleet only for a request that names its memory.
-                let memory = |node| match standing(node) {
-                    MemoryStatus::Marked(marker) => marker.incarnation,
-                    _ => new_incarnation(self.driver),
-                };
-                nodes.into_iter().map(|node| (node, request(charter, memory(node)))).collect()
+        let statuses: Vec<_> = self.driver.nodes().iter().map(|node| node.standing()).collect();
+        let mut guarded =
+            nodes.iter().map(|&(.., node)| node).filter(|&node| statuses[node] != MemoryStatus::Unguarded);
+        let request = |config, memory: Option<Incarnation>| {
+            let incarnation = memory.unwrap_or_else(|| new_incarnation(self.driver));
+            MarkRequest::new(config, Mark::Init { incarnation, floor })
+        };
+        let requests: Vec<_> = match self.existing_fleet(&statuses) {
+            // Create a fleet on the first node alone. Of several clients only one succeeds.
+            None => {
+                Vec::from_iter(guarded.next().map(|node| (node, request(self.health.guard.wanted, None))))
             }
+            // A node leaves another fleet only for a request that names its memory.
+            Some(config) => guarded
+                .filter(|&node| statuses[node].admitted() != Some(config))
+                .map(|node| (node, request(config, statuses[node].incarnation())))
+                .collect(),
         };
         let marked = requests.iter().map(|&(node, _)| node).collect();
         let errors = self.driver.mark(requests, TIMEOUT).await;

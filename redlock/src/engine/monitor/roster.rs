@@ -23,7 +23,7 @@ impl NodeMonitor<'_> {
         timeout: Duration,
     ) {
         let needs_roster = |&node: &usize| {
-            let is_member = matches!(judgement.seen[node].standing, MemoryStatus::Marked(_));
+            let is_member = matches!(judgement.seen[node].status, MemoryStatus::Marked(_));
             let is_marked_now = requests.iter().any(|&(marked, _)| marked == node);
             // Only a node that has just replied has a ceiling.
             let has_replied = judgement.seen[node].ceiling.is_some();

@@ -33,7 +33,7 @@ pub(crate) struct Outlook {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NodeOutlook {
     pub(crate) address: Arc<str>,
-    pub(crate) standing: MemoryStatus,
+    pub(crate) status: MemoryStatus,
     /// The node's own time in microseconds.
     pub(crate) clock: Option<u64>,
     /// A quarantine ends only by a clock that is trusted.
@@ -43,32 +43,22 @@ pub(crate) struct NodeOutlook {
 impl NodeOutlook {
     /// The obstacle that follows from its marker.
     pub(crate) fn obstacle(&self) -> Option<ObstacleKind> {
-        ObstacleKind::of_marker(self.standing, self.clock)
-    }
-
-    /// The configuration in its marker, or in an earlier one.
-    fn config(&self) -> Option<NodeSetConfig> {
-        match self.standing {
-            MemoryStatus::Marked(marker) => Some(marker.charter),
-            MemoryStatus::Unmarked(earlier) => earlier,
-            MemoryStatus::Unguarded | MemoryStatus::Unknown => None,
-        }
+        ObstacleKind::of_marker(self.status, self.clock)
     }
 
     /// The node as the monitor would see it. `failure` is the kind of its error, if it has one.
     fn observed(&self, failure: Option<NodeErrorKind>, wanted: &NodeSetConfig) -> ObservedNode {
         let is_opposed = self
-            .config()
+            .status
+            .stored()
             .is_some_and(|theirs| restart::mismatch_except_fleet(&theirs, wanted, true).is_some());
         match failure {
-            None | Some(NodeErrorKind::Clock) if self.standing != MemoryStatus::Unknown => {
-                ObservedNode { standing: self.standing, ceiling: Some(0) }
+            None | Some(NodeErrorKind::Clock) if self.status != MemoryStatus::Unknown => {
+                ObservedNode { status: self.status, ceiling: Some(0) }
             }
             // Its settings can keep this client from admitting any node.
-            Some(NodeErrorKind::Foreign) if is_opposed => {
-                ObservedNode { standing: self.standing, ceiling: None }
-            }
-            _ => ObservedNode { standing: MemoryStatus::Unknown, ceiling: None },
+            Some(NodeErrorKind::Foreign) if is_opposed => ObservedNode { status: self.status, ceiling: None },
+            _ => ObservedNode { status: MemoryStatus::Unknown, ceiling: None },
         }
     }
 }
@@ -83,13 +73,13 @@ impl Outlook {
         let mut seen: Vec<_> =
             self.nodes.iter().map(|node| node.observed(failure(node), &self.wanted)).collect();
         let grants_now =
-            |node: &NodeOutlook| node.standing != MemoryStatus::Unknown && node.obstacle().is_none();
+            |node: &NodeOutlook| node.status != MemoryStatus::Unknown && node.obstacle().is_none();
         let mut waits: Vec<_> =
             self.nodes.iter().map(|node| grants_now(node).then_some(Duration::ZERO)).collect();
         for at in self.deadlines() {
             // One node at a time is the worst case: each admission can make the next one wait for silent nodes.
             while let Some((node, marker)) = self.next_admission(quorum, &seen, at) {
-                seen[node].standing = MemoryStatus::Marked(marker);
+                seen[node].status = MemoryStatus::Marked(marker);
                 waits[node].get_or_insert(at);
             }
         }
@@ -116,7 +106,7 @@ impl Outlook {
         agreed.marks?;
         let steps = restart::steps(seen, agreed, true);
         self.nodes.iter().enumerate().filter(|(_, node)| node.is_clock_trusted).find_map(|(index, node)| {
-            let MemoryStatus::Marked(marker) = seen[index].standing else { return None };
+            let MemoryStatus::Marked(marker) = seen[index].status else { return None };
             let is_late = match (steps[index], node.obstacle()) {
                 (Step::Confirm, _) => false,
                 (Step::Wait | Step::Join(_), Some(ObstacleKind::Quarantined { left, alone }))
@@ -130,13 +120,13 @@ impl Outlook {
             if provisional && !(is_late && restart::provisional_floor(index, seen, agreed).is_some()) {
                 return None;
             }
-            let charter = NodeSetConfig { fleet: agreed.ours.fleet, ..marker.charter };
-            Some((index, Marker { charter, floor: Some(0), provisional, ..marker }))
+            let config = NodeSetConfig { fleet: agreed.ours.fleet, ..marker.charter };
+            Some((index, Marker { charter: config, floor: Some(0), provisional, ..marker }))
         })
     }
 
     /// Whether a marker shows a change of the node set that is not finished.
     pub(super) fn is_changing(&self) -> bool {
-        self.nodes.iter().filter_map(NodeOutlook::config).any(|config| config.stage != Stage::Settled)
+        self.nodes.iter().filter_map(|node| node.status.stored()).any(|config| config.stage != Stage::Settled)
     }
 }

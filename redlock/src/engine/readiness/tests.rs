@@ -18,7 +18,7 @@ fn quarantined(node: u8, left: u64) -> Obstacle {
     Obstacle { node: format!("10.0.0.{node}").into(), kind }
 }
 
-fn charter(nodes: usize) -> NodeSetConfig {
+fn config(nodes: usize) -> NodeSetConfig {
     NodeSetConfig::new(1, 0, nodes as u32, nodes as u32 / 2 + 1, secs(30))
 }
 
@@ -26,17 +26,17 @@ fn charter(nodes: usize) -> NodeSetConfig {
 fn outlook(nodes: usize, obstacles: &[Obstacle]) -> Outlook {
     let node = |number| {
         let address: Arc<str> = format!("10.0.0.{number}").into();
-        let marker = |until, floor| Marker::new(Incarnation::new(1), charter(nodes), until, floor);
-        let standing = match obstacles.iter().find(|one| one.node == address).map(|one| &one.kind) {
+        let marker = |until, floor| Marker::new(Incarnation::new(1), config(nodes), until, floor);
+        let status = match obstacles.iter().find(|one| one.node == address).map(|one| &one.kind) {
             Some(ObstacleKind::Quarantined { left, .. }) => {
                 MemoryStatus::Marked(marker(left.as_micros() as u64, None))
             }
             Some(_) => MemoryStatus::Unknown,
             None => MemoryStatus::Marked(marker(0, Some(1))),
         };
-        NodeOutlook { address, standing, clock: Some(0), is_clock_trusted: true }
+        NodeOutlook { address, status, clock: Some(0), is_clock_trusted: true }
     };
-    Outlook { wanted: charter(nodes), usage: Usage::New, nodes: (1..=nodes).map(node).collect() }
+    Outlook { wanted: config(nodes), usage: Usage::New, nodes: (1..=nodes).map(node).collect() }
 }
 
 fn of<const N: usize>(nodes: usize, obstacles: [Obstacle; N]) -> Readiness {
@@ -54,7 +54,7 @@ fn changed<const N: usize>(
 }
 
 #[test]
-fn it_says_how_many_nodes_are_needed_and_which_stand_in_the_way() {
+fn text_names_quorum_and_obstacles() {
     let shown = |readiness: Readiness| readiness.to_string();
     assert_eq!(quarantined(2, 12).to_string(), "10.0.0.2 is in quarantine for another 12 s");
     assert_eq!(
@@ -75,7 +75,7 @@ fn it_says_how_many_nodes_are_needed_and_which_stand_in_the_way() {
 }
 
 #[test]
-fn a_quorum_that_grants_is_ready_whatever_the_others_do() {
+fn granting_quorum_is_ready() {
     assert!(of(5, [refuses(1), quarantined(2, 12)]).is_ready());
     assert!(!of(5, [refuses(1), refuses(2), quarantined(3, 12)]).is_ready());
     // The first reason that is known of a node counts.
@@ -84,7 +84,7 @@ fn a_quorum_that_grants_is_ready_whatever_the_others_do() {
 }
 
 #[test]
-fn it_ends_when_so_many_quarantines_have_ended_that_a_quorum_is_there() {
+fn wait_ends_with_a_quorum() {
     assert_eq!(of(3, [quarantined(1, 12)]).ready_in(), Some(secs(0)));
     assert_eq!(of(3, [quarantined(1, 12), quarantined(2, 7), quarantined(3, 9)]).ready_in(), Some(secs(9)));
     assert_eq!(
@@ -104,7 +104,7 @@ fn people_are_needed_where_no_wait_brings_a_quorum() {
 }
 
 #[test]
-fn clocks_that_cannot_be_compared_are_not_what_is_missing() {
+fn uncompared_clocks_are_not_blamed() {
     let clock = |node| fails(node, NodeErrorKind::Clock, "its clock cannot be compared yet");
     let readiness = of(3, [clock(1), refuses(2), refuses(3)]);
     assert_eq!(
@@ -115,11 +115,11 @@ fn clocks_that_cannot_be_compared_are_not_what_is_missing() {
 }
 
 #[test]
-fn a_marker_says_for_how_long_its_node_grants_nothing() {
-    let charter = NodeSetConfig::new(1, 0, 3, 2, secs(30));
-    let marked = |floor| MemoryStatus::Marked(Marker::new(Incarnation::new(1), charter, 100_000_000, floor));
-    let words = |standing, clock: u64| {
-        let kind = ObstacleKind::of_marker(standing, Some(clock * 1_000_000))?;
+fn marker_gives_the_remaining_quarantine() {
+    let config = NodeSetConfig::new(1, 0, 3, 2, secs(30));
+    let marked = |floor| MemoryStatus::Marked(Marker::new(Incarnation::new(1), config, 100_000_000, floor));
+    let words = |status, clock: u64| {
+        let kind = ObstacleKind::of_marker(status, Some(clock * 1_000_000))?;
         Some(Obstacle { node: "n".into(), kind }.to_string())
     };
     assert_eq!(words(marked(Some(1)), 0), None);
@@ -129,7 +129,7 @@ fn a_marker_says_for_how_long_its_node_grants_nothing() {
         "n is out of quarantine as soon as more nodes answer, or in 25 s"
     );
     assert_eq!(words(MemoryStatus::Unguarded, 0), None);
-    assert!(words(MemoryStatus::Unmarked(Some(charter)), 0).unwrap().contains("was restarted or flushed"));
+    assert!(words(MemoryStatus::Unmarked(Some(config)), 0).unwrap().contains("was restarted or flushed"));
     assert!(words(MemoryStatus::Unmarked(None), 0).unwrap().contains("is new or flushed"));
 }
 
@@ -172,7 +172,7 @@ fn untrusted_clock_ends_no_quarantine() {
 #[test]
 fn late_admission_needs_an_admitted_node() {
     let obstacles = [quarantined(1, 0), refuses(3)];
-    let readiness = changed(3, obstacles, |outlook| outlook.nodes[1].standing = MemoryStatus::Unguarded);
+    let readiness = changed(3, obstacles, |outlook| outlook.nodes[1].status = MemoryStatus::Unguarded);
     assert_eq!(readiness.ready_in(), None);
     let text = readiness.to_string();
     assert!(text.ends_with("start the nodes that are down") && !text.contains("or in"), "{text}");
@@ -184,7 +184,7 @@ fn change_without_an_admitted_node_names_the_action() {
         changed(2, [quarantined(1, left), quarantined(2, left)], |outlook| {
             outlook.usage = Usage::Used;
             for node in &mut outlook.nodes {
-                let MemoryStatus::Marked(marker) = &mut node.standing else { panic!() };
+                let MemoryStatus::Marked(marker) = &mut node.status else { panic!() };
                 marker.charter.stage = Stage::Closed;
             }
         })

@@ -67,13 +67,13 @@ impl Readiness {
     fn write_needed_action(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(outlook) = &self.outlook else { return Ok(()) };
         let failures: Vec<_> = self.obstacles.iter().filter_map(|one| one.kind.failure()).collect();
-        let has_begun = outlook.nodes.iter().all(|node| !matches!(node.standing, MemoryStatus::Unmarked(_)));
+        let has_begun = outlook.nodes.iter().all(|node| !matches!(node.status, MemoryStatus::Unmarked(_)));
         // The error of a node with other settings has its own advice.
         if self.quorum.blocked_by(failures.len()) || failures.contains(&NodeErrorKind::Foreign) || !has_begun
         {
             return Ok(());
         }
-        let replying = || outlook.nodes.iter().filter(|node| node.standing != MemoryStatus::Unknown);
+        let replying = || outlook.nodes.iter().filter(|node| node.status != MemoryStatus::Unknown);
         if self.quorum.blocked_by(outlook.nodes.len() - replying().count()) {
             return f.write_str("; start the nodes that are down");
         }

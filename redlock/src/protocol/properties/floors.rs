@@ -14,7 +14,7 @@ const TOKEN: u64 = 1_000;
 enum Fate {
     /// It remembers, and has reported how far its counters have come.
     Says,
-    /// It remembers, but has not answered.
+    /// It remembers, but has not replied.
     Silent,
     /// It cannot be reached, and may or may not remember.
     Away { remembers: bool },
@@ -36,21 +36,21 @@ fn fate() -> impl Strategy<Value = Fate> {
 
 fn seen(fate: Fate, ceiling: u64) -> ObservedNode {
     let marked = |floor| {
-        let charter = NodeSetConfig::new(1, 0, 5, 3, std::time::Duration::from_secs(1));
-        MemoryStatus::Marked(Marker::new(Incarnation::new(1), charter, 0, floor))
+        let config = NodeSetConfig::new(1, 0, 5, 3, std::time::Duration::from_secs(1));
+        MemoryStatus::Marked(Marker::new(Incarnation::new(1), config, 0, floor))
     };
-    let provisional = |standing| match standing {
+    let provisional = |status| match status {
         MemoryStatus::Marked(marker) => MemoryStatus::Marked(Marker { provisional: true, ..marker }),
         other => other,
     };
-    let (standing, ceiling) = match fate {
+    let (status, ceiling) = match fate {
         Fate::Provisional => (provisional(marked(Some(0))), Some(ceiling)),
         Fate::Says => (marked(Some(0)), Some(ceiling)),
         Fate::Silent => (marked(Some(0)), None),
         Fate::Away { .. } => (MemoryStatus::Unknown, None),
         Fate::Forgot => (marked(None), Some(ceiling)),
     };
-    ObservedNode { standing, ceiling }
+    ObservedNode { status, ceiling }
 }
 
 fn remembers(fate: Fate) -> bool {

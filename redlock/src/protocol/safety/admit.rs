@@ -28,7 +28,7 @@ pub(crate) struct Evidence {
     /// The server at the same address before the request was sent.
     pub(crate) earlier_server: Option<Incarnation>,
     /// The configuration in the node's marker, and that of the client.
-    pub(crate) charters: Option<(NodeSetConfig, NodeSetConfig)>,
+    pub(crate) configs: Option<(NodeSetConfig, NodeSetConfig)>,
     /// A mismatch that only the markers of all nodes together show.
     pub(crate) mismatch: Option<ConfigMismatch>,
     pub(crate) clock: Trust,
@@ -47,7 +47,7 @@ impl Evidence {
             purpose,
             server,
             earlier_server: None,
-            charters: None,
+            configs: None,
             mismatch: None,
             clock: Trust::Trusted,
             clock_too_far: None,
@@ -107,7 +107,7 @@ pub(crate) fn admit(
 ) -> Result<(), Objection> {
     let by_marker = |(theirs, ours)| mismatch_except_fleet(&theirs, &ours, on.node_set_epoch());
     let compares_sets = reply.purpose == Purpose::Vote || on.query_sets();
-    if let Some(mismatch) = reply.charters.and_then(by_marker).or(reply.mismatch).filter(|_| compares_sets) {
+    if let Some(mismatch) = reply.configs.and_then(by_marker).or(reply.mismatch).filter(|_| compares_sets) {
         return Err(Objection::Foreign(mismatch));
     }
     if reply.earlier_server.zip(reply.server).is_some_and(|(before, after)| before != after) {
@@ -138,8 +138,8 @@ pub(crate) fn admit(
 /// Whether a node may have lost locks that are still valid. `clock` is its own time in microseconds.
 ///
 /// Those locks have all expired when its quarantine is over, even if no client has admitted the node yet.
-pub(crate) fn may_have_forgotten(standing: MemoryStatus, clock: Option<u64>) -> bool {
-    match standing {
+pub(crate) fn may_have_forgotten(status: MemoryStatus, clock: Option<u64>) -> bool {
+    match status {
         MemoryStatus::Unguarded => false,
         MemoryStatus::Marked(marker) => marker.floor.is_none() && clock.is_none_or(|now| now < marker.until),
         MemoryStatus::Unmarked(_) | MemoryStatus::Unknown => true,
@@ -150,8 +150,8 @@ pub(crate) fn may_have_forgotten(standing: MemoryStatus, clock: Option<u64>) -> 
 ///
 /// If the node set can change, the holder may have the set before or after, with one node more or less. Its quorum
 /// then needs only half of an even number of our nodes. No marker rules that out: a node can miss a change.
-pub(crate) fn witnesses(quorum: Quorum, has_markers: bool) -> usize {
+pub(crate) fn witnesses(quorum: Quorum, has_markers: bool, on: &Protections) -> usize {
     let majority = quorum.nodes() / 2 + 1;
-    let can_change = has_markers && quorum.size() == majority;
+    let can_change = has_markers && quorum.size() == majority && on.query_sets();
     if can_change { majority } else { quorum.blocking() }
 }

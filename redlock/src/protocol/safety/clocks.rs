@@ -10,12 +10,14 @@
 //! never vote again. A client whose own clock seems wrong trusts no clock for that long, because all nodes
 //! may have been set forward instead.
 
+#[cfg(test)]
+mod tests;
+
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::id::{Instant, Ttl};
-
 use crate::protocol::{DriftFactor, Quorum};
 
 /// The number of slots into which the readings of one window are grouped.
@@ -88,7 +90,7 @@ struct Watch {
 struct Slot {
     /// When the first request was sent.
     from: Instant,
-    /// When the last answer was received.
+    /// When the last reply was received.
     to: Instant,
     /// At some moment in this time, the offset was at least this.
     least: i64,
@@ -325,7 +327,7 @@ impl Watch {
     /// Whether the clock may be so far ahead that locks which are held now are in danger.
     ///
     /// The uncertainty of the latest reading does no harm. If the clock is ahead by that much more, the node
-    /// has answered that much earlier than we assume. The uncertainty of the earlier reading does matter.
+    /// has replied that much earlier than we assume. The uncertainty of the earlier reading does matter.
     fn may_have_jumped(&self, budget: &Budget) -> bool {
         let Some(new) = self.latest else { return true };
         self.earlier().any(|old| {
@@ -354,188 +356,5 @@ impl Slot {
         self.least = self.least.max(other.least);
         self.most = self.most.min(other.most);
         self.to = other.to;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const WINDOW: Duration = Duration::from_secs(30);
-    const START: u64 = 1_000_000;
-
-    struct World {
-        clocks: Clocks,
-        offsets: [i64; 5],
-        now: Instant,
-    }
-
-    impl World {
-        fn new() -> Self {
-            let quorum = Quorum::majority(5).unwrap();
-            let clocks =
-                Clocks::new(quorum, WINDOW, Ttl::from_const(Duration::from_secs(10)), DriftFactor::DEFAULT);
-            Self { clocks, offsets: [7_000; 5], now: Instant::from_nanos(START * 1_000_000_000) }
-        }
-
-        fn read(&mut self, node: usize) {
-            let offset = self.offsets[node];
-            self.clocks.observe(node, offset - 200, offset + 200, self.now);
-        }
-
-        /// Reads all clocks every second.
-        fn watch(&mut self, seconds: u64) {
-            for _ in 0..seconds {
-                self.now = self.now.saturating_add(Duration::from_secs(1));
-                (0..5).for_each(|node| self.read(node));
-            }
-        }
-
-        fn trusted(&self) -> Vec<usize> {
-            (0..5).filter(|&node| self.clocks.trust(node, self.now) == Trust::Trusted).collect()
-        }
-    }
-
-    #[test]
-    fn a_fresh_client_trusts_clocks_that_are_near_the_median_of_a_quorum() {
-        let mut world = World::new();
-        world.offsets[4] = 60_000_000;
-        world.read(0);
-        world.read(1);
-        assert!(world.trusted().is_empty(), "two of five say nothing");
-        (2..5).for_each(|node| world.read(node));
-        assert_eq!(world.trusted(), [0, 1, 2, 3]);
-        world.watch(29);
-        assert_eq!(world.trusted(), [0, 1, 2, 3]);
-        world.watch(2);
-        assert_eq!(world.trusted(), [0, 1, 2, 3, 4], "watched for longer than anything is held, it counts");
-    }
-
-    #[test]
-    fn of_an_even_number_of_clocks_no_wrong_one_is_its_own_median() {
-        let mut world = World::new();
-        (2..4).for_each(|node| world.offsets[node] += 60_000_000);
-        (0..4).for_each(|node| world.read(node));
-        let distance_if_above = |node| world.clocks.distance_if_above(node, world.now, WINDOW);
-        assert_eq!(
-            [0, 1, 2, 3].map(|node| distance_if_above(node).is_some()),
-            [true; 4],
-            "no half of them says which is right"
-        );
-    }
-
-    #[test]
-    fn a_clock_that_is_set_is_noticed_with_the_first_reading_and_blamed_when_the_others_have_been_read() {
-        for by in [60_000_000, -60_000_000] {
-            let mut world = World::new();
-            world.watch(100);
-            world.offsets[2] += by;
-            world.read(2);
-            assert_eq!(world.trusted(), [0, 1, 3, 4]);
-            assert_eq!(world.clocks.culprit(world.now), ClockFault::Undecided);
-            world.now = world.now.saturating_add(Duration::from_millis(1));
-            [0, 1, 3].into_iter().for_each(|node| world.read(node));
-            let ClockFault::Nodes(nodes) = world.clocks.culprit(world.now) else { panic!() };
-            assert_eq!(nodes.len(), 1);
-            assert!(nodes[0].0 == 2 && nodes[0].1.by.abs_diff(by) < 1_000, "{nodes:?}");
-            world.clocks.forget(2, world.now);
-            assert_eq!(world.trusted(), [0, 1, 3, 4], "far from the median until it has been watched again");
-            world.watch(31);
-            assert_eq!(world.trusted().len(), 5);
-        }
-    }
-
-    #[test]
-    fn a_quorum_that_moves_together_means_that_our_clock_is_wrong_and_then_agreement_counts_for_nothing() {
-        let mut world = World::new();
-        world.watch(100);
-        world.offsets.iter_mut().for_each(|offset| *offset += 5_000_000);
-        (0..3).for_each(|node| world.read(node));
-        assert_eq!(world.clocks.culprit(world.now), ClockFault::Own);
-        world.clocks.forget_all(world.now);
-        (0..5).for_each(|node| world.read(node));
-        world.watch(29);
-        assert!(world.trusted().is_empty());
-        world.watch(2);
-        assert_eq!(world.trusted().len(), 5);
-    }
-
-    #[test]
-    fn clocks_that_move_apart_are_not_in_doubt_for_ever() {
-        let mut world = World::new();
-        world.watch(100);
-        for (node, by) in [(0, 60_000_000), (1, 5_000_000), (2, -60_000_000), (3, -5_000_000)] {
-            world.offsets[node] += by;
-        }
-        world.watch(1);
-        assert_eq!(world.clocks.culprit(world.now), ClockFault::Undecided);
-        world.watch(31);
-        let ClockFault::Past(nodes) = world.clocks.culprit(world.now) else { panic!() };
-        assert_eq!(nodes.iter().map(|(node, _)| *node).collect::<Vec<_>>(), [0, 1, 2, 3]);
-        nodes.iter().for_each(|(node, _)| world.clocks.forget(*node, world.now));
-        world.watch(32);
-        assert_eq!(world.trusted().len(), 5);
-    }
-
-    #[test]
-    fn a_clock_that_slews_is_noticed_before_a_lock_can_be_lost_by_it() {
-        let mut world = World::new();
-        world.watch(100);
-        for seconds in 1.. {
-            world.offsets[0] += 80_000;
-            world.watch(1);
-            if world.trusted().len() < 5 {
-                assert!(seconds <= 2);
-                break;
-            }
-        }
-    }
-
-    #[test]
-    fn clocks_whose_rates_differ_as_much_as_the_drift_allows_for_are_trusted() {
-        let mut world = World::new();
-        for _ in 0..300 {
-            world.offsets.iter_mut().for_each(|offset| *offset += 9_000);
-            world.watch(1);
-            assert_eq!(world.trusted().len(), 5);
-        }
-    }
-
-    #[test]
-    fn an_honest_clock_is_trusted_for_ever_also_after_it_was_not_looked_at_for_a_day() {
-        let mut world = World::new();
-        for day in 0..3 {
-            for _ in 0..600 {
-                world.offsets[1] += 200;
-                world.watch(1);
-                assert_eq!(world.trusted().len(), 5, "{day}");
-            }
-            world.now = world.now.saturating_add(Duration::from_secs(86_400));
-            world.offsets[1] += 4_000_000;
-            (0..5).for_each(|node| world.read(node));
-            assert!(!world.clocks.any_moved());
-            assert_eq!(world.trusted(), [0, 2, 3, 4], "far from the median and not watched");
-            world.watch(31);
-            assert_eq!(world.trusted().len(), 5);
-        }
-    }
-
-    #[test]
-    fn slow_answers_do_not_make_an_honest_clock_suspect() {
-        let mut world = World::new();
-        world.watch(100);
-        world.clocks.observe(0, world.offsets[0] - 900_000, world.offsets[0] + 10, world.now);
-        world.clocks.observe(0, world.offsets[0] - 10, world.offsets[0] + 900_000, world.now);
-        assert!(!world.clocks.any_moved());
-    }
-
-    #[test]
-    fn a_single_node_is_its_own_median() {
-        let ttl = Ttl::from_const(Duration::from_secs(10));
-        let mut clocks = Clocks::new(Quorum::majority(1).unwrap(), WINDOW, ttl, DriftFactor::DEFAULT);
-        let now = Instant::from_nanos(START);
-        assert_eq!(clocks.trust(0, now), Trust::Unwatched(None));
-        clocks.observe(0, 5, 10, now);
-        assert_eq!(clocks.trust(0, now), Trust::Trusted);
     }
 }

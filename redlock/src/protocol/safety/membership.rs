@@ -8,17 +8,18 @@
 //! * A server that returns to an address, after another one has served there, gets a quarantine. It knows no lock
 //!   that was granted meanwhile.
 //! * A server with two addresses counts once for floors. `admit` does the same for votes.
-//! * Each number of a node set has one list ([`plan`]).
+//! * Each number of a node set has one list ([`plan`]), and follows the one before it by the steps of [`change`].
 
+pub(crate) mod change;
 pub(crate) mod plan;
 mod servers;
 #[cfg(test)]
 mod tests;
 
 use super::restart::{self, Agreed, ConfigMismatch, ObservedNode, Step};
-use crate::id::{Incarnation, Members, MemoryStatus, NodeSetConfig, Roster};
+use crate::id::{Members, MemoryStatus, NodeSetConfig, Roster};
 use crate::protections::Protections;
-pub(crate) use servers::ServerHistory;
+pub(crate) use servers::{ServerHistory, same_server};
 
 /// A node's copy of the roster, as it was last read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -79,14 +80,12 @@ pub(crate) struct Judgement {
     pub(crate) exclusions: Vec<Option<ConfigMismatch>>,
 }
 
-const UNREACHABLE: ObservedNode = ObservedNode { standing: MemoryStatus::Unknown, ceiling: None };
+const UNREACHABLE: ObservedNode = ObservedNode { status: MemoryStatus::Unknown, ceiling: None };
 
 /// Decides what to do about each node. `wanted` is the client's own configuration.
 pub(crate) fn judge(wanted: NodeSetConfig, list: &[Entry<'_>], on: &Protections) -> Judgement {
     let has_epochs = on.node_set_epoch();
-    let has_returned = |entry: &Entry<'_>| {
-        on.returned_server() && incarnation(&entry.seen).is_some_and(|one| entry.history.is_former(one))
-    };
+    let has_returned = |entry: &Entry<'_>| entry.history.has_returned(entry.seen.status.incarnation(), on);
     let mut seen: Vec<_> =
         list.iter().map(|entry| if has_returned(entry) { UNREACHABLE } else { entry.seen }).collect();
     let with_strangers = restart::agree(wanted, &seen, has_epochs);
@@ -99,11 +98,11 @@ pub(crate) fn judge(wanted: NodeSetConfig, list: &[Entry<'_>], on: &Protections)
     let applying = members.filter(|members| list.iter().any(|entry| members.has(entry.address)));
     let is_unlisted = |entry: &Entry<'_>| applying.is_some_and(|members| !members.has(entry.address));
     let is_outside = |entry: &Entry<'_>| {
-        let is_reached = entry.seen.standing != MemoryStatus::Unknown;
+        let is_reached = entry.seen.status != MemoryStatus::Unknown;
         on.roster() && is_reached && entry.copy.is_outside(with_strangers.ours.fleet, wanted.epoch)
     };
     let is_stranger =
-        |entry: &Entry<'_>| is_outside(entry) || (is_unlisted(entry) && lacks_admission(entry.seen.standing));
+        |entry: &Entry<'_>| is_outside(entry) || (is_unlisted(entry) && lacks_admission(entry.seen.status));
     for (node, entry) in list.iter().enumerate() {
         if is_stranger(entry) || (on.distinct_servers() && is_duplicate(node, &seen)) {
             seen[node] = UNREACHABLE;
@@ -116,7 +115,7 @@ pub(crate) fn judge(wanted: NodeSetConfig, list: &[Entry<'_>], on: &Protections)
     }
     let steps = restart::steps(&seen, agreed, has_epochs);
     let decide = |((entry, step), own_step): ((&Entry<'_>, Step), Step)| {
-        let step = match (entry.seen.standing, step, own_step) {
+        let step = match (entry.seen.status, step, own_step) {
             (MemoryStatus::Marked(marker), ..) if has_returned(entry) => {
                 // A quarantine of this client would have the wrong length for clients with another `max_ttl`.
                 let is_ours = marker.charter.max_ttl == wanted.max_ttl;
@@ -142,10 +141,10 @@ pub(crate) fn roster_to_spread(list: &[Entry<'_>], judgement: &Judgement) -> Opt
     let Judgement { seen, agreed, exclusions, .. } = judgement;
     agreed.marks?;
     let mut roster = merged(agreed.ours.fleet, list);
-    let is_founding = list.iter().all(|entry| restart::stored(entry.seen.standing).is_none());
-    let is_member =
-        |seen: &ObservedNode| seen.standing != MemoryStatus::Unknown && !lacks_admission(seen.standing);
-    if is_founding || (seen.iter().all(is_member) && exclusions.iter().all(Option::is_none)) {
+    let is_founding = list.iter().all(|entry| entry.seen.status.stored().is_none());
+    if is_founding
+        || (seen.iter().all(|seen| seen.status.may_grant()) && exclusions.iter().all(Option::is_none))
+    {
         roster.add_aliases(agreed.ours.epoch, &Members::of(list.iter().map(|entry| entry.address)));
     }
     roster.latest().map(|_| roster)
@@ -157,28 +156,17 @@ fn merged(fleet: u64, list: &[Entry<'_>]) -> Roster {
 
 /// Whether markers are known, but none of their nodes has shown its roster yet.
 fn may_have_unread_roster(list: &[Entry<'_>]) -> bool {
-    let mut marked = list.iter().filter(|entry| restart::stored(entry.seen.standing).is_some()).peekable();
+    let mut marked = list.iter().filter(|entry| entry.seen.status.stored().is_some()).peekable();
     marked.peek().is_some() && marked.all(|entry| *entry.copy == RosterCopy::Unread)
 }
 
 /// Whether the server is known to have no marker, or to be in quarantine.
-fn lacks_admission(standing: MemoryStatus) -> bool {
-    match standing {
-        MemoryStatus::Unmarked(_) => true,
-        MemoryStatus::Marked(marker) => marker.floor.is_none(),
-        MemoryStatus::Unguarded | MemoryStatus::Unknown => false,
-    }
-}
-
-fn incarnation(seen: &ObservedNode) -> Option<Incarnation> {
-    match seen.standing {
-        MemoryStatus::Marked(marker) => Some(marker.incarnation),
-        _ => None,
-    }
+fn lacks_admission(status: MemoryStatus) -> bool {
+    status != MemoryStatus::Unknown && !status.may_grant()
 }
 
 /// Whether an earlier node is the same server.
 fn is_duplicate(node: usize, seen: &[ObservedNode]) -> bool {
-    let own = incarnation(&seen[node]);
-    own.is_some() && seen[..node].iter().any(|earlier| incarnation(earlier) == own)
+    let own = seen[node].status.incarnation();
+    own.is_some() && seen[..node].iter().any(|earlier| earlier.status.incarnation() == own)
 }

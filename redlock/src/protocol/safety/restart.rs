@@ -2,31 +2,33 @@
 //!
 //! A node that has lost its memory could grant a lock that somebody still holds. So it stays in quarantine
 //! until everything that it may have forgotten has ended. Then its fencing counters get a floor (a minimum)
-//! from nodes that have forgotten nothing. If too few of those answer, the floor is derived from the time,
+//! from nodes that have forgotten nothing. If too few of those reply, the floor is derived from the time,
 //! one longest TTL later. Such a floor is provisional.
 
-mod init;
+mod guard;
+mod max_ttl;
 mod settings;
 #[cfg(test)]
 mod tests;
 
-use crate::id::{MemoryStatus, NodeSetConfig, Stage};
+use std::time::Duration;
 
+use crate::id::{MemoryStatus, NodeSetConfig, Stage};
 use crate::protocol::Quorum;
 
-pub(crate) use init::{InitStep, init_step};
+pub(crate) use guard::{NodeTiming, RestartGuard};
+pub(crate) use max_ttl::{DEFAULT_MAX_TTL, MaxTtlSource, Risk, ShortQuarantines};
 use settings::Support;
-pub(crate) use settings::{admitted_together, stored_max_ttl};
 
-/// What the monitor knows about a node.
+/// The known state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ObservedNode {
-    pub(crate) standing: MemoryStatus,
+    pub(crate) status: MemoryStatus,
     /// No fencing counter on the node exceeds this value. `None` if it is not known, or was not asked for.
     pub(crate) ceiling: Option<u64>,
 }
 
-/// What to do about a node.
+/// The action that a node needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Nothing.
@@ -45,48 +47,14 @@ pub(crate) enum Step {
 }
 
 /// The difference between the configuration in a node's marker and that of this client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConfigMismatch {
-    #[error(
-        "its clients use maxExpiration = {theirs:?}, and this one {ours:?}; all clients of a node must agree on it: \
-         set {theirs:?} here (maxExpiration, --max-ttl or REDLOCK_MAX_EXPIRATION), or give all clients \
-         {ours:?} and, with all of them stopped, run \
-         `redlock init --max-ttl={ours:?}`"
-    )]
-    MaxTtl { theirs: std::time::Duration, ours: std::time::Duration },
-    #[error(
-        "it belongs to a set of {theirs} {} with a quorum of {their_quorum}, and this client has {ours} \
-         with a quorum of {our_quorum}; all clients must name the same nodes. To change the list, stop all \
-         clients and run `redlock init` with the new one; while clients run, use `redlock nodes add` or \
-         `redlock nodes remove`",
-        if *theirs == 1 { "node" } else { "nodes" }
-    )]
+    MaxTtl { theirs: Duration, ours: Duration },
     Size { theirs: u32, their_quorum: u32, ours: u32, our_quorum: u32 },
-    #[error(
-        "it belongs to another set of nodes than the others (fleet {theirs:016x} instead of {ours:016x}); \
-         check the list of nodes, and if it is right, stop all clients and run `redlock init`"
-    )]
     Fleet { theirs: u64, ours: u64 },
-    #[error(
-        "it belongs to node set {theirs}, and this client is configured with node set {ours}, which has been replaced; \
-         restart it with the list of nodes of set {theirs} and nodeSet = {theirs}"
-    )]
     Replaced { theirs: u64, ours: u64 },
-    #[error(
-        "it still belongs to node set {theirs}, and this client has node set {ours}; `redlock nodes` moves the nodes to \
-         the new set: run it, or run it again if this node was unreachable then. If the change has removed this node, \
-         correct the list"
-    )]
     Behind { theirs: u64, ours: u64 },
-    #[error(
-        "it is not a member of node set {ours}, so it does not vote; was the list of nodes edited? Use the list of \
-         that set, and `redlock nodes replace OLD NEW` to change an address"
-    )]
     Stranger { ours: u64 },
-    #[error(
-        "its address leads to an earlier server again, which knows no lock that was granted since; it votes \
-         after a quarantine"
-    )]
     Returned,
 }
 
@@ -106,33 +74,26 @@ pub(crate) struct Agreed {
 /// agree on the smallest fleet number; nodes in quarantine have enough time to join it. During a change of
 /// the node set, new markers get the furthest stage at which this client may still work.
 pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], has_epochs: bool) -> Agreed {
-    let mut admitted: Vec<NodeSetConfig> = Vec::new();
-    let mut others: Vec<NodeSetConfig> = Vec::new();
-    for seen in seen {
-        match seen.standing {
-            MemoryStatus::Marked(marker) if marker.floor.is_some() => admitted.push(marker.charter),
-            MemoryStatus::Marked(marker) => others.push(marker.charter),
-            MemoryStatus::Unmarked(Some(earlier)) => others.push(earlier),
-            MemoryStatus::Unmarked(None) | MemoryStatus::Unguarded | MemoryStatus::Unknown => {}
-        }
-    }
-    let fleet = most_frequent(&admitted).or_else(|| others.iter().map(|charter| charter.fleet).min());
+    let admitted: Vec<_> = seen.iter().filter_map(|seen| seen.status.admitted()).collect();
+    let others = seen.iter().filter(|seen| !seen.status.may_grant()).filter_map(|seen| seen.status.stored());
+    let others: Vec<_> = others.collect();
+    let fleet = most_frequent(&admitted).or_else(|| others.iter().map(|config| config.fleet).min());
     let Some(fleet) = fleet else {
         // A few empty nodes may belong to a fleet whose settings only the others know.
-        let replied = seen.iter().filter(|seen| seen.standing != MemoryStatus::Unknown).count();
+        let replied = seen.iter().filter(|seen| seen.status != MemoryStatus::Unknown).count();
         return Agreed { ours: wanted, marks: (replied > seen.len() / 2).then_some(wanted) };
     };
     let ours = NodeSetConfig { fleet, ..wanted };
     if Support::of(&ours, seen, has_epochs) == Support::Opposed {
         return Agreed { ours, marks: None };
     }
-    let known = || admitted.iter().chain(&others).filter(|charter| charter.fleet == fleet);
-    let mismatches = || known().filter_map(|charter| mismatch(charter, &ours, has_epochs));
-    let fitting = known().filter(|charter| mismatch(charter, &ours, has_epochs).is_none());
-    let furthest = fitting.max_by_key(|charter| (charter.epoch, charter.stage != Stage::Settled));
+    let known = || admitted.iter().chain(&others).filter(|config| config.fleet == fleet);
+    let mismatches = || known().filter_map(|config| mismatch(config, &ours, has_epochs));
+    let fitting = known().filter(|config| mismatch(config, &ours, has_epochs).is_none());
+    let furthest = fitting.max_by_key(|config| (config.epoch, config.stage != Stage::Settled));
     let marks = match furthest {
         _ if mismatches().any(|mismatch| matches!(mismatch, ConfigMismatch::Replaced { .. })) => None,
-        Some(charter) => Some(*charter),
+        Some(config) => Some(*config),
         None if mismatches().any(|mismatch| matches!(mismatch, ConfigMismatch::Behind { .. })) => None,
         None => Some(ours),
     };
@@ -140,16 +101,16 @@ pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], has_epochs: bo
 }
 
 /// The fleet that most nodes belong to. If several are equally frequent, the smallest.
-fn most_frequent(known: &[NodeSetConfig]) -> Option<u64> {
+pub(crate) fn most_frequent(known: &[NodeSetConfig]) -> Option<u64> {
     let count = |one| known.iter().filter(|other| other.fleet == one).count();
-    known.iter().map(|charter| charter.fleet).max_by_key(|&one| (count(one), std::cmp::Reverse(one)))
+    known.iter().map(|config| config.fleet).max_by_key(|&one| (count(one), std::cmp::Reverse(one)))
 }
 
 /// The step for each node. `has_epochs` says whether the numbers of node sets are compared.
 pub(crate) fn steps(seen: &[ObservedNode], agreed: Agreed, has_epochs: bool) -> Vec<Step> {
     let support = Support::of(&agreed.ours, seen, has_epochs);
-    let decide = |seen: &ObservedNode| match (step(seen.standing, agreed, has_epochs), agreed.marks) {
-        (Step::Foreign(mismatch), Some(ours)) if support.overrules(seen.standing, mismatch, &ours) => {
+    let decide = |seen: &ObservedNode| match (step(seen.status, agreed, has_epochs), agreed.marks) {
+        (Step::Foreign(mismatch), Some(ours)) if support.overrules(seen.status, mismatch, &ours) => {
             Step::Quarantine(ours)
         }
         (step, _) => step,
@@ -158,9 +119,9 @@ pub(crate) fn steps(seen: &[ObservedNode], agreed: Agreed, has_epochs: bool) -> 
 }
 
 /// The step for a node, by its own marker alone.
-fn step(standing: MemoryStatus, agreed: Agreed, has_epochs: bool) -> Step {
+fn step(status: MemoryStatus, agreed: Agreed, has_epochs: bool) -> Step {
     let Agreed { ours, marks } = agreed;
-    match standing {
+    match status {
         MemoryStatus::Unguarded | MemoryStatus::Unknown => Step::Rest,
         // The previous configuration outlives the memory. A client with other settings must not start the
         // node anew.
@@ -177,23 +138,6 @@ fn step(standing: MemoryStatus, agreed: Agreed, has_epochs: bool) -> Step {
             (None, Some(_)) if marker.provisional => Step::Confirm,
             (None, Some(_)) => Step::Rest,
         },
-    }
-}
-
-/// The configuration in the current marker of a node, or in an earlier one.
-pub(super) fn stored(standing: MemoryStatus) -> Option<NodeSetConfig> {
-    match standing {
-        MemoryStatus::Marked(marker) => Some(marker.charter),
-        MemoryStatus::Unmarked(earlier) => earlier,
-        MemoryStatus::Unguarded | MemoryStatus::Unknown => None,
-    }
-}
-
-/// The configuration of a node that is out of quarantine.
-fn admitted(standing: MemoryStatus) -> Option<NodeSetConfig> {
-    match standing {
-        MemoryStatus::Marked(marker) if marker.floor.is_some() => Some(marker.charter),
-        _ => None,
     }
 }
 
@@ -238,7 +182,7 @@ pub(crate) fn mismatch_except_fleet(
 /// A valid token is stored by a quorum. So among any N - quorum + 1 other nodes that have forgotten nothing,
 /// at least one stores it. If a majority has lost its memory, fewer nodes than that are left. The floor is
 /// then above every known counter, and the order of tokens depends on the nodes' clocks. During a change of
-/// the node set, enough nodes must answer to intersect every quorum of both sets.
+/// the node set, enough nodes must reply to intersect every quorum of both sets.
 pub(crate) fn floor(
     node: usize,
     seen: &[ObservedNode],
@@ -251,19 +195,19 @@ pub(crate) fn floor(
         return own;
     }
     let is_provisional =
-        |seen: &ObservedNode| matches!(seen.standing, MemoryStatus::Marked(marker) if marker.provisional);
-    let other_set = agreed.marks.filter(|charter| charter.stage != Stage::Settled);
-    let beside = other_set.map_or(0, |charter| needed_beside(&agreed.ours, &charter));
+        |seen: &ObservedNode| matches!(seen.status, MemoryStatus::Marked(marker) if marker.provisional);
+    let other_set = agreed.marks.filter(|config| config.stage != Stage::Settled);
+    let beside = other_set.map_or(0, |config| needed_beside(&agreed.ours, &config));
     let needed = quorum.blocking().max(beside);
     let others = || seen.iter().enumerate().filter(|(other, _)| *other != node).map(|(_, seen)| seen);
-    let remembers = |seen: &&ObservedNode| match seen.standing {
+    let remembers = |seen: &&ObservedNode| match seen.status {
         MemoryStatus::Marked(marker) => marker.floor.is_some() && !marker.provisional,
         MemoryStatus::Unguarded => seen.ceiling.is_some(),
         MemoryStatus::Unknown | MemoryStatus::Unmarked(_) => false,
     };
     let said = others().filter(remembers).filter_map(|seen| seen.ceiling).count();
     let unknown = others()
-        .filter(|seen| seen.standing == MemoryStatus::Unknown || (remembers(seen) && seen.ceiling.is_none()))
+        .filter(|seen| seen.status == MemoryStatus::Unknown || (remembers(seen) && seen.ceiling.is_none()))
         .count();
     // Nodes with a provisional floor can still be confirmed when other nodes come back.
     let provisional = others().filter(|seen| is_provisional(seen)).count();
@@ -290,7 +234,7 @@ const LONGEST_SPAN: u64 = 257;
 pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agreed) -> Option<u64> {
     let is_witness = |seen: &ObservedNode| {
         seen.ceiling.is_some()
-            && admitted(seen.standing).is_some_and(|theirs| mismatch(&theirs, &agreed.ours, true).is_none())
+            && seen.status.admitted().is_some_and(|theirs| mismatch(&theirs, &agreed.ours, true).is_none())
     };
     let mut others = seen.iter().enumerate().filter(|(other, _)| *other != node).map(|(_, seen)| seen);
     if agreed.marks.is_none() || !others.any(is_witness) {

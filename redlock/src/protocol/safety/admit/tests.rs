@@ -59,7 +59,7 @@ fn other_configurations_count_for_no_purpose() {
     let next = NodeSetConfig { epoch: 5, nodes: 4, quorum: 3, ..ours };
     let longer = NodeSetConfig { max_ttl: Duration::from_secs(60), ..ours };
     for purpose in PURPOSES {
-        let under = |theirs| alone(Evidence { charters: Some((theirs, ours)), ..from(7, purpose) });
+        let under = |theirs| alone(Evidence { configs: Some((theirs, ours)), ..from(7, purpose) });
         assert_eq!(under(next.at(Stage::Open { nodes: 3, quorum: 2 })), Ok(()));
         for theirs in [next.at(Stage::Closed), next, longer, NodeSetConfig { epoch: 3, ..ours }] {
             assert!(matches!(under(theirs), Err(Objection::Foreign(_))), "{theirs:?}");
@@ -81,15 +81,16 @@ fn queries_doubt_only_clocks_that_are_ahead() {
 }
 
 #[test]
-fn witnesses_are_the_fewest_that_meet_every_neighbouring_quorum() {
+fn witnesses_meet_every_neighbouring_quorum() {
+    let on = Protections::default();
     for nodes in 1..Quorum::MAX_NODES {
         let size = |nodes: usize| nodes / 2 + 1;
         // The added node is not ours, and the removed one may be any of ours.
         let (own, grown, shrunk) = (size(nodes), size(nodes + 1) - 1, size(nodes - 1));
         let fewest_votes = own.min(grown).min(shrunk);
         let quorum = Quorum::majority(nodes).unwrap();
-        assert_eq!(witnesses(quorum, true), nodes - fewest_votes + 1, "{nodes}");
-        assert_eq!(witnesses(quorum, false), quorum.blocking());
+        assert_eq!(witnesses(quorum, true, &on), nodes - fewest_votes + 1, "{nodes}");
+        assert_eq!(witnesses(quorum, false, &on), quorum.blocking());
     }
-    assert_eq!(witnesses(Quorum::new(4, 4).unwrap(), true), 1, "only a majority can change its nodes");
+    assert_eq!(witnesses(Quorum::new(4, 4).unwrap(), true, &on), 1, "only a majority can change its nodes");
 }

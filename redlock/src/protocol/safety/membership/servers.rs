@@ -1,8 +1,9 @@
-//! Remembers the servers that a client has used at one address.
+//! Recognises a server that has two addresses, or that returns to one.
 
 use std::collections::VecDeque;
 
 use crate::id::Incarnation;
+use crate::protections::Protections;
 
 /// Every restart adds one incarnation. A server that was away for more of them is not recognised.
 const MAX_FORMER: usize = 64;
@@ -17,7 +18,7 @@ pub(crate) struct ServerHistory {
 impl ServerHistory {
     /// Records the incarnation that serves now. A former one stays former.
     pub(crate) fn observe(&mut self, incarnation: Incarnation) {
-        if self.current == Some(incarnation) || self.is_former(incarnation) {
+        if self.current == Some(incarnation) || self.former.contains(&incarnation) {
             return;
         }
         self.former.extend(self.current.replace(incarnation));
@@ -27,7 +28,17 @@ impl ServerHistory {
     }
 
     /// Whether another incarnation has served here since this one did.
-    pub(crate) fn is_former(&self, incarnation: Incarnation) -> bool {
-        self.former.contains(&incarnation)
+    pub(crate) fn has_returned(&self, server: Option<Incarnation>, on: &Protections) -> bool {
+        on.returned_server() && server.is_some_and(|server| self.former.contains(&server))
     }
+}
+
+/// Two nodes that share a process or a memory. A node of several processes joins their ids with `+`.
+pub(crate) fn same_server(nodes: &[(Option<&str>, Option<Incarnation>)]) -> Option<(usize, usize)> {
+    let processes = |node: usize| nodes[node].0.into_iter().flat_map(|ids| ids.split('+'));
+    let are_same = |&(first, second): &(usize, usize)| {
+        (nodes[first].1.is_some() && nodes[first].1 == nodes[second].1)
+            || processes(first).any(|one| processes(second).any(|other| one == other))
+    };
+    (0..nodes.len()).flat_map(|second| (0..second).map(move |first| (first, second))).find(are_same)
 }

@@ -1,8 +1,10 @@
 use std::time::Duration;
 
-use super::plan::{Conflict, OldNode, Proposal, is_decided};
+use super::change::tests::{plan, view};
+use super::change::{Refusal, Role};
+use super::plan::{Proposal, is_decided};
 use super::*;
-use crate::id::{Marker, Stage};
+use crate::id::{Incarnation, Marker, Stage};
 use crate::protocol::Quorum;
 
 const FLEET: u64 = 7;
@@ -13,8 +15,8 @@ fn config() -> NodeSetConfig {
     NodeSetConfig::new(FLEET, 0, 3, 2, Duration::from_secs(30))
 }
 
-fn marked(incarnation: u64, charter: NodeSetConfig, floor: Option<u64>) -> MemoryStatus {
-    MemoryStatus::Marked(Marker::new(Incarnation::new(incarnation), charter, 0, floor))
+fn marked(incarnation: u64, config: NodeSetConfig, floor: Option<u64>) -> MemoryStatus {
+    MemoryStatus::Marked(Marker::new(Incarnation::new(incarnation), config, 0, floor))
 }
 
 fn admitted(incarnation: u64) -> MemoryStatus {
@@ -44,7 +46,7 @@ fn judged_after(
     let none = ServerHistory::default();
     let entry = |node: usize| Entry {
         address: &list[node..=node],
-        seen: ObservedNode { standing: states[node], ceiling: Some(1) },
+        seen: ObservedNode { status: states[node], ceiling: Some(1) },
         copy,
         history: if node == 0 { first } else { &none },
     };
@@ -123,22 +125,26 @@ fn returned_server_is_quarantined() {
     assert_eq!(judgement.steps[0], Step::Rest);
 }
 
-fn validate(old: &str, new: &str, states: [MemoryStatus; 3], stored: &str) -> Result<(), Conflict> {
-    let proposal = Proposal { fleet: FLEET, number: 1, old: members(old), new: members(new) };
-    let stored = copy(stored);
-    proposal.validate(&[0, 1, 2].map(|node| OldNode {
-        address: &old[node..=node],
-        standing: states[node],
-        copy: &stored,
-    }))
+fn validate(old: &str, new: &str, states: [MemoryStatus; 3], stored: &str) -> Result<(), Refusal> {
+    let changed = match new.strip_prefix(old) {
+        Some(_) => (3, Role::Joins),
+        None => (old.find(|address| !new.contains(address)).unwrap(), Role::Leaves),
+    };
+    let list = if changed.1 == Role::Joins { new } else { old };
+    let plan = plan(list.len(), changed);
+    let mut view = view(&plan, &[&states[..], &[EMPTY]].concat()[..list.len()]);
+    for node in &mut view.nodes {
+        (node.address, node.copy) = (&list[node.index..=node.index], copy(stored));
+    }
+    Proposal::new(&view)?.validate()
 }
 
 #[test]
 fn other_plan_or_list_is_refused() {
     let states = [1, 2, 3].map(admitted);
     assert_eq!(validate("abc", "ab", states, "set 0 3 a b c\nplan 1 2 a b"), Ok(()));
-    assert_eq!(validate("abc", "ac", states, "plan 1 2 a b"), Err(Conflict::Planned(members("ab"))));
-    let opened = Err(Conflict::Opened(Some(members("abcd"))));
+    assert_eq!(validate("abc", "ac", states, "plan 1 2 a b"), Err(Refusal::OtherPlan(members("ab"))));
+    let opened = Err(Refusal::OtherChange(Some(members("abcd"))));
     assert_eq!(validate("abc", "abce", states, "set 1 4 a b c d"), opened);
     assert_eq!(validate("abc", "ab", states, "set 1 4 a b c d"), opened);
     assert_eq!(
@@ -152,7 +158,7 @@ fn other_plan_or_list_is_refused() {
 fn markers_refuse_other_size_without_roster() {
     let open = NodeSetConfig::new(FLEET, 1, 4, 3, config().max_ttl).at(Stage::Open { nodes: 3, quorum: 2 });
     let states = [marked(1, open, Some(1)), admitted(2), admitted(3)];
-    assert_eq!(validate("abc", "ab", states, ""), Err(Conflict::Opened(None)));
+    assert_eq!(validate("abc", "ab", states, ""), Err(Refusal::OtherChange(None)));
     assert_eq!(validate("abc", "abcd", states, ""), Ok(()));
 }
 
@@ -161,7 +167,7 @@ fn edited_old_list_is_refused() {
     let with = |third| validate("abx", "abxe", [admitted(1), admitted(2), third], "set 0 3 a b c");
     assert_eq!(with(admitted(3)), Ok(()));
     for third in [EMPTY, MemoryStatus::Unknown] {
-        assert_eq!(with(third), Err(Conflict::OldList(Some(members("abc")))));
+        assert_eq!(with(third), Err(Refusal::OtherList(Some(members("abc")))));
     }
 }
 

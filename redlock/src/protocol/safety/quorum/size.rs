@@ -56,6 +56,11 @@ impl Quorum {
     pub(crate) const fn blocking(self) -> usize {
         self.nodes - self.size + 1
     }
+
+    /// The number of nodes and the size, as a marker stores them. Both are at most [`Self::MAX_NODES`].
+    pub(crate) const fn as_stored(self) -> (u32, u32) {
+        (self.nodes as u32, self.size as u32)
+    }
 }
 
 /// These numbers are not a valid quorum.

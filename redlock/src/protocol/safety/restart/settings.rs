@@ -3,9 +3,7 @@
 //! Admitted nodes decide. If there are none, the largest `maxExpiration` wins, because a quarantine that is
 //! too long is safe.
 
-use std::time::Duration;
-
-use super::{ConfigMismatch, ObservedNode, admitted, mismatch_except_fleet, stored};
+use super::{ConfigMismatch, ObservedNode, mismatch_except_fleet};
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
 
 /// The support in the markers for a client's `maxExpiration`, number of nodes and quorum.
@@ -23,12 +21,14 @@ pub(super) enum Support {
 
 impl Support {
     pub(super) fn of(ours: &NodeSetConfig, seen: &[ObservedNode], has_epochs: bool) -> Self {
-        let standings = || seen.iter().map(|seen| seen.standing);
-        let mut deciding: Vec<_> =
-            standings().filter_map(admitted).filter(|theirs| theirs.fleet == ours.fleet).collect();
+        let statuses = || seen.iter().map(|seen| seen.status);
+        let mut deciding: Vec<_> = statuses()
+            .filter_map(MemoryStatus::admitted)
+            .filter(|theirs| theirs.fleet == ours.fleet)
+            .collect();
         let are_admitted = !deciding.is_empty();
         if !are_admitted {
-            deciding.extend(standings().filter_map(stored));
+            deciding.extend(statuses().filter_map(MemoryStatus::stored));
         }
         let (mut equal, mut shorter, mut other) = (0_usize, 0_usize, 0_usize);
         for theirs in &deciding {
@@ -53,12 +53,12 @@ impl Support {
     /// Whether this marker was left by a client with wrong settings, and must give way to a new quarantine.
     pub(super) fn overrules(
         self,
-        standing: MemoryStatus,
+        status: MemoryStatus,
         mismatch: ConfigMismatch,
         ours: &NodeSetConfig,
     ) -> bool {
-        let Some(theirs) = stored(standing) else { return false };
-        let is_quarantined = matches!(standing, MemoryStatus::Marked(marker) if marker.floor.is_none());
+        let Some(theirs) = status.stored() else { return false };
+        let is_quarantined = matches!(status, MemoryStatus::Marked(marker) if marker.floor.is_none());
         let is_same_fleet = theirs.fleet == ours.fleet;
         // A node that serves another list of nodes must be left alone.
         let is_our_node = match mismatch {
@@ -73,19 +73,4 @@ impl Support {
         };
         is_our_node && prevails && theirs.epoch <= ours.epoch && theirs.stage == Stage::Settled
     }
-}
-
-/// The `maxExpiration` that prevails in these markers. `None` if there are none.
-pub(crate) fn stored_max_ttl(standings: &[MemoryStatus]) -> Option<Duration> {
-    let values = || standings.iter().copied().filter_map(admitted).map(|charter| charter.max_ttl);
-    let most_frequent = values().max_by_key(|&one| (values().filter(|&other| other == one).count(), one));
-    most_frequent
-        .or_else(|| standings.iter().copied().filter_map(stored).map(|charter| charter.max_ttl).max())
-}
-
-/// The largest number of these nodes that would grant to one client, by their markers.
-pub(crate) fn admitted_together(standings: &[MemoryStatus]) -> usize {
-    let charters = || standings.iter().copied().filter_map(admitted);
-    let equal = charters().map(|one| charters().filter(|&other| other == one).count()).max();
-    equal.unwrap_or(0) + standings.iter().filter(|&&standing| standing == MemoryStatus::Unguarded).count()
 }

@@ -3,57 +3,57 @@
 use std::time::Duration;
 
 use super::*;
-use crate::id::{Incarnation, Marker};
+use crate::id::{Incarnation, Instant, Mark, Marker};
+use crate::protections::Protections;
+use crate::protocol::DriftFactor;
+use crate::protocol::safety::membership::Judgement;
 
-fn charter_of(fleet: u64) -> NodeSetConfig {
+fn config_of(fleet: u64) -> NodeSetConfig {
     NodeSetConfig::new(fleet, 0, 5, 3, Duration::from_secs(30))
 }
 
 fn marked(fleet: u64, floor: Option<u64>) -> MemoryStatus {
-    MemoryStatus::Marked(Marker::new(Incarnation::new(1), charter_of(fleet), 0, floor))
+    MemoryStatus::Marked(Marker::new(Incarnation::new(1), config_of(fleet), 0, floor))
 }
 
-fn seen(standing: MemoryStatus, ceiling: Option<u64>) -> ObservedNode {
-    ObservedNode { standing, ceiling }
+fn seen(status: MemoryStatus, ceiling: Option<u64>) -> ObservedNode {
+    ObservedNode { status, ceiling }
 }
 
-fn agree(wanted: NodeSetConfig, standings: &[MemoryStatus]) -> Agreed {
-    let seen: Vec<_> = standings.iter().map(|&standing| seen(standing, None)).collect();
+fn agree(wanted: NodeSetConfig, statuses: &[MemoryStatus]) -> Agreed {
+    let seen: Vec<_> = statuses.iter().map(|&status| seen(status, None)).collect();
     super::agree(wanted, &seen, true)
 }
 
-fn step(standing: MemoryStatus, ours: NodeSetConfig) -> Step {
-    super::step(standing, Agreed { ours, marks: Some(ours) }, true)
+fn step(status: MemoryStatus, ours: NodeSetConfig) -> Step {
+    super::step(status, Agreed { ours, marks: Some(ours) }, true)
 }
 
 #[test]
-fn the_fleet_that_is_there_is_joined_and_the_least_of_those_that_begin() {
-    let of = |standings: &[MemoryStatus]| {
-        let Agreed { ours, marks } = agree(charter_of(50), standings);
+fn existing_or_smallest_fleet_wins() {
+    let of = |statuses: &[MemoryStatus]| {
+        let Agreed { ours, marks } = agree(config_of(50), statuses);
         assert_eq!(marks, Some(ours));
         ours.fleet
     };
     assert_eq!(of(&[MemoryStatus::Unmarked(None); 3]), 50);
     assert_eq!(of(&[marked(70, None), marked(60, None)]), 60);
     assert_eq!(of(&[marked(70, Some(1)), marked(60, None), marked(60, None)]), 70);
-    assert_eq!(of(&[MemoryStatus::Unmarked(Some(charter_of(9))), MemoryStatus::Unknown]), 9);
+    assert_eq!(of(&[MemoryStatus::Unmarked(Some(config_of(9))), MemoryStatus::Unknown]), 9);
     assert_eq!(of(&[marked(70, Some(1)), marked(80, Some(1)), marked(80, Some(1))]), 80);
 }
 
 #[test]
-fn a_node_of_other_clients_is_refused_and_one_in_quarantine_may_join_its_fleet() {
-    let ours = charter_of(5);
+fn foreign_node_joins_only_in_quarantine() {
+    let ours = config_of(5);
     assert_eq!(step(MemoryStatus::Unmarked(None), ours), Step::Quarantine(ours));
     assert_eq!(step(marked(5, Some(1)), ours), Step::Rest);
     assert_eq!(step(marked(5, None), ours), Step::Wait);
     assert_eq!(step(marked(6, None), ours), Step::Join(ours));
     assert!(matches!(step(marked(6, Some(1)), ours), Step::Foreign(ConfigMismatch::Fleet { .. })));
     let shorter = NodeSetConfig { max_ttl: Duration::from_secs(10), ..ours };
-    for standing in [marked(5, None), marked(5, Some(1)), MemoryStatus::Unmarked(Some(ours))] {
-        assert!(
-            matches!(step(standing, shorter), Step::Foreign(ConfigMismatch::MaxTtl { .. })),
-            "{standing:?}"
-        );
+    for status in [marked(5, None), marked(5, Some(1)), MemoryStatus::Unmarked(Some(ours))] {
+        assert!(matches!(step(status, shorter), Step::Foreign(ConfigMismatch::MaxTtl { .. })), "{status:?}");
     }
     let smaller = NodeSetConfig { nodes: 3, quorum: 2, ..ours };
     assert!(matches!(step(marked(5, Some(1)), smaller), Step::Foreign(ConfigMismatch::Size { .. })));
@@ -66,12 +66,12 @@ fn set(number: u64, nodes: u32) -> NodeSetConfig {
     NodeSetConfig::new(1, number, nodes, nodes / 2 + 1, Duration::from_secs(30))
 }
 
-fn is_at(charter: NodeSetConfig) -> MemoryStatus {
-    MemoryStatus::Marked(Marker::new(Incarnation::new(1), charter, 0, Some(0)))
+fn is_at(config: NodeSetConfig) -> MemoryStatus {
+    MemoryStatus::Marked(Marker::new(Incarnation::new(1), config, 0, Some(0)))
 }
 
 #[test]
-fn a_client_works_with_its_own_set_and_with_the_next_one_while_that_is_open_to_it() {
+fn client_accepts_its_own_and_the_open_set() {
     let (old, new) = (set(4, 5), set(5, 4));
     for (theirs, ours, fits) in [
         (old, old, true),
@@ -92,11 +92,11 @@ fn a_client_works_with_its_own_set_and_with_the_next_one_while_that_is_open_to_i
 }
 
 #[test]
-fn new_markers_are_at_the_furthest_stage_and_none_is_made_by_a_client_of_another_set() {
+fn new_markers_get_the_furthest_stage() {
     let (old, new) = (set(4, 5), set(5, 4));
     let marks = |wanted, theirs: &[NodeSetConfig]| {
-        let standings: Vec<_> = theirs.iter().map(|&theirs| is_at(theirs)).collect();
-        agree(wanted, &standings).marks
+        let statuses: Vec<_> = theirs.iter().map(|&theirs| is_at(theirs)).collect();
+        agree(wanted, &statuses).marks
     };
     assert_eq!(marks(old, &[old, old, new.at(OPEN)]), Some(new.at(OPEN)));
     assert_eq!(marks(old, &[old, old, new.at(Stage::Closed)]), None, "it is being shut out");
@@ -112,7 +112,7 @@ fn settled(nodes: u32) -> Agreed {
 }
 
 #[test]
-fn while_the_set_changes_so_many_others_are_asked_that_every_quorum_of_both_sets_is_met() {
+fn floor_meets_the_quorums_of_both_sets() {
     for (before, after) in (2..9_u32).flat_map(|nodes| [(nodes, nodes + 1), (nodes + 1, nodes)]) {
         let open = Stage::Open { nodes: before, quorum: before / 2 + 1 };
         for (ours, other) in [(set(5, after), before), (set(4, before), after)] {
@@ -129,7 +129,7 @@ fn while_the_set_changes_so_many_others_are_asked_that_every_quorum_of_both_sets
 }
 
 #[test]
-fn a_floor_needs_so_many_others_that_one_of_them_stores_every_token() {
+fn floor_meets_every_quorum() {
     let quorum = Quorum::majority(5).unwrap();
     let lost = seen(marked(1, None), Some(5));
     let good = |ceiling| seen(marked(1, Some(0)), ceiling);
@@ -148,15 +148,15 @@ fn a_floor_needs_so_many_others_that_one_of_them_stores_every_token() {
     assert_eq!(super::floor(0, &[seen(marked(1, None), None)], single, settled(1), true), None);
 }
 
-fn provisional(standing: MemoryStatus) -> MemoryStatus {
-    match standing {
+fn provisional(status: MemoryStatus) -> MemoryStatus {
+    match status {
         MemoryStatus::Marked(marker) => MemoryStatus::Marked(Marker { provisional: true, ..marker }),
         other => other,
     }
 }
 
 #[test]
-fn a_provisional_floor_is_made_certain_when_enough_others_say_or_all_have_said() {
+fn provisional_floor_is_confirmed_later() {
     let quorum = Quorum::majority(3).unwrap();
     let floor = |nodes: [ObservedNode; 3]| super::floor(0, &nodes, quorum, settled(3), true);
     let late = |ceiling| seen(provisional(marked(1, Some(0))), Some(ceiling));
@@ -201,29 +201,73 @@ fn provisional_floor_needs_one_serving_node() {
 }
 
 #[test]
-fn a_client_that_reaches_only_an_empty_minority_creates_no_marker() {
+fn empty_minority_gets_no_marker() {
     let (empty, away) = (MemoryStatus::Unmarked(None), MemoryStatus::Unknown);
     assert_eq!(agree(set(0, 3), &[empty, away, away]).marks, None);
     assert_eq!(agree(set(0, 3), &[empty, empty, away]).marks, Some(set(0, 3)));
 }
 
 #[test]
-fn the_longest_value_wins_while_no_node_is_admitted() {
+fn longest_max_ttl_wins_before_admission() {
     let short = set(0, 3);
     let long = NodeSetConfig { max_ttl: Duration::from_secs(600), ..short };
-    let quarantined = |charter| MemoryStatus::Marked(Marker::new(Incarnation::new(1), charter, 0, None));
+    let quarantined = |config| MemoryStatus::Marked(Marker::new(Incarnation::new(1), config, 0, None));
     let nodes = [short, short, long].map(quarantined);
-    assert_eq!(stored_max_ttl(&nodes), Some(long.max_ttl));
+    assert_eq!(MaxTtlSource::Nodes.read(&nodes).unwrap().get(), long.max_ttl);
     assert_eq!(agree(short, &nodes).marks, None);
     let steps = steps(&nodes.map(|node| seen(node, None)), agree(long, &nodes), true);
     assert_eq!(steps, [Step::Quarantine(long), Step::Quarantine(long), Step::Wait]);
 }
 
 #[test]
-fn an_admitted_node_of_another_fleet_is_never_taken_over() {
+fn admitted_foreign_node_is_left_alone() {
     let ours = set(0, 3);
     let stranger = NodeSetConfig { fleet: 2, max_ttl: Duration::from_secs(5), ..ours };
     let nodes = [stranger, ours, ours].map(is_at);
     let steps = steps(&nodes.map(|node| seen(node, None)), agree(ours, &nodes), true);
     assert!(matches!(steps[..], [Step::Foreign(_), Step::Rest, Step::Rest]), "{steps:?}");
+}
+
+fn guard() -> RestartGuard {
+    let quorum = Quorum::majority(5).unwrap();
+    RestartGuard::new(5, 0, quorum, DEFAULT_MAX_TTL, DriftFactor::DEFAULT, Protections::default())
+}
+
+#[test]
+fn admission_needs_a_trusted_clock_and_later_ceilings() {
+    let seen =
+        [None, Some(1), Some(1), Some(1), Some(1)].map(|floor| seen(marked(5, floor), Some(70))).to_vec();
+    let agreed = super::agree(config_of(5), &seen, true);
+    let judgement = Judgement { steps: steps(&seen, agreed, true), seen, agreed, exclusions: vec![None; 5] };
+    let mark = |timing| {
+        Some(guard().next_mark(0, marked(5, None), &judgement, timing, || Incarnation::new(2))?.mark)
+    };
+    let due = NodeTiming { time: Some(0), was_due: true, is_trusted: true, is_too_far: false, min_floor: 0 };
+    assert_eq!(mark(due), Some(Mark::Admit { floor: 70 }));
+    assert_eq!(mark(NodeTiming { min_floor: 90, ..due }), Some(Mark::Admit { floor: 90 }));
+    assert_eq!(mark(NodeTiming { was_due: false, ..due }), None);
+    assert_eq!(mark(NodeTiming { is_trusted: false, ..due }), None);
+}
+
+#[test]
+fn short_quarantine_ends_all_locks() {
+    let config = NodeSetConfig { max_ttl: Duration::from_secs(20), ..config_of(5) };
+    let short = MemoryStatus::Marked(Marker::new(Incarnation::new(2), config, 20_000_000, None));
+    let mut watch = ShortQuarantines::default();
+    let mut risk = |status, seconds: u64| {
+        let (now, times) = (Instant::from_nanos(seconds * 1_000_000_000), [Some(seconds * 1_000_000); 5]);
+        watch.observe(&guard(), &[seen(status, Some(1)); 5], &times, now)
+    };
+    assert_eq!([risk(short, 0), risk(short, 9)], [Risk::New, Risk::Pending]);
+    assert_eq!(risk(MemoryStatus::Unknown, 10), Risk::Imminent);
+    assert_eq!(risk(marked(5, None), 11), Risk::None);
+}
+
+#[test]
+fn learnt_max_ttl_is_relied_on_up_to_the_default() {
+    let hour = crate::id::Ttl::from_const(Duration::from_secs(3_600));
+    let stored = [MemoryStatus::Unmarked(Some(NodeSetConfig { max_ttl: hour.get(), ..config_of(5) }))];
+    assert_eq!(MaxTtlSource::Nodes.read(&stored), Some(hour));
+    assert_eq!(MaxTtlSource::Nodes.reliable_part(hour), DEFAULT_MAX_TTL);
+    assert_eq!(MaxTtlSource::Client.reliable_part(hour), hour);
 }

@@ -1,5 +1,4 @@
-//! Requests to change the marker of a node. The monitor of the engine decides about them, and the node
-//! carries them out.
+//! Requests to change the marker of a node. The client decides about them, and the node carries them out.
 
 use std::time::Duration;
 

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Criteria, Finding, FindingKind, NodeAnswer, Severity};
+use super::{Criteria, Finding, FindingKind, NodeReply, Severity};
 use crate::node::{ClockReading, Examination, Identity, NodeError, NodeErrorKind, is_this_machine};
 
 /// A node is slow if its round trip takes more than one part in this many of the node timeout. It then has
 /// too little reserve for a bad moment.
 const SHARE_OF_TIMEOUT: u32 = 4;
 
-pub(super) fn judge(looked: &[NodeAnswer], criteria: Criteria) -> Vec<Finding> {
+pub(super) fn judge(looked: &[NodeReply], criteria: Criteria) -> Vec<Finding> {
     let mut findings: Vec<Finding> =
         together(looked, criteria).map(|kind| Finding::new(None, kind)).collect();
     let clocks = MedianClock::of(looked);
-    for NodeAnswer { address, answer } in looked {
-        let kinds = match answer {
+    for NodeReply { address, reply } in looked {
+        let kinds = match reply {
             Ok((_, examination)) => {
                 let found = examination.findings.iter().cloned();
                 let mut kinds: Vec<_> = found.map(|kind| apply_settings(kind, address, criteria)).collect();
@@ -64,17 +64,17 @@ fn failed(error: &NodeError) -> FindingKind {
     }
 }
 
-fn together(looked: &[NodeAnswer], criteria: Criteria) -> impl Iterator<Item = FindingKind> {
+fn together(looked: &[NodeReply], criteria: Criteria) -> impl Iterator<Item = FindingKind> {
     let nodes = looked.len();
-    let answers = || looked.iter().filter_map(|looked| Some((&looked.address, looked.answer.as_ref().ok()?)));
+    let replies = || looked.iter().filter_map(|looked| Some((&looked.address, looked.reply.as_ref().ok()?)));
     let mut kinds = Vec::new();
 
-    let usable = answers().count();
+    let usable = replies().count();
     if usable < criteria.quorum.size() {
         kinds.push(FindingKind::NoQuorum { usable, needed: criteria.quorum.size() });
     }
     let instances =
-        answers().filter_map(|(address, (identity, _))| Some((address, identity.instance.as_ref()?)));
+        replies().filter_map(|(address, (identity, _))| Some((address, identity.instance.as_ref()?)));
     let instances: Vec<_> = instances.collect();
     for (index, (second, instance)) in instances.iter().enumerate() {
         let earlier = instances.iter().take(index).find(|(_, earlier)| earlier == instance);
@@ -83,13 +83,13 @@ fn together(looked: &[NodeAnswer], criteria: Criteria) -> impl Iterator<Item = F
             second: Arc::clone(second),
         }));
     }
-    if nodes == 1 && answers().any(|(_, (_, examination))| examination.host.is_some()) {
+    if nodes == 1 && replies().any(|(_, (_, examination))| examination.host.is_some()) {
         kinds.push(FindingKind::SingleNode);
     }
     let may_forget = |kind: &FindingKind| {
         matches!(kind, FindingKind::IndependentMaster | FindingKind::ForgetsOnRestart { .. })
     };
-    if !criteria.restart_guard && answers().any(|(_, (_, seen))| seen.findings.iter().any(may_forget)) {
+    if !criteria.restart_guard && replies().any(|(_, (_, seen))| seen.findings.iter().any(may_forget)) {
         kinds.push(FindingKind::Other {
             severity: Severity::Note,
             what: "the restart guard is off: a node that loses its data can grant a held lock again"
@@ -100,15 +100,15 @@ fn together(looked: &[NodeAnswer], criteria: Criteria) -> impl Iterator<Item = F
     if nodes.is_multiple_of(2) {
         kinds.push(FindingKind::EvenNodes { nodes });
     }
-    kinds.extend(same_hosts(answers()));
+    kinds.extend(same_hosts(replies()));
 
     let differ = |values: Vec<(Arc<str>, String)>| {
         let differ = values.iter().any(|(_, value)| values.first().is_some_and(|(_, first)| first != value));
         differ.then_some(values)
     };
-    let versions = answers().filter_map(|(address, (identity, _))| pair(address, identity.version.as_ref()));
+    let versions = replies().filter_map(|(address, (identity, _))| pair(address, identity.version.as_ref()));
     kinds.extend(differ(versions.collect()).map(|versions| FindingKind::VersionsDiffer { versions }));
-    let policies = answers().filter_map(|(address, (_, seen))| pair(address, seen.eviction_policy.as_ref()));
+    let policies = replies().filter_map(|(address, (_, seen))| pair(address, seen.eviction_policy.as_ref()));
     kinds.extend(differ(policies.collect()).map(|policies| FindingKind::PoliciesDiffer { policies }));
     kinds.into_iter()
 }
@@ -119,10 +119,10 @@ fn pair(address: &Arc<str>, value: Option<&String>) -> Option<(Arc<str>, String)
 
 /// The groups of nodes that share a host.
 fn same_hosts<'a>(
-    answers: impl Iterator<Item = (&'a Arc<str>, &'a (Identity, Examination))>,
+    replies: impl Iterator<Item = (&'a Arc<str>, &'a (Identity, Examination))>,
 ) -> Vec<FindingKind> {
     let mut hosts: Vec<(Option<&str>, Vec<Arc<str>>)> = Vec::new();
-    for (address, (_, examination)) in answers {
+    for (address, (_, examination)) in replies {
         let Some(host) = examination.host.as_deref() else { continue };
         // All names of this machine count as one host: `None`.
         let host = Some(host).filter(|host| !is_this_machine(host));
@@ -146,8 +146,8 @@ struct MedianClock {
 
 impl MedianClock {
     /// `None` if fewer than two nodes tell their time, because there is nothing to compare.
-    fn of(looked: &[NodeAnswer]) -> Option<Self> {
-        let clocks = looked.iter().filter_map(|looked| looked.answer.as_ref().ok()?.1.clock);
+    fn of(looked: &[NodeReply]) -> Option<Self> {
+        let clocks = looked.iter().filter_map(|looked| looked.reply.as_ref().ok()?.1.clock);
         let mut clocks: Vec<ClockReading> = clocks.collect();
         clocks.sort_by_key(ClockReading::middle);
         let median = clocks.get(clocks.len() / 2).filter(|_| clocks.len() > 1).copied()?;

@@ -15,20 +15,20 @@ fn measure(nodes: usize) -> Criteria {
     }
 }
 
-fn node(number: usize, change: impl FnOnce(&mut Identity, &mut Examination)) -> NodeAnswer {
+fn node(number: usize, change: impl FnOnce(&mut Identity, &mut Examination)) -> NodeReply {
     let (mut identity, mut examination) = (Identity::default(), Examination::new(vec![FindingKind::Durable]));
     change(&mut identity, &mut examination);
-    NodeAnswer { address: format!("n{number}").into(), answer: Ok((identity, examination)) }
+    NodeReply { address: format!("n{number}").into(), reply: Ok((identity, examination)) }
 }
 
 /// The findings of this severity, as lines.
-fn found(looked: &[NodeAnswer], severity: Severity) -> Vec<String> {
+fn found(looked: &[NodeReply], severity: Severity) -> Vec<String> {
     let findings = judge(looked, measure(looked.len()));
     findings.iter().filter(|found| found.severity() == severity).map(ToString::to_string).collect()
 }
 
 /// Nodes with these clocks in milliseconds, read with an error of half a round trip each.
-fn clocks<const N: usize>(clocks: [(u64, u64); N]) -> Vec<NodeAnswer> {
+fn clocks<const N: usize>(clocks: [(u64, u64); N]) -> Vec<NodeReply> {
     let looked = clocks.iter().enumerate().map(|(number, &(millis, round_trip))| {
         node(number, |_, examination| {
             let (sent, received) = (Instant::from_nanos(0), Instant::from_nanos(round_trip * 1_000_000));
@@ -45,7 +45,7 @@ fn clocks_off<const N: usize>(of: [(u64, u64); N]) -> Vec<String> {
 }
 
 #[test]
-fn a_clock_further_from_the_median_than_the_drift_allows_is_named_with_its_side() {
+fn distant_clock_is_reported() {
     let [ahead] =
         clocks_off([(5_000, 0), (5_101, 0), (4_990, 0), (5_104, 0), (5_001, 0)]).try_into().unwrap();
     assert!(
@@ -55,7 +55,7 @@ fn a_clock_further_from_the_median_than_the_drift_allows_is_named_with_its_side(
 }
 
 #[test]
-fn a_clock_is_off_only_beyond_the_allowance_and_the_error_of_the_readings() {
+fn clock_check_allows_for_reading_errors() {
     assert_eq!(clocks_off([(5_000, 0), (5_102, 0), (5_000, 0)]), [""; 0]);
     assert_eq!(clocks_off([(5_000, 0), (5_103, 0), (5_000, 0)]).len(), 1);
     assert_eq!(clocks_off([(5_000, 0), (4_897, 0), (5_000, 0)]).len(), 1);
@@ -71,7 +71,7 @@ fn one_clock_alone_is_not_judged() {
 }
 
 #[test]
-fn round_trips_are_slow_beyond_a_quarter_of_the_node_timeout_by_their_median() {
+fn median_round_trip_decides_slowness() {
     let with = |millis: [u64; 3]| {
         let looked = [node(0, |_, examination| {
             examination.round_trips = millis.map(Duration::from_millis).to_vec();
@@ -114,14 +114,14 @@ fn nodes_on_hosts_of_their_own_are_not_mentioned() {
 }
 
 #[test]
-fn of_a_node_that_does_not_say_how_it_is_set_up_nothing_is_known() {
+fn unexamined_node_is_unknown() {
     let silent = node(0, |_, examination| examination.findings.clear());
     let [unknown] = found(&[silent], Severity::Unknown).try_into().unwrap();
     assert!(unknown.starts_with("n0: does not report its configuration"), "{unknown}");
 }
 
 #[test]
-fn what_needs_another_setting_is_an_error_and_what_may_heal_a_warning() {
+fn transient_failure_is_a_warning() {
     use NodeErrorKind::*;
     for (kind, severity) in [
         (Unreachable, Severity::Warning),
@@ -135,7 +135,7 @@ fn what_needs_another_setting_is_an_error_and_what_may_heal_a_warning() {
     ] {
         let error = NodeError::without_effect(&"n0".into(), kind, "its reason");
         assert_eq!(failed(&error).severity(), severity, "{kind:?}");
-        let looked = [NodeAnswer { address: "n0".into(), answer: Err(error) }];
+        let looked = [NodeReply { address: "n0".into(), reply: Err(error) }];
         assert!(found(&looked, severity).iter().any(|text| text.starts_with("n0: its reason")));
     }
 }
@@ -157,7 +157,7 @@ fn nothing_that_a_node_says_can_steer_a_terminal() {
             examination.eviction_policy = Some(evil.clone());
             identity.version = Some(evil.clone());
         }),
-        NodeAnswer { address: "n1".into(), answer: Err(error) },
+        NodeReply { address: "n1".into(), reply: Err(error) },
         node(2, |identity, _| identity.version = Some("7".to_owned())),
     ];
     let report = Report::new(measure(3).quorum, &looked, judge(&looked, measure(3)));
@@ -167,7 +167,7 @@ fn nothing_that_a_node_says_can_steer_a_terminal() {
 }
 
 #[test]
-fn a_node_that_is_slower_than_the_timeout_cannot_grant() {
+fn too_slow_node_cannot_grant() {
     for (millis, is_ready) in [(300, true), (401, false)] {
         let looked = [node(0, |_, seen| seen.round_trips = vec![Duration::from_millis(millis)])];
         let report = Report::new(measure(1).quorum, &looked, judge(&looked, measure(1)));
@@ -176,7 +176,7 @@ fn a_node_that_is_slower_than_the_timeout_cannot_grant() {
 }
 
 #[test]
-fn a_restart_guard_that_is_off_is_named() {
+fn disabled_restart_guard_is_reported() {
     let looked = [node(0, |_, seen| seen.findings.push(FindingKind::IndependentMaster))];
     for restart_guard in [true, false] {
         let findings = judge(&looked, Criteria { restart_guard, ..measure(1) });

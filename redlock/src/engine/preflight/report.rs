@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::{Finding, FindingKind, NodeAnswer, Severity};
+use super::{Finding, FindingKind, NodeReply, Severity};
 use crate::engine::readiness::{Obstacle, Outlook, Readiness};
 use crate::protocol::Quorum;
 use crate::telemetry::events;
@@ -25,7 +25,7 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn new(quorum: Quorum, looked: &[NodeAnswer], findings: Vec<Finding>) -> Self {
+    pub(super) fn new(quorum: Quorum, looked: &[NodeReply], findings: Vec<Finding>) -> Self {
         let nodes = looked.iter().map(|looked| Arc::clone(&looked.address)).collect();
         Self { quorum, nodes, findings, obstacles: Vec::new(), outlook: None, start_error: None }
     }
@@ -78,7 +78,7 @@ impl Report {
     }
 
     /// The findings that make a build fail, the worst first: errors, and in strict mode warnings too. Whether
-    /// a node answers now is not a matter of its settings, so it is judged elsewhere.
+    /// a node replies now is not a matter of its settings, so it is judged elsewhere.
     pub(crate) fn refused(&self, strict: bool) -> Vec<Finding> {
         let worst = if strict { &Severity::WORST_FIRST[..2] } else { &Severity::WORST_FIRST[..1] };
         let found = worst.iter().flat_map(|severity| self.of(*severity));

@@ -1,4 +1,4 @@
-//! Starts with nodes that do not answer, on virtual time.
+//! Starts with nodes that do not reply, on virtual time.
 
 #![cfg(all(feature = "testing", feature = "memory"))]
 
@@ -46,7 +46,7 @@ impl World {
 }
 
 #[test]
-fn a_start_goes_on_with_a_quorum_while_a_node_never_answers() {
+fn start_needs_only_a_quorum() {
     let world = World::new(5);
     world.links[4].hang();
     let locks = world.build();
@@ -56,7 +56,7 @@ fn a_start_goes_on_with_a_quorum_while_a_node_never_answers() {
 }
 
 #[test]
-fn a_latecomer_gives_its_vote_once_it_was_judged() {
+fn latecomer_votes_after_validation() {
     let world = World::new(3);
     let [one, _, late] = &world.links[..] else { panic!() };
     late.hang();
@@ -75,7 +75,7 @@ fn a_latecomer_gives_its_vote_once_it_was_judged() {
 }
 
 #[test]
-fn a_latecomer_that_cannot_be_a_node_gives_none() {
+fn unfit_latecomer_does_not_vote() {
     let world = World::new(3);
     let [one, _, late] = &world.links[..] else { panic!() };
     late.hang();
@@ -88,7 +88,7 @@ fn a_latecomer_that_cannot_be_a_node_gives_none() {
 }
 
 #[test]
-fn a_node_that_answers_with_the_others_is_judged_with_them() {
+fn unsupported_node_fails_the_start() {
     let world = World::new(3);
     world.links[2].set_for(Op::Probe, Fault::fail(NodeErrorKind::Unsupported, Effect::None));
     let error = world.sim.block_on(world.builder().build()).unwrap_err();
@@ -96,7 +96,7 @@ fn a_node_that_answers_with_the_others_is_judged_with_them() {
 }
 
 #[test]
-fn without_a_quorum_a_start_waits_for_no_node_for_ever() {
+fn start_without_quorum_returns() {
     let world = World::new(3);
     world.links.iter().take(2).for_each(|link| link.hang());
     let locks = world.sim.block_on(world.builder().start_without_quorum().build()).unwrap();
@@ -106,7 +106,7 @@ fn without_a_quorum_a_start_waits_for_no_node_for_ever() {
 }
 
 #[test]
-fn nobody_waits_for_a_latecomer_once_its_locks_are_gone() {
+fn drop_ends_the_validation() {
     let world = World::new(3);
     world.links[2].hang();
     let locks = world.build();
@@ -119,7 +119,7 @@ fn nobody_waits_for_a_latecomer_once_its_locks_are_gone() {
 }
 
 #[test]
-fn a_minority_of_replicas_or_refused_logins_only_loses_its_votes() {
+fn refusing_minority_only_loses_its_votes() {
     for kind in [NodeErrorKind::ReadOnly, NodeErrorKind::Denied, NodeErrorKind::Tls] {
         let world = World::new(3);
         world.links[2].set_for(Op::Probe, Fault::fail(kind, Effect::None));
@@ -133,7 +133,7 @@ fn a_minority_of_replicas_or_refused_logins_only_loses_its_votes() {
 }
 
 #[test]
-fn a_needed_latecomer_that_fails_its_checks_ends_the_wait_with_the_reason() {
+fn unfit_latecomer_ends_the_wait() {
     let world = World::new(1);
     world.links[0].hang();
     let locks = world.sim.block_on(world.builder().start_without_quorum().build()).unwrap();

@@ -1,0 +1,94 @@
+//! Asks the nodes how they are configured, and reports what could lose a lock.
+
+mod fleet;
+mod report;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use crate::engine::driver::reply_within;
+use crate::engine::settings::Settings;
+use crate::env::Env;
+use crate::id::Ttl;
+use crate::node::{Examination, Finding, FindingKind, Identity, Node, NodeError, NodeFuture, Severity};
+use crate::protocol::{DriftFactor, Quorum};
+
+pub(crate) use report::OneLine;
+pub use report::Report;
+
+/// How long a node may take to describe its configuration. Backends detect nodes that hang before this.
+const LIMIT: Duration = Duration::from_secs(3);
+
+/// The settings that the nodes are judged against.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Criteria {
+    pub(crate) quorum: Quorum,
+    ttl: Ttl,
+    node_timeout: Duration,
+    drift: DriftFactor,
+    allow_eviction: bool,
+    restart_guard: bool,
+}
+
+impl Criteria {
+    pub(crate) fn new(quorum: Quorum, settings: &Settings) -> Self {
+        let (ttl, drift) = (settings.ttl, settings.drift_factor);
+        Self {
+            quorum,
+            ttl,
+            node_timeout: settings.node_timeout(ttl),
+            allow_eviction: settings.allow_eviction,
+            restart_guard: settings.restart_guard,
+            drift,
+        }
+    }
+}
+
+/// The reply of one node.
+#[derive(Debug)]
+struct NodeReply {
+    address: Arc<str>,
+    /// Its identity and configuration, or why it gave none.
+    reply: Result<(Identity, Examination), NodeError>,
+}
+
+/// Asks all nodes who they are and how they are configured.
+pub(crate) async fn run(env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>], criteria: Criteria) -> Report {
+    run_on_probed(env, nodes, probe(env, nodes).await, criteria).await
+}
+
+/// Asks all nodes who they are.
+pub(crate) async fn probe(env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>]) -> Vec<Result<Identity, NodeError>> {
+    join_all(nodes.iter().map(|node| in_time(env, node, Arc::clone(node).probe()))).await
+}
+
+/// As [`run`], for nodes that have identified themselves already.
+pub(crate) async fn run_on_probed(
+    env: &Arc<dyn Env>,
+    nodes: &[Arc<dyn Node>],
+    identities: Vec<Result<Identity, NodeError>>,
+    criteria: Criteria,
+) -> Report {
+    let looks = nodes.iter().zip(identities).map(|(node, identity)| async move {
+        let reply = match identity {
+            Ok(identity) => {
+                let examination = in_time(env, node, Arc::clone(node).examine()).await;
+                examination.map(|examination| (identity, examination))
+            }
+            Err(error) => Err(error),
+        };
+        NodeReply { address: node.address().into(), reply }
+    });
+    let looked = join_all(looks).await;
+    Report::new(criteria.quorum, &looked, fleet::judge(&looked, criteria))
+}
+
+async fn in_time<T>(
+    env: &Arc<dyn Env>,
+    node: &Arc<dyn Node>,
+    request: NodeFuture<T>,
+) -> Result<T, NodeError> {
+    reply_within(&**env, &node.address().into(), LIMIT, request).await
+}

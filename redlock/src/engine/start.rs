@@ -1,0 +1,114 @@
+//! Lets a start continue with a quorum of nodes. Nodes that reply later (latecomers) are validated in the
+//! background before their votes count.
+
+mod held;
+mod latecomers;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, FutureExt, join_all, pending};
+use futures::stream::{FuturesUnordered, StreamExt};
+
+use crate::env::Env;
+use crate::id::MemoryStatus;
+use crate::node::{Identity, Node, NodeError, NodeErrorKind};
+use crate::protocol::Quorum;
+use crate::protocol::safety::membership;
+pub(crate) use held::{held_locks, warn_of_held_locks};
+pub(crate) use latecomers::validate_latecomers;
+
+/// Once a quorum has replied, the other nodes get as much time again, and at least this long. Healthy nodes
+/// reply at about the same time.
+const MIN_GRACE: Duration = Duration::from_millis(5);
+/// How long a start waits for nodes if it needs no quorum, or if they cannot complete one.
+const WITHOUT_QUORUM: Duration = Duration::from_secs(2);
+/// How long a start waits for nodes that could complete a quorum of admitted ones. Their own connect timeouts
+/// usually end the wait before.
+const FOR_QUORUM: Duration = Duration::from_secs(15);
+
+/// Probes every node, and waits for all of them.
+pub(crate) async fn probe_all(nodes: &[Arc<dyn Node>]) -> Vec<Result<Identity, NodeError>> {
+    join_all(nodes.iter().map(|node| Arc::clone(node).probe())).await
+}
+
+/// Probes every node. Returns when all have replied or failed once, or soon after a quorum of
+/// admitted nodes has replied. If no quorum is needed, returns after two seconds at the latest.
+pub(crate) async fn probe_quorum(
+    env: &dyn Env,
+    nodes: &[Arc<dyn Node>],
+    quorum: Quorum,
+    needs_no_quorum: bool,
+) -> Vec<Result<Identity, NodeError>> {
+    let started = env.now();
+    let ask =
+        |(index, node): (usize, &Arc<dyn Node>)| Arc::clone(node).probe().map(move |reply| (index, reply));
+    let mut asked: FuturesUnordered<_> = nodes.iter().enumerate().map(ask).collect();
+    let mut replies: Vec<_> = nodes.iter().map(|node| Err(not_yet(&**node))).collect();
+    let mut replied = Vec::new();
+    let mut limit: BoxFuture<'static, ()> = match needs_no_quorum {
+        true => env.sleep_until(started.saturating_add(WITHOUT_QUORUM)),
+        false => pending().boxed(),
+    };
+    loop {
+        let next = tokio::select! {
+            biased;
+            next = asked.next() => next,
+            () = &mut limit => None,
+        };
+        let Some((index, reply)) = next else { return replies };
+        if reply.is_ok() && admitted_together(&replied) < quorum.size() {
+            replied.push(nodes[index].standing());
+            let now = env.now();
+            let as_long_again = now.saturating_since(started).max(MIN_GRACE);
+            if admitted_together(&replied) >= quorum.size() {
+                limit = env.sleep_until(now.saturating_add(as_long_again));
+            } else if replied.len() == quorum.size() && !needs_no_quorum {
+                // The other nodes may complete a quorum, or know the settings that these have forgotten.
+                let may_complete = admitted_together(&replied) + asked.len() >= quorum.size();
+                let wait = if may_complete { FOR_QUORUM } else { WITHOUT_QUORUM };
+                limit = env.sleep_until(now.saturating_add(as_long_again.max(wait)));
+            }
+        }
+        if let Some(known) = replies.get_mut(index) {
+            *known = reply;
+        }
+    }
+}
+
+/// The largest number of these nodes that would grant to one client, by their markers.
+fn admitted_together(nodes: &[MemoryStatus]) -> usize {
+    let configs = || nodes.iter().filter_map(|node| node.admitted());
+    let equal = configs().map(|one| configs().filter(|&other| other == one).count()).max();
+    equal.unwrap_or(0) + nodes.iter().filter(|&&node| node == MemoryStatus::Unguarded).count()
+}
+
+/// The addresses of two nodes whose probes show the same server.
+pub(crate) fn same_server(
+    nodes: &[Arc<dyn Node>],
+    probes: &[Result<Identity, NodeError>],
+) -> Option<[String; 2]> {
+    let ids: Vec<_> = probes
+        .iter()
+        .map(|probe| (probe.as_ref().ok().and_then(|id| id.instance.as_deref()), None))
+        .collect();
+    let (first, second) = membership::same_server(&ids)?;
+    Some([first, second].map(|node| nodes[node].address().to_owned()))
+}
+
+pub(crate) fn same_server_text(first: &str, second: &str) -> String {
+    format!("{first} and {second} are the same server; every node must be a separate server")
+}
+
+/// Whether the node is a replica, or refuses the login or the TLS handshake. That happens to single nodes during
+/// a failover or a change of credentials, so it must not stop a start while the others are enough.
+pub(crate) fn only_costs_a_vote(error: &NodeError) -> bool {
+    matches!(error.kind, NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls)
+}
+
+fn not_yet(node: &dyn Node) -> NodeError {
+    let detail = "no reply yet";
+    NodeError::without_effect(&node.address().into(), NodeErrorKind::Timeout, detail)
+}

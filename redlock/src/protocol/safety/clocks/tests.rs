@@ -1,0 +1,179 @@
+use super::*;
+
+const WINDOW: Duration = Duration::from_secs(30);
+const START: u64 = 1_000_000;
+
+struct World {
+    clocks: Clocks,
+    offsets: [i64; 5],
+    now: Instant,
+}
+
+impl World {
+    fn new() -> Self {
+        let quorum = Quorum::majority(5).unwrap();
+        let clocks =
+            Clocks::new(quorum, WINDOW, Ttl::from_const(Duration::from_secs(10)), DriftFactor::DEFAULT);
+        Self { clocks, offsets: [7_000; 5], now: Instant::from_nanos(START * 1_000_000_000) }
+    }
+
+    fn read(&mut self, node: usize) {
+        let offset = self.offsets[node];
+        self.clocks.observe(node, offset - 200, offset + 200, self.now);
+    }
+
+    /// Reads all clocks every second.
+    fn watch(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.now = self.now.saturating_add(Duration::from_secs(1));
+            (0..5).for_each(|node| self.read(node));
+        }
+    }
+
+    fn trusted(&self) -> Vec<usize> {
+        (0..5).filter(|&node| self.clocks.trust(node, self.now) == Trust::Trusted).collect()
+    }
+}
+
+#[test]
+fn new_client_trusts_clocks_near_the_median() {
+    let mut world = World::new();
+    world.offsets[4] = 60_000_000;
+    world.read(0);
+    world.read(1);
+    assert!(world.trusted().is_empty(), "two of five say nothing");
+    (2..5).for_each(|node| world.read(node));
+    assert_eq!(world.trusted(), [0, 1, 2, 3]);
+    world.watch(29);
+    assert_eq!(world.trusted(), [0, 1, 2, 3]);
+    world.watch(2);
+    assert_eq!(world.trusted(), [0, 1, 2, 3, 4], "watched for longer than anything is held, it counts");
+}
+
+#[test]
+fn wrong_clock_is_not_its_own_median() {
+    let mut world = World::new();
+    (2..4).for_each(|node| world.offsets[node] += 60_000_000);
+    (0..4).for_each(|node| world.read(node));
+    let distance_if_above = |node| world.clocks.distance_if_above(node, world.now, WINDOW);
+    assert_eq!(
+        [0, 1, 2, 3].map(|node| distance_if_above(node).is_some()),
+        [true; 4],
+        "no half of them says which is right"
+    );
+}
+
+#[test]
+fn set_clock_is_noticed_then_blamed() {
+    for by in [60_000_000, -60_000_000] {
+        let mut world = World::new();
+        world.watch(100);
+        world.offsets[2] += by;
+        world.read(2);
+        assert_eq!(world.trusted(), [0, 1, 3, 4]);
+        assert_eq!(world.clocks.culprit(world.now), ClockFault::Undecided);
+        world.now = world.now.saturating_add(Duration::from_millis(1));
+        [0, 1, 3].into_iter().for_each(|node| world.read(node));
+        let ClockFault::Nodes(nodes) = world.clocks.culprit(world.now) else { panic!() };
+        assert_eq!(nodes.len(), 1);
+        assert!(nodes[0].0 == 2 && nodes[0].1.by.abs_diff(by) < 1_000, "{nodes:?}");
+        world.clocks.forget(2, world.now);
+        assert_eq!(world.trusted(), [0, 1, 3, 4], "far from the median until it has been watched again");
+        world.watch(31);
+        assert_eq!(world.trusted().len(), 5);
+    }
+}
+
+#[test]
+fn moved_quorum_blames_own_clock() {
+    let mut world = World::new();
+    world.watch(100);
+    world.offsets.iter_mut().for_each(|offset| *offset += 5_000_000);
+    (0..3).for_each(|node| world.read(node));
+    assert_eq!(world.clocks.culprit(world.now), ClockFault::Own);
+    world.clocks.forget_all(world.now);
+    (0..5).for_each(|node| world.read(node));
+    world.watch(29);
+    assert!(world.trusted().is_empty());
+    world.watch(2);
+    assert_eq!(world.trusted().len(), 5);
+}
+
+#[test]
+fn unexplained_moves_are_forgotten() {
+    let mut world = World::new();
+    world.watch(100);
+    for (node, by) in [(0, 60_000_000), (1, 5_000_000), (2, -60_000_000), (3, -5_000_000)] {
+        world.offsets[node] += by;
+    }
+    world.watch(1);
+    assert_eq!(world.clocks.culprit(world.now), ClockFault::Undecided);
+    world.watch(31);
+    let ClockFault::Past(nodes) = world.clocks.culprit(world.now) else { panic!() };
+    assert_eq!(nodes.iter().map(|(node, _)| *node).collect::<Vec<_>>(), [0, 1, 2, 3]);
+    nodes.iter().for_each(|(node, _)| world.clocks.forget(*node, world.now));
+    world.watch(32);
+    assert_eq!(world.trusted().len(), 5);
+}
+
+#[test]
+fn slewing_clock_is_noticed_in_time() {
+    let mut world = World::new();
+    world.watch(100);
+    for seconds in 1.. {
+        world.offsets[0] += 80_000;
+        world.watch(1);
+        if world.trusted().len() < 5 {
+            assert!(seconds <= 2);
+            break;
+        }
+    }
+}
+
+#[test]
+fn allowed_drift_is_trusted() {
+    let mut world = World::new();
+    for _ in 0..300 {
+        world.offsets.iter_mut().for_each(|offset| *offset += 9_000);
+        world.watch(1);
+        assert_eq!(world.trusted().len(), 5);
+    }
+}
+
+#[test]
+fn honest_clock_is_trusted_after_a_long_pause() {
+    let mut world = World::new();
+    for day in 0..3 {
+        for _ in 0..600 {
+            world.offsets[1] += 200;
+            world.watch(1);
+            assert_eq!(world.trusted().len(), 5, "{day}");
+        }
+        world.now = world.now.saturating_add(Duration::from_secs(86_400));
+        world.offsets[1] += 4_000_000;
+        (0..5).for_each(|node| world.read(node));
+        assert!(!world.clocks.any_moved());
+        assert_eq!(world.trusted(), [0, 2, 3, 4], "far from the median and not watched");
+        world.watch(31);
+        assert_eq!(world.trusted().len(), 5);
+    }
+}
+
+#[test]
+fn slow_replies_cause_no_suspicion() {
+    let mut world = World::new();
+    world.watch(100);
+    world.clocks.observe(0, world.offsets[0] - 900_000, world.offsets[0] + 10, world.now);
+    world.clocks.observe(0, world.offsets[0] - 10, world.offsets[0] + 900_000, world.now);
+    assert!(!world.clocks.any_moved());
+}
+
+#[test]
+fn single_node_is_its_own_median() {
+    let ttl = Ttl::from_const(Duration::from_secs(10));
+    let mut clocks = Clocks::new(Quorum::majority(1).unwrap(), WINDOW, ttl, DriftFactor::DEFAULT);
+    let now = Instant::from_nanos(START);
+    assert_eq!(clocks.trust(0, now), Trust::Unwatched(None));
+    clocks.observe(0, 5, 10, now);
+    assert_eq!(clocks.trust(0, now), Trust::Trusted);
+}

@@ -1,0 +1,87 @@
+//! Decides whether the replies to a query rule out a holder. A missing reply never means "nobody".
+
+use std::time::Duration;
+
+use super::admit::Objection;
+use crate::id::{MemoryStatus, OwnerId};
+use crate::protocol::Quorum;
+
+/// The key of a writer, the entry of a reader, or the tombstone of either.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Key {
+    pub(crate) owner: OwnerId,
+    pub(crate) remaining: Option<Duration>,
+}
+
+/// The content of a node under one name.
+#[derive(Debug, Clone)]
+pub(crate) enum Content {
+    /// The reply is missing, or its keys [do not count](Objection::keeps_keys).
+    Unknown,
+    Vacant,
+    /// Held by an owner that the node does not name.
+    Anonymous,
+    Writer(Key),
+    Readers(Vec<Key>),
+}
+
+/// One node in a [`Snapshot`].
+#[derive(Debug, Clone)]
+pub(crate) struct NodeReply {
+    pub(crate) content: Content,
+    /// With an objection, the reply rules out no key.
+    pub(crate) objection: Option<Objection>,
+    pub(crate) status: MemoryStatus,
+}
+
+impl NodeReply {
+    pub(crate) fn keys(&self) -> &[Key] {
+        match &self.content {
+            Content::Writer(key) => std::slice::from_ref(key),
+            Content::Readers(keys) => keys,
+            Content::Unknown | Content::Vacant | Content::Anonymous => &[],
+        }
+    }
+
+    /// The key of this owner, or its tombstone.
+    pub(crate) fn key_of(&self, owner: OwnerId) -> Option<Key> {
+        self.keys().iter().copied().find(|key| key.owner.is_same_lease(owner))
+    }
+
+    fn may_have_granted(&self, owner: Option<OwnerId>) -> bool {
+        self.objection.is_some()
+            || matches!(self.content, Content::Unknown | Content::Anonymous)
+            || owner.is_some_and(|owner| self.key_of(owner).is_some())
+    }
+}
+
+/// The replies of all nodes about one name.
+#[derive(Debug, Clone)]
+pub(crate) struct Snapshot {
+    pub(crate) quorum: Quorum,
+    /// From [`witnesses`](super::admit::witnesses).
+    pub(crate) witnesses: usize,
+    pub(crate) nodes: Vec<NodeReply>,
+}
+
+impl Snapshot {
+    pub(crate) fn count(&self, is_counted: impl Fn(&NodeReply) -> bool) -> usize {
+        self.nodes.iter().filter(|node| is_counted(node)).count()
+    }
+
+    /// The number of nodes that may have granted to this owner. `None` stands for an owner that no reply names.
+    pub(crate) fn possible_votes(&self, owner: Option<OwnerId>) -> usize {
+        self.count(|node| node.may_have_granted(owner))
+    }
+
+    /// Whether this owner may have a quorum, in any node set.
+    pub(crate) fn could_hold(&self, owner: Option<OwnerId>) -> bool {
+        self.quorum.nodes().saturating_sub(self.possible_votes(owner)) < self.witnesses
+    }
+
+    /// Whether no writer and no reader can have a quorum.
+    pub(crate) fn is_held_by_nobody(&self) -> bool {
+        let named = self.nodes.iter().flat_map(NodeReply::keys).map(|key| Some(key.owner));
+        !named.chain([None]).any(|owner| self.could_hold(owner))
+    }
+}
