@@ -55,7 +55,7 @@
 //! The manual lists all [promises and their conditions][guarantees].
 //!
 //! # Auditing
-//! `src/protocol/safety/` has the client-side rules that can cause two holders: about 3,500 lines without tests, and
+//! `src/protocol/safety/` has the client-side rules that can cause two holders: about 3,900 lines without tests, and
 //! no I/O. Start with its [audit guide]. That names each rule's function, switch and test, and the few other files
 //! to read.
 //!

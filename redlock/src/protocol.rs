@@ -3,14 +3,19 @@
 //! There is no I/O, clock, random source or async code here. Time and replies are arguments, and decisions
 //! are results. So tests can try every order of replies, and simulations run the same code as production.
 
+mod invalid;
+mod lost;
+mod node_mask;
 pub(crate) mod safety;
 mod waiting;
 
+pub use invalid::{InvalidDriftFactor, InvalidQuorum};
+pub use lost::LostReason;
+pub(crate) use node_mask::NodeMask;
 pub(crate) use safety::clocks::{ClockFault, Clocks, Moved, Trust};
-pub use safety::lost::LostReason;
 pub use safety::membership::change::Progress;
-pub use safety::quorum::{DriftFactor, InvalidDriftFactor, InvalidQuorum, Quorum};
-pub(crate) use safety::quorum::{Fencing, NodeMask, ReleaseOutcome, Vote, VoteTally};
+pub use safety::quorum::{DriftFactor, Quorum};
+pub(crate) use safety::quorum::{Fencing, ReleaseOutcome, Vote, VoteTally};
 pub(crate) use safety::session::LockSession;
 pub(crate) use waiting::backoff::Backoff;
 pub(crate) use waiting::failure::{Ballot, RoundFailure, classify_failure};

@@ -31,7 +31,7 @@ fn variants(file: &str, name: &str) -> BTreeSet<String> {
 #[test]
 fn each_loss_and_each_failure_to_acquire_has_a_row() {
     for (head, file, name) in [
-        ("| reason (`LostReason`) |", "protocol/safety/lost.rs", "LostReason"),
+        ("| reason (`LostReason`) |", "protocol/lost.rs", "LostReason"),
         ("| error (`AcquireError`) |", "api/error.rs", "AcquireError"),
     ] {
         let rows: BTreeSet<String> =

@@ -86,18 +86,6 @@ impl Core {
         self.closed.load(Ordering::SeqCst)
     }
 
-    /// How many times a lease may be handed over within this process; `None` for never. `own` is the setting
-    /// of the lock.
-    pub(crate) fn handoff(&self, own: Option<u32>) -> Option<u32> {
-        // With this protection switched off, a process can keep a lock so long that others wait in vain.
-        const WITHOUT_BOUND: u32 = 1 << 20;
-        match own.unwrap_or(self.settings.handoff) {
-            0 => None,
-            _ if !self.driver.protections.handoff_bound() => Some(WITHOUT_BOUND),
-            most => Some(most),
-        }
-    }
-
     /// Completes once acquiring has stopped.
     pub(crate) async fn closed(&self) {
         // Subscribe before checking, so that a close in between is not missed.

@@ -1,9 +1,95 @@
-//! Every client-side rule that can cause two holders.
+//! The audit guide, and every client-side rule that can cause two holders.
+//!
+//! The code here has no I/O, lock or clock. `docs/protocol.md` has the proofs, and `docs/guarantees.md` lists
+//! their assumptions. Read the modules in the order of this table.
+//!
+//! A *switch* turns one rule off in builds with the feature `testing`. The table of safeguards in `docs/testing.md`
+//! shows the scenario on real servers that then fails. `./run-tests TEST` runs a test.
+//!
+//! # Rules
+//! | rule | function | switch | test |
+//! |---|---|---|---|
+//! | **quorum** | | | |
+//! | A quorum is at least a majority | `Quorum::new` | | `any_two_quorums_of_a_node_set_share_a_node` |
+//! | Each node has one vote in a round | `VoteTally::record` | | `tally_matches_a_plain_count` |
+//! | Validity counts from before the request, less the drift | `DriftFactor::valid_until` | `drift_allowance` | `scenarios::fast_nodes` |
+//! | A token counts once a quorum stores it | `Fencing::settled` | `fence_quorum` | `scenarios::token_of_a_minority` |
+//! | **session** | | | |
+//! | A late quorum grants nothing | `Round::is_late` | `validity_check` | `scenarios::late_replies` |
+//! | An extension never revives a lock | `LockSession::conclude` | `extend_in_time` | `scenarios::late_extension` |
+//! | A lock is lost when no quorum can have it | `Round::conclusion` | `lost_on_majority` | `scenarios::deleted_and_taken` |
+//! | An extension restores a key only in a new memory | `NodeAccount::may_restore` | `restore`, `restore_new_only` | `scenarios::deleted_and_held_in_between` |
+//! | A release repeats until no request can take effect | `NodeAccount::is_settled` | `release_unknown`, `adopt_stragglers` | `settled_session_leaves_nothing` |
+//! | **lease** | | | |
+//! | A holder learns of a loss before the validity ends | `LeaseMachine::lost_at` | `lost_ahead` | `scenarios::told_late` |
+//! | A shutdown releases only leases that no caller has | `LeaseMachine::apply` | | `within::lifecycle` |
+//! | The keys of a lost lease stay while its holder may work | `LeaseMachine::lose` | `takeover_delay`, `revoke_keeps_out` | `scenarios::revoked_while_working` |
+//! | The keys stay for the minimum hold time | `LeaseMachine::end_hold` | `at_least` | `scenarios::job_runs_twice` |
+//! | A hand-over ends the old hold, and draws a new token | `LeaseMachine::offer`, `LeaseMachine::end_of` | `handoff_hold`, `handoff_token`, `handoff_bound` | `scenarios::handed_over` |
+//! | The next hold begins with half of its TTL | `LeaseMachine::begin` | `handoff_validity` | `scenarios::handed_over_late` |
+//! | A reader's lease is never handed over | `Terms::handovers` | | `within::sharing` |
+//! | Extensions carry the last token of the span | `LeaseMachine::extend` | `fence_extend`, `fence_top` | `scenarios::forgotten_span` |
+//! | **admit, query** | | | |
+//! | A server counts once | `admit::admit` | `distinct_servers` | `scenarios::address_moves_to_member` |
+//! | A vote counts only in the client's node set, or the open next one | `restart::mismatch_except_fleet` | `node_set_epoch` | `scenarios::replaced_node` |
+//! | A missing reply never means "nobody" | `Snapshot::is_held_by_nobody` | | `deciding_silent_node_means_unknown` |
+//! | A query meets the quorums of neighbouring sets | `admit::witnesses` | `query_sets` | `scenarios::query_during_change` |
+//! | **restart** | | | |
+//! | A new memory gets a quarantine | `RestartGuard::next_mark` | `quarantine` | `scenarios::amnesia` |
+//! | Its counters then start above every token | `restart::floor` | `fence_floor` | `scenarios::forgotten_tokens` |
+//! | A floor from the time comes later, and is provisional | `RestartGuard::admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens` |
+//! | Locks end before a quarantine that is too short | `ShortQuarantines::observe` | `max_ttl_lowered` | `scenarios::short_quarantine` |
+//! | A holder relies on a learnt `maxExpiration` for 30 s at most | `MaxTtlSource::reliable_part` | | `learnt_max_ttl_is_relied_on_up_to_the_default` |
+//! | **clocks** | | | |
+//! | A node whose clock has moved loses its vote | `Clocks::trust`, `RestartGuard::after_clock_move` | `clock_guard` | `scenarios::clock_jump` |
+//! | A wrong own clock ends all locks | `RestartGuard::after_own_clock_move` | `own_clock` | `scenarios::clocks_jump_together` |
+//! | A distant clock gives no fencing token | `RestartGuard::clock_too_far` | `near_clocks` | `scenarios::absent_clock` |
+//! | **membership** | | | |
+//! | Only an address in the roster gets a marker | `membership::judge` | `roster` | `scenarios::edited_list` |
+//! | A server that returns to an address gets a quarantine | `ServerHistory::has_returned` | `returned_server` | `scenarios::server_returns` |
+//! | Each number of a node set has one list | `Proposal::validate` | `node_set_plan` | `scenarios::two_plans` |
+//! | A change begins only after the previous one | `View::progress` | | `change_begins_only_after_the_previous_one` |
+//! | Every node that stays refuses old clients, or is gone | `View::validate_presence` | `node_set_closed` | `scenarios::added_nodes` |
+//! | The new set settles after the old locks, above their tokens | `View::closure`, `View::floor_after` | `node_set_wait`, `node_set_floor` | `scenarios::removed_holders` |
+//! | **period** | | | |
+//! | Each read meets each earlier write | `period::is_quorum`, `period::awaited_nodes` | `period_quorum`, `period_read_all` | `scenarios::record_on_minority` |
+//! | The greatest version counts, and is copied | `Reading::latest`, `Reading::repair` | `period_latest`, `period_repair` | `scenarios::reset_undone` |
+//! | A job starts only under its lock, whose token is the version | `period::validate_lock`, `Reading::start` | `period_recheck`, `period_token` | `scenarios::paused_starter` |
+//! | **revoke** | | | |
+//! | A revocation writes only if it can stop every possible holder | `revoke::targets` | | `every_possible_holder_is_a_target` |
+//! | A tombstone outlasts the key | `Revocation::missing_tombstones` | | `tombstone_outlasts_the_key_and_spares_others` |
+//!
+//! # Files outside
+//! The engine collects the evidence for these rules, and keeps the order of their steps.
+//!
+//! | file | check | switch |
+//! |---|---|---|
+//! | `engine/lease.rs`, `engine/lease/requests.rs` | Each step reads the clock under the mutex. Replies become the right events | |
+//! | `engine/acquisition.rs` | Each round has a new owner token | `fresh_owner` |
+//! | `engine/driver/validation.rs`, `engine/health/votes.rs` | Every vote passes `admit` | |
+//! | `engine/monitor/memories.rs`, `engine/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` skips it | |
+//! | `engine/node_set.rs` | The order is plan, list, marker, wait | |
+//! | `engine/look.rs` | Replies become a `Snapshot` | |
+//! | `engine/period.rs`, `engine/period/copy.rs` | A failed start is taken back. A change of the node set copies all records | `period_rollback`, `copy_all_periods` |
+//! | `api/builder/connect.rs`, `engine/start/latecomers.rs` | No node votes before the preflight checks | `preflight` |
+//! | `api/election.rs`, `api/election/run.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` |
+//! | `env/clock.rs` | The clock counts suspend time | |
+//!
+//! The store must keep the contract in `node.rs`, which `testing::conformance` checks. For Redis these files do that.
+//!
+//! | file | check | switch |
+//! |---|---|---|
+//! | `backend/redis/scripts` | Only the owner changes a key, in time, and never shortens it | `stale_deadline`, `release_owner_check`, `extend_owner_check`, `never_shorten`, `revoke_seen` |
+//! | `backend/redis/scripts` | A counter rises once for each owner, and stays near the clock | `fence_once`, `fence_clamp` |
+//! | `backend/redis/scripts` | Readers exclude writers, each until its own end | `reader_exclusion`, `reader_expiry`, `reader_release`, `reader_clock_shift` |
+//! | `backend/redis/marking.rs`, `backend/redis/carry_over.rs` | A node grants only with the marker that the client has judged | `marker_check`, `quarantine_from_marker` |
+//! | `backend/redis/period.lua` | Only a greater version replaces a record | `period_order` |
+//! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` |
+//! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` |
 
 pub(crate) mod admit;
 pub(crate) mod clocks;
 pub(crate) mod lease;
-pub(crate) mod lost;
 pub(crate) mod membership;
 pub(crate) mod period;
 pub(crate) mod query;

@@ -1,7 +1,6 @@
 //! Validates the options of a lock, and passes them to the engine.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::Lock;
 use super::failure::{explain, is_outage};
@@ -76,17 +75,16 @@ impl Lock {
 
     fn hold_options(&self, core: &Core, ttl: Ttl) -> HoldOptions {
         let settings = &core.settings;
-        let takeover_delay =
-            if core.driver.protections.takeover_delay() { self.takeover_delay } else { Duration::ZERO };
         let (ttl, surplus) = settings.split_ttl(ttl);
         let terms = Terms {
             ttl,
             node_timeout: settings.node_timeout(ttl),
-            takeover_delay: takeover_delay.saturating_add(surplus),
+            takeover_delay: self.takeover_delay.saturating_add(surplus),
             at_least: self.at_least,
             renew_limit: self.renew_limit,
             // A period record has a token as its version, and the next token must come from the nodes.
-            handoff: core.handoff(self.handoff).filter(|_| self.once_per.is_none()),
+            handoff: Some(self.handoff.unwrap_or(settings.handoff))
+                .filter(|&most| most > 0 && self.once_per.is_none()),
             is_fenced: settings.fencing.is_some() || self.once_per.is_some(),
             is_shared: self.kind == LockKind::Shared,
         };

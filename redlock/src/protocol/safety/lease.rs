@@ -16,9 +16,9 @@ mod tests;
 
 use std::time::Duration;
 
-use super::lost::LostReason;
 use super::session::LockSession;
 use crate::id::{FencingToken, Instant, Ttl};
+use crate::protocol::LostReason;
 pub(crate) use event::{Actions, Change, Event, Outcome};
 pub(crate) use rounds::{Acquire, Extension, Length};
 
@@ -161,7 +161,7 @@ impl LeaseMachine {
         self.state = State::Lost { reason, is_delivered: self.is_delivered() };
         // In these cases the keys keep others out until the holder has stopped.
         let is_revoked = reason == LostReason::Revoked && self.session.on.revoke_keeps_out();
-        if self.terms.takeover_delay.is_zero() && !is_revoked && !self.is_kept(now) {
+        if self.takeover_delay().is_zero() && !is_revoked && !self.is_kept(now) {
             self.session.close();
         }
     }
@@ -214,6 +214,10 @@ impl LeaseMachine {
 
     fn is_delivered(&self) -> bool {
         matches!(self.state, State::Held | State::Lost { is_delivered: true, .. })
+    }
+
+    fn takeover_delay(&self) -> Duration {
+        if self.session.on.takeover_delay() { self.terms.takeover_delay } else { Duration::ZERO }
     }
 
     fn is_kept(&self, now: Instant) -> bool {

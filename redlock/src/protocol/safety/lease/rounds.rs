@@ -65,7 +65,7 @@ impl LeaseMachine {
             renew_until: None,
             token: None,
             top: None,
-            handovers: terms.handovers(),
+            handovers: terms.handovers().map(|most| if on.handoff_bound() { most } else { 1 << 20 }),
             former: Vec::new(),
         };
         lease.restart_least_time(now);
@@ -108,7 +108,7 @@ impl LeaseMachine {
 
     /// Adds the takeover delay and the minimum hold time to a TTL.
     pub(crate) fn on_nodes(&self, ttl: Ttl, now: Instant) -> Ttl {
-        let delayed = ttl.get().saturating_add(self.terms.takeover_delay);
+        let delayed = ttl.get().saturating_add(self.takeover_delay());
         Ttl::new(delayed.max(self.kept_until.saturating_since(now))).unwrap_or(ttl)
     }
 

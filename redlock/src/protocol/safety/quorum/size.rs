@@ -1,5 +1,7 @@
 //! How many nodes there are, and how many must grant.
 
+use crate::protocol::InvalidQuorum;
+
 /// The number of nodes, and how many of them must agree: at least a majority.
 ///
 /// Any two quorums of a node set share a node. The safety of the lock depends on that, so a smaller quorum
@@ -61,38 +63,4 @@ impl Quorum {
     pub(crate) const fn as_stored(self) -> (u32, u32) {
         (self.nodes as u32, self.size as u32)
     }
-}
-
-/// These numbers are not a valid quorum.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum InvalidQuorum {
-    /// There are no nodes.
-    #[error("no nodes are given; a lock needs at least one, and five tolerate two failures")]
-    NoNodes,
-    /// More nodes than [`Quorum::MAX_NODES`].
-    #[error(
-        "{nodes} nodes are given; at most {} are allowed (several groups scale further than one large one)",
-        Quorum::MAX_NODES
-    )]
-    TooManyNodes {
-        /// The number of nodes.
-        nodes: usize,
-    },
-    /// Two such quorums might share no node, and two clients could hold the lock.
-    #[error("a quorum of {size} of {nodes} nodes is below a majority; at least {} must grant", nodes / 2 + 1)]
-    BelowMajority {
-        /// How many nodes there are.
-        nodes: usize,
-        /// The requested quorum.
-        size: usize,
-    },
-    /// The quorum is larger than the number of nodes.
-    #[error("a quorum of {size} exceeds the number of nodes ({nodes}); lower it, or add nodes")]
-    AboveNodes {
-        /// How many nodes there are.
-        nodes: usize,
-        /// The requested quorum.
-        size: usize,
-    },
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::id::{Instant, Ttl};
+use crate::protocol::InvalidDriftFactor;
 
 /// The precision of key expiry and of clock readings, as in the Redlock specification: 2 ms.
 const FIXED: Duration = Duration::from_millis(2);
@@ -60,12 +61,4 @@ impl Default for DriftFactor {
     fn default() -> Self {
         Self::DEFAULT
     }
-}
-
-/// A drift factor out of range.
-#[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
-#[error("a drift factor of {factor} is out of range; it must be between 0 and {}", DriftFactor::MAX)]
-pub struct InvalidDriftFactor {
-    /// The factor that was given.
-    pub factor: f64,
 }

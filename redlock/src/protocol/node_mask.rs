@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_set_has_every_node_that_a_quorum_can_have_once_and_no_other() {
+    fn mask_holds_each_possible_node_once() {
         let mut set = NodeMask::default();
         for node in 0..Quorum::MAX_NODES {
             assert!(!set.contains(node));

@@ -1,0 +1,75 @@
+//! The audit guide names only code that exists, and every switch.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use redlock::Protections;
+
+fn path(below_root: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(below_root)
+}
+
+/// The text of all files below a path.
+fn source(path: &Path) -> String {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.map(|entry| source(&entry.unwrap().path())).collect(),
+        Err(_) => fs::read_to_string(path).unwrap(),
+    }
+}
+
+/// The names in backticks in the columns with this heading.
+fn column(heading: &str) -> Vec<String> {
+    let guide = source(&path("redlock/src/protocol/safety.rs"));
+    let (mut index, mut names) = (None, Vec::new());
+    for line in guide.lines() {
+        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+        index = index.filter(|_| cells.len() > 1).or(cells.iter().position(|cell| *cell == heading));
+        names.extend(
+            index.into_iter().flat_map(|index| cells[index].split('`').skip(1).step_by(2)).map(String::from),
+        );
+    }
+    assert!(names.len() > 10, "{heading}: {names:?}");
+    names
+}
+
+#[test]
+fn every_switch_has_a_row() {
+    let all: BTreeSet<String> = Protections::NAMES.iter().map(ToString::to_string).collect();
+    assert_eq!(BTreeSet::from_iter(column("switch")), all);
+}
+
+#[test]
+fn functions_exist() {
+    let safety = source(&path("redlock/src/protocol/safety"));
+    for name in column("function") {
+        let (scope, function) = name.split_once("::").unwrap();
+        let has_scope = safety.contains(&format!("impl {scope}"))
+            || safety.contains(&format!("> {scope}<"))
+            || path(&format!("redlock/src/protocol/safety/{scope}.rs")).exists();
+        assert!(has_scope && safety.contains(&format!("fn {function}(")), "{name}");
+    }
+}
+
+#[test]
+fn tests_exist() {
+    let unit_tests = source(&path("redlock/src/protocol")) + &source(&path("redlock/src/engine"));
+    let has_word = |file: &str, word: &str| {
+        source(&path(file)).split(|c: char| c != '_' && !c.is_alphanumeric()).any(|other| other == word)
+    };
+    for name in column("test") {
+        let exists = match name.split_once("::") {
+            Some(("scenarios", scenario)) => has_word("tests/chaos/tests/chaos/scenarios.rs", scenario),
+            Some(("within", bound)) => has_word("tests/simulation/tests/simulation/model.rs", bound),
+            _ => unit_tests.contains(&format!("fn {name}(")),
+        };
+        assert!(exists, "{name}");
+    }
+}
+
+#[test]
+fn files_exist() {
+    for file in column("file") {
+        assert!(path(&format!("redlock/src/{file}")).exists(), "{file}");
+    }
+}
