@@ -6,8 +6,6 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is the one place for them")]
 
 mod clock;
-#[cfg(feature = "redis")]
-mod idle;
 mod process;
 mod real;
 mod timer;
@@ -20,9 +18,9 @@ use futures::future::BoxFuture;
 
 use crate::id::{Instant, OwnerToken};
 
-#[cfg(feature = "redis")]
-pub(crate) use idle::when_idle;
 pub(crate) use process::Process;
+#[cfg(feature = "redis")]
+pub(crate) use real::callers_runtime;
 pub(crate) use real::{RealEnv, block_on, is_in_async_task, wait_for};
 
 impl Instant {

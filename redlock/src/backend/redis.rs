@@ -1,8 +1,8 @@
 //! Redis and Valkey, one master as a node.
 //!
 //! A lock is a plain string key with an owner token and a TTL, as other Redlock clients store it. Every
-//! operation is one script. Votes have a connection of their own (`connection`). fred does what is no vote
-//! (`client`), with its own reconnects, retries and timeouts switched off.
+//! operation is one script. Votes use the library's own connection (`connection`). Notifications, and queries
+//! to sentinels and Cluster members, use the crate fred (`client`), without its reconnects, retries and timeouts.
 
 mod acl;
 mod ask;

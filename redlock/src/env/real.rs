@@ -24,8 +24,10 @@ thread_local! {
     static IS_OURS: Cell<bool> = const { Cell::new(false) };
 }
 
-pub(super) fn is_own_thread() -> bool {
-    IS_OURS.get()
+/// The tokio runtime of this thread, unless the thread belongs to the library.
+#[cfg(feature = "redis")]
+pub(crate) fn callers_runtime() -> Option<Handle> {
+    if IS_OURS.get() { None } else { Handle::try_current().ok() }
 }
 
 /// Starts a thread that belongs to the library.
@@ -98,7 +100,7 @@ pub(crate) fn is_in_async_task() -> bool {
 /// Blocks the thread until `env` has completed a task, but at most for `longest` of real time. Does nothing
 /// on the library's own threads, which would wait for themselves.
 pub(crate) fn wait_for(env: &dyn Env, longest: Duration, task: impl Future<Output = ()> + Send + 'static) {
-    if is_own_thread() {
+    if IS_OURS.get() {
         return;
     }
     let (running, ended) = mpsc::channel::<()>();

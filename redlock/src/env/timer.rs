@@ -118,7 +118,7 @@ impl Future for Sleep {
         if now >= this.at {
             return Poll::Ready(());
         }
-        // It is already in the queue with this waker, so the lock is not needed.
+        // The timer is already in the queue with this waker, so the lock is not needed.
         if this.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
             return Poll::Pending;
         }

@@ -4,7 +4,7 @@ use super::RedisConfig;
 use super::keys;
 use crate::backend::common::failure::Failure;
 
-/// What every node runs.
+/// The commands that every node needs.
 const COMMANDS: [&str; 11] = [
     "+info",
     "+script|load",

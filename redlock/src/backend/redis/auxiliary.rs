@@ -1,4 +1,4 @@
-//! What the auxiliary key of a name holds: `counter`, or `counter mark description`, one string.
+//! The value of a name's auxiliary key: `counter`, or `counter mark description`, one string.
 //!
 //! The mark is the beginning of the described owner's token. An earlier owner's description stays until the
 //! next grant. The mark keeps it from being taken for that of a client that only writes the main key: a

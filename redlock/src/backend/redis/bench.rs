@@ -14,7 +14,7 @@ pub fn script_texts() -> [String; 3] {
         .map(|script| script.render("benchmark", Guard::Off, &Protections::default()))
 }
 
-/// What the scripts of [`script_texts`] need to acquire or extend for 30 s. `hint` is the server's time in
+/// The argument that the scripts of [`script_texts`] need to acquire or extend for 30 s. `hint` is the server's time in
 /// microseconds, to acquire with a fencing token. Such a request is never late.
 pub fn script_argument(owner: OwnerToken, hint: Option<u64>) -> Box<[u8]> {
     let fence = hint.map(|last| Count { keep: 632_000, last, span: 1, description: None });

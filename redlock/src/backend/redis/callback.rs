@@ -6,7 +6,7 @@ use super::RedisNode;
 use super::connection::Outcome;
 use super::decode::{Decoded, Decoder};
 use super::link::Session;
-use super::reply::{Answer, ScriptReply};
+use super::reply::{Returned, ScriptReply};
 use super::scripts::Script;
 use crate::id::Instant;
 use crate::node::{Grant, Released, Reply, ReplyTo};
@@ -49,7 +49,7 @@ impl Callback {
     pub(super) fn call(self, outcome: Outcome<ScriptReply>) {
         match self {
             Self::Vote { origin, proposed, reply_to } => {
-                let decoder = if proposed.is_some() { Answer::fenced_vote } else { Answer::vote };
+                let decoder = if proposed.is_some() { Returned::fenced_vote } else { Returned::vote };
                 reply_to(origin.decode(outcome, decoder).map(|(reply, _)| match reply {
                     Reply::Granted(grant) => {
                         let grant = Grant { counter: grant.counter.or(proposed), ..grant };
@@ -59,7 +59,7 @@ impl Callback {
                 }));
             }
             Self::Release { origin, unsettled, reply_to } => {
-                reply_to(origin.decode(outcome, Answer::was_held).map(|(was_held, clock)| {
+                reply_to(origin.decode(outcome, Returned::was_held).map(|(was_held, clock)| {
                     // Without any stated deadline, no request was sent that could still run.
                     let settled_after = unsettled.and_then(|until| origin.node.times().settled_after(until));
                     Released::new(was_held, settled_after.is_none_or(|settled| clock > Some(settled)))

@@ -14,7 +14,7 @@ use crate::backend::common::marker_text::{self, Text};
 use crate::id::Roster;
 
 /// Writes the server's present ids into its marker. The incarnation stays, so all clients go on with it. Also
-/// notes whether the server writes every change to disk before it answers. Says whether the marker must be
+/// notes whether the server writes every change to disk before it replies. Says whether the marker must be
 /// read again.
 pub(super) async fn carry_over(
     shared: &Shared,

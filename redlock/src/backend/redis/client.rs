@@ -1,6 +1,6 @@
-//! A connection of fred's, for what is no vote: questions to sentinels and to members of a Cluster, and wake-ups.
+//! A connection of the crate fred, for notifications, and for queries to sentinels and Cluster members.
 //!
-//! It is used once. When it breaks, fred's client is thrown away with everything in its queue.
+//! A connection is used once. When it breaks, fred's client is thrown away with everything in its queue.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -26,9 +26,9 @@ use crate::node::NodeErrorKind;
 
 pub(super) struct Client {
     pub(super) fred: FredClient,
-    /// How many commands were sent, and the number of the latest that was answered.
+    /// The number of commands sent, and the number of the latest one with a reply.
     sent: AtomicU64,
-    answered: AtomicU64,
+    replied: AtomicU64,
     closed: OnceLock<Failure>,
     closing: Notify,
     pub(super) control: Control,
@@ -66,7 +66,7 @@ impl Running {
         let client = Arc::new(Client {
             fred: fred_client(settings, config.access.connect_timeout),
             sent: AtomicU64::new(0),
-            answered: AtomicU64::new(0),
+            replied: AtomicU64::new(0),
             closed: OnceLock::new(),
             closing: Notify::new(),
             control: Control::default(),
@@ -110,22 +110,22 @@ impl Client {
             return Outcome::NotSent(why.clone());
         }
         let number = self.sent.fetch_add(1, Ordering::AcqRel) + 1;
-        if number - self.answered().min(number) > MAX_PENDING as u64 {
+        if number - self.replied().min(number) > MAX_PENDING as u64 {
             self.control.ask(ControlRequest::Close);
             let detail = "too many commands in a row were not answered";
             return Outcome::NotSent(Failure::new(NodeErrorKind::Overloaded, detail));
         }
         let command = CustomCommand::new_static(command, None::<u16>, false);
-        let answer = std::pin::pin!(self.fred.custom_raw(command, arguments));
+        let pending = std::pin::pin!(self.fred.custom_raw(command, arguments));
         // After its connection has ended, fred keeps new commands for ever. The second signal ends them.
-        let why = match select(answer, closing).await {
+        let why = match select(pending, closing).await {
             Either::Left((Ok(frame), _)) => {
-                self.answered.fetch_max(number, Ordering::AcqRel);
+                self.replied.fetch_max(number, Ordering::AcqRel);
                 if reply::error(&frame).is_some_and(|text| failure::is_for(&text, "NOAUTH")) {
                     // The next connection logs in again.
                     self.control.ask(ControlRequest::Close);
                 }
-                return Outcome::Answered(frame);
+                return Outcome::Replied(frame);
             }
             Either::Left((Err(error), _)) => error.details().to_owned(),
             Either::Right(_) => String::new(),
@@ -139,11 +139,11 @@ impl Client {
         name: &'static str,
         arguments: Vec<Value>,
     ) -> Result<Resp3Frame, Failure> {
-        self.call(name, arguments).await.of_command(name, self.answered() == 0)
+        self.call(name, arguments).await.of_command(name, self.replied() == 0)
     }
 
-    fn answered(&self) -> u64 {
-        self.answered.load(Ordering::Acquire)
+    fn replied(&self) -> u64 {
+        self.replied.load(Ordering::Acquire)
     }
 
     /// Ends every command on the connection. The first reason stays.

@@ -79,7 +79,7 @@ impl RedisClusterNode {
         Ok(Arc::new(Self { address, shared, _task: task }))
     }
 
-    /// Sends a request to the master of the name's slot. Returns the answer and that master.
+    /// Sends a request to the master of the name's slot. Returns the reply and that master.
     async fn route<T>(
         &self,
         name: &LockName,
@@ -89,16 +89,16 @@ impl RedisClusterNode {
         let map = self.map()?;
         let first = self.master(&map, slot)?;
         let error = match send(Arc::clone(&first)).await {
-            Ok(answer) => return Ok((answer, first)),
+            Ok(reply) => return Ok((reply, first)),
             Err(error) if error.kind == NodeErrorKind::Moved => error,
             Err(error) => return Err(self.failed(error)),
         };
-        // The request had no effect. The member that answered knows where the slot is now.
+        // The request had no effect. The member that replied knows where the slot is now.
         self.shared.look_at_slots(first.server());
         let next = self.after(&map, slot).await;
         match next.filter(|next| !Arc::ptr_eq(next, &first)) {
             Some(next) => match send(Arc::clone(&next)).await {
-                Ok(answer) => Ok((answer, next)),
+                Ok(reply) => Ok((reply, next)),
                 Err(error) => Err(self.failed(error)),
             },
             None => Err(self.failed(error)),
@@ -163,15 +163,15 @@ impl RedisClusterNode {
     }
 
     /// Whether no other master can still run a request with the deadline `unsettled`: the slot may have had
-    /// another master when the request was sent. This goes by the masters' clocks, as their last answers have
+    /// another master when the request was sent. This goes by the masters' clocks, as their last replies have
     /// shown them.
-    fn is_over_elsewhere(&self, unsettled: Instant, answered: &Arc<RedisNode>) -> bool {
+    fn is_over_elsewhere(&self, unsettled: Instant, replier: &Arc<RedisNode>) -> bool {
         if !self.shared.protections.settle_everywhere() {
             return true;
         }
         let now = self.shared.env.now();
         let Ok(map) = self.map() else { return false };
-        let mut others = map.masters().iter().filter(|master| !Arc::ptr_eq(master, answered));
+        let mut others = map.masters().iter().filter(|master| !Arc::ptr_eq(master, replier));
         let retired = *lock(&self.shared.retired);
         let behind = std::time::Duration::from_micros(retired);
         now > unsettled.saturating_add(behind)
@@ -216,10 +216,10 @@ impl Node for RedisClusterNode {
             // The sender lives in `self`, so that this cannot fail.
             drop(view.wait_for(|view| !matches!(view, View::Starting)).await);
             let map = self.map()?;
-            let answers = join_all(map.masters().iter().map(|master| Arc::clone(master).probe())).await;
-            let (known, mut failed): (Vec<_>, Vec<_>) = answers.into_iter().partition(Result::is_ok);
+            let replies = join_all(map.masters().iter().map(|master| Arc::clone(master).probe())).await;
+            let (known, mut failed): (Vec<_>, Vec<_>) = replies.into_iter().partition(Result::is_ok);
             // Failures that do not heal by themselves come first.
-            failed.sort_by_key(|answer| answer.as_ref().is_err_and(|error| error.kind.is_transient()));
+            failed.sort_by_key(|reply| reply.as_ref().is_err_and(|error| error.kind.is_transient()));
             match failed.into_iter().next() {
                 Some(failed) => failed.map_err(|error| self.failed(error)),
                 None => Ok(combined(known.into_iter().flatten())),
@@ -329,7 +329,7 @@ impl Node for RedisClusterNode {
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
             let map = self.map()?;
-            let answers = map.masters().iter().map(|master| Arc::clone(master).examine());
+            let replies = map.masters().iter().map(|master| Arc::clone(master).examine());
             let mut all = Examination::new(vec![FindingKind::Other {
                 severity: Severity::Note,
                 what: "is a Cluster, which has no restart guard: after a failover or restart it can grant \
@@ -338,9 +338,9 @@ impl Node for RedisClusterNode {
                 advice: Some("use independent masters if two holders would do harm".to_owned()),
             }]);
             let mut of_masters = Vec::new();
-            for (master, answer) in map.masters().iter().zip(join_all(answers).await) {
+            for (master, reply) in map.masters().iter().zip(join_all(replies).await) {
                 let Examination { findings, eviction_policy, clock, round_trips, .. } =
-                    answer.map_err(|error| self.failed(error))?;
+                    reply.map_err(|error| self.failed(error))?;
                 of_masters.push((master.address(), findings));
                 all.eviction_policy = all.eviction_policy.or(eviction_policy);
                 all.clock = all.clock.or(clock);

@@ -3,7 +3,7 @@
 use super::connection::Outcome;
 use super::failure::{is_for, refused_by_server};
 use super::link::Session;
-use super::reply::{Answer, ProtocolError, ScriptReply};
+use super::reply::{ProtocolError, Returned, ScriptReply};
 use super::scripts::Script;
 use super::{RedisNode, acl};
 use crate::backend::common::lock;
@@ -11,7 +11,7 @@ use crate::backend::common::reconnect::ControlRequest;
 use crate::node::{NodeError, NodeErrorKind};
 
 /// Reads the reply of one kind of script.
-pub(super) type Decoder<T> = fn(Answer) -> Result<T, ProtocolError>;
+pub(super) type Decoder<T> = fn(Returned) -> Result<T, ProtocolError>;
 
 /// A decoded reply, with the server's clock in microseconds if the script has read it.
 pub(super) type Decoded<T> = Result<(T, Option<u64>), NodeError>;
@@ -29,20 +29,20 @@ impl RedisNode {
         outcome: Outcome<ScriptReply>,
         decoder: Decoder<T>,
     ) -> Decoded<T> {
-        let answer = match outcome {
-            Outcome::Answered(ScriptReply::Answer(answer)) if !answer.is_unmarked() => answer,
+        let returned = match outcome {
+            Outcome::Replied(ScriptReply::Returned(returned)) if !returned.is_unmarked() => returned,
             failed => return Err(self.error_of(session, script, failed)),
         };
-        let clock = answer.clock;
-        let result = decoder(answer).map_err(|why| self.protocol_error(session, script, &why))?;
+        let clock = returned.clock;
+        let result = decoder(returned).map_err(|why| self.protocol_error(session, script, &why))?;
         Ok((result, clock))
     }
 
     #[cold]
     fn error_of(&self, session: &Session, script: Script, outcome: Outcome<ScriptReply>) -> NodeError {
         match outcome {
-            Outcome::Answered(ScriptReply::Answer(_)) => self.unmarked(),
-            Outcome::Answered(ScriptReply::Refused(text)) => {
+            Outcome::Replied(ScriptReply::Returned(_)) => self.unmarked(),
+            Outcome::Replied(ScriptReply::Refused(text)) => {
                 if let Some(why) = session.connection.refuses_scripts().filter(|_| is_for(&text, "NOSCRIPT"))
                 {
                     return why.about(UNKNOWN_SCRIPTS).to_error(&self.address);
@@ -50,7 +50,7 @@ impl RedisNode {
                 let rights = || acl::rule(&self.shared.config);
                 refused_by_server(&self.address, script.name(), &text, rights)
             }
-            Outcome::Answered(ScriptReply::ProtocolError(why)) => self.protocol_error(session, script, &why),
+            Outcome::Replied(ScriptReply::ProtocolError(why)) => self.protocol_error(session, script, &why),
             Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded => why.to_error(&self.address),
             Outcome::NotSent(why) => self.not_connected(&why.detail),
             Outcome::Lost(why) => self.disconnected(&why),
@@ -84,7 +84,7 @@ impl RedisNode {
         NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail)
     }
 
-    /// An answer that does not fit puts all later ones in doubt, so the connection is closed.
+    /// A reply that does not fit puts all later ones in doubt, so the connection is closed.
     fn protocol_error(&self, session: &Session, script: Script, why: &ProtocolError) -> NodeError {
         session.connection.control.ask(ControlRequest::Close);
         let detail =

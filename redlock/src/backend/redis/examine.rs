@@ -26,7 +26,7 @@ use judge::{Client, Unread};
 /// Settings that INFO does not tell. None of them is a secret, and no other setting may be read.
 const SETTINGS: [&str; 5] = ["appendfsync", "save", "timeout", "maxclients", "stop-writes-on-bgsave-error"];
 
-/// What a server said of itself, as far as it let us read it.
+/// A server's description of itself, as far as the ACL permits reading it.
 struct Readings {
     info: String,
     /// In the order of [`SETTINGS`].
@@ -35,7 +35,7 @@ struct Readings {
     loads_truncated_log: bool,
     /// The error reply with which it refuses every write, if it does.
     refusal: Option<String>,
-    /// What the ACL forbids of what the scripts do.
+    /// The rights that the scripts need and the ACL denies.
     missing: Result<Vec<String>, Unread>,
     /// Whether the ACL certainly forbids `CLIENT TRACKING`.
     must_poll: bool,
@@ -68,7 +68,7 @@ pub(super) async fn examine(shared: &Shared, session: &Session) -> Result<Examin
     Ok(examination)
 }
 
-/// An answer to TIME.
+/// A reply to TIME.
 struct Time {
     micros: u64,
     sent: Instant,
@@ -108,7 +108,7 @@ async fn read(shared: &Shared, session: &Session) -> Result<Readings, Failure> {
     let (info, checked) = join(connection.command("INFO", vec![]), checked).await;
     let info = info?;
     let info = reply::text(&info).ok_or_else(|| not_redis("its reply to INFO is not text"))?.to_owned();
-    // It may have become a replica since it was last judged.
+    // The server may have become a replica since it was last judged.
     Server::judge(&info, &info)?;
     let checked = checked?;
 
@@ -160,7 +160,7 @@ async fn setting(
 async fn default_user_is_open(connection: &Arc<Connection>, may: Result<(), Unread>) -> Result<bool, Unread> {
     may?;
     let frame = ask(connection, "ACL", vec!["GETUSER".into(), "default".into()]).await?;
-    // The answer contains hashes of passwords. Only the flags are read.
+    // The reply contains hashes of passwords. Only the flags are read.
     let Resp3Frame::Array { data, .. } = &frame else { return Err(Unread::new("no list of flags")) };
     let flags = data.iter().position(|item| reply::text(item) == Some("flags"));
     let flags = flags.and_then(|at| reply::texts(data.get(at + 1)?));

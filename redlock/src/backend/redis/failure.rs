@@ -1,4 +1,4 @@
-//! What goes wrong with a connection or a command, put into the words and kinds of a node.
+//! Maps the failures of connections and commands to a node's error kinds and messages.
 
 use std::io;
 use std::sync::Arc;
@@ -145,7 +145,7 @@ fn reason(text: &str) -> Option<(&'static str, NodeErrorKind)> {
     })
 }
 
-/// What an error reply means. `None`: it does not prove that nothing changed.
+/// The meaning of an error reply. `None`: it does not prove that nothing changed.
 pub(super) fn server_error(text: &str) -> Option<NodeErrorKind> {
     reason(text).map(|(_, kind)| kind)
 }
@@ -265,7 +265,7 @@ mod tests {
         assert_eq!(without_script("ERR proxy: gone"), "ERR proxy: gone");
     }
 
-    /// What Redis 6.2, 7.0 and 8.2 and Valkey 9.1 say, as they say it.
+    /// The exact error replies of Redis 6.2, 7.0 and 8.2 and Valkey 9.1.
     #[test]
     fn a_reply_that_changes_nothing_is_known_by_its_reason_wherever_that_stands() {
         use NodeErrorKind::{Denied, Moved, NotReady, ReadOnly, Unsupported, WrongType};

@@ -1,4 +1,4 @@
-//! What a server says about itself (INFO), and whether it can be a node.
+//! A server's identity (INFO), and whether it can be a node.
 //!
 //! `redis_version` of Valkey is the version of Redis that it is compatible with. Its own version and mode
 //! have fields of their own.
@@ -33,7 +33,7 @@ pub(super) struct Server {
     pub(super) history: String,
     /// The server was a replica, and has the data of its former master.
     pub(super) was_promoted: bool,
-    /// It is a member of a Cluster.
+    /// The server is a member of a Cluster.
     is_member: bool,
     /// The server hands scripts on to its log and its replicas, as Redis does before 7.0.
     shares_scripts: bool,

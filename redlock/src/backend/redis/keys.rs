@@ -1,4 +1,4 @@
-//! What our keys are called on a Redis.
+//! The names of the library's keys on Redis.
 //!
 //! The main key of a lock is `prefix:name`, as with other Redlock clients. All other keys begin with a lead
 //! of their own. A main key that would begin so is escaped.
@@ -7,13 +7,13 @@ use std::borrow::Cow;
 
 use fred::util::redis_keyslot;
 
-pub(super) use crate::backend::common::main_key::{escaped, main, name_of, unescaped, write_main};
+pub(super) use crate::backend::common::main_key::{escaped, main, name_of, unescaped};
 use crate::node::Ticket;
 
 const AUXILIARY: &[u8] = b"#redlock:aux:{";
 /// The start of the key of a period record.
 pub(super) const PERIOD: &str = "#redlock:aux:period:{";
-/// What every auxiliary key begins with.
+/// The start of every auxiliary key.
 pub(super) const AUXILIARY_LEAD: &str = "#redlock:aux:";
 /// The key of a node's marker.
 pub(super) const MARKER: &str = "#redlock:marker";

@@ -31,7 +31,7 @@ use crate::node::clock::NodeClock;
 use crate::protections::Protections;
 use crate::telemetry;
 
-/// What the node and its task share.
+/// The state that the node and its task share.
 pub(super) struct Shared {
     pub(super) config: RedisConfig,
     pub(super) dialer: Arc<Dialer>,
@@ -44,7 +44,7 @@ pub(super) struct Shared {
     pub(super) telemetry: telemetry::Link,
 }
 
-/// What the server's marker said. It is stored as text, which is empty where there is none.
+/// The server's marker. Its stored text is empty where there is none.
 pub(super) type Marker = MarkerState<String>;
 
 /// A connection to a server that has been judged and knows our scripts.
@@ -56,7 +56,7 @@ pub(super) struct Session {
     pub(super) server: Server,
     pub(super) hashes: Hashes,
     pub(super) marker: Marker,
-    /// Whether the server wrote every change to disk before it answered, as far as that was asked.
+    /// Whether the server wrote every change to disk before it replied, as far as that was asked.
     pub(super) durable: bool,
 }
 
@@ -70,7 +70,7 @@ impl Session {
 }
 
 impl Shared {
-    /// Takes the server's clock out of an answer.
+    /// Takes the server's clock out of a reply.
     pub(super) fn sample(&self, micros: u64, sent: Instant) {
         let received = self.env.now();
         lock(&self.clock).sample(micros, sent, received);
@@ -82,7 +82,7 @@ impl Shared {
         self.env.now().saturating_since(judged)
     }
 
-    /// It was asked now.
+    /// Records that the server's identity was read now.
     pub(super) fn note_judged(&self) {
         *lock(&self.judged) = self.env.now();
     }
@@ -115,7 +115,7 @@ async fn live(shared: &Arc<Shared>) -> Failure {
             set_up(shared, &config, &opened.connection).await
         };
         let session = session.await.map_err(|failure| match opened.connection.end() {
-            // The reader knows better why there was no answer.
+            // The reader knows better why there was no reply.
             Some(why) if failure.kind == NodeErrorKind::Unreachable => why.clone(),
             _ => failure,
         })?;
@@ -254,13 +254,13 @@ async fn set_up(
 /// scripts that it knows. So locks can be renewed and released over a new connection.
 pub(super) async fn load(connection: &Arc<Connection>, text: String) -> Result<Str, Failure> {
     let text = Str::from(text);
-    let answer = connection.command("SCRIPT", vec!["LOAD".into(), text.clone().into()]).await;
-    let refusal = answer.as_ref().err().filter(|failure| failure.kind == NodeErrorKind::ReadOnly);
+    let reply = connection.command("SCRIPT", vec!["LOAD".into(), text.clone().into()]).await;
+    let refusal = reply.as_ref().err().filter(|failure| failure.kind == NodeErrorKind::ReadOnly);
     connection.note_script(refusal.cloned());
     if refusal.is_some() {
         return Ok(sha1_smol::Sha1::from(&*text).digest().to_string().into());
     }
-    let frame = answer?;
+    let frame = reply?;
     let hash = reply::text(&frame).filter(|hash| hash.len() == 40);
     hash.map(Str::from).ok_or_else(|| not_redis("its reply to SCRIPT LOAD is not a hash"))
 }
@@ -268,7 +268,7 @@ pub(super) async fn load(connection: &Arc<Connection>, text: String) -> Result<S
 /// Reads the server's clock, however many requests wait. A failure shows with the next request.
 pub(super) async fn read_clock(shared: &Shared, connection: &Connection) {
     let sent = shared.env.now();
-    if let Outcome::Answered(frame) = connection.call_unbounded("TIME", Vec::new()).await {
+    if let Outcome::Replied(frame) = connection.call_unbounded("TIME", Vec::new()).await {
         reply::time(&frame).into_iter().for_each(|micros| shared.sample(micros, sent));
     }
 }
@@ -344,13 +344,13 @@ async fn watch_over(
         read_clock(shared, connection).await;
         Ok(())
     };
-    let (has_waiting, answers) = (|| connection.is_waited_for(), || connection.answered());
+    let (has_waiting, replies) = (|| connection.is_waited_for(), || connection.replies());
     let auth = |arguments| connection.command("AUTH", arguments);
     let mut reason = Box::pin(async {
         tokio::select! {
             biased;
             why = connection.ended() => why,
-            why = until_silent(&*shared.env, has_waiting, answers, ping) => why,
+            why = until_silent(&*shared.env, has_waiting, replies, ping) => why,
             why = sentinel::moved(shared, config) => why,
             why = until_moved(shared, config, connection) => why,
             never = log::keep_signed(shared) => match never {},

@@ -81,15 +81,14 @@ async fn scan(
         "TYPE".into(),
         "string".into(),
     ];
-    let answer =
-        connection.command("SCAN", arguments).await.map_err(|failure| with_right(failure, listed))?;
-    let (next, keys) = step(&answer).ok_or_else(|| not_redis("its reply to SCAN is malformed"))?;
+    let reply = connection.command("SCAN", arguments).await.map_err(|failure| with_right(failure, listed))?;
+    let (next, keys) = step(&reply).ok_or_else(|| not_redis("its reply to SCAN is malformed"))?;
     Ok((keys.filter_map(name_of).collect(), (next != b"0").then(|| Value::from(next))))
 }
 
 /// The next cursor, and the keys that were found.
-fn step(answer: &Resp3Frame) -> Option<(&[u8], impl Iterator<Item = &[u8]>)> {
-    let Resp3Frame::Array { data, .. } = answer else { return None };
+fn step(reply: &Resp3Frame) -> Option<(&[u8], impl Iterator<Item = &[u8]>)> {
+    let Resp3Frame::Array { data, .. } = reply else { return None };
     let [Resp3Frame::BlobString { data: next, .. }, Resp3Frame::Array { data: keys, .. }] = data.as_slice()
     else {
         return None;

@@ -29,7 +29,7 @@ const MIN_SIGN_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_SIGN_INTERVAL: Duration = Duration::from_secs(10);
 const MICROS_PER_SECOND: u64 = 1_000_000;
 
-/// Whether the server writes every change to disk before it answers.
+/// Whether the server writes every change to disk before it replies.
 pub(super) async fn is_durable(connection: &Arc<Connection>) -> Result<bool, Failure> {
     let is = |name: &'static str, wanted: &'static str| {
         let setting = connection.command("CONFIG", vec!["GET".into(), name.into()]);

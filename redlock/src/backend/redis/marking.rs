@@ -8,7 +8,7 @@ use fred::types::Value;
 use futures::future::join;
 
 use super::link::{self, Marker, Session};
-use super::reply::Answer;
+use super::reply::Returned;
 use super::scripts::Script;
 use super::{RedisNode, keys, log, roster};
 use crate::backend::common::marker_change::changed;
@@ -21,7 +21,7 @@ use crate::node::{Identity, Inspection, MarkRequest, MemoryStatus, NodeError, No
 const JUDGE_EVERY: Duration = Duration::from_secs(10);
 
 impl RedisNode {
-    /// Who the server is now. With the restart guard this usually takes one round trip.
+    /// Reads the server's identity. With the restart guard this usually takes one round trip.
     pub(super) async fn look(&self, session: &Arc<Session>) -> Result<Identity, NodeError> {
         if session.marker == Marker::Unguarded {
             link::read_clock(&self.shared, &session.connection).await;
@@ -33,7 +33,7 @@ impl RedisNode {
             keys::MARKER.into(),
             keys::TOP.into(),
         ];
-        let looked = self.call_script(session, Script::Look, all, Answer::ceiling);
+        let looked = self.call_script(session, Script::Look, all, Returned::ceiling);
         let (looked, roster) = join(looked, roster::read(&session.connection)).await;
         let is_recent = self.shared.last_judged() < JUDGE_EVERY;
         let identity = match looked {
@@ -110,14 +110,14 @@ impl RedisNode {
         ];
         let all = arguments(session.hashes.of(Script::Mark).clone(), texts);
         // Another client may have been first. What is stored now counts.
-        self.call_script(&session, Script::Mark, all, Answer::marked).await?;
+        self.call_script(&session, Script::Mark, all, Returned::marked).await?;
         let set_up = || session.connection.control.ask(ControlRequest::SetUp);
         self.shared.state.refresh(&session, set_up, |now| now.marker != session.marker).await;
         Ok(self.session()?.marker.status())
     }
 }
 
-/// What EVALSHA needs to change the marker.
+/// The arguments of EVALSHA that change the marker.
 pub(super) fn arguments(hash: Str, texts: [String; 8]) -> Vec<Value> {
     let mut all: Vec<Value> = vec![hash.into(), 2.into(), keys::MARKER.into(), keys::AUXILIARY_LEAD.into()];
     all.extend(texts.map(Value::from));

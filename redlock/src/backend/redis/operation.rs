@@ -27,7 +27,7 @@ pub(super) enum Operation {
         terms: Terms,
         fence: Least,
     },
-    /// `tells_time`: the answer must say what the server's clock says.
+    /// `tells_time`: the reply must contain the server's clock.
     Release {
         owner: OwnerToken,
         tells_time: bool,
@@ -42,7 +42,6 @@ pub(super) enum Operation {
     },
     ReleaseShared {
         owner: OwnerToken,
-        tells_time: bool,
     },
     Inspect,
     Leave {
@@ -58,7 +57,7 @@ pub(super) struct Queued {
     pub(super) ticket: Ticket,
 }
 
-/// Who may have a name, for how long, and until when it may be given.
+/// The owner, the TTL, and the deadline after which the server refuses the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Terms {
     pub(super) owner: OwnerToken,
@@ -75,7 +74,7 @@ pub(super) struct Count {
     /// The last token of the span that the hint gives. Usually this is the value that is stored.
     pub(super) last: u64,
     pub(super) span: u64,
-    /// Who the owner is, stored with the last token.
+    /// The owner's description, stored with the last token.
     pub(super) description: Option<Description>,
 }
 
@@ -84,7 +83,7 @@ pub(super) struct Count {
 pub(super) struct Least {
     pub(super) keep: u64,
     pub(super) to: u64,
-    /// Who the owner is, stored with it.
+    /// The owner's description, stored with the counter.
     pub(super) description: Option<Description>,
 }
 
@@ -104,16 +103,16 @@ impl Operation {
     }
 
     /// The index into `operations` of `scripts/batch.lua`. A release is sent without one.
-    fn number(&self) -> u64 {
+    fn number(&self) -> Option<u64> {
         match self {
-            Self::Acquire { .. } => 1,
-            Self::Extend { .. } => 2,
-            Self::Raise { .. } => 3,
-            Self::Release { .. } => 0,
-            Self::Inspect => 4,
-            Self::Leave { .. } => 5,
-            Self::Shared { .. } => 6,
-            Self::ReleaseShared { .. } => 7,
+            Self::Acquire { .. } => Some(1),
+            Self::Extend { .. } => Some(2),
+            Self::Raise { .. } => Some(3),
+            Self::Release { .. } => None,
+            Self::Inspect => Some(4),
+            Self::Leave { .. } => Some(5),
+            Self::Shared { .. } => Some(6),
+            Self::ReleaseShared { .. } => Some(7),
         }
     }
 
@@ -155,7 +154,7 @@ impl Operation {
         all.len()
     }
 
-    /// What EVALSHA needs to run it alone on this main key.
+    /// The arguments of EVALSHA that run it alone on this main key.
     pub(super) fn alone(&self, hash: &Str, key: &[u8], guard_keys: &[&'static str]) -> Vec<Value> {
         let bytes = |bytes: Vec<u8>| Value::Bytes(bytes.into());
         let mut all = Vec::with_capacity(6 + guard_keys.len());
@@ -167,31 +166,20 @@ impl Operation {
         all
     }
 
-    /// Returns its deadline, and leaves zero in its place.
-    pub(super) fn take_deadline(&mut self) -> Option<u64> {
-        match self {
-            Self::Acquire { terms, .. }
-            | Self::Extend { terms, .. }
-            | Self::Raise { terms, .. }
-            | Self::Shared { terms, .. } => Some(std::mem::take(&mut terms.deadline)),
-            _ => None,
-        }
-    }
-
-    /// Replaces the content of `packed` by its entry in a batch.
-    pub(super) fn pack_entry(&self, key_count: usize, packed: &mut Packed) {
-        packed.bytes.clear();
-        if !matches!(self, Self::Release { .. }) {
-            packed.number(self.number());
+    /// Its entry in a batch.
+    pub(super) fn entry(&self, key_count: usize) -> Vec<u8> {
+        let mut packed = Packed::new();
+        if let Some(number) = self.number() {
+            packed.number(number);
             packed.number(key_count as u64);
         }
-        packed.argument_at = packed.bytes.len();
-        self.pack(packed);
+        self.pack(&mut packed);
+        packed.bytes
     }
 
     /// Its argument when it is sent alone.
     pub(super) fn argument(&self) -> Vec<u8> {
-        let mut packed = Packed { bytes: Vec::with_capacity(USUAL), ..Packed::default() };
+        let mut packed = Packed::new();
         self.pack(&mut packed);
         packed.bytes
     }
@@ -243,10 +231,7 @@ impl Operation {
                     packed.short_text(ticket.as_bytes());
                 }
             }
-            Self::ReleaseShared { owner, tells_time } => {
-                packed.owner(owner);
-                packed.boolean(*tells_time);
-            }
+            Self::ReleaseShared { owner } => packed.owner(owner),
             Self::Leave { ticket } => packed.short_text(ticket.as_bytes()),
             Self::Release { owner, .. } => packed.bytes.extend_from_slice(&owner.hex()),
             Self::Inspect => packed.nothing(1),
@@ -257,13 +242,8 @@ impl Operation {
 /// Values in MessagePack, one behind the other. It takes a script less time to unpack them than the server to read
 /// as many arguments. Numbers that a command needs are texts, which saves a conversion. Numbers that Lua calculates
 /// with are numbers.
-#[derive(Default)]
-pub(super) struct Packed {
+struct Packed {
     bytes: Vec<u8>,
-    /// The start of the argument, behind the header of an entry.
-    argument_at: usize,
-    /// The start of the deadline's eight bytes.
-    deadline_at: usize,
 }
 
 /// How many bytes an operation has at most, unless its description is long.
@@ -278,21 +258,8 @@ const SHORT_TEXT: u8 = 0xa0;
 const LONG_TEXT: u8 = 0xda;
 
 impl Packed {
-    /// The operation's entry in a batch.
-    pub(super) fn entry(&self) -> &[u8] {
-        &self.bytes
-    }
-
-    /// The argument of an operation that is sent alone.
-    pub(super) fn argument(&self) -> &[u8] {
-        &self.bytes[self.argument_at..]
-    }
-
-    /// Replaces the deadline, here and in a `copy` of the argument. The operation must have one.
-    pub(super) fn set_deadline(&mut self, deadline: u64, copy: &mut [u8]) {
-        let bytes = deadline.min(i64::MAX as u64).to_be_bytes();
-        self.bytes[self.deadline_at..][..8].copy_from_slice(&bytes);
-        copy[self.deadline_at - self.argument_at..][..8].copy_from_slice(&bytes);
+    fn new() -> Self {
+        Self { bytes: Vec::with_capacity(USUAL) }
     }
 
     /// Lua would read a value above half of the range as negative.
@@ -343,9 +310,7 @@ impl Packed {
     fn terms(&mut self, terms: &Terms) {
         self.owner(&terms.owner);
         self.text(terms.ttl);
-        self.bytes.push(NUMBER);
-        self.deadline_at = self.bytes.len();
-        self.bytes.extend_from_slice(&terms.deadline.min(i64::MAX as u64).to_be_bytes());
+        self.number(terms.deadline);
     }
 
     /// For how long the counter is kept, the text to be stored, and the number in it.

@@ -1,4 +1,4 @@
-//! Reads the answers of the scripts. A server may send anything, and only an exact answer is a grant.
+//! Reads the replies of the scripts. A server may send anything, and only an exact reply is a grant.
 
 use std::slice::from_ref;
 use std::sync::Arc;
@@ -17,9 +17,9 @@ const LARGEST: u64 = 1 << 53;
 /// The clock in 2001. A server that says less in a bare number is not believed.
 const LEAST: i64 = 1_000_000_000_000_000;
 
-/// An answer in the form that all scripts share.
+/// The values that a script has returned, in the form that all scripts share.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Answer {
+pub(super) struct Returned {
     code: i64,
     /// The server's clock when the script ran, in microseconds, if the script has read it.
     pub(super) clock: Option<u64>,
@@ -44,30 +44,30 @@ struct Details {
     readers: Option<Box<[ReaderEntry]>>,
 }
 
-/// An answer that no script of ours gives.
+/// A reply that no script of ours gives.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ProtocolError(pub(super) &'static str);
 
-/// What a server says to one operation.
+/// The reply to one operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ScriptReply {
-    Answer(Answer),
+    Returned(Returned),
     /// An error reply.
     Refused(Arc<str>),
     ProtocolError(ProtocolError),
 }
 
 impl ScriptReply {
-    /// To one that was sent alone.
+    /// Reads the reply to an operation that was sent alone.
     pub(super) fn of_one(frame: &Resp3Frame) -> Self {
         match error(frame) {
             Some(text) => Self::Refused(text.into()),
-            None => Answer::read(frame).map_or_else(Self::ProtocolError, Self::Answer),
+            None => Returned::read(frame).map_or_else(Self::ProtocolError, Self::Returned),
         }
     }
 }
 
-/// What a server says to a batch.
+/// The reply to a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Batch {
     /// Its clock, if it says anything of the kind.
@@ -76,8 +76,8 @@ pub(super) struct Batch {
     pub(super) each: Vec<ScriptReply>,
 }
 
-/// Reads the answer to a batch of `count` operations. If one value does not fit, or their number is wrong,
-/// the whole answer is a protocol error: nobody can tell which value belongs to which operation.
+/// Reads the reply to a batch of `count` operations. If one value does not fit, or their number is wrong,
+/// the whole reply is a protocol error: nobody can tell which value belongs to which operation.
 pub(super) fn of_batch(frame: &Resp3Frame, count: usize) -> Batch {
     let all = |told| Batch { clock: None, each: vec![told; count] };
     if let Some(text) = error(frame) {
@@ -96,7 +96,8 @@ pub(super) fn of_batch(frame: &Resp3Frame, count: usize) -> Batch {
     };
     match read() {
         Ok(each) => {
-            let clock = |told: &ScriptReply| if let ScriptReply::Answer(it) = told { it.clock } else { None };
+            let clock =
+                |told: &ScriptReply| if let ScriptReply::Returned(it) = told { it.clock } else { None };
             Batch { clock: each.iter().find_map(clock), each }
         }
         Err(error) => all(ScriptReply::ProtocolError(error)),
@@ -107,7 +108,7 @@ pub(super) fn of_batch(frame: &Resp3Frame, count: usize) -> Batch {
 fn in_batch(frame: &Resp3Frame) -> Result<ScriptReply, ProtocolError> {
     match frame {
         Resp3Frame::BlobString { data, .. } => Ok(ScriptReply::Refused(String::from_utf8_lossy(data).into())),
-        _ => Answer::read(frame).map(ScriptReply::Answer),
+        _ => Returned::read(frame).map(ScriptReply::Returned),
     }
 }
 
@@ -121,11 +122,11 @@ fn clock(number: i64) -> Result<Option<u64>, ProtocolError> {
     clock.map(Some).ok_or(ProtocolError("a clock out of range"))
 }
 
-impl Answer {
+impl Returned {
     /// A number alone is a success.
     pub(super) fn read(frame: &Resp3Frame) -> Result<Self, ProtocolError> {
         match frame {
-            // Other commands have small numbers for answers. None of them must ever be taken for a grant.
+            // Other commands have small numbers for replies. None of them must ever be taken for a grant.
             Resp3Frame::Number { data: 0..LEAST, .. } => Err(ProtocolError("an invalid timestamp")),
             Resp3Frame::Number { data, .. } => {
                 Ok(Self { code: code::DONE, clock: clock(*data)?, ..Self::default() })
@@ -150,9 +151,9 @@ impl Answer {
             (code::MISSING, [_, _, waiters]) | (code::HELD, [_, _, _, _, waiters]) => {
                 let waiters = u8::try_from(number(waiters)?)
                     .map_err(|_| ProtocolError("a number of waiters out of range"))?;
-                let mut answer = Self::with(code, clock, &rest[..rest.len() - 1])?;
-                answer.details.get_or_insert_default().waiters = waiters;
-                return Ok(answer);
+                let mut returned = Self::with(code, clock, &rest[..rest.len() - 1])?;
+                returned.details.get_or_insert_default().waiters = waiters;
+                return Ok(returned);
             }
             _ => {}
         }
@@ -283,7 +284,7 @@ pub(super) fn time(frame: &Resp3Frame) -> Option<u64> {
     Some(total).filter(|total| (1..LARGEST).contains(total))
 }
 
-/// A string answer; an error is none.
+/// A string reply; an error is none.
 pub(super) fn text(frame: &Resp3Frame) -> Option<&str> {
     match frame {
         Resp3Frame::SimpleString { data, .. }
@@ -301,7 +302,7 @@ fn bytes(frame: &Resp3Frame) -> Result<&[u8], ProtocolError> {
     }
 }
 
-/// The value in an answer of a name and its value.
+/// The value in a reply of a name and its value.
 pub(super) fn second(frame: &Resp3Frame) -> Option<&str> {
     match frame {
         Resp3Frame::Array { data, .. } => data.get(1).and_then(text),
@@ -315,7 +316,7 @@ pub(super) fn texts(frame: &Resp3Frame) -> Option<Vec<&str>> {
     Some(data.iter().map(|item| text(item).unwrap_or_default()).collect())
 }
 
-/// An error answer.
+/// An error reply.
 pub(super) fn error(frame: &Resp3Frame) -> Option<String> {
     match frame {
         Resp3Frame::SimpleError { data, .. } => Some(data.to_string()),
@@ -367,14 +368,14 @@ mod tests {
     const NOW: i64 = 1_700_000_000_000_000;
 
     #[test]
-    fn answers_mean_what_the_scripts_say() {
-        let vote = |numbers: &[i64]| Answer::read(&ints(numbers)).unwrap().vote().unwrap();
+    fn script_replies_are_decoded() {
+        let vote = |numbers: &[i64]| Returned::read(&ints(numbers)).unwrap().vote().unwrap();
         let refused = |reason, remaining| Reply::Refused(Refusal::new(reason, remaining));
         assert_eq!(vote(&[0, NOW]), Reply::Granted(Grant::default()));
-        assert_eq!(Answer::read(&int(NOW)), Answer::read(&ints(&[0, NOW])));
-        let fenced = |numbers: &[i64]| Answer::read(&ints(numbers)).unwrap().fenced_vote();
+        assert_eq!(Returned::read(&int(NOW)), Returned::read(&ints(&[0, NOW])));
+        let fenced = |numbers: &[i64]| Returned::read(&ints(numbers)).unwrap().fenced_vote();
         assert_eq!(fenced(&[0, NOW, 7]), Ok(Reply::Granted(Grant::with_counter(7))));
-        assert!(Answer::read(&ints(&[0, NOW, 7])).unwrap().vote().is_err(), "nobody asked for a counter");
+        assert!(Returned::read(&ints(&[0, NOW, 7])).unwrap().vote().is_err(), "nobody asked for a counter");
         for counter in [0, -1, 1 << 53, i64::MAX] {
             assert!(fenced(&[0, NOW, counter]).is_err(), "{counter}");
         }
@@ -382,7 +383,7 @@ mod tests {
         assert_eq!(vote(&[1, NOW, 7]), refused(RefusalReason::Held, Some(Duration::from_millis(7))));
         assert_eq!(vote(&[1, NOW, -1]), refused(RefusalReason::Held, None));
         let named = array(vec![int(1), int(NOW), int(7), string("0a")]);
-        let Ok(Reply::Refused(named)) = Answer::read(&named).unwrap().vote() else { panic!("a refusal") };
+        let Ok(Reply::Refused(named)) = Returned::read(&named).unwrap().vote() else { panic!("a refusal") };
         assert_eq!(
             (named.remaining, named.owner),
             (Some(Duration::from_millis(7)), Some(OwnerId::of_stored(b"0a")))
@@ -390,32 +391,32 @@ mod tests {
         assert_eq!(vote(&[2, NOW]), refused(RefusalReason::Missing, None));
         assert_eq!(vote(&[3, NOW]), refused(RefusalReason::Stale, None));
         let numbers = [1, NOW, i64::MAX, 9].map(int);
-        let answer = |texts: [&[u8]; 2]| {
+        let returned = |texts: [&[u8]; 2]| {
             let texts =
                 texts.map(|text| Resp3Frame::BlobString { data: text.to_vec().into(), attributes: None });
-            Answer::read(&array(numbers.iter().cloned().chain(texts).collect())).unwrap()
+            Returned::read(&array(numbers.iter().cloned().chain(texts).collect())).unwrap()
         };
-        let described = answer([b"0123456789", b"01234567 web-3 1 2"]).inspection().unwrap();
+        let described = returned([b"0123456789", b"01234567 web-3 1 2"]).inspection().unwrap();
         assert_eq!(described.description.unwrap().as_str(), "web-3 1 2");
-        let answer = answer([b"\xff", b""]);
-        assert_eq!(answer.clock, Some(1_700_000_000_000_000));
-        let inspection = answer.inspection().unwrap();
+        let returned = returned([b"\xff", b""]);
+        assert_eq!(returned.clock, Some(1_700_000_000_000_000));
+        let inspection = returned.inspection().unwrap();
         assert!(inspection.held && inspection.counter == Some(9));
     }
 
     #[test]
     fn only_a_release_may_leave_the_clock_unread() {
         for (frame, was_held) in [(int(-1), true), (ints(&[2, -1]), false)] {
-            let answer = Answer::read(&frame).unwrap();
-            assert_eq!((answer.clock, answer.clone().was_held()), (None, Ok(was_held)));
-            assert!(answer.clone().vote().is_err() && answer.fenced_vote().is_err());
+            let returned = Returned::read(&frame).unwrap();
+            assert_eq!((returned.clock, returned.clone().was_held()), (None, Ok(was_held)));
+            assert!(returned.clone().vote().is_err() && returned.fenced_vote().is_err());
         }
     }
 
     #[test]
-    fn a_number_that_is_no_clock_is_the_answer_to_something_else() {
+    fn small_number_is_no_grant() {
         for number in [0, 1, 12_345, 1_700_000_000, 1 << 53, i64::MAX, -2, i64::MIN] {
-            assert!(Answer::read(&int(number)).is_err(), "{number}");
+            assert!(Returned::read(&int(number)).is_err(), "{number}");
         }
     }
 
@@ -432,13 +433,13 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_a_batch_is_one_to_each_of_its_operations_or_to_none() {
+    fn batch_reply_is_all_or_nothing() {
         let read = |frames: Vec<Resp3Frame>, count| of_batch(&array(frames), count);
         let told = read(vec![int(NOW), ints(&[0, NOW, 7]), ints(&[1, NOW, 5]), string("WRONGTYPE x")], 4);
         assert_eq!(told.clock, u64::try_from(NOW).ok());
-        let answer = |numbers: &[i64]| ScriptReply::Answer(Answer::read(&ints(numbers)).unwrap());
+        let returned = |numbers: &[i64]| ScriptReply::Returned(Returned::read(&ints(numbers)).unwrap());
         let refused = ScriptReply::Refused("WRONGTYPE x".into());
-        assert_eq!(told.each, [answer(&[0, NOW]), answer(&[0, NOW, 7]), answer(&[1, NOW, 5]), refused]);
+        assert_eq!(told.each, [returned(&[0, NOW]), returned(&[0, NOW, 7]), returned(&[1, NOW, 5]), refused]);
         for (odd, count) in [
             (vec![], 1),
             (vec![int(NOW), int(NOW)], 1),
@@ -470,9 +471,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn only_the_exact_answer_is_a_grant(frame in frame()) {
-            let reply = Answer::read(&frame).and_then(Answer::vote);
-            let _ = Answer::read(&frame).and_then(Answer::fenced_vote);
+        fn only_exact_reply_grants(frame in frame()) {
+            let reply = Returned::read(&frame).and_then(Returned::vote);
+            let _ = Returned::read(&frame).and_then(Returned::fenced_vote);
             let exact = match &frame {
                 Resp3Frame::Number { data, .. } => (LEAST..1 << 53).contains(data),
                 Resp3Frame::Array { data, .. } => matches!(data.as_slice(),
@@ -480,8 +481,8 @@ mod tests {
                 _ => false,
             };
             prop_assert_eq!(matches!(reply, Ok(Reply::Granted(_))), exact);
-            let _ = Answer::read(&frame).and_then(Answer::was_held);
-            let _ = Answer::read(&frame).and_then(Answer::inspection);
+            let _ = Returned::read(&frame).and_then(Returned::was_held);
+            let _ = Returned::read(&frame).and_then(Returned::inspection);
             let _ = time(&frame);
         }
     }

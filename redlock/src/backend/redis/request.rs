@@ -7,12 +7,12 @@ use fred::types::Value;
 use tokio::sync::oneshot;
 
 use super::callback::{Callback, Origin};
-use super::connection::{Encoded, Waiting};
+use super::connection::Request;
 use super::decode::{Decoded, Decoder};
 use super::link::{self, Session};
 use super::operation::{Count, Least, Operation, Queued, Terms};
 use super::readers::Action;
-use super::reply::Answer;
+use super::reply::Returned;
 use super::scripts::{Guard, Script};
 use super::{RedisNode, keys};
 use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl, millis_up};
@@ -86,10 +86,9 @@ impl RedisNode {
             Err(error) => return callback(Err(error)),
         };
         let &ReleaseRequest { ref name, owner, unsettled, .. } = request;
-        let tells_time = unsettled.is_some();
         let operation = match request.mode {
-            LockMode::Exclusive => Operation::Release { owner, tells_time },
-            LockMode::Shared => Operation::ReleaseShared { owner, tells_time },
+            LockMode::Exclusive => Operation::Release { owner, tells_time: unsettled.is_some() },
+            LockMode::Shared => Operation::ReleaseShared { owner },
         };
         self.send_script(&session, name, operation, give_up_at, |origin| Callback::Release {
             origin,
@@ -99,11 +98,11 @@ impl RedisNode {
     }
 
     pub(super) fn send_inspect(self: &Arc<Self>, name: &LockName, callback: ReplyTo<Inspection>) {
-        self.send_untimed(name, Operation::Inspect, Answer::inspection, callback);
+        self.send_untimed(name, Operation::Inspect, Returned::inspection, callback);
     }
 
     pub(super) fn send_leave(self: &Arc<Self>, place: &QueuePlace, callback: ReplyTo<()>) {
-        let decoder = |answer: Answer| answer.was_held().map(drop);
+        let decoder = |returned: Returned| returned.was_held().map(drop);
         self.send_untimed(&place.queue, Operation::Leave { ticket: place.ticket }, decoder, callback);
     }
 
@@ -136,10 +135,8 @@ impl RedisNode {
     ) {
         let origin =
             Origin { node: Arc::clone(self), session: Arc::clone(session), script: operation.script() };
-        let waiting = Waiting::new(give_up_at, callback(origin));
-        Encoded::with(&self.shared.config.prefix, name, operation, |encoded| {
-            session.connection.request(&session.hashes, encoded, waiting);
-        });
+        let request = Request { hashes: &session.hashes, key: &self.key(name), operation: &operation };
+        session.connection.request(request, give_up_at, callback(origin));
     }
 
     /// Calls a script that is never part of a batch. `arguments` are those of EVALSHA.
@@ -222,7 +219,7 @@ impl RedisNode {
                 Operation::Shared { action: Action::Revoke, terms, fence: None, description, ticket: None };
             let (script, hashes) = (revoke.script(), &session.hashes);
             let all = revoke.alone(hashes.of(script), &self.key(&name), hashes.guard_keys(script));
-            return Ok(self.call_script(&session, script, all, Answer::vote).await?.0);
+            return Ok(self.call_script(&session, script, all, Returned::vote).await?.0);
         }
         let fence = Least { description, ..least(ttl, &Raise::new(0, retention)) };
         let text = Script::Revoke.render(
@@ -235,7 +232,7 @@ impl RedisNode {
         let guard_keys = session.hashes.guard_keys(Script::Revoke);
         // The script takes the arguments of a raise.
         let all = Operation::Raise { terms, fence }.alone(&hash, &self.key(&name), guard_keys);
-        Ok(self.call_script(&session, Script::Revoke, all, Answer::fenced_vote).await?.0)
+        Ok(self.call_script(&session, Script::Revoke, all, Returned::fenced_vote).await?.0)
     }
 
     pub(super) fn key(&self, name: &LockName) -> Vec<u8> {

@@ -1,17 +1,17 @@
 //! The Lua that runs on the server: one script per operation, and one that runs many of them ([`Script::Batch`]).
 //!
-//! Each script is one file in `scripts/`. Shared constants and functions are in `prelude.lua`; [`assemble`]
-//! adds those that a script uses. A batch calls the same files as functions.
+//! Each script is one file in `scripts/`. Shared constants and functions are in `scripts/lib/`; see [`assemble`].
+//! A batch calls the same files as functions.
 //!
 //! Every call declares all keys that its script may touch. The keys of the restart guard come last.
 //!
-//! A success is answered with the server's clock in microseconds. Any other answer is `{code, clock}` with up to
+//! A success replies with the server's clock in microseconds. Any other reply is `{code, clock}` with up to
 //! five values behind, as [`super::reply`] reads them. A script that fails leaves nothing behind: it reads before it
 //! writes, or restores what it has changed. Redis lets a script that has written finish whatever the memory limit
 //! says.
 //!
 //! The first line contains the server's `run_id`, and scripts are called only by their hash (EVALSHA, never
-//! EVAL). So another process behind the same address answers NOSCRIPT, instead of granting a lock that its
+//! EVAL). So another process behind the same address replies NOSCRIPT, instead of granting a lock that its
 //! predecessor had given away.
 //!
 //! With the restart guard the scripts that grant or prolong also contain the expected marker. They do nothing
@@ -28,12 +28,12 @@ use super::{keys, readers};
 use crate::backend::common::marker_text::{self, MarkerState};
 use crate::node::{Marker, QueuePlace, ReaderEntry, Ticket};
 use crate::protections::Protections;
-use assemble::Assembler;
+use assemble::Constants;
 
 /// Encloses the name of a constant in a template.
 const PLACEHOLDER: char = '\0';
 
-/// What the scripts of one connection expect of the server's memory.
+/// The marker that the scripts of one connection expect on the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Guard<'a> {
     /// Nothing: the restart guard is off.
@@ -67,7 +67,7 @@ pub(super) enum Script {
     Revoke,
 }
 
-/// What a script's answer begins with.
+/// The first element of a script's reply.
 pub(super) mod code {
     pub(in super::super) const DONE: i64 = 0;
     pub(in super::super) const HELD: i64 = 1;
@@ -91,6 +91,18 @@ impl Script {
         Self::Mark,
         Self::Batch,
         Self::Settle,
+        Self::Leave,
+        Self::Shared,
+        Self::ReleaseShared,
+    ];
+
+    /// Those that a batch has as functions.
+    const BATCHED: [Self; 8] = [
+        Self::Acquire,
+        Self::Extend,
+        Self::Raise,
+        Self::Release,
+        Self::Inspect,
         Self::Leave,
         Self::Shared,
         Self::ReleaseShared,
@@ -131,7 +143,7 @@ impl Script {
         }
     }
 
-    /// The Lua expression that gives the parameters of the file. `KEYS[2]` is the counter's key only if the
+    /// The Lua expression that stands for `...` in the file. `KEYS[2]` is the counter's key only if the
     /// operation has a counter, and `KEYS[3]` the queue's only if it has a ticket.
     fn arguments(self) -> &'static str {
         match self {
@@ -166,34 +178,35 @@ impl Script {
 
     /// The script with placeholders for the constants of a [`Guard`].
     fn template(self, protections: &Protections) -> String {
-        let mut constants = fixed_constants();
-        constants.extend(
-            Guard::Off.constants().map(|(name, _)| (name, format!("{PLACEHOLDER}{name}{PLACEHOLDER}"))),
-        );
-        if matches!(self, Self::Release | Self::Leave) {
+        let placeholder = |(name, _)| (name, format!("{PLACEHOLDER}{name}{PLACEHOLDER}"));
+        let mut constants = assemble::lua_constants();
+        constants.extend(rust_constants().into_iter().chain(Guard::Off.constants().map(placeholder)));
+        let mut script = String::new();
+        assemble::append(&mut script, &self.source(), &constants, protections);
+        script
+    }
+
+    /// The files of the script, concatenated.
+    fn source(self) -> String {
+        const CLOCK: &str = include_str!("scripts/lib/clock.lua");
+        const MARKER: &str = include_str!("scripts/lib/marker.lua");
+        let mut source = "local call = redis.call\n".to_owned();
+        match self {
             // Reading the clock would cost as much as the rest of a release.
-            constants.push(("now", "-1".to_owned()));
-        }
-        constants.push(("CLOCK_IF_READ", if self == Self::Batch { "now" } else { "-1" }.to_owned()));
-        let mut script = Assembler::new(&constants, protections);
-        if self == Self::Batch {
-            // Clock and marker are read once for all operations.
-            script.define("now");
-            script.define("marker_error");
-            for operation in [
-                Self::Acquire,
-                Self::Extend,
-                Self::Raise,
-                Self::Release,
-                Self::Inspect,
-                Self::Leave,
-                Self::Shared,
-                Self::ReleaseShared,
-            ] {
-                script.add_function(operation.name(), operation.file());
+            Self::Release | Self::Leave => source.push_str("local now = -1\n"),
+            Self::Settle | Self::ReleaseShared | Self::Inspect | Self::Look | Self::Mark => {
+                source.push_str(CLOCK)
+            }
+            Self::Acquire | Self::Extend | Self::Raise | Self::Shared | Self::Revoke | Self::Batch => {
+                source.extend([CLOCK, MARKER]);
             }
         }
-        script.finish(self.file(), self.arguments())
+        if self == Self::Batch {
+            for operation in Self::BATCHED {
+                source.extend(["local function ", operation.name(), "(...)\n", operation.file(), "end\n"]);
+            }
+        }
+        source + &self.file().replacen(" = ...", &format!(" = {}", self.arguments()), 1)
     }
 }
 
@@ -224,7 +237,7 @@ impl<'a> Guard<'a> {
         [
             // The marker with which the server grants. Without the restart guard there is none.
             ("MARKER", expected),
-            // What was under the marker's key when the connection was set up.
+            // The value of the marker's key when the connection was set up.
             ("STORED", stored),
             // Where fencing counters begin. There is none in quarantine.
             ("FLOOR", floor.map_or_else(|| "nil".to_owned(), |floor| floor.to_string())),
@@ -235,7 +248,7 @@ impl<'a> Guard<'a> {
 }
 
 /// The constants that the scripts share with the Rust code.
-fn fixed_constants() -> Vec<(&'static str, String)> {
+fn rust_constants() -> Constants {
     vec![
         ("MARKER_KEY", quoted(keys::MARKER)),
         ("TOP_KEY", quoted(keys::TOP)),
@@ -321,17 +334,35 @@ mod tests {
     fn every_constant_is_defined() {
         for script in Script::ALL.into_iter().chain([Script::Revoke]) {
             let text = render(script, &Protections::default());
-            for name in assemble::tokens(&text).filter(|token| assemble::is_constant(token)) {
-                assert!(["KEYS", "ARGV"].contains(&name), "{script:?}: {name}");
+            let outside_strings = text.split('\'').step_by(2);
+            for word in outside_strings.flat_map(|code| code.split(assemble::is_separator)) {
+                let is_constant = word.starts_with(|first: char| first.is_ascii_uppercase());
+                assert!(!is_constant || ["KEYS", "ARGV"].contains(&word), "{script:?}: {word}");
             }
         }
     }
 
     #[test]
-    fn a_free_cycle_creates_no_function() {
+    fn functions_are_included_before_use() {
+        let batch = render(Script::Batch, &Protections::default());
+        let definitions =
+            batch.lines().filter_map(|line| line.strip_prefix("local function ")?.split_once('('));
+        let names: Vec<_> = definitions.map(|(name, _)| name).collect();
+        for script in Script::ALL.into_iter().chain([Script::Revoke]) {
+            let text = render(script, &Protections::default());
+            for name in &names {
+                if let Some((before, _)) = text.split_once(&format!("{name}(")) {
+                    assert!(before.ends_with("local function "), "{script:?}: {name}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn free_cycle_creates_no_function() {
         let acquire = render(Script::Acquire, &Protections::default());
-        let (fast_path, slow_path) = acquire.split_once("local holder").unwrap();
-        assert!(!fast_path.contains("function") && slow_path.contains("function"), "{acquire}");
+        let (fast_path, _) = acquire.split_once("local function held").unwrap();
+        assert!(!fast_path.contains("function") && fast_path.contains("'NX'"), "{acquire}");
         assert!(!render(Script::Release, &Protections::default()).contains("function"));
     }
 
@@ -345,11 +376,15 @@ mod tests {
     /// A safeguard is a line of its own, so its absence changes nothing else.
     #[cfg(feature = "testing")]
     #[test]
-    fn a_safeguard_that_is_off_is_missing_from_the_scripts() {
+    fn disabled_safeguard_is_left_out() {
         let mut safeguards: Vec<&str> = Script::ALL
             .map(Script::file)
             .into_iter()
-            .chain([Script::Revoke.file(), assemble::PRELUDE])
+            .chain([
+                Script::Revoke.file(),
+                include_str!("scripts/lib/holder.lua"),
+                include_str!("scripts/lib/readers.lua"),
+            ])
             .flat_map(str::lines)
             .filter_map(|line| Some(line.split_once(assemble::SAFEGUARD)?.1))
             .collect();

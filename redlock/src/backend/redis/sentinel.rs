@@ -29,9 +29,9 @@ pub(super) async fn find(shared: &Shared) -> Result<RedisConfig, Failure> {
     let Topology::Sentinel { master_name, sentinels } = &shared.config.topology else {
         return Ok(shared.config.clone());
     };
-    let answers = ask_all(shared, master_name, sentinels).await;
+    let replies = ask_all(shared, master_name, sentinels).await;
     let random = usize::try_from(jitter(&*shared.env)).unwrap_or(0);
-    answers
+    replies
         .master(random)
         .map(|master| shared.config.at(&master))
         .map_err(|why| why.say(master_name, sentinels))
@@ -68,23 +68,23 @@ pub(super) async fn moved(shared: &Shared, current: &RedisConfig) -> Failure {
     pending().await
 }
 
-/// Asks all at once; returns when more than half of them agree, or all have answered or failed.
-async fn ask_all(shared: &Shared, master_name: &str, sentinels: &[Endpoint]) -> Answers {
-    let ask = |sentinel| ask_one(shared, master_name, sentinel).map(move |answer| (sentinel, answer));
+/// Asks all at once; returns when more than half of them agree, or all have replied or failed.
+async fn ask_all(shared: &Shared, master_name: &str, sentinels: &[Endpoint]) -> Replies {
+    let ask = |sentinel| ask_one(shared, master_name, sentinel).map(move |reply| (sentinel, reply));
     let mut asked: FuturesUnordered<_> = sentinels.iter().map(ask).collect();
-    let mut answers = Answers { asked: sentinels.len(), ..Answers::default() };
-    while let Some((sentinel, answer)) = asked.next().await {
-        match answer {
-            Ok(Some(master)) => answers.count(master),
-            Ok(None) => answers.unknown += 1,
-            Err(failure) => answers.failed.push((sentinel.clone(), failure)),
+    let mut replies = Replies { asked: sentinels.len(), ..Replies::default() };
+    while let Some((sentinel, reply)) = asked.next().await {
+        match reply {
+            Ok(Some(master)) => replies.count(master),
+            Ok(None) => replies.unknown += 1,
+            Err(failure) => replies.failed.push((sentinel.clone(), failure)),
         }
-        let first_is_enough = !shared.protections.sentinel_majority() && !answers.named.is_empty();
-        if answers.named_by_most().is_some() || first_is_enough {
+        let first_is_enough = !shared.protections.sentinel_majority() && !replies.named.is_empty();
+        if replies.named_by_most().is_some() || first_is_enough {
             break;
         }
     }
-    answers
+    replies
 }
 
 /// `None`: it does not know a master of that name.
@@ -117,9 +117,9 @@ fn read(frame: &Resp3Frame) -> Result<Option<Endpoint>, Failure> {
     address.map(Some).ok_or_else(malformed)
 }
 
-/// What a number of sentinels have said.
+/// The replies of several sentinels.
 #[derive(Debug, Default)]
-struct Answers {
+struct Replies {
     asked: usize,
     /// Each master that was named, and by how many.
     named: Vec<(Endpoint, usize)>,
@@ -128,7 +128,7 @@ struct Answers {
     failed: Vec<(Endpoint, Failure)>,
 }
 
-impl Answers {
+impl Replies {
     fn count(&mut self, master: Endpoint) {
         match self.named.iter_mut().find(|(named, _)| *named == master) {
             Some((_, votes)) => *votes += 1,
@@ -188,31 +188,31 @@ mod tests {
         Endpoint { host: "h".to_owned(), port }
     }
 
-    fn answers(asked: usize, named: &[u16]) -> Answers {
-        let mut answers = Answers { asked, ..Answers::default() };
-        named.iter().for_each(|&port| answers.count(address(port)));
-        answers
+    fn replies(asked: usize, named: &[u16]) -> Replies {
+        let mut replies = Replies { asked, ..Replies::default() };
+        named.iter().for_each(|&port| replies.count(address(port)));
+        replies
     }
 
     #[test]
     fn what_most_of_all_sentinels_name_counts_and_not_what_comes_first() {
-        assert_eq!(answers(3, &[1, 2, 2]).named_by_most(), Some(address(2)));
-        assert_eq!(answers(3, &[1, 2, 2]).master(0).unwrap(), address(2));
-        assert_eq!(answers(3, &[1, 2]).named_by_most(), None, "one is still missing");
-        assert_eq!(answers(2, &[1]).named_by_most(), None, "half is not most");
-        assert_eq!(answers(1, &[1]).named_by_most(), Some(address(1)));
+        assert_eq!(replies(3, &[1, 2, 2]).named_by_most(), Some(address(2)));
+        assert_eq!(replies(3, &[1, 2, 2]).master(0).unwrap(), address(2));
+        assert_eq!(replies(3, &[1, 2]).named_by_most(), None, "one is still missing");
+        assert_eq!(replies(2, &[1]).named_by_most(), None, "half is not most");
+        assert_eq!(replies(1, &[1]).named_by_most(), Some(address(1)));
     }
 
     #[test]
     fn without_a_majority_the_most_frequent_is_tried_and_among_equals_one_after_the_other() {
-        assert_eq!(answers(5, &[1, 2, 2]).master(0).unwrap(), address(2));
-        assert_eq!(answers(3, &[1]).master(7).unwrap(), address(1));
-        assert_eq!(answers(3, &[1, 2]).master(0).unwrap(), address(1));
-        assert_eq!(answers(3, &[1, 2]).master(1).unwrap(), address(2));
+        assert_eq!(replies(5, &[1, 2, 2]).master(0).unwrap(), address(2));
+        assert_eq!(replies(3, &[1]).master(7).unwrap(), address(1));
+        assert_eq!(replies(3, &[1, 2]).master(0).unwrap(), address(1));
+        assert_eq!(replies(3, &[1, 2]).master(1).unwrap(), address(2));
     }
 
     #[test]
-    fn without_any_answer_the_error_says_what_each_sentinel_said() {
+    fn error_lists_each_sentinel() {
         let unreachable = (address(1), Failure::new(NodeErrorKind::Unreachable, "connection refused"));
         let denied = (address(2), Failure::new(NodeErrorKind::Denied, "NOAUTH"));
         let failed = vec![unreachable.clone(), denied];
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_a_host_and_a_port_or_none_at_all() {
+    fn reply_is_an_address_or_null() {
         let text = |text: &str| Resp3Frame::BlobString { data: text.to_owned().into(), attributes: None };
         let array = |texts: &[&str]| Resp3Frame::Array {
             data: texts.iter().map(|&item| text(item)).collect(),

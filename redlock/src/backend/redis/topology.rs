@@ -6,7 +6,7 @@ use crate::backend::common::endpoint::{Endpoint, ListError};
 /// How the server is found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Topology {
-    /// It is at the configuration's own host and port.
+    /// The master is at the configuration's own host and port.
     Fixed,
     /// These sentinels name it.
     Sentinel { master_name: String, sentinels: Vec<Endpoint> },

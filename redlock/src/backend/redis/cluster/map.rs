@@ -14,7 +14,7 @@ use crate::node::NodeErrorKind;
 
 const SLOTS: i64 = 16_384;
 
-/// What is known of a Cluster.
+/// The known state of a Cluster.
 #[derive(Debug, Clone)]
 pub(super) enum View {
     /// The first look is under way.
@@ -76,7 +76,7 @@ fn keeper<M>(ranges: &[Range<M>], slot: u16) -> Option<&M> {
     (range.first <= slot).then_some(&range.master)
 }
 
-/// Reads the answer of the member at `asked` to CLUSTER SLOTS: the slots that have a master, in order.
+/// Reads the reply of the member at `asked` to CLUSTER SLOTS: the slots that have a master, in order.
 pub(super) fn read(frame: &Resp3Frame, asked: &Endpoint) -> Result<Vec<Range<Endpoint>>, Failure> {
     let Resp3Frame::Array { data, .. } = frame else { return Err(malformed()) };
     let mut ranges: Vec<_> = data.iter().map(|entry| range(entry, asked)).collect::<Result<_, _>>()?;
@@ -120,7 +120,7 @@ pub(super) fn names(frame: &Resp3Frame, asked: &Endpoint) -> Vec<(IpAddr, String
     named.collect()
 }
 
-/// What is said of one member.
+/// The description of one member.
 struct Member<'a> {
     endpoint: &'a str,
     port: i64,
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_makes_no_sense_is_no_map() {
+    fn malformed_slots_are_rejected() {
         for bad in [
             text("x"),
             array(vec![text("x")]),

@@ -22,7 +22,7 @@ use crate::node::NodeErrorKind;
 use crate::node::clock::NodeClock;
 use crate::protections::Protections;
 
-/// What the node and its task share.
+/// The state that the node and its task share.
 pub(super) struct Shared {
     pub(super) config: RedisConfig,
     pub(super) dialer: Arc<Dialer>,
@@ -158,7 +158,7 @@ fn behind(clock: &NodeClock, now: Instant) -> u64 {
 }
 
 /// Asks the member that knows of the latest change first, then connected masters, then the seeds. The first
-/// answer counts.
+/// reply counts.
 async fn ask_members(shared: &Shared) -> Result<Vec<Range<Endpoint>>, Failure> {
     let mut members: Vec<Endpoint> = Vec::new();
     members.extend(lock(&shared.informant).take());

@@ -8,15 +8,15 @@ use super::RedisConfig;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RedisConfigError {
-    /// It is no URL at all.
+    /// The text is not a URL.
     #[error(
         "not a Redis URL: {reason}; expected redis://[user[:password]@]host[:port][/db], with characters like / # @ percent-encoded in user and password, and an IPv6 host in brackets"
     )]
     Malformed {
-        /// What the parser stumbled over; no part of the URL.
+        /// The parser's error, without any part of the URL.
         reason: String,
     },
-    /// It begins with something else.
+    /// The URL has another scheme.
     #[error("a Redis URL must begin with redis:// or rediss://")]
     Scheme,
     /// A Unix socket has a host, no path, an unknown option, or TLS.
@@ -27,7 +27,7 @@ pub enum RedisConfigError {
         "the host of the Redis server is missing; expected redis://host:port, with an IPv6 host in brackets"
     )]
     MissingHost,
-    /// What follows the host is no database number.
+    /// The path is not a database number.
     #[error(
         "what follows the host in a Redis URL must be the number of a database, as in redis://host:6379/2"
     )]
@@ -95,7 +95,7 @@ pub enum RedisConfigError {
     /// A Cluster is given where one master is wanted, or the other way round.
     #[error("expected the configuration of {expected}")]
     Topology {
-        /// What was wanted, and where the other belongs.
+        /// The expected topology, and the type that serves the other one.
         expected: &'static str,
     },
     /// The prefix is longer than [`RedisConfig::MAX_PREFIX`].
@@ -117,9 +117,9 @@ pub enum RedisConfigError {
     TlsFile {
         /// The file.
         path: PathBuf,
-        /// What should be in it.
+        /// The expected content.
         expected: &'static str,
-        /// What is wrong with it.
+        /// The reason.
         reason: String,
     },
     /// The client's certificate comes without its key, or the other way round.

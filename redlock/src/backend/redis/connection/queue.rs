@@ -1,12 +1,7 @@
 //! The requests that wait for a reply, and those that wait to be sent.
 //!
-//! An operation goes out at once, unless another one is unanswered or several have just come together. Then it is
-//! collected, and all that were collected go out as one call (group commit). The busier the machine is, the more go
-//! together. Order stays: nothing goes out alone while something is collected.
-//!
-//! On a busy connection, the caller's thread sends the batch after its runtime has run its other tasks
-//! (`env/idle.rs`). The I/O thread would come too early and send many small batches. It takes over after 2
-//! ms, so that a blocked caller delays no renewal.
+//! An operation is sent alone on a quiet connection. Otherwise it is collected, and all collected operations are
+//! sent as one call (group commit). [`SendQueue::route`] decides. Operations always keep their order.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,10 +10,10 @@ use fred::bytes_utils::Str;
 use tokio::sync::oneshot;
 
 use super::resp::{self, Arguments};
-use super::{Encoded, Outcome};
+use super::{Flush, Outcome, Request};
 use crate::backend::redis::callback::Callback;
 use crate::backend::redis::reply::ScriptReply;
-use crate::backend::redis::scripts::{Hashes, Script};
+use crate::backend::redis::scripts::Script;
 use crate::id::Instant;
 
 /// The most requests that may wait on one node, unsent ones included.
@@ -27,30 +22,41 @@ pub(in super::super) const MAX_PENDING: usize = 8_192;
 /// The most operations in one call. The server does nothing else meanwhile.
 const MAX_BATCH: usize = 128;
 
-/// No batch goes out while so many calls have no answer. A server that hangs has less to refuse when it goes on.
+/// No batch goes out while so many calls have no reply. A server that hangs has less to refuse when it goes on.
 const MAX_CALLS: usize = 3;
 
 /// After a batch of several operations, more are expected for so long.
 const BUSY_FOR: Duration = Duration::from_millis(20);
 
+/// The way in which an operation is sent.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    /// At once, in a call of its own.
+    Alone,
+    /// In a batch, which needs this flush.
+    Batch(Flush),
+}
+
 #[derive(Default)]
 pub(super) struct SendQueue {
-    /// What was sent and not answered, in order.
+    /// The calls and commands without a reply, in order.
     sent: VecDeque<Sent>,
     /// In the order of their first operations; none is empty.
     collected: VecDeque<Batch>,
-    /// How many requests wait in both, those included that nobody waits for any more.
+    /// The number of requests in both, including those that have timed out.
     waiting: usize,
-    /// How many operations were sent alone and not answered.
+    /// The number of single operations in `sent`.
     alone: usize,
-    /// How many batches were sent and not answered.
+    /// The number of batches in `sent`.
     batches: usize,
-    /// Whether the server accepts any.
+    /// Whether the server accepts batches.
     has_batches: bool,
     /// The size of the last batch. The next one gets as much room.
     usual: usize,
     /// When the last batch was sent.
     last_batch: Instant,
+    /// The time at which the reader next checks for timeouts.
+    timer_at: Option<Instant>,
     /// Empty buffers for the next call.
     spare: Call,
 }
@@ -68,20 +74,16 @@ pub(super) enum Awaited {
 }
 
 /// The callback and the timeout of an operation.
-pub(in super::super) struct Waiting {
+pub(super) struct Waiting {
     since: Instant,
-    pub(super) give_up_at: Option<Instant>,
-    /// `None`: it was given up.
+    give_up_at: Option<Instant>,
+    /// `None` after the timeout.
     callback: Option<Callback>,
 }
 
 impl Waiting {
-    pub(in super::super) fn new(give_up_at: Option<Instant>, callback: Callback) -> Self {
-        Self { since: Instant::from_nanos(0), give_up_at, callback: Some(callback) }
-    }
-
-    pub(super) fn since(self, since: Instant) -> Self {
-        Self { since, ..self }
+    pub(super) fn new(since: Instant, give_up_at: Option<Instant>, callback: Callback) -> Self {
+        Self { since, give_up_at, callback: Some(callback) }
     }
 
     pub(super) fn end(self, outcome: Outcome<ScriptReply>) {
@@ -123,32 +125,28 @@ impl SendQueue {
         self.waiting >= MAX_PENDING
     }
 
-    /// Whether something waits to be sent.
-    pub(super) fn has_collected(&self) -> bool {
-        !self.collected.is_empty()
+    /// Chooses the route of the next operation.
+    pub(super) fn route(&self, script: Script, now: Instant) -> Route {
+        if !self.collected.is_empty() {
+            // No operation overtakes another. The first collected one has arranged the flush.
+            return Route::Batch(Flush::NotNeeded);
+        }
+        if !self.has_batches {
+            return Route::Alone;
+        }
+        if !self.has_room() {
+            // The reply that makes room also sends the batch.
+            return Route::Batch(Flush::NotNeeded);
+        }
+        if self.usual > 1 && now.saturating_since(self.last_batch) < BUSY_FOR {
+            // The caller's other tasks are likely to add operations.
+            return Route::Batch(Flush::ByCaller);
+        }
+        // A leave follows a release and wakes the next waiter, so it does not wait for a batch.
+        if self.alone == 0 || script == Script::Leave { Route::Alone } else { Route::Batch(Flush::ByReader) }
     }
 
-    /// The time of the first operation in a batch that is about to be sent.
-    pub(super) fn collecting_since(&self) -> Option<Instant> {
-        Some(self.collected.back().filter(|_| self.has_room())?.waiting.first()?.since)
-    }
-
-    /// Whether an operation may go out by itself, now.
-    pub(super) fn is_free(&self, now: Instant) -> bool {
-        self.collected.is_empty() && (!self.has_batches || (self.alone == 0 && !self.is_busy(now)))
-    }
-
-    /// Whether an operation that another client waits for may go out by itself, behind unanswered ones.
-    pub(super) fn can_pipeline(&self, now: Instant) -> bool {
-        self.collected.is_empty() && self.has_room() && !self.is_busy(now)
-    }
-
-    /// Whether an operation is likely to get company.
-    pub(super) fn is_busy(&self, now: Instant) -> bool {
-        self.usual > 1 && now.saturating_since(self.last_batch) < BUSY_FOR
-    }
-
-    /// Something is being sent.
+    /// Records a call or command that is being sent.
     pub(super) fn sent(&mut self, at: Instant, awaited: Awaited) {
         match &awaited {
             Awaited::Command(_) => self.waiting += 1,
@@ -162,8 +160,8 @@ impl SendQueue {
         self.sent.push_back(Sent { at, awaited });
     }
 
-    /// A reply has come: to the command that was sent first.
-    pub(super) fn answered(&mut self) -> Option<Sent> {
+    /// Takes the oldest call or command, to which the next reply belongs.
+    pub(super) fn take_oldest(&mut self) -> Option<Sent> {
         let sent = self.sent.pop_front()?;
         match &sent.awaited {
             Awaited::Command(_) => self.waiting -= 1,
@@ -180,15 +178,17 @@ impl SendQueue {
     }
 
     /// Appends the call of a single operation to `out`.
-    pub(super) fn encode_alone(&mut self, hashes: &Hashes, operation: &Encoded, out: &mut Vec<u8>) {
-        let script = operation.script();
-        self.spare.keys.append(&operation.keys);
-        self.spare.arguments.push(&[operation.packed.argument()]);
-        self.spare.finish(hashes.of(script), hashes.guard_keys(script), out);
+    pub(super) fn send_alone(&mut self, request: Request<'_>, waiting: Waiting, out: &mut Vec<u8>) {
+        let Request { hashes, key, operation } = request;
+        operation.keys(key, |key| self.spare.keys.push(key));
+        self.spare.arguments.push(&[&operation.argument()]);
+        self.spare.finish(hashes.of(operation.script()), hashes.guard_keys(operation.script()), out);
+        self.sent(waiting.since, Awaited::Alone(waiting));
     }
 
     /// Puts an operation behind all that have been collected.
-    pub(super) fn collect(&mut self, hashes: &Hashes, operation: &Encoded, waiting: Waiting) {
+    pub(super) fn collect(&mut self, request: Request<'_>, waiting: Waiting) {
+        let Request { hashes, key, operation } = request;
         let hash = hashes.of(Script::Batch);
         self.waiting += 1;
         // Another hash means another marker, which needs a batch of its own.
@@ -202,8 +202,8 @@ impl SendQueue {
             });
         }
         if let Some(batch) = self.collected.back_mut() {
-            batch.call.keys.append(&operation.keys);
-            batch.call.arguments.append(&operation.entry);
+            let key_count = operation.keys(key, |key| batch.call.keys.push(key));
+            batch.call.arguments.push(&[&operation.entry(key_count)]);
             batch.waiting.push(waiting);
         }
     }
@@ -213,9 +213,8 @@ impl SendQueue {
         self.alone + self.batches < MAX_CALLS
     }
 
-    /// Appends the batches that may go out now. Says whether there were any.
-    pub(super) fn send_batches(&mut self, now: Instant, out: &mut Vec<u8>) -> bool {
-        let before = self.batches;
+    /// Appends the batches that may go out now to `out`.
+    pub(super) fn send_batches(&mut self, now: Instant, out: &mut Vec<u8>) {
         while self.has_room()
             && let Some(Batch { hash, guard_keys, mut call, waiting }) = self.collected.pop_front()
         {
@@ -224,10 +223,9 @@ impl SendQueue {
             call.finish(&hash, guard_keys, out);
             self.spare = call;
         }
-        self.batches > before
     }
 
-    /// Takes everything: what was sent, and who waits for what was not.
+    /// Takes all requests: the sent ones, and the collected ones.
     pub(super) fn take_all(
         &mut self,
     ) -> (impl Iterator<Item = Sent> + use<>, impl Iterator<Item = Waiting> + use<>) {
@@ -235,17 +233,25 @@ impl SendQueue {
         (sent.into_iter(), collected.into_iter().flat_map(|batch| batch.waiting))
     }
 
-    /// Takes those whose time has passed.
+    /// Takes the callbacks of the operations that have timed out.
     pub(super) fn take_late(&mut self, now: Instant) -> Vec<(Callback, Duration)> {
         self.all_waiting().filter_map(|waiting| waiting.take_late(now)).collect()
     }
 
-    /// When the next one is to be given up.
-    pub(super) fn next_give_up(&mut self) -> Option<Instant> {
-        self.all_waiting()
-            .filter(|waiting| waiting.callback.is_some())
-            .filter_map(|waiting| waiting.give_up_at)
-            .min()
+    /// Sets the timer to a new operation's timeout if that is earlier. Returns whether it is.
+    pub(super) fn advance_timer(&mut self, give_up_at: Option<Instant>) -> bool {
+        let is_earlier = give_up_at.is_some_and(|at| self.timer_at.is_none_or(|timer| at < timer));
+        if is_earlier {
+            self.timer_at = give_up_at;
+        }
+        is_earlier
+    }
+
+    /// Sets the timer to the earliest timeout, and returns that.
+    pub(super) fn reset_timer(&mut self) -> Option<Instant> {
+        let pending = self.all_waiting().filter(|waiting| waiting.callback.is_some());
+        self.timer_at = pending.filter_map(|waiting| waiting.give_up_at).min();
+        self.timer_at
     }
 
     fn all_waiting(&mut self) -> impl Iterator<Item = &mut Waiting> {

@@ -24,7 +24,7 @@ pub(super) fn encode(out: &mut Vec<u8>, command: &str, arguments: &[Value]) {
 }
 
 /// Arguments of a command, encoded as they come.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Default)]
 pub(super) struct Arguments {
     encoded: Vec<u8>,
     count: usize,
@@ -34,17 +34,6 @@ impl Arguments {
     pub(super) fn clear(&mut self) {
         self.encoded.clear();
         self.count = 0;
-    }
-
-    pub(super) fn append(&mut self, others: &Self) {
-        self.encoded.extend_from_slice(&others.encoded);
-        self.count += others.count;
-    }
-
-    /// The last `length` bytes of the last argument.
-    pub(super) fn tail_mut(&mut self, length: usize) -> &mut [u8] {
-        let end = self.encoded.len() - b"\r\n".len();
-        &mut self.encoded[end - length..end]
     }
 
     /// Appends one argument that consists of these parts.

@@ -5,14 +5,13 @@ use std::sync::mpsc;
 use futures::FutureExt as _;
 use futures::executor::block_on;
 
+use super::queue::{Route, SendQueue};
 use super::*;
-use crate::backend::redis::callback::Callback;
-use crate::backend::redis::operation::Operation;
+use crate::backend::redis::scripts::Script;
 use crate::env::RealEnv;
-use crate::id::LockName;
 
-/// A connection to a server that never answers.
-fn unanswered() -> (Arc<Connection>, TcpListener) {
+/// A connection to a server that never replies.
+fn silent() -> (Arc<Connection>, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let env: Arc<dyn Env> = Arc::new(RealEnv::start(|_| ()).unwrap());
     let config = RedisConfig::new("127.0.0.1").port(listener.local_addr().unwrap().port());
@@ -30,28 +29,26 @@ fn close(connection: &Connection) {
     connection.close(Failure::new(NodeErrorKind::Unreachable, "closed by the test"));
 }
 
-fn inspect(send: impl FnOnce(&Encoded)) {
-    Encoded::with("", &LockName::new("a").unwrap(), Operation::Inspect, send);
+fn inspect(send: impl FnOnce(Request<'_>)) {
+    let hashes = Hashes::new(Script::ALL.map(|_| "0a".into()), false);
+    send(Request { hashes: &hashes, key: b"a", operation: &Operation::Inspect });
 }
 
-fn hashes() -> Hashes {
-    Hashes::new(Script::ALL.map(|_| "0a".into()), false)
+fn waiting() -> Waiting {
+    Waiting::new(Instant::from_nanos(0), None, Callback::other(drop))
 }
 
-/// Asks for an operation; the outcome comes through the channel.
-fn request(
-    connection: &Arc<Connection>,
-    give_up_at: Option<Instant>,
-) -> mpsc::Receiver<Outcome<ScriptReply>> {
+/// Sends an operation. Its outcome comes through the channel.
+fn request(connection: &Connection, give_up_at: Option<Instant>) -> mpsc::Receiver<Outcome<ScriptReply>> {
     let (tell, told) = mpsc::channel();
-    let waiting = Waiting::new(give_up_at, Callback::other(move |outcome| tell.send(outcome).unwrap()));
-    inspect(|operation| connection.request(&hashes(), operation, waiting));
+    let callback = Callback::other(move |outcome| tell.send(outcome).unwrap());
+    inspect(|request| connection.request(request, give_up_at, callback));
     told
 }
 
 #[test]
-fn a_command_without_an_answer_ends_with_the_connection() {
-    let (connection, _server) = unanswered();
+fn close_ends_pending_command() {
+    let (connection, _server) = silent();
     let mut waiting = Box::pin(connection.call("TIME", vec![]));
     assert!(waiting.as_mut().now_or_never().is_none() && connection.is_waited_for());
     close(&connection);
@@ -63,8 +60,8 @@ fn a_command_without_an_answer_ends_with_the_connection() {
 }
 
 #[test]
-fn an_abandoned_command_counts_until_the_connection_ends_and_one_never_sent_does_not() {
-    let (connection, _server) = unanswered();
+fn abandoned_command_stays_pending() {
+    let (connection, _server) = silent();
     drop(connection.call("TIME", vec![]));
     assert!(!connection.is_waited_for());
     assert!(connection.call("TIME", vec![]).now_or_never().is_none());
@@ -74,8 +71,8 @@ fn an_abandoned_command_counts_until_the_connection_ends_and_one_never_sent_does
 }
 
 #[test]
-fn no_more_than_so_many_requests_wait_and_collected_ones_were_never_sent() {
-    let (connection, _server) = unanswered();
+fn pending_requests_are_bounded() {
+    let (connection, _server) = silent();
     connection.allow_batches(true);
     let all: Vec<_> = (0..MAX_PENDING).map(|_| request(&connection, None)).collect();
     let refused = |outcome| matches!(outcome, Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded);
@@ -89,8 +86,8 @@ fn no_more_than_so_many_requests_wait_and_collected_ones_were_never_sent() {
 }
 
 #[test]
-fn whoever_waits_is_told_when_the_time_has_passed() {
-    let (connection, _server) = unanswered();
+fn operations_time_out_on_every_route() {
+    let (connection, _server) = silent();
     connection.allow_batches(true);
     let soon = connection.env.now().saturating_add(std::time::Duration::from_millis(20));
     // Sent alone, in a batch, and collected behind it.
@@ -103,8 +100,8 @@ fn whoever_waits_is_told_when_the_time_has_passed() {
 }
 
 #[test]
-fn a_short_timeout_does_not_wait_for_a_longer_one() {
-    let (connection, _server) = unanswered();
+fn shorter_timeout_fires_first() {
+    let (connection, _server) = silent();
     let timing_out_in = |millis| {
         request(&connection, Some(connection.env.now().saturating_add(Duration::from_millis(millis))))
     };
@@ -116,34 +113,41 @@ fn a_short_timeout_does_not_wait_for_a_longer_one() {
 }
 
 #[tokio::test]
-async fn what_a_caller_has_put_off_is_sent_although_its_runtime_is_blocked() {
-    let (connection, server) = unanswered();
-    inspect(|operation| {
-        lock(&connection.output).queue.collect(
-            &hashes(),
-            operation,
-            Waiting::new(None, Callback::other(drop)),
-        )
-    });
-    assert!(connection.send_when_idle());
+async fn blocked_runtime_delays_no_batch() {
+    let (connection, server) = silent();
+    inspect(|request| lock(&connection.output).queue.collect(request, waiting()));
+    connection.flusher.arrange(Flush::ByCaller);
     let (stream, _) = server.accept().unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
     assert_eq!(BufReader::new(stream).lines().nth(2).unwrap().unwrap(), "EVALSHA");
     close(&connection);
 }
 
+#[tokio::test]
+async fn blocked_runtime_collects_few_tasks() {
+    let (connection, _server) = silent();
+    (0..100).for_each(|_| connection.flusher.arrange(Flush::ByCaller));
+    assert_eq!(tokio::runtime::Handle::current().metrics().num_alive_tasks(), flush::MAX_TASKS);
+    close(&connection);
+}
+
 #[test]
-fn an_operation_waits_for_company_only_soon_after_others_had_some() {
+fn route_follows_the_load() {
     let at = |millis: u64| Instant::from_nanos(millis * 1_000_000);
-    let mut queue = SendQueue::default();
+    let routes =
+        |queue: &SendQueue, now| [Script::Acquire, Script::Leave].map(|script| queue.route(script, at(now)));
+    let batch = || [Route::Batch(Flush::NotNeeded), Route::Batch(Flush::NotNeeded)];
+    let (mut queue, mut out) = (SendQueue::default(), Vec::new());
     queue.allow_batches(true);
-    for (together, is_free) in [(2, false), (1, true)] {
-        for _ in 0..together {
-            inspect(|operation| {
-                queue.collect(&hashes(), operation, Waiting::new(None, Callback::other(drop)))
-            });
-        }
-        assert!(queue.send_batches(at(100), &mut Vec::new()) && queue.answered().is_some());
-        assert_eq!([queue.is_free(at(101)), queue.is_free(at(200))], [is_free, true]);
-    }
+    assert_eq!(routes(&queue, 100), [Route::Alone, Route::Alone]);
+    inspect(|request| queue.send_alone(request, waiting(), &mut out));
+    assert_eq!(routes(&queue, 100), [Route::Batch(Flush::ByReader), Route::Alone]);
+    (0..2).for_each(|_| inspect(|request| queue.collect(request, waiting())));
+    assert_eq!(routes(&queue, 100), batch(), "behind collected operations");
+    queue.send_batches(at(100), &mut out);
+    assert_eq!(routes(&queue, 101), [Route::Batch(Flush::ByCaller), Route::Batch(Flush::ByCaller)]);
+    inspect(|request| queue.send_alone(request, waiting(), &mut out));
+    assert_eq!(routes(&queue, 200), batch(), "without room");
+    while queue.take_oldest().is_some() {}
+    assert_eq!(routes(&queue, 200), [Route::Alone, Route::Alone]);
 }

@@ -25,7 +25,7 @@ pub(super) enum May {
     NoSuchCommand,
 }
 
-/// What a server said.
+/// A server's reply to the check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Checked {
     /// The error reply to a write that would have changed nothing.
@@ -34,7 +34,7 @@ pub(super) struct Checked {
     pub(super) may: Option<Vec<May>>,
 }
 
-/// What came of asking.
+/// The outcome of the check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum CheckResult {
     ScriptReply(Checked),
@@ -116,7 +116,7 @@ fn read(frame: &Resp3Frame) -> Option<Checked> {
     let Resp3Frame::Array { data, .. } = frame else { return None };
     let (refusal, may) = data.split_first()?;
     let refusal = Some(reply::text(refusal)?.trim_end().to_owned()).filter(|text| !text.is_empty());
-    let may = may.iter().map(|answer| match answer {
+    let may = may.iter().map(|reply| match reply {
         Resp3Frame::Number { data: 0, .. } => Some(May::No),
         Resp3Frame::Number { data: 1, .. } => Some(May::Yes),
         Resp3Frame::Number { data: 2, .. } => Some(May::NoSuchCommand),

@@ -39,7 +39,7 @@ pub(super) fn eviction_policy(info: &str) -> Option<&str> {
 }
 
 /// Whether the default user must be examined. It does not matter on a server that only this machine can
-/// reach. A client that logs in as the default user without a password knows the answer. One with a password
+/// reach. A client that logs in as the default user without a password knows this already. One with a password
 /// does not: the server may accept any.
 pub(super) fn asks_for_default_user(host: &str, username: Option<&str>, has_password: bool) -> bool {
     match username {
@@ -48,9 +48,9 @@ pub(super) fn asks_for_default_user(host: &str, username: Option<&str>, has_pass
     }
 }
 
-/// The value in an answer to CONFIG GET.
-pub(super) fn setting(answer: Option<&[&str]>, name: &str) -> Result<String, Unread> {
-    match answer {
+/// The value in a reply to CONFIG GET.
+pub(super) fn setting(reply: Option<&[&str]>, name: &str) -> Result<String, Unread> {
+    match reply {
         Some([found, value]) if *found == name => Ok((*value).to_owned()),
         _ => Err(Unread::new("the server does not report it")),
     }
@@ -86,7 +86,7 @@ pub(super) fn without_id(field: &'static str, info: &str) -> Vec<FindingKind> {
 struct Judgement<'a> {
     info: &'a str,
     found: Vec<FindingKind>,
-    /// What is not known, and why.
+    /// The unknown settings, with the reasons.
     unread: Vec<(String, Unread)>,
 }
 
@@ -163,7 +163,7 @@ impl Judgement<'_> {
         }
         if field(self.info, "rdb_last_bgsave_status").is_some_and(|status| status != "ok") {
             match (stops, save) {
-                // It goes on without snapshots.
+                // The server goes on without snapshots.
                 (Ok(stops), _) if stops == "no" => {}
                 (_, Ok(save)) if save.is_empty() => {}
                 (Ok(_), Ok(_)) => self.found.push(FindingKind::DiskFails { file: "snapshot" }),
@@ -282,7 +282,7 @@ impl Judgement<'_> {
         }
     }
 
-    /// What could not be read, by reason.
+    /// The unreadable settings, by reason.
     fn unreadable(&mut self) {
         for (what, Unread(reason)) in std::mem::take(&mut self.unread) {
             let known = self.found.iter_mut().find_map(|kind| match kind {

@@ -1,4 +1,4 @@
-//! What we may do on a server, and what is missing.
+//! The user's rights on a server, and the missing ones.
 
 use fred::types::Value;
 
@@ -26,7 +26,7 @@ pub(super) fn main_key(config: &RedisConfig) -> Value {
 }
 
 fn plain_main_key(config: &RedisConfig) -> Vec<u8> {
-    // It is a valid name.
+    // The name is valid.
     LockName::new("preflight").map(|name| keys::main(&config.prefix, &name)).unwrap_or_default()
 }
 
@@ -54,18 +54,18 @@ pub(super) fn needed(config: &RedisConfig) -> Vec<Need> {
     all
 }
 
-/// What the user lacks of what is `needed`.
+/// The `needed` rights that the user lacks.
 pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<String>, Unread> {
     let may = match checked {
         CheckResult::ScriptReply(_) => checked.may().ok_or_else(cannot_tell)?,
         CheckResult::Lacks(command) => return Ok(vec![(*command).to_owned()]),
         CheckResult::Unread(why) => return Err(why.clone()),
     };
-    let answers: Vec<(&Need, bool)> =
+    let replies: Vec<(&Need, bool)> =
         needed.iter().zip(may).map(|(need, may)| (need, *may == May::Yes)).collect();
-    let is_any = |wanted: &dyn Fn(&Need) -> bool| answers.iter().any(|(need, may)| *may && wanted(need));
+    let is_any = |wanted: &dyn Fn(&Need) -> bool| replies.iter().any(|(need, may)| *may && wanted(need));
     let mut missing = Vec::new();
-    for (need, _) in answers.iter().filter(|(_, may)| !may) {
+    for (need, _) in replies.iter().filter(|(_, may)| !may) {
         let on_other_keys = is_any(&|other| other.name == need.name);
         let of_other_commands = is_any(&|other| other.keys == need.keys);
         // The server does not say whether the command or the key is forbidden. Other allowed commands and
@@ -80,7 +80,7 @@ pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<Stri
 }
 
 /// Whether a command may be tried. A refused one would leave an entry in the server's `ACL LOG`. `index` is
-/// the place of its answer, and `right` how a rule spells it.
+/// the place of its reply, and `right` how a rule spells it.
 pub(super) fn may_ask(
     config: &RedisConfig,
     checked: &CheckResult,
@@ -111,7 +111,7 @@ mod tests {
         RedisConfig::new("h").restart_guard(true).username("locker")
     }
 
-    /// What is missing where a server allows this alone.
+    /// The missing rights on a server that allows only these.
     fn missing_where(allows: impl Fn(&str, &str) -> bool) -> Vec<String> {
         let needed = needed(&config());
         let may = needed.iter().map(|need| match allows(need.name, &need.keys) {

@@ -1,146 +1,66 @@
-//! Builds the text that is sent to a server from a Lua file and `prelude.lua`.
+//! Builds the text of a script from Lua files, line by line.
 //!
-//! * A definition of the prelude is inserted before the first top-level statement that uses it. Lua creates
-//!   local functions again on every call, so a script that returns early does not pay for later ones.
-//! * Names in capitals are constants, and are replaced by their values.
-//! * `local a, b = ...` names the parameters of a file.
+//! * `-- include: lib/name.lua` stands for that file. Lua creates local functions again on every call, so
+//!   includes come after a fast path.
+//! * The name of a constant stands for its value, also inside a string.
 //! * A line that ends with `-- safeguard: name` is left out if that switch of [`Protections`] is off.
-//! * Comments and indentation are not sent. Strings have single quotes.
-
-use std::sync::LazyLock;
+//! * Comment lines and indentation are not sent.
+//!
+//! Plain concatenation, with all definitions at the top, is slower: by 7 % for one task, and by 14 % for four
+//! (benchmarks `latency` and `throughput`).
 
 use crate::protections::Protections;
 
-pub(super) const PRELUDE: &str = include_str!("prelude.lua");
 pub(super) const SAFEGUARD: &str = " -- safeguard: ";
 
-/// The lines of one top-level statement.
-type Statement = Vec<&'static str>;
+/// Names and values, both as Lua text.
+pub(super) type Constants = Vec<(&'static str, String)>;
 
-/// The statements of the prelude, each with the name that it defines.
-static DEFINITIONS: LazyLock<Vec<(&str, Statement)>> = LazyLock::new(|| {
-    let name = |line: &'static str| line.split([' ', '(']).find(|word| !["local", "function"].contains(word));
-    statements(PRELUDE).into_iter().filter_map(|lines| Some((name(lines.first()?)?, lines))).collect()
-});
-
-pub(super) struct Assembler<'a> {
-    text: String,
-    constants: &'a [(&'static str, String)],
-    protections: &'a Protections,
-    /// The definitions of the prelude that are in scope.
-    defined: Vec<&'static str>,
+/// The definitions in `lib/constants.lua`.
+pub(super) fn lua_constants() -> Constants {
+    let lines = include_str!("lib/constants.lua").lines();
+    let definitions = lines.filter_map(|line| line.strip_prefix("local ")?.split_once(" = "));
+    definitions.map(|(name, value)| (name, value.to_owned())).collect()
 }
 
-impl<'a> Assembler<'a> {
-    /// `constants` add to the definitions of the prelude, or replace them.
-    pub(super) fn new(constants: &'a [(&'static str, String)], protections: &'a Protections) -> Self {
-        Self { text: String::new(), constants, protections, defined: Vec::new() }
-    }
-
-    /// Adds a definition of the prelude, unless it is in scope. Ignores other names.
-    pub(super) fn define(&mut self, name: &str) {
-        if let Some((name, lines)) = definition(name)
-            && !self.defined.contains(name)
-            && self.constant(name).is_none()
-        {
-            self.defined.push(name);
-            self.add_statement(lines);
-        }
-    }
-
-    /// Adds a file as a local function.
-    pub(super) fn add_function(&mut self, name: &str, file: &'static str) {
-        let outer_scope = self.defined.len();
-        self.add_file(file, |parameters| format!("local function {name}({parameters})\n"));
-        self.text.push_str("end\n");
-        self.defined.truncate(outer_scope);
-    }
-
-    /// Adds the main file. `arguments` is the Lua expression that gives its parameters.
-    pub(super) fn finish(mut self, file: &'static str, arguments: &str) -> String {
-        self.add_file(file, |parameters| format!("local {parameters} = {arguments}\n"));
-        self.text
-    }
-
-    fn add_file(&mut self, file: &'static str, header: impl Fn(&str) -> String) {
-        for lines in statements(file) {
-            match lines.first().and_then(|line| line.strip_prefix("local ")?.strip_suffix(" = ...")) {
-                Some(parameters) => self.text.push_str(&header(parameters)),
-                None => self.add_statement(&lines),
+/// Appends `source` to `script`, by the rules of this module.
+pub(super) fn append(script: &mut String, source: &str, constants: &Constants, protections: &Protections) {
+    for line in source.lines().map(str::trim) {
+        if let Some(file) = included(line) {
+            append(script, file, constants, protections);
+        } else if let Some(code) = code(line, protections) {
+            for piece in code.split_inclusive(is_separator) {
+                let word = piece.trim_end_matches(is_separator);
+                let constant = constants.iter().find(|(name, _)| *name == word);
+                script.push_str(constant.map_or(word, |(_, value)| value));
+                script.push_str(&piece[word.len()..]);
             }
-        }
-    }
-
-    fn add_statement(&mut self, lines: &[&'static str]) {
-        let mut statement = String::new();
-        for &line in lines {
-            let code = match line.split_once(SAFEGUARD) {
-                Some((code, safeguard)) if is_on(self.protections, safeguard) => code,
-                Some(_) => continue,
-                None => line,
-            };
-            for token in tokens(code) {
-                if token.starts_with(is_in_name) {
-                    self.define(token);
-                    statement.push_str(self.constant(token).unwrap_or(token));
-                } else {
-                    statement.push_str(token);
-                }
-            }
-            statement.push('\n');
-        }
-        self.text.push_str(&statement);
-    }
-
-    fn constant(&self, name: &str) -> Option<&str> {
-        match self.constants.iter().find(|(constant, _)| *constant == name) {
-            Some((_, value)) => Some(value),
-            None if is_constant(name) => Some(definition(name)?.1.first()?.split_once(" = ")?.1),
-            None => None,
+            script.push('\n');
         }
     }
 }
 
-fn definition(name: &str) -> Option<&'static (&'static str, Statement)> {
-    DEFINITIONS.iter().find(|(defined, _)| *defined == name)
-}
-
-/// Splits a file into top-level statements, by its indentation.
-fn statements(file: &'static str) -> Vec<Statement> {
-    let mut statements: Vec<Statement> = Vec::new();
-    for line in file.lines() {
-        let code = line.trim();
-        if code.is_empty() || code.starts_with("--") {
-            continue;
-        }
-        let continues = matches!(line.split(' ').next(), Some("" | "else" | "elseif" | "end" | "until"));
-        match statements.last_mut() {
-            Some(statement) if continues => statement.push(code),
-            _ => statements.push(vec![code]),
-        }
+fn included(line: &str) -> Option<&'static str> {
+    match line.strip_prefix("-- include: ")? {
+        "lib/counter.lua" => Some(include_str!("lib/counter.lua")),
+        "lib/holder.lua" => Some(include_str!("lib/holder.lua")),
+        "lib/queue.lua" => Some(include_str!("lib/queue.lua")),
+        "lib/readers.lua" => Some(include_str!("lib/readers.lua")),
+        _ => None,
     }
-    statements
 }
 
-/// Splits code into names, strings, and the text between them.
-pub(super) fn tokens(mut code: &str) -> impl Iterator<Item = &str> {
-    std::iter::from_fn(move || {
-        let length = match code.chars().next()? {
-            '\'' => code.match_indices('\'').nth(1).map(|(close, _)| close + 1),
-            first => code.find(|next| next == '\'' || is_in_name(next) != is_in_name(first)),
-        };
-        let (token, rest) = code.split_at(length.unwrap_or(code.len()));
-        code = rest;
-        Some(token)
-    })
+/// The part of a line that is sent.
+fn code<'a>(line: &'a str, protections: &Protections) -> Option<&'a str> {
+    match line.split_once(SAFEGUARD) {
+        _ if line.is_empty() || line.starts_with("--") => None,
+        Some((code, safeguard)) => is_on(protections, safeguard).then_some(code),
+        None => Some(line),
+    }
 }
 
-fn is_in_name(character: char) -> bool {
-    character.is_ascii_alphanumeric() || character == '_'
-}
-
-pub(super) fn is_constant(token: &str) -> bool {
-    token.starts_with(|first: char| first.is_ascii_uppercase())
+pub(super) fn is_separator(character: char) -> bool {
+    !character.is_ascii_alphanumeric() && character != '_'
 }
 
 fn is_on(protections: &Protections, safeguard: &str) -> bool {

@@ -4,6 +4,7 @@ local key, counter_key, owner, ttl, deadline, keep, token_text, token, _, restor
 
 if now > deadline then return {STALE, now} end -- safeguard: stale_deadline
 if marker ~= MARKER then return marker_error or {UNMARKED, now} end -- safeguard: marker_check
+-- include: lib/holder.lua
 local holder = call('GET', key)
 if holder and holder ~= owner then return held(key, holder) end -- safeguard: extend_owner_check
 if not holder and not restore then return {MISSING, now} end
@@ -15,6 +16,7 @@ if not keep or (token <= now + MAX_HINT_SKEW and call('GET', counter_key) == tok
     return now
 end
 
+-- include: lib/counter.lua
 local old, old_text = read_counter(counter_key)
 if not old then return invalid_counter(counter_key) end
 local counter = math.max(old, token)

@@ -1,6 +1,8 @@
 -- Reports the holder of a name, its remaining time and description, the fencing counter and the waiters.
 local key, counter_key, queue_key = ...
 
+-- include: lib/counter.lua
+-- include: lib/queue.lua
 local queue, waiters = valid_queue(redis.pcall('GET', queue_key)), nil
 for at = 1, #queue, ENTRY_LENGTH do
     local state = string.sub(queue, at + ENTRY_LENGTH - 1, at + ENTRY_LENGTH - 1)

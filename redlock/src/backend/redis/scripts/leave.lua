@@ -1,6 +1,7 @@
 -- Removes `ticket` from a wait queue. Setting `left_key` notifies the waiter behind it.
 local queue_key, left_key, ticket = ...
 
+-- include: lib/queue.lua
 local queue = valid_queue(redis.pcall('GET', queue_key))
 local at = string.find(queue, ticket, 1, true)
 if at and #queue == ENTRY_LENGTH then

@@ -3,6 +3,8 @@ local key, counter_key, owner, _, deadline, keep, token_text, token = ...
 
 if now > deadline then return {STALE, now} end -- safeguard: stale_deadline
 if marker ~= MARKER then return marker_error or {UNMARKED, now} end -- safeguard: marker_check
+-- include: lib/holder.lua
+-- include: lib/counter.lua
 local holder = call('GET', key)
 if not holder then return {MISSING, now} end
 if holder ~= owner then return held(key, holder) end

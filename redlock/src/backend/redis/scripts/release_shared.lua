@@ -1,14 +1,15 @@
--- Removes the entry of the reader `owner`. With `tells_time`, the reply must contain the clock.
-local key, _, owner, tells_time = ...
+-- Removes the entry of the reader `owner`.
+local key, _, owner = ...
 
 local value = call('GET', key) or ''
 local find, first = string.find, SHARED_HEADER_LENGTH + 1
--- Fast path for the only reader. It needs no clock, and creates no string.
-if not tells_time and find(value, owner, first, true) == first and find(value, '\n', first, true) == #value then
+-- Fast path for the only reader. It creates no string.
+if find(value, owner, first, true) == first and find(value, '\n', first, true) == #value then
     call('DEL', key)
-    return CLOCK_IF_READ
+    return now
 end
 
+-- include: lib/readers.lua
 if string.sub(value, 1, SHARED_HEADER_LENGTH) ~= SHARED_HEADER then return {MISSING, now} end
 local others, latest, own = read_readers(key, value, owner)
 if not own then return {MISSING, now} end

@@ -4,6 +4,8 @@ local key, counter_key, tombstone, ttl, deadline, keep, token_text, token = ...
 
 if now > deadline then return {STALE, now} end -- safeguard: stale_deadline
 if marker ~= MARKER then return marker_error or {UNMARKED, now} end -- safeguard: marker_check
+-- include: lib/holder.lua
+-- include: lib/counter.lua
 local holder = call('GET', key)
 local revoked = string.sub(tombstone, TOMBSTONE_PREFIX_LENGTH + 1)
 local is_other = holder and holder ~= tombstone and string.sub(holder, 1, #revoked) ~= revoked

@@ -41,6 +41,10 @@ if action == ACQUIRE and not queue and (not keep or (counter == token and token 
     end
 end
 
+-- include: lib/holder.lua
+-- include: lib/counter.lua
+-- include: lib/queue.lua
+-- include: lib/readers.lua
 local value = call('GET', key) or SHARED_HEADER
 local has_writer = string.sub(value, 1, SHARED_HEADER_LENGTH) ~= SHARED_HEADER
 local start = action == REVOKE and string.sub(owner, TOMBSTONE_PREFIX_LENGTH + 1) or owner

@@ -26,7 +26,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const LOOKS_AT_ONCE: u32 = 10;
 const LOOK_SPACING: Duration = Duration::from_millis(20);
 
-/// What is known of a key.
+/// The known state of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyState {
     Free,
@@ -35,7 +35,7 @@ pub(super) enum KeyState {
 }
 
 impl KeyState {
-    /// The answer to `PTTL`.
+    /// The reply to `PTTL`.
     fn read(frame: &Resp3Frame) -> Option<Self> {
         match frame {
             Resp3Frame::Number { data: -2, .. } => Some(Self::Free),
@@ -101,7 +101,7 @@ impl Look {
             }
         };
         let frame = match outcome {
-            Outcome::Answered(frame) => frame,
+            Outcome::Replied(frame) => frame,
             Outcome::NotSent(why) => return Err(cannot_tell(&self.node, &why)),
             Outcome::Lost(why) => {
                 return Err(cannot_tell(&self.node, &Failure::new(NodeErrorKind::Disconnected, why)));

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::node::Severity;
 
-/// What a good server says, with these lines instead of its own.
+/// The INFO of a healthy server, with these lines replaced.
 fn info(changed: &[(&str, &str)]) -> String {
     let good = [
         ("redis_version", "7.0.15"),
@@ -189,10 +189,10 @@ fn only_this_machine_needs_neither_tls_nor_a_password() {
 }
 
 #[test]
-fn an_answer_to_config_get_is_taken_for_what_was_asked_alone() {
+fn config_reply_must_name_the_setting() {
     assert_eq!(setting(Some(&["save", ""]), "save"), Ok(String::new()));
-    for answer in [None, Some(&[][..]), Some(&["timeout", "0"][..]), Some(&["save"][..])] {
-        assert!(setting(answer, "save").is_err(), "{answer:?}");
+    for reply in [None, Some(&[][..]), Some(&["timeout", "0"][..]), Some(&["save"][..])] {
+        assert!(setting(reply, "save").is_err(), "{reply:?}");
     }
 }
 

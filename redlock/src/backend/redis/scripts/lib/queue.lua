@@ -1,0 +1,57 @@
+-- Returns the wait queue in a reply of GET. Any other value counts as an empty queue.
+local function valid_queue(value)
+    local is_valid = type(value) == 'string' and #value % ENTRY_LENGTH == 0
+    return is_valid and #value <= MAX_ENTRIES * ENTRY_LENGTH and value or ''
+end
+
+-- Returns the milliseconds that the entry at position `at` has left, or nothing if it has expired.
+-- An end that is too far ahead was written before the clock was set back.
+local function entry_millis(queue, at)
+    local ends = tonumber(string.sub(queue, at + TICKET_LENGTH, at + ENTRY_LENGTH - 2)) or 0
+    local millis = ends - math.floor(now / MICROS_PER_MILLI)
+    if millis > 0 and millis <= MAX_ENTRY_MILLIS then return millis end
+end
+
+-- Splits a queue into the entries before and after `ticket`, and says whether it has an entry for it.
+local function split_queue(queue, ticket)
+    local at = string.find(queue, ticket, 1, true)
+    if at then return string.sub(queue, 1, at - 1), string.sub(queue, at + ENTRY_LENGTH), true end
+    local cut = #queue
+    while cut > 0 and string.sub(queue, cut - ENTRY_LENGTH + 1, cut - ENTRY_LENGTH + TICKET_LENGTH) > ticket do
+        cut = cut - ENTRY_LENGTH
+    end
+    return string.sub(queue, 1, cut), string.sub(queue, cut + 1), false
+end
+
+-- Finds the last live entry. Returns the entries up to it, its ticket, and its remaining milliseconds.
+local function last_live_entry(queue)
+    for at = #queue - ENTRY_LENGTH + 1, 1, -ENTRY_LENGTH do
+        local millis = entry_millis(queue, at)
+        if millis then
+            return string.sub(queue, 1, at + ENTRY_LENGTH - 1), string.sub(queue, at, at + TICKET_LENGTH - 1), millis
+        end
+    end
+    return ''
+end
+
+-- Builds the reply for a waiter behind the ticket `ahead`. It names none if the `earlier` entries fill the queue.
+local function queued(earlier, ahead, millis)
+    return {QUEUED, now, millis, #earlier < MAX_ENTRIES * ENTRY_LENGTH and ahead or nil}
+end
+
+-- Stores the entry of `ticket` between `earlier` and `later`. A server that is full still sends its refusal.
+local function write_entry(queue_key, earlier, ticket, later, ttl, state)
+    if #earlier >= MAX_ENTRIES * ENTRY_LENGTH then return end
+    local ends = math.floor(now / MICROS_PER_MILLI) + math.min(MAX_ENTRY_MILLIS, ttl)
+    local queue = earlier .. string.format(ENTRY_FORMAT, ticket, ends, state) .. later
+    redis.pcall('SET', queue_key, string.sub(queue, 1, MAX_ENTRIES * ENTRY_LENGTH), 'PX', MAX_ENTRY_MILLIS)
+end
+
+-- Finds the last live entry of a writer. Returns its ticket and its remaining milliseconds.
+local function last_live_writer(queue)
+    for at = #queue - ENTRY_LENGTH + 1, 1, -ENTRY_LENGTH do
+        local ticket = string.sub(queue, at, at + TICKET_LENGTH - 1)
+        local millis = string.sub(ticket, -1) ~= 'r' and entry_millis(queue, at)
+        if millis then return ticket, millis end
+    end
+end
