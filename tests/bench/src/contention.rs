@@ -291,7 +291,7 @@ impl Crowd {
         // One at a time: hundreds of starting processes would leave the servers no CPU time.
         for _ in 0..count {
             let member = Asked::start(|hear| Told::start_self(&words, urls, hear))?;
-            member.answer::<()>()?;
+            member.reply::<()>()?;
             members.push(member);
         }
         Ok(Self(members))
@@ -308,7 +308,7 @@ impl Crowd {
     }
 
     fn accounts(&self) -> Result<Vec<Account>> {
-        self.0.iter().map(Asked::answer).collect()
+        self.0.iter().map(Asked::reply).collect()
     }
 
     fn send(&mut self, member: usize, order: &Order) -> Result<()> {
@@ -316,7 +316,7 @@ impl Crowd {
     }
 
     fn account(&self, member: usize) -> Result<Account> {
-        self.0[member].answer()
+        self.0[member].reply()
     }
 }
 

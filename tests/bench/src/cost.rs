@@ -70,7 +70,7 @@ impl Model {
         let start = Served::by_all(&fleet)?;
         let mut last = (start, process_cpu());
         let mut note = |name| -> Result<Served> {
-            // Answers that nobody waits for are here by then.
+            // Replies that nobody waits for are here by then.
             std::thread::sleep(Duration::from_millis(50));
             let now = (Served::by_all(&fleet)?, process_cpu());
             let client = now.1.saturating_sub(last.1).as_secs_f64() / count as f64;

@@ -1,4 +1,4 @@
-//! Acquiring while nodes stand still or are gone, and memory against a node that never answers.
+//! Acquiring while nodes stand still or are gone, and memory against a node that never replies.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -161,7 +161,7 @@ fn count_server(load: Load) -> Result<u64> {
 
     Load { urls: vec![server.admin_url()], ..load }.run()?;
 
-    // It does not answer any more. callgrind writes when the server ends by itself.
+    // It does not reply any more. callgrind writes when the server ends by itself.
     let _ = server.command(&["SHUTDOWN", "NOSAVE"]);
     let started = Instant::now();
     loop {

@@ -1,4 +1,4 @@
-//! Processes that are told what to do by lines of JSON on stdin, and answer by lines on stdout.
+//! Processes that are told what to do by lines of JSON on stdin, and reply by lines on stdout.
 
 use std::io::{self, BufRead as _, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -58,28 +58,28 @@ impl Drop for Told {
     }
 }
 
-/// A process that gives an answer for each order.
+/// A process that gives a reply for each order.
 pub(super) struct Asked {
     process: Told,
-    answers: Receiver<String>,
+    replies: Receiver<String>,
 }
 
 impl Asked {
     pub(super) fn start(start: impl FnOnce(Box<dyn FnMut(String) + Send>) -> Result<Told>) -> Result<Self> {
-        let (said, answers) = mpsc::channel();
+        let (said, replies) = mpsc::channel();
         // Whoever reads may have gone.
         let process = start(Box::new(move |line| drop(said.send(line))))?;
-        Ok(Self { process, answers })
+        Ok(Self { process, replies })
     }
 
     pub(super) fn tell(&mut self, order: &impl Serialize) -> Result<()> {
         self.process.tell(order)
     }
 
-    pub(super) fn answer<T: DeserializeOwned>(&self) -> Result<T> {
-        match self.answers.recv_timeout(PATIENCE) {
+    pub(super) fn reply<T: DeserializeOwned>(&self) -> Result<T> {
+        match self.replies.recv_timeout(PATIENCE) {
             Ok(line) => Ok(serde_json::from_str(&line)?),
-            Err(RecvTimeoutError::Timeout) => Err(format!("no answer within {PATIENCE:?}").into()),
+            Err(RecvTimeoutError::Timeout) => Err(format!("no reply within {PATIENCE:?}").into()),
             Err(RecvTimeoutError::Disconnected) => Err("its process has ended".into()),
         }
     }
@@ -100,8 +100,8 @@ pub(super) fn orders() -> UnboundedReceiver<String> {
 }
 
 /// What such a process says.
-pub(super) fn say(answer: &impl Serialize) -> Result<()> {
-    write_line(&mut io::stdout().lock(), answer)
+pub(super) fn say(reply: &impl Serialize) -> Result<()> {
+    write_line(&mut io::stdout().lock(), reply)
 }
 
 fn write_line(to: &mut impl Write, what: &impl Serialize) -> Result<()> {

@@ -15,8 +15,8 @@ use super::yardstick::{self, Entry};
 pub struct Effort {
     #[command(flatten)]
     blocks: yardstick::Effort,
-    /// Numbers of nodes
-    #[arg(long, value_delimiter = ',', default_value = "1,3,5,9", value_parser = clap::value_parser!(u8).range(1..))]
+    /// Numbers of nodes; `latency` and `throughput` have five
+    #[arg(long, value_delimiter = ',', default_value = "1,3,9", value_parser = clap::value_parser!(u8).range(1..))]
     nodes: Vec<u8>,
     /// Numbers of concurrent tasks
     #[arg(long, value_delimiter = ',', default_value = "1,64", value_parser = clap::value_parser!(u16).range(1..))]
@@ -34,7 +34,7 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
         all.extend(measured.into_iter().map(|measured| (nodes, measured)));
     }
     let mut section = Section::new("What a node costs").text(format!(
-        "Every node is asked and answers, and all servers share the machine. {}",
+        "Every node is asked and replies, and all servers share the machine. {}",
         extent(all.iter().map(|(_, measured)| measured))
     ));
     let failures = all.iter().flat_map(|(_, measured)| measured.failures()).chain(peers.missing());

@@ -122,7 +122,7 @@ struct Ready {
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Answer {
+enum Reply {
     Done { acquire: Vec<u64>, release: Vec<u64>, wall: u64, cpu: u64 },
     Failed { error: String },
 }
@@ -130,7 +130,7 @@ enum Answer {
 impl PeerProcess {
     fn start(command: &mut Command) -> Result<Self> {
         let process = Asked::start(|hear| Told::start(command.stderr(Stdio::null()), hear))?;
-        let Ready { versions } = process.answer()?;
+        let Ready { versions } = process.reply()?;
         Ok(Self { process, versions })
     }
 }
@@ -140,13 +140,13 @@ impl Subject for PeerProcess {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let prefix = format!("peer:{}", NEXT.fetch_add(1, Ordering::Relaxed));
         self.process.tell(&json!({ "tasks": tasks, "cycles": cycles, "prefix": prefix }))?;
-        match self.process.answer()? {
-            Answer::Done { acquire, release, wall, cpu } => Block::of(
+        match self.process.reply()? {
+            Reply::Done { acquire, release, wall, cpu } => Block::of(
                 acquire.into_iter().zip(release),
                 Duration::from_nanos(wall),
                 Duration::from_nanos(cpu),
             ),
-            Answer::Failed { error } => Err(error.into()),
+            Reply::Failed { error } => Err(error.into()),
         }
     }
 }

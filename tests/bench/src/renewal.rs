@@ -152,12 +152,12 @@ fn measure(many: Many, effort: &Effort) -> Result<(Found, Served)> {
     let words = ["renewal", "--locks", &locks, "--for", &length, "--nodes", &fleet.urls().join(",")];
     let mut holder = Asked::start(|hear| Told::start_self(&words, &[], hear))?;
     // It says when it holds them all, and is told when the nodes stand still.
-    holder.answer::<()>()?;
+    holder.reply::<()>()?;
     fleet.iter().take(hung).try_for_each(RedisServer::pause)?;
     let before = Served::by_all(running())?;
     let started = Instant::now();
     holder.tell(&())?;
-    let found = holder.answer()?;
+    let found = holder.reply()?;
     let elapsed = started.elapsed().as_secs_f64();
     let served = Served::by_all(running())?.since(before, elapsed * (5 - hung) as f64);
     fleet.iter().take(hung).try_for_each(RedisServer::resume)?;

@@ -2,8 +2,8 @@
 //
 //     node driver.mjs LIBRARY URL...
 //
-// prints a line, {"versions": "..."}, and then answers each line of stdin, {"tasks": T, "cycles": N, "prefix": "P"}: T tasks do
-// N cycles altogether, each an acquire and a release of a new name that begins with P. The answer is
+// prints a line, {"versions": "..."}, and then replies to each line of stdin, {"tasks": T, "cycles": N, "prefix": "P"}: T tasks do
+// N cycles altogether, each an acquire and a release of a new name that begins with P. The reply is
 // {"acquire": [ns...], "release": [ns...], "wall": ns, "cpu": ns} or {"error": "..."}.
 
 import { createInterface } from "node:readline";
@@ -15,7 +15,7 @@ const TTL_MILLIS = 30_000;
 
 const read = createRequire(import.meta.url);
 const version = (name) => `${name} ${read(`./node_modules/${name}/package.json`).version}`;
-const say = (answer) => process.stdout.write(`${JSON.stringify(answer)}\n`);
+const say = (reply) => process.stdout.write(`${JSON.stringify(reply)}\n`);
 say({ versions: `Node.js ${process.versions.node}, npm ${version("redlock")}, ${version("ioredis")}` });
 
 const [, , , ...urls] = process.argv;

@@ -2,8 +2,8 @@
 
     driver.py LIBRARY URL...
 
-prints a line, {"versions": "..."}, and then answers each line of stdin, {"tasks": T, "cycles": N, "prefix": "P"}: T threads do
-N cycles altogether, each an acquire and a release of a new name that begins with P. The answer is
+prints a line, {"versions": "..."}, and then replies to each line of stdin, {"tasks": T, "cycles": N, "prefix": "P"}: T threads do
+N cycles altogether, each an acquire and a release of a new name that begins with P. The reply is
 {"acquire": [ns...], "release": [ns...], "wall": ns, "cpu": ns} or {"error": "..."}.
 """
 
