@@ -142,15 +142,16 @@ impl ZooKeeperNode {
         Ok(Arc::new(Self { core, _tasks: tasks }))
     }
 
-    /// Runs a request until `deadline`. It runs behind earlier requests about its name, or beside all others
-    /// if it is about the ensemble. The node, and with it the session, lasts as long as somebody waits for
-    /// the reply.
+    /// Runs a request until `deadline`, or for the default time. It runs behind earlier requests about its name,
+    /// or beside all others if it is about the ensemble. The node, and with it the session, lasts as long as
+    /// somebody waits for the reply.
     fn run<T: Send + 'static, F: Future<Output = Result<T, NodeError>> + Send + 'static>(
         self: Arc<Self>,
         name: Option<LockName>,
-        deadline: Instant,
+        deadline: Option<Instant>,
         work: impl FnOnce(Arc<Core>) -> F,
     ) -> NodeFuture<T> {
+        let deadline = deadline.unwrap_or_else(|| self.core.patience());
         let reply = self.core.dispatch.run(name, deadline, work(Arc::clone(&self.core)));
         Box::pin(async move {
             let _node = self;
@@ -159,7 +160,7 @@ impl ZooKeeperNode {
     }
 
     fn vote(self: Arc<Self>, request: LockRequest) -> NodeFuture<Reply> {
-        self.run(Some(request.name.clone()), request.deadline, |core| async move {
+        self.run(Some(request.name.clone()), Some(request.deadline), |core| async move {
             opening::prepare_write(&core).await?;
             let name = matches!(request.kind, RequestKind::Acquire(_)).then(|| request.name.clone());
             let reply = request.run(&core).await;
@@ -193,8 +194,7 @@ impl Node for ZooKeeperNode {
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
-        let deadline = self.core.patience();
-        self.run(None, deadline, |core| async move {
+        self.run(None, None, |core| async move {
             core.session().await?;
             let ceiling = Some(core.ceiling().await?);
             let mut identity = core.identity();
@@ -224,8 +224,7 @@ impl Node for ZooKeeperNode {
     }
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
-        let (name, deadline) = (request.name.clone(), self.core.patience());
-        self.run(Some(name), deadline, |core| async move {
+        self.run(Some(request.name.clone()), None, |core| async move {
             opening::prepare_write(&core).await?;
             core.release(&request.name, request.owner).await
         })
@@ -233,8 +232,7 @@ impl Node for ZooKeeperNode {
 
     /// Names without a lock whose counters are still kept are listed too.
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
-        let deadline = self.core.patience();
-        self.run(None, deadline, |core| async move {
+        self.run(None, None, |core| async move {
             let session = core.session().await?;
             let listed = session.client.list_children(core.tree.shown_root()).await;
             let parts = match listed {
@@ -251,18 +249,15 @@ impl Node for ZooKeeperNode {
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        let deadline = self.core.patience();
-        self.run(None, deadline, |core| core.period(request))
+        self.run(None, None, |core| core.period(request))
     }
 
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
-        let deadline = self.core.patience();
-        self.run(None, deadline, Core::list_periods)
+        self.run(None, None, Core::list_periods)
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
-        let deadline = self.core.patience();
-        self.run(Some(name.clone()), deadline, |core| async move { core.inspect(&name).await })
+        self.run(Some(name.clone()), None, |core| async move { core.inspect(&name).await })
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
@@ -274,8 +269,7 @@ impl Node for ZooKeeperNode {
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
-        let deadline = self.core.patience();
-        self.run(None, deadline, |core| async move {
+        self.run(None, None, |core| async move {
             let session = core.session().await?;
             examine::examine(&core, &session).await
         })

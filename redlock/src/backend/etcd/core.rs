@@ -152,19 +152,8 @@ impl Core {
         protections: Protections,
         env: Arc<dyn Env>,
     ) -> Arc<Self> {
-        let (leases, counters, held_names) = (Leases::default(), Mutex::default(), Mutex::default());
-        let granting = tokio::sync::Mutex::default();
-        Arc::new(Self {
-            env,
-            ensemble,
-            prefix,
-            protections,
-            leases,
-            counters,
-            granting,
-            held_names,
-            cluster: Mutex::default(),
-        })
+        let (leases, counters, granting, held_names, cluster) = Default::default();
+        Arc::new(Self { env, ensemble, prefix, protections, leases, counters, granting, held_names, cluster })
     }
 
     pub(super) fn incarnation(&self) -> Option<Incarnation> {

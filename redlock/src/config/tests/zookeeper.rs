@@ -54,7 +54,7 @@ fn files_are_looked_for_from_the_folder_of_the_configuration() {
 }
 
 #[test]
-fn each_mistake_names_its_key_and_line_and_no_password() {
+fn errors_name_key_and_line_but_no_secret() {
     check(
         "addrs = [\n'zk1',\n'u:hunter2@zk2',\n]",
         "4: [lock.zookeeper] addrs: member 2: the port is not a number; expected host[:port], such as \
@@ -71,6 +71,10 @@ fn each_mistake_names_its_key_and_line_and_no_password() {
     check(
         "username = 'a:b'\npassword = 'hunter2'",
         "2: [lock.zookeeper] username: digest authentication needs a user without a colon, and a password",
+    );
+    check(
+        "caFile = '-----BEGIN hunter2'",
+        "2: [lock.zookeeper] caFile: expected the path of a file, found PEM text",
     );
     check(
         "sessionTimeout = '1ms'",

@@ -39,28 +39,22 @@ impl EtcdMember {
         let scheme = if options.tls.is_some() { "https" } else { "http" };
         let client = format!("{scheme}://127.0.0.1:{port}");
         let peer = format!("http://127.0.0.1:{peer}");
-        let mut arguments: Vec<String> = [
-            ("--name", format!("m{index}")),
-            ("--data-dir", home.path().join("data").display().to_string()),
-            ("--listen-client-urls", format!("{client},http://127.0.0.1:{operator_port}")),
-            ("--advertise-client-urls", client),
-            ("--listen-peer-urls", peer.clone()),
-            ("--initial-advertise-peer-urls", peer),
-            ("--initial-cluster", cluster.to_owned()),
-            ("--heartbeat-interval", "50".to_owned()),
-            ("--election-timeout", "500".to_owned()),
-            ("--bcrypt-cost", "4".to_owned()),
-            ("--logger", "zap".to_owned()),
-        ]
-        .into_iter()
-        .flat_map(|(name, value)| [name.to_owned(), value])
-        .collect();
+        let mut arguments = vec![
+            format!("--name=m{index}"),
+            format!("--data-dir={}", home.path().join("data").display()),
+            format!("--listen-client-urls={client},http://127.0.0.1:{operator_port}"),
+            format!("--advertise-client-urls={client}"),
+            format!("--listen-peer-urls={peer}"),
+            format!("--initial-advertise-peer-urls={peer}"),
+            format!("--initial-cluster={cluster}"),
+        ];
+        let fixed = ["--heartbeat-interval=50", "--election-timeout=500", "--bcrypt-cost=4", "--logger=zap"];
+        arguments.extend(fixed.map(str::to_owned));
         if let Some(files) = &options.tls {
-            let path = |file: &PathBuf| file.display().to_string();
-            arguments.extend(["--cert-file".to_owned(), path(&files.certificate)]);
-            arguments.extend(["--key-file".to_owned(), path(&files.key)]);
+            arguments.push(format!("--cert-file={}", files.certificate.display()));
+            arguments.push(format!("--key-file={}", files.key.display()));
             if files.verify_clients {
-                arguments.extend(["--trusted-ca-file".to_owned(), path(&files.authority)]);
+                arguments.push(format!("--trusted-ca-file={}", files.authority.display()));
                 arguments.push("--client-cert-auth".to_owned());
             }
         }
