@@ -47,7 +47,7 @@ pub use config::{RedisConfig, RedisConfigError, TlsFiles};
 #[cfg(fuzzing)]
 pub use connection::fuzz;
 
-use link::{Session, Shared};
+use link::{Core, Session};
 use wake::{Until, Wakeups};
 
 use crate::backend::common::dial::Dialer;
@@ -104,7 +104,7 @@ use crate::telemetry;
 pub struct RedisNode {
     address: Arc<str>,
     process: Process,
-    shared: Arc<Shared>,
+    core: Arc<Core>,
     wakeups: Wakeups,
     /// Why the last attempt to change the marker failed, if it did.
     unwritten: Mutex<Option<NodeError>>,
@@ -141,7 +141,7 @@ impl RedisNode {
         protections: Protections,
     ) -> Arc<Self> {
         let address: Arc<str> = config.address().into();
-        let shared = Arc::new(Shared {
+        let core = Arc::new(Core {
             config,
             dialer,
             protections,
@@ -151,12 +151,12 @@ impl RedisNode {
             state: Connectivity::new(),
             telemetry: telemetry::Link::new(&address),
         });
-        let task = Task::start(&*shared.env, link::keep(Arc::clone(&shared)));
-        let wakeups = Wakeups::new(&shared);
+        let task = Task::start(&*core.env, link::keep(Arc::clone(&core)));
+        let wakeups = Wakeups::new(&core);
         Arc::new(Self {
             address,
             process: Process::current(),
-            shared,
+            core,
             wakeups,
             unwritten: Mutex::default(),
             _task: task,
@@ -165,7 +165,7 @@ impl RedisNode {
 
     /// The connection, if there is one.
     fn session(&self) -> Result<Arc<Session>, NodeError> {
-        match &*self.shared.state.now() {
+        match &*self.core.state.now() {
             ConnectionState::Connected(session) => Ok(Arc::clone(session)),
             ConnectionState::Connecting => Err(self.not_connected("the first attempt is under way")),
             // Such a failure, a wrong password for example, does not go away by itself.
@@ -177,7 +177,7 @@ impl RedisNode {
     }
 
     fn times(&self) -> std::sync::MutexGuard<'_, NodeClock> {
-        lock(&self.shared.clock)
+        lock(&self.core.clock)
     }
 }
 
@@ -192,8 +192,7 @@ impl Node for RedisNode {
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
-            let session =
-                self.shared.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
+            let session = self.core.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
             self.look(&session).await
         })
     }
@@ -241,7 +240,7 @@ impl Node for RedisNode {
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(async move { self.apply_period(&self.shared.config.prefix, request).await })
+        Box::pin(async move { self.apply_period(&self.core.config.prefix, request).await })
     }
 
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
@@ -290,7 +289,7 @@ impl Node for RedisNode {
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
             let session = self.session()?;
-            examine::examine(&self.shared, &session).await.map_err(|failure| failure.to_error(&self.address))
+            examine::examine(&self.core, &session).await.map_err(|failure| failure.to_error(&self.address))
         })
     }
 

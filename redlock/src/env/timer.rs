@@ -22,11 +22,11 @@ pub(crate) type TimerFailed = fn(&dyn fmt::Display);
 /// The timer thread. It ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct Timer {
-    shared: Arc<Shared>,
+    core: Arc<Core>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct Core {
     process: Process,
     alarm: Alarm,
     queue: Mutex<Queue>,
@@ -45,28 +45,28 @@ struct Queue {
 impl Timer {
     pub(super) fn start(failed: TimerFailed) -> io::Result<Self> {
         let (process, alarm) = (Process::current(), Alarm::new(failed)?);
-        let shared = Arc::new(Shared { process, alarm, queue: Mutex::default() });
-        let thread = Arc::clone(&shared);
+        let core = Arc::new(Core { process, alarm, queue: Mutex::default() });
+        let thread = Arc::clone(&core);
         start_thread("redlock-timer", move || thread.run())?;
-        Ok(Self { shared })
+        Ok(Self { core })
     }
 
     pub(super) fn sleep_until(&self, at: Instant) -> Sleep {
-        Sleep { shared: Arc::clone(&self.shared), at, key: None, waker: None }
+        Sleep { core: Arc::clone(&self.core), at, key: None, waker: None }
     }
 }
 
 impl Drop for Timer {
     fn drop(&mut self) {
-        if self.shared.process.was_left() {
+        if self.core.process.was_left() {
             return;
         }
-        self.shared.lock().stopped = true;
-        self.shared.alarm.set(Instant::from_nanos(1));
+        self.core.lock().stopped = true;
+        self.core.alarm.set(Instant::from_nanos(1));
     }
 }
 
-impl Shared {
+impl Core {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -102,7 +102,7 @@ impl Shared {
 /// A pending sleep. Dropping it cancels it.
 #[derive(Debug)]
 pub(super) struct Sleep {
-    shared: Arc<Shared>,
+    core: Arc<Core>,
     at: Instant,
     key: Option<u64>,
     /// The waker that the timer thread will call.
@@ -122,14 +122,14 @@ impl Future for Sleep {
         if this.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
             return Poll::Pending;
         }
-        if this.shared.process.was_left() {
+        if this.core.process.was_left() {
             // A forked child has no timer thread. It also shares the alarm with its parent, so it must not
             // change it.
             std::thread::sleep(this.at.saturating_since(now));
             return Poll::Ready(());
         }
         this.waker = Some(context.waker().clone());
-        let mut queue = this.shared.lock();
+        let mut queue = this.core.lock();
         let number = *this.key.get_or_insert_with(|| {
             queue.next += 1;
             queue.next
@@ -138,7 +138,7 @@ impl Future for Sleep {
             Some(waker) => waker.clone_from(context.waker()),
             None => {
                 queue.sleepers.insert((this.at, number), context.waker().clone());
-                this.shared.arm(&mut queue);
+                this.core.arm(&mut queue);
             }
         }
         Poll::Pending
@@ -148,7 +148,7 @@ impl Future for Sleep {
 impl Drop for Sleep {
     fn drop(&mut self) {
         if let Some(number) = self.key {
-            self.shared.lock().sleepers.remove(&(self.at, number));
+            self.core.lock().sleepers.remove(&(self.at, number));
         }
     }
 }
@@ -288,18 +288,18 @@ mod tests {
         let far = clock::now().saturating_add(Duration::from_secs(3600));
         let mut sleep = timer.sleep_until(far);
         assert!((&mut sleep).now_or_never().is_none());
-        assert_eq!(timer.shared.lock().sleepers.len(), 1);
+        assert_eq!(timer.core.lock().sleepers.len(), 1);
         drop(sleep);
-        assert!(timer.shared.lock().sleepers.is_empty());
+        assert!(timer.core.lock().sleepers.is_empty());
     }
 
     #[test]
     fn the_timer_thread_ends_with_the_timer() {
         let timer = Timer::start(|_| ()).unwrap();
-        let shared = Arc::downgrade(&timer.shared);
+        let core = Arc::downgrade(&timer.core);
         drop(timer);
         let start = StdInstant::now();
-        while shared.strong_count() > 0 {
+        while core.strong_count() > 0 {
             assert!(start.elapsed() < Duration::from_secs(10), "the thread is still there");
             std::thread::yield_now();
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::connection::Connection;
 use super::identity::{Server, field};
-use super::link::{self, Marker, Shared};
+use super::link::{self, Core, Marker};
 use super::marking::arguments;
 use super::scripts::{Guard, Script};
 use super::{log, reply, roster};
@@ -17,13 +17,13 @@ use crate::id::Roster;
 /// notes whether the server writes every change to disk before it replies. Says whether the marker must be
 /// read again.
 pub(super) async fn carry_over(
-    shared: &Shared,
+    core: &Core,
     connection: &Arc<Connection>,
     server: &Server,
     marker: &Marker,
     durable: bool,
 ) -> Result<bool, Failure> {
-    let trust_aof = shared.config.trust_aof;
+    let trust_aof = core.config.trust_aof;
     let (stored, text, durable) = match marker {
         Marker::Unmarked { stored, earlier: Some(text) } => {
             if text.process == server.run_id {
@@ -33,7 +33,7 @@ pub(super) async fn carry_over(
             } else if !durable
                 || !text.durable
                 || server.was_promoted
-                || is_copy(shared, connection, text).await?
+                || is_copy(core, connection, text).await?
             {
                 return Ok(false);
             } else if !log::is_replayed(connection, text).await? {
@@ -46,7 +46,7 @@ pub(super) async fn carry_over(
         Marker::Marked { stored, text } if trust_aof && text.durable != durable => (stored, text, durable),
         _ => return Ok(false),
     };
-    let mark = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &shared.protections));
+    let mark = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &core.protections));
     let hash = link::load(connection, mark).await?;
     let texts = [
         stored.clone(),
@@ -62,10 +62,10 @@ pub(super) async fn carry_over(
 }
 
 /// Whether the server has a member's data under an address that its roster lacks. The member may still be running.
-async fn is_copy(shared: &Shared, connection: &Arc<Connection>, marker: &Text) -> Result<bool, Failure> {
+async fn is_copy(core: &Core, connection: &Arc<Connection>, marker: &Text) -> Result<bool, Failure> {
     let stored = roster::read(connection).await?.and_then(|text| Roster::parse(&text));
     let own = stored.filter(|roster| roster.fleet == marker.marker.charter.fleet);
-    Ok(shared.protections.roster() && own.is_some_and(|roster| roster.excludes(&shared.config.address())))
+    Ok(core.protections.roster() && own.is_some_and(|roster| roster.excludes(&core.config.address())))
 }
 
 /// Whether this process may have been a replica within the last `max_ttl`, and so may have replaced its data.

@@ -29,7 +29,7 @@ use crate::node::{
 };
 use crate::protections::Protections;
 use map::{Map, View};
-use watch::Shared;
+use watch::Core;
 
 /// A Redis Cluster as one node of the lock, given by [`RedisConfig::cluster`].
 ///
@@ -43,7 +43,7 @@ use watch::Shared;
 /// [`RedisNode`], and `CLUSTER SLOTS`.
 pub struct RedisClusterNode {
     address: Arc<str>,
-    shared: Arc<Shared>,
+    core: Arc<Core>,
     /// Looks at the slots.
     _task: Task,
 }
@@ -64,7 +64,7 @@ impl RedisClusterNode {
         };
         let dialer = config.dialer(&env)?;
         let address = config.address().into();
-        let shared = Arc::new(Shared {
+        let core = Arc::new(Core {
             config,
             dialer,
             protections,
@@ -75,8 +75,8 @@ impl RedisClusterNode {
             informant: Mutex::new(None),
             retired: Mutex::new(0),
         });
-        let task = Task::start(&*shared.env, watch::keep(Arc::clone(&shared)));
-        Ok(Arc::new(Self { address, shared, _task: task }))
+        let task = Task::start(&*core.env, watch::keep(Arc::clone(&core)));
+        Ok(Arc::new(Self { address, core, _task: task }))
     }
 
     /// Sends a request to the master of the name's slot. Returns the reply and that master.
@@ -85,7 +85,7 @@ impl RedisClusterNode {
         name: &LockName,
         send: impl Fn(Arc<RedisNode>) -> NodeFuture<T>,
     ) -> Result<(T, Arc<RedisNode>), NodeError> {
-        let slot = redis_keyslot(&keys::main(&self.shared.config.prefix, name));
+        let slot = redis_keyslot(&keys::main(&self.core.config.prefix, name));
         let map = self.map()?;
         let first = self.master(&map, slot)?;
         let error = match send(Arc::clone(&first)).await {
@@ -94,7 +94,7 @@ impl RedisClusterNode {
             Err(error) => return Err(self.failed(error)),
         };
         // The request had no effect. The member that replied knows where the slot is now.
-        self.shared.look_at_slots(first.server());
+        self.core.look_at_slots(first.server());
         let next = self.after(&map, slot).await;
         match next.filter(|next| !Arc::ptr_eq(next, &first)) {
             Some(next) => match send(Arc::clone(&next)).await {
@@ -107,10 +107,10 @@ impl RedisClusterNode {
 
     /// The master of the slot after the next look at the Cluster. `None`: the look does not end in time.
     async fn after(&self, old: &Arc<Map>, slot: u16) -> Option<Arc<RedisNode>> {
-        let mut view = self.shared.view.subscribe();
+        let mut view = self.core.view.subscribe();
         let newer = |view: &View| matches!(view, View::Known(map) if !Arc::ptr_eq(map, old));
-        let limit = self.shared.config.access.connect_timeout;
-        let changed = within(&*self.shared.env, limit, view.wait_for(newer)).await?.ok()?;
+        let limit = self.core.config.access.connect_timeout;
+        let changed = within(&*self.core.env, limit, view.wait_for(newer)).await?.ok()?;
         match &*changed {
             View::Known(map) => map.master(slot).cloned(),
             _ => None,
@@ -118,7 +118,7 @@ impl RedisClusterNode {
     }
 
     fn map(&self) -> Result<Arc<Map>, NodeError> {
-        match &*self.shared.view.borrow() {
+        match &*self.core.view.borrow() {
             View::Known(map) => Ok(Arc::clone(map)),
             View::Starting => Err(NodeError::without_effect(
                 &self.address,
@@ -141,7 +141,7 @@ impl RedisClusterNode {
 
     fn master(&self, map: &Map, slot: u16) -> Result<Arc<RedisNode>, NodeError> {
         map.master(slot).cloned().ok_or_else(|| {
-            self.shared.look.notify_one();
+            self.core.look.notify_one();
             let detail = format!("no master of the Cluster keeps slot {slot} now");
             NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail)
         })
@@ -152,7 +152,7 @@ impl RedisClusterNode {
     fn failed(&self, error: NodeError) -> NodeError {
         use NodeErrorKind::{Disconnected, Moved, NotReady, ReadOnly, Unreachable};
         if matches!(error.kind, Disconnected | Moved | NotReady | ReadOnly | Unreachable) {
-            self.shared.look.notify_one();
+            self.core.look.notify_one();
         }
         let (kind, detail) = match error.kind {
             Moved => (NotReady, "the name's slot is changing masters, and its new one is not known yet"),
@@ -166,13 +166,13 @@ impl RedisClusterNode {
     /// another master when the request was sent. This goes by the masters' clocks, as their last replies have
     /// shown them.
     fn is_over_elsewhere(&self, unsettled: Instant, replier: &Arc<RedisNode>) -> bool {
-        if !self.shared.protections.settle_everywhere() {
+        if !self.core.protections.settle_everywhere() {
             return true;
         }
-        let now = self.shared.env.now();
+        let now = self.core.env.now();
         let Ok(map) = self.map() else { return false };
         let mut others = map.masters().iter().filter(|master| !Arc::ptr_eq(master, replier));
-        let retired = *lock(&self.shared.retired);
+        let retired = *lock(&self.core.retired);
         let behind = std::time::Duration::from_micros(retired);
         now > unsettled.saturating_add(behind)
             && others.all(|other| {
@@ -197,7 +197,7 @@ impl RedisConfig {
 impl RedisNode {
     /// Where it connects to.
     fn server(&self) -> Endpoint {
-        self.shared.config.endpoint()
+        self.core.config.endpoint()
     }
 }
 
@@ -212,7 +212,7 @@ impl Node for RedisClusterNode {
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
-            let mut view = self.shared.view.subscribe();
+            let mut view = self.core.view.subscribe();
             // The sender lives in `self`, so that this cannot fail.
             drop(view.wait_for(|view| !matches!(view, View::Starting)).await);
             let map = self.map()?;

@@ -47,7 +47,7 @@ impl RedisNode {
                 {
                     return why.about(UNKNOWN_SCRIPTS).to_error(&self.address);
                 }
-                let rights = || acl::rule(&self.shared.config);
+                let rights = || acl::rule(&self.core.config);
                 refused_by_server(&self.address, script.name(), &text, rights)
             }
             Outcome::Replied(ScriptReply::ProtocolError(why)) => self.protocol_error(session, script, &why),

@@ -15,7 +15,7 @@ use futures::future::{join, join_all, join4};
 use super::connection::Connection;
 use super::failure::not_redis;
 use super::identity::Server;
-use super::link::{Session, Shared};
+use super::link::{Core, Session};
 use super::reply;
 use crate::backend::common::failure::Failure;
 use crate::id::Instant;
@@ -43,19 +43,19 @@ struct Readings {
     open: Option<Result<bool, Unread>>,
 }
 
-pub(super) async fn examine(shared: &Shared, session: &Session) -> Result<Examination, Failure> {
+pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examination, Failure> {
     let connection = &session.connection;
-    let mut times = vec![time(shared, connection).await?, time(shared, connection).await?];
-    let (last, readings) = join(time(shared, connection), read(shared, session)).await;
+    let mut times = vec![time(core, connection).await?, time(core, connection).await?];
+    let (last, readings) = join(time(core, connection), read(core, session)).await;
     times.push(last?);
     let readings = readings?;
 
     let client = Client {
-        user: shared.config.access.login.username.as_deref().unwrap_or("default"),
+        user: core.config.access.login.username.as_deref().unwrap_or("default"),
         host: &session.config.host,
-        has_tls: shared.config.has_tls(),
-        has_password: shared.config.access.login.password.is_some(),
-        has_guard: shared.config.restart_guard,
+        has_tls: core.config.has_tls(),
+        has_password: core.config.access.login.password.is_some(),
+        has_guard: core.config.restart_guard,
     };
     let mut examination = Examination::new(judge::judge(&readings, &client));
     if let Some(field) = session.server.missing_id() {
@@ -85,26 +85,26 @@ impl Time {
     }
 }
 
-async fn time(shared: &Shared, connection: &Arc<Connection>) -> Result<Time, Failure> {
-    let sent = shared.env.now();
+async fn time(core: &Core, connection: &Arc<Connection>) -> Result<Time, Failure> {
+    let sent = core.env.now();
     let frame = connection.command("TIME", vec![]).await?;
-    let received = shared.env.now();
+    let received = core.env.now();
     let micros = reply::time(&frame).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
-    shared.sample(micros, sent);
+    core.sample(micros, sent);
     Ok(Time { micros, sent, received })
 }
 
 /// Finds out first what may be read, and then reads all of it at once.
-async fn read(shared: &Shared, session: &Session) -> Result<Readings, Failure> {
+async fn read(core: &Core, session: &Session) -> Result<Readings, Failure> {
     let connection = &session.connection;
-    let needed = rights::needed(&shared.config);
+    let needed = rights::needed(&core.config);
     // Two further commands show whether the remaining facts may be read, and one whether waiters are notified.
     let commands = needed.iter().map(|need| need.words.clone()).chain([
         vec!["CONFIG".into(), "GET".into(), SETTINGS[0].into()],
         vec!["ACL".into(), "GETUSER".into(), "default".into()],
         vec!["CLIENT".into(), "TRACKING".into(), "ON".into()],
     ]);
-    let checked = check::check(session, rights::main_key(&shared.config), commands.collect());
+    let checked = check::check(session, rights::main_key(&core.config), commands.collect());
     let (info, checked) = join(connection.command("INFO", vec![]), checked).await;
     let info = info?;
     let info = reply::text(&info).ok_or_else(|| not_redis("its reply to INFO is not text"))?.to_owned();
@@ -113,15 +113,15 @@ async fn read(shared: &Shared, session: &Session) -> Result<Readings, Failure> {
     let checked = checked?;
 
     let may =
-        |index: usize, right: &str| rights::may_ask(&shared.config, &checked, needed.len() + index, right);
+        |index: usize, right: &str| rights::may_ask(&core.config, &checked, needed.len() + index, right);
     let (may_read, may_look_up) = (may(0, rights::CONFIG_GET), may(1, rights::ACL_GETUSER));
     let settings = join_all(SETTINGS.map(|name| setting(connection, name, may_read.clone())));
     let pauses = setting(connection, "no-appendfsync-on-rewrite", may_read.clone());
     let truncated = setting(connection, "aof-load-truncated", may_read.clone());
     let asks_for_default = judge::asks_for_default_user(
         &session.config.host,
-        shared.config.access.login.username.as_deref(),
-        shared.config.access.login.password.is_some(),
+        core.config.access.login.username.as_deref(),
+        core.config.access.login.password.is_some(),
     );
     let open = async {
         match asks_for_default {

@@ -32,7 +32,7 @@ use crate::protections::Protections;
 use crate::telemetry;
 
 /// The state that the node and its task share.
-pub(super) struct Shared {
+pub(super) struct Core {
     pub(super) config: RedisConfig,
     pub(super) dialer: Arc<Dialer>,
     pub(super) protections: Protections,
@@ -69,7 +69,7 @@ impl Session {
     }
 }
 
-impl Shared {
+impl Core {
     /// Takes the server's clock out of a reply.
     pub(super) fn sample(&self, micros: u64, sent: Instant) {
         let received = self.env.now();
@@ -89,30 +89,29 @@ impl Shared {
 }
 
 /// Runs until the node is dropped.
-pub(super) async fn keep(shared: Arc<Shared>) {
-    let timeout = shared.config.access.connect_timeout;
-    let connection = || async { shared.dialer.on_failure(Box::pin(live(&shared)).await) };
-    keep_connected(&*shared.env, timeout, &shared.telemetry, &shared.state, connection).await;
+pub(super) async fn keep(core: Arc<Core>) {
+    let timeout = core.config.access.connect_timeout;
+    let connection = || async { core.dialer.on_failure(Box::pin(live(&core)).await) };
+    keep_connected(&*core.env, timeout, &core.telemetry, &core.state, connection).await;
 }
 
 /// Connects and stays connected; returns why no longer.
-async fn live(shared: &Arc<Shared>) -> Failure {
-    let config = match sentinel::find(shared).await {
+async fn live(core: &Arc<Core>) -> Failure {
+    let config = match sentinel::find(core).await {
         Ok(config) => config,
         Err(failure) => return failure,
     };
-    if shared.config.topology != Topology::Fixed {
-        lock(&shared.clock).begin_anew();
+    if core.config.topology != Topology::Fixed {
+        lock(&core.clock).begin_anew();
     }
     let opened = async {
-        let credentials = login::credentials(&shared.dialer, &config).await?;
-        let (connection, reader) = connection::open(&config, &shared.dialer).await?;
-        let noted = Arc::clone(shared);
-        let opened =
-            Opened::start(shared, connection, reader, move |micros, sent| noted.sample(micros, sent));
+        let credentials = login::credentials(&core.dialer, &config).await?;
+        let (connection, reader) = connection::open(&config, &core.dialer).await?;
+        let noted = Arc::clone(core);
+        let opened = Opened::start(core, connection, reader, move |micros, sent| noted.sample(micros, sent));
         let session = async {
-            opened.log_in(shared, credentials.as_ref()).await?;
-            set_up(shared, &config, &opened.connection).await
+            opened.log_in(core, credentials.as_ref()).await?;
+            set_up(core, &config, &opened.connection).await
         };
         let session = session.await.map_err(|failure| match opened.connection.end() {
             // The reader knows better why there was no reply.
@@ -126,17 +125,17 @@ async fn live(shared: &Arc<Shared>) -> Failure {
     };
     let mut failure = match opened.await {
         Ok((opened, session, valid_for)) => {
-            shared.dialer.on_accepted();
-            shared.state.set(ConnectionState::Connected(Arc::new(session)));
-            let _up = shared.telemetry.up();
-            let failure = watch_over(shared, &config, &opened.connection, valid_for).await;
+            core.dialer.on_accepted();
+            core.state.set(ConnectionState::Connected(Arc::new(session)));
+            let _up = core.telemetry.up();
+            let failure = watch_over(core, &config, &opened.connection, valid_for).await;
             // The connection is closed before its state changes, so that nobody waits on it.
             opened.connection.close(failure.clone());
             failure
         }
-        Err(failure) => acl::with_rule(failure, &shared.config),
+        Err(failure) => acl::with_rule(failure, &core.config),
     };
-    if shared.config.topology != Topology::Fixed {
+    if core.config.topology != Topology::Fixed {
         failure.detail = format!("master {}: {}", config.address(), failure.detail);
     }
     failure
@@ -150,18 +149,17 @@ struct Opened {
 
 impl Opened {
     fn start(
-        shared: &Shared,
+        core: &Core,
         connection: Arc<Connection>,
         reader: Reader,
         on_clock: impl Fn(u64, Instant) + Send + 'static,
     ) -> Self {
-        Self { connection, _reader: Task::start(&*shared.env, reader.run(on_clock)) }
+        Self { connection, _reader: Task::start(&*core.env, reader.run(on_clock)) }
     }
 
-    async fn log_in(&self, shared: &Shared, credentials: Option<&Credentials>) -> Result<(), Failure> {
+    async fn log_in(&self, core: &Core, credentials: Option<&Credentials>) -> Result<(), Failure> {
         let Some(credentials) = credentials else { return Ok(()) };
-        login::log_in(&shared.dialer, credentials, |arguments| self.connection.command("AUTH", arguments))
-            .await
+        login::log_in(&core.dialer, credentials, |arguments| self.connection.command("AUTH", arguments)).await
     }
 }
 
@@ -172,67 +170,63 @@ impl Drop for Opened {
 }
 
 /// Completes when the host name means another server than the one of this connection.
-async fn until_moved(shared: &Shared, config: &RedisConfig, connection: &Connection) -> Failure {
+async fn until_moved(core: &Core, config: &RedisConfig, connection: &Connection) -> Failure {
     let Peer::Tcp(address) = connection.peer else { return pending().await };
-    let is_same = |addresses| is_current_server(shared, config, addresses);
-    shared.dialer.until_moved(&config.endpoint(), vec![address], is_same).await
+    let is_same = |addresses| is_current_server(core, config, addresses);
+    core.dialer.until_moved(&config.endpoint(), vec![address], is_same).await
 }
 
 async fn is_current_server(
-    shared: &Shared,
+    core: &Core,
     config: &RedisConfig,
     addresses: Vec<SocketAddr>,
 ) -> Result<bool, Failure> {
-    let credentials = login::credentials(&shared.dialer, config).await?;
-    let (stream, address) = shared.dialer.open_at(&config.endpoint(), addresses).await?;
-    let (connection, reader) = Connection::new(&shared.dialer, stream, Peer::Tcp(address));
-    let opened = Opened::start(shared, connection, reader, |_, _| ());
-    opened.log_in(shared, credentials.as_ref()).await?;
+    let credentials = login::credentials(&core.dialer, config).await?;
+    let (stream, address) = core.dialer.open_at(&config.endpoint(), addresses).await?;
+    let (connection, reader) = Connection::new(&core.dialer, stream, Peer::Tcp(address));
+    let opened = Opened::start(core, connection, reader, |_, _| ());
+    opened.log_in(core, credentials.as_ref()).await?;
     let server = judge(&opened.connection).await?;
     // Servers without ids all look the same.
     Ok(server.missing_id().is_none()
-        && shared.state.now().session().is_some_and(|session| session.server.is_same(&server)))
+        && core.state.now().session().is_some_and(|session| session.server.is_same(&server)))
 }
 
 /// Judges the server, loads the scripts and looks at its clock. Each step has its own timeout.
-async fn set_up(
-    shared: &Shared,
-    config: &RedisConfig,
-    connection: &Arc<Connection>,
-) -> Result<Session, Failure> {
-    let sent = shared.env.now();
+async fn set_up(core: &Core, config: &RedisConfig, connection: &Arc<Connection>) -> Result<Session, Failure> {
+    let sent = core.env.now();
     let time = async {
         let frame = connection.command("TIME", vec![]).await?;
         let micros = reply::time(&frame).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
-        shared.sample(micros, sent);
+        core.sample(micros, sent);
         Ok::<_, Failure>(())
     };
     let identify = async {
         let (selected, server, time) =
-            join3(select_database(shared, connection), judge(connection), time).await;
+            join3(select_database(core, connection), judge(connection), time).await;
         // The server's identity comes first, since it explains why other commands fail.
         let server = server?;
         selected.and(time).map(|()| server)
     };
-    let server = shared.dialer.step("the first commands (INFO, TIME)", identify).await?;
-    shared.note_judged();
-    let read = || shared.dialer.step("the read of the marker", read_marker(shared, connection, &server));
+    let server = core.dialer.step("the first commands (INFO, TIME)", identify).await?;
+    core.note_judged();
+    let read = || core.dialer.step("the read of the marker", read_marker(core, connection, &server));
     let (mut marker, mut durable) = read().await?;
     let update = "the update of the marker";
-    if shared.dialer.step(update, carry_over(shared, connection, &server, &marker, durable)).await? {
+    if core.dialer.step(update, carry_over(core, connection, &server, &marker, durable)).await? {
         (marker, durable) = read().await?;
     }
     if durable && marker.marker().is_some() {
-        shared.dialer.step(update, log::sign(connection, &server).map(Ok::<_, Failure>)).await?;
+        core.dialer.step(update, log::sign(connection, &server).map(Ok::<_, Failure>)).await?;
     }
     connection.allow_batches(server.accepts_batches());
     let load = |script: Script| {
-        let text = script.render(&server.run_id, Guard::of(&marker), &shared.protections);
+        let text = script.render(&server.run_id, Guard::of(&marker), &core.protections);
         load(connection, server.bind(text))
     };
     let again = connection.command("INFO", vec!["server".into()]);
     let loading = join(try_join_all(Script::ALL.map(load)), again).map(Ok::<_, Failure>);
-    let (hashes, again) = shared.dialer.step("SCRIPT LOAD", loading).await?;
+    let (hashes, again) = core.dialer.step("SCRIPT LOAD", loading).await?;
     // A proxy may have led the connection to another server meanwhile, and that one would know the scripts.
     if !reply::text(&again?).is_some_and(|info| server.is_described_by(info)) {
         let detail = "another server took over while the connection was being set up";
@@ -244,7 +238,7 @@ async fn set_up(
         connection,
         config,
         server,
-        hashes: Hashes::new(hashes, shared.config.restart_guard),
+        hashes: Hashes::new(hashes, core.config.restart_guard),
         marker,
         durable,
     })
@@ -266,24 +260,24 @@ pub(super) async fn load(connection: &Arc<Connection>, text: String) -> Result<S
 }
 
 /// Reads the server's clock, however many requests wait. A failure shows with the next request.
-pub(super) async fn read_clock(shared: &Shared, connection: &Connection) {
-    let sent = shared.env.now();
+pub(super) async fn read_clock(core: &Core, connection: &Connection) {
+    let sent = core.env.now();
     if let Outcome::Replied(frame) = connection.call_unbounded("TIME", Vec::new()).await {
-        reply::time(&frame).into_iter().for_each(|micros| shared.sample(micros, sent));
+        reply::time(&frame).into_iter().for_each(|micros| core.sample(micros, sent));
     }
 }
 
 /// Reads the server's marker. The scripts notice if it changes later.
 async fn read_marker(
-    shared: &Shared,
+    core: &Core,
     connection: &Arc<Connection>,
     server: &Server,
 ) -> Result<(Marker, bool), Failure> {
-    if !shared.config.restart_guard {
+    if !core.config.restart_guard {
         return Ok((Marker::Unguarded, false));
     }
     server.require_ids()?;
-    let durable = shared.config.trust_aof && log::is_durable(connection).await?;
+    let durable = core.config.trust_aof && log::is_durable(connection).await?;
     let frame = connection.command("GET", vec![keys::MARKER.into()]).await.map_err(|failure| {
         let kind = match failure.kind {
             // Nobody locks this key. The node works again as soon as somebody has deleted it.
@@ -313,8 +307,8 @@ async fn read_marker(
 }
 
 /// Goes to the database of the configuration.
-pub(super) async fn select_database(shared: &Shared, connection: &Arc<Connection>) -> Result<(), Failure> {
-    match shared.config.database() {
+pub(super) async fn select_database(core: &Core, connection: &Arc<Connection>) -> Result<(), Failure> {
+    match core.config.database() {
         0 => Ok(()),
         db => connection.command("SELECT", vec![i64::from(db).into()]).await.map(drop),
     }
@@ -334,14 +328,14 @@ pub(super) async fn judge(connection: &Arc<Connection>) -> Result<Server, Failur
 
 /// Lets the connection to the server of `config` be used until it ends; returns why it did.
 async fn watch_over(
-    shared: &Shared,
+    core: &Core,
     config: &RedisConfig,
     connection: &Arc<Connection>,
     valid_for: Option<Duration>,
 ) -> Failure {
     let ping = || async {
         // When the connection has ended, others say why.
-        read_clock(shared, connection).await;
+        read_clock(core, connection).await;
         Ok(())
     };
     let (has_waiting, replies) = (|| connection.is_waited_for(), || connection.replies());
@@ -350,11 +344,11 @@ async fn watch_over(
         tokio::select! {
             biased;
             why = connection.ended() => why,
-            why = until_silent(&*shared.env, has_waiting, replies, ping) => why,
-            why = sentinel::moved(shared, config) => why,
-            why = until_moved(shared, config, connection) => why,
-            never = log::keep_signed(shared) => match never {},
-            never = login::stay_logged_in(&shared.dialer, config, valid_for, auth) => match never {},
+            why = until_silent(&*core.env, has_waiting, replies, ping) => why,
+            why = sentinel::moved(core, config) => why,
+            why = until_moved(core, config, connection) => why,
+            never = log::keep_signed(core) => match never {},
+            never = login::stay_logged_in(&core.dialer, config, valid_for, auth) => match never {},
         }
     });
     loop {
@@ -363,8 +357,8 @@ async fn watch_over(
                 let detail = "the connection was closed after a malformed reply";
                 return Failure::new(NodeErrorKind::Protocol, detail);
             }
-            Either::Left((ControlRequest::SetUp, _)) => match set_up(shared, config, connection).await {
-                Ok(session) => shared.state.set(ConnectionState::Connected(Arc::new(session))),
+            Either::Left((ControlRequest::SetUp, _)) => match set_up(core, config, connection).await {
+                Ok(session) => core.state.set(ConnectionState::Connected(Arc::new(session))),
                 Err(failure) => return failure,
             },
             Either::Right((reason, _)) => return reason,

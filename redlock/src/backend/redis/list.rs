@@ -35,7 +35,7 @@ pub(super) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<Nam
 /// All pages use one session, because a cursor means nothing to another server process.
 fn page(node: Arc<RedisNode>, session: Arc<Session>, listed: Listed, cursor: Value) -> NodeFuture<NamePage> {
     Box::pin(async move {
-        let scanned = scan(&node.shared.config, &session.connection, listed, cursor).await;
+        let scanned = scan(&node.core.config, &session.connection, listed, cursor).await;
         let (names, next) = scanned.map_err(|failure| failure.to_error(&node.address))?;
         // SCAN does not show a flush. A probe returns no ceiling if the marker has changed.
         if next.is_none() && session.marker.stored().is_some() && node.look(&session).await?.ceiling.is_none()

@@ -19,7 +19,7 @@ use futures::future::{FutureExt, join3, pending};
 
 use super::connection::Connection;
 use super::identity::{Server, field};
-use super::link::{Shared, load};
+use super::link::{Core, load};
 use super::{keys, reply};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::Text;
@@ -63,15 +63,15 @@ pub(super) async fn sign(connection: &Arc<Connection>, server: &Server) {
 }
 
 /// Repeats the signature, because it gets too old, and because a rewrite of the log drops it.
-pub(super) async fn keep_signed(shared: &Shared) -> Infallible {
-    if !shared.config.trust_aof {
+pub(super) async fn keep_signed(core: &Core) -> Infallible {
+    if !core.config.trust_aof {
         return pending().await;
     }
-    let durable_session = || shared.state.now().session().filter(|session| session.durable).cloned();
+    let durable_session = || core.state.now().session().filter(|session| session.durable).cloned();
     loop {
         let max_ttl = durable_session().and_then(|session| Some(session.marker.marker()?.charter.max_ttl));
         let interval = max_ttl.unwrap_or_default() / 4;
-        sleep(&*shared.env, interval.clamp(MIN_SIGN_INTERVAL, MAX_SIGN_INTERVAL)).await;
+        sleep(&*core.env, interval.clamp(MIN_SIGN_INTERVAL, MAX_SIGN_INTERVAL)).await;
         if let Some(session) = durable_session().filter(|session| session.marker.marker().is_some()) {
             sign(&session.connection, &session.server).await;
         }

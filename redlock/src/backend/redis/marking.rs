@@ -24,7 +24,7 @@ impl RedisNode {
     /// Reads the server's identity. With the restart guard this usually takes one round trip.
     pub(super) async fn look(&self, session: &Arc<Session>) -> Result<Identity, NodeError> {
         if session.marker == Marker::Unguarded {
-            link::read_clock(&self.shared, &session.connection).await;
+            link::read_clock(&self.core, &session.connection).await;
             return self.judge_again(session, None).await;
         }
         let all = vec![
@@ -35,7 +35,7 @@ impl RedisNode {
         ];
         let looked = self.call_script(session, Script::Look, all, Returned::ceiling);
         let (looked, roster) = join(looked, roster::read(&session.connection)).await;
-        let is_recent = self.shared.last_judged() < JUDGE_EVERY;
+        let is_recent = self.core.last_judged() < JUDGE_EVERY;
         let identity = match looked {
             Ok((ceiling, _)) if is_recent => Identity { ceiling, ..session.server.identity() },
             Ok((ceiling, _)) => self.judge_again(session, ceiling).await?,
@@ -57,14 +57,14 @@ impl RedisNode {
             reply => return reply,
         }
         // The reply has already requested the next session.
-        self.shared.state.refresh(&session, || (), |_| true).await;
+        self.core.state.refresh(&session, || (), |_| true).await;
         ask(name).await
     }
 
     async fn judge_again(&self, session: &Arc<Session>, ceiling: Option<u64>) -> Result<Identity, NodeError> {
         let server = link::judge(&session.connection).await;
         let server = server.map_err(|failure| failure.to_error(&self.address))?;
-        let must_ask = self.shared.config.trust_aof && session.marker != Marker::Unguarded;
+        let must_ask = self.core.config.trust_aof && session.marker != Marker::Unguarded;
         let durable = match must_ask {
             true => log::is_durable(&session.connection).await,
             false => Ok(session.durable),
@@ -73,7 +73,7 @@ impl RedisNode {
         // A proxy may have led the connection to another process, its data may have been replaced, or an
         // operator has changed how it writes to disk.
         if server.is_same(&session.server) && durable == session.durable {
-            self.shared.note_judged();
+            self.core.note_judged();
         } else {
             session.connection.control.ask(ControlRequest::SetUp);
         }
@@ -89,7 +89,7 @@ impl RedisNode {
             Marker::Unmarked { stored, .. } => (stored, None),
             Marker::Marked { stored, text } => (stored, Some(text)),
         };
-        let is_counted_from_marker = self.shared.protections.quarantine_from_marker();
+        let is_counted_from_marker = self.core.protections.quarantine_from_marker();
         let past = if is_counted_from_marker { Duration::ZERO } else { session.server.uptime };
         let Some(new) = changed(request, text, past) else { return Ok(session.marker.status()) };
         let (born, until, lasts) = match new.times {
@@ -112,7 +112,7 @@ impl RedisNode {
         // Another client may have been first. What is stored now counts.
         self.call_script(&session, Script::Mark, all, Returned::marked).await?;
         let set_up = || session.connection.control.ask(ControlRequest::SetUp);
-        self.shared.state.refresh(&session, set_up, |now| now.marker != session.marker).await;
+        self.core.state.refresh(&session, set_up, |now| now.marker != session.marker).await;
         Ok(self.session()?.marker.status())
     }
 }

@@ -19,7 +19,7 @@ impl RedisNode {
         request: PeriodRequest,
     ) -> Result<Option<PeriodRecord>, NodeError> {
         let result = self.send_period(prefix, request).await;
-        result.map_err(|failure| acl::with_rule(failure, &self.shared.config).to_error(&self.address))
+        result.map_err(|failure| acl::with_rule(failure, &self.core.config).to_error(&self.address))
     }
 
     async fn send_period(
@@ -28,7 +28,7 @@ impl RedisNode {
         request: PeriodRequest,
     ) -> Result<Option<PeriodRecord>, Failure> {
         // A new process has its lock before a distant node is connected. That node should get the record too.
-        let session = self.shared.state.first().await?;
+        let session = self.core.state.first().await?;
         let key = keys::Siblings::of(&keys::main(prefix, &request.name)).period();
         let reply = match request.write {
             None => session.connection.command("GET", vec![Value::from(&key[..])]).await,
@@ -42,7 +42,7 @@ impl RedisNode {
                     write.record.to_text().into(),
                     millis_up(write.retention()).to_string().into(),
                 ];
-                if self.shared.protections.period_order() {
+                if self.core.protections.period_order() {
                     arguments.push(PeriodRecord::HEADER_BYTES.to_string().into());
                 }
                 let reply = session.connection.command("EVALSHA", arguments).await;

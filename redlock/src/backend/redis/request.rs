@@ -147,12 +147,12 @@ impl RedisNode {
         arguments: Vec<Value>,
         decoder: Decoder<T>,
     ) -> Decoded<T> {
-        let sent = self.shared.env.now();
+        let sent = self.core.env.now();
         let outcome = session.connection.call_script(arguments).await;
         let decoded = self.decode_reply(session, script, outcome, decoder);
         // A reply that is read late may come from a server that is not the node any more.
         if let (Ok((_, Some(clock))), None) = (&decoded, session.connection.end()) {
-            self.shared.sample(*clock, sent);
+            self.core.sample(*clock, sent);
         }
         decoded
     }
@@ -222,11 +222,8 @@ impl RedisNode {
             return Ok(self.call_script(&session, script, all, Returned::vote).await?.0);
         }
         let fence = Least { description, ..least(ttl, &Raise::new(0, retention)) };
-        let text = Script::Revoke.render(
-            &session.server.run_id,
-            Guard::of(&session.marker),
-            &self.shared.protections,
-        );
+        let text =
+            Script::Revoke.render(&session.server.run_id, Guard::of(&session.marker), &self.core.protections);
         let hash = link::load(&session.connection, session.server.bind(text)).await;
         let hash = hash.map_err(|failure| failure.to_error(&self.address))?;
         let guard_keys = session.hashes.guard_keys(Script::Revoke);
@@ -236,7 +233,7 @@ impl RedisNode {
     }
 
     pub(super) fn key(&self, name: &LockName) -> Vec<u8> {
-        keys::main(&self.shared.config.prefix, name)
+        keys::main(&self.core.config.prefix, name)
     }
 
     /// The terms of a vote, in the server's time.

@@ -13,7 +13,7 @@ use futures::stream::FuturesUnordered;
 use super::ask::ask;
 use super::config::RedisConfig;
 use super::failure::not_redis;
-use super::link::Shared;
+use super::link::Core;
 use super::reply;
 use super::topology::Topology;
 use crate::backend::common::endpoint::{Endpoint, join};
@@ -25,40 +25,40 @@ use crate::node::NodeErrorKind;
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// Where to connect to now: the configuration of that one server.
-pub(super) async fn find(shared: &Shared) -> Result<RedisConfig, Failure> {
-    let Topology::Sentinel { master_name, sentinels } = &shared.config.topology else {
-        return Ok(shared.config.clone());
+pub(super) async fn find(core: &Core) -> Result<RedisConfig, Failure> {
+    let Topology::Sentinel { master_name, sentinels } = &core.config.topology else {
+        return Ok(core.config.clone());
     };
-    let replies = ask_all(shared, master_name, sentinels).await;
-    let random = usize::try_from(jitter(&*shared.env)).unwrap_or(0);
+    let replies = ask_all(core, master_name, sentinels).await;
+    let random = usize::try_from(jitter(&*core.env)).unwrap_or(0);
     replies
         .master(random)
-        .map(|master| shared.config.at(&master))
+        .map(|master| core.config.at(&master))
         .map_err(|why| why.say(master_name, sentinels))
 }
 
 /// Completes when most sentinels name another master than the one at `current`.
-pub(super) async fn moved(shared: &Shared, current: &RedisConfig) -> Failure {
-    let Topology::Sentinel { master_name, sentinels } = &shared.config.topology else {
+pub(super) async fn moved(core: &Core, current: &RedisConfig) -> Failure {
+    let Topology::Sentinel { master_name, sentinels } = &core.config.topology else {
         return pending().await;
     };
     let current = current.endpoint();
-    for turn in jitter(&*shared.env) % 64.. {
-        let mut pause = LOOK_EVERY / 2 + Duration::from_nanos(jitter(&*shared.env) % 2_500_000_000);
+    for turn in jitter(&*core.env) % 64.. {
+        let mut pause = LOOK_EVERY / 2 + Duration::from_nanos(jitter(&*core.env) % 2_500_000_000);
         if sentinels.iter().any(Endpoint::is_name) {
             // Each query resolves the name again, and so notices that it has moved to other sentinels.
-            pause = pause.min(shared.config.access.resolve_interval);
+            pause = pause.min(core.config.access.resolve_interval);
         }
-        shared.env.sleep_until(shared.env.now().saturating_add(pause)).await;
+        core.env.sleep_until(core.env.now().saturating_add(pause)).await;
         // One sentinel is asked at a time. The others are asked only if it names another master.
         let Some(one) = sentinels.get(usize::try_from(turn).unwrap_or(0) % sentinels.len().max(1)) else {
             break;
         };
-        match ask_one(shared, master_name, one).await {
+        match ask_one(core, master_name, one).await {
             Ok(Some(master)) if master != current => {}
             _ => continue,
         }
-        if let Some(master) = ask_all(shared, master_name, sentinels).await.named_by_most()
+        if let Some(master) = ask_all(core, master_name, sentinels).await.named_by_most()
             && master != current
         {
             let detail = format!("the sentinels name {master} as the master, and no longer {current}");
@@ -69,8 +69,8 @@ pub(super) async fn moved(shared: &Shared, current: &RedisConfig) -> Failure {
 }
 
 /// Asks all at once; returns when more than half of them agree, or all have replied or failed.
-async fn ask_all(shared: &Shared, master_name: &str, sentinels: &[Endpoint]) -> Replies {
-    let ask = |sentinel| ask_one(shared, master_name, sentinel).map(move |reply| (sentinel, reply));
+async fn ask_all(core: &Core, master_name: &str, sentinels: &[Endpoint]) -> Replies {
+    let ask = |sentinel| ask_one(core, master_name, sentinel).map(move |reply| (sentinel, reply));
     let mut asked: FuturesUnordered<_> = sentinels.iter().map(ask).collect();
     let mut replies = Replies { asked: sentinels.len(), ..Replies::default() };
     while let Some((sentinel, reply)) = asked.next().await {
@@ -79,7 +79,7 @@ async fn ask_all(shared: &Shared, master_name: &str, sentinels: &[Endpoint]) -> 
             Ok(None) => replies.unknown += 1,
             Err(failure) => replies.failed.push((sentinel.clone(), failure)),
         }
-        let first_is_enough = !shared.protections.sentinel_majority() && !replies.named.is_empty();
+        let first_is_enough = !core.protections.sentinel_majority() && !replies.named.is_empty();
         if replies.named_by_most().is_some() || first_is_enough {
             break;
         }
@@ -88,14 +88,10 @@ async fn ask_all(shared: &Shared, master_name: &str, sentinels: &[Endpoint]) -> 
 }
 
 /// `None`: it does not know a master of that name.
-async fn ask_one(
-    shared: &Shared,
-    master_name: &str,
-    sentinel: &Endpoint,
-) -> Result<Option<Endpoint>, Failure> {
+async fn ask_one(core: &Core, master_name: &str, sentinel: &Endpoint) -> Result<Option<Endpoint>, Failure> {
     let arguments = vec!["get-master-addr-by-name".into(), master_name.into()];
-    let config = shared.config.at_sentinel(sentinel);
-    let frame = ask(&config, &shared.dialer, "SENTINEL", arguments).await.map_err(|mut failure| {
+    let config = core.config.at_sentinel(sentinel);
+    let frame = ask(&config, &core.dialer, "SENTINEL", arguments).await.map_err(|mut failure| {
         if failure.kind == NodeErrorKind::Denied {
             failure.detail += " (sentinels have their own login: sentinelPassword or sentinelPasswordFile)";
         }

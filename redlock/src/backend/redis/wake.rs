@@ -24,7 +24,7 @@ use super::client::{Client, Running};
 use super::config::RedisConfig;
 use super::connection::Connection;
 use super::failure::closed_early;
-use super::link::Shared;
+use super::link::Core;
 use super::login;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{ConnectionState, not_yet, pause};
@@ -57,7 +57,7 @@ pub(super) enum Until {
 pub(super) struct Wakeups(Arc<WakeupConnection>);
 
 struct WakeupConnection {
-    shared: Arc<Shared>,
+    core: Arc<Core>,
     state: watch::Sender<WakeupState>,
     watchers: Arc<Watchers<Vec<u8>, ()>>,
     /// The watches that use the connection, or wait for it.
@@ -92,9 +92,9 @@ impl WakeupState {
 
 impl Wakeups {
     /// Connects to nothing yet.
-    pub(super) fn new(shared: &Arc<Shared>) -> Self {
+    pub(super) fn new(core: &Arc<Core>) -> Self {
         Self(Arc::new(WakeupConnection {
-            shared: Arc::clone(shared),
+            core: Arc::clone(core),
             state: watch::Sender::new(WakeupState::unused()),
             watchers: Arc::default(),
             users: AtomicUsize::new(0),
@@ -155,7 +155,7 @@ impl WakeupConnection {
     /// Returns the connection, and opens it if needed. If an attempt has just failed, returns the reason.
     async fn connection(self: &Arc<Self>) -> Result<Arc<Client>, Failure> {
         let mut state = self.state.subscribe();
-        let now = self.shared.env.now();
+        let now = self.core.env.now();
         let opens = self.state.send_if_modified(|state| match state {
             WakeupState::Down { again_at, failures, refused, .. }
                 if now >= *again_at || refused.as_ref().is_some_and(|by| !self.is_used(by)) =>
@@ -166,7 +166,7 @@ impl WakeupConnection {
             _ => false,
         });
         if opens {
-            self.shared.env.spawn(Box::pin(Arc::clone(self).keep()));
+            self.core.env.spawn(Box::pin(Arc::clone(self).keep()));
         }
         match state.wait_for(|state| !matches!(state, WakeupState::Opening { .. })).await.as_deref() {
             Ok(WakeupState::Up(client)) => Ok(Arc::clone(client)),
@@ -178,14 +178,14 @@ impl WakeupConnection {
 
     /// Whether this is the node's own connection.
     fn is_used(&self, connection: &Weak<Connection>) -> bool {
-        let ConnectionState::Connected(session) = &*self.shared.state.now() else { return true };
+        let ConnectionState::Connected(session) = &*self.core.state.now() else { return true };
         std::ptr::eq(connection.as_ptr(), Arc::as_ptr(&session.connection))
     }
 
     /// Opens the connection and keeps it as long as it is needed.
     async fn keep(self: Arc<Self>) {
         // Where the other connection has found the server.
-        let found = match &*self.shared.state.now() {
+        let found = match &*self.core.state.now() {
             ConnectionState::Connected(session) => {
                 Ok((session.config.clone(), Arc::clone(&session.connection)))
             }
@@ -203,7 +203,7 @@ impl WakeupConnection {
             }
         };
         if let Some(why) = failure {
-            telemetry::events::wakeups_unavailable(&self.shared.config.address(), &why.detail);
+            telemetry::events::wakeups_unavailable(&self.core.config.address(), &why.detail);
             let refused = other.filter(|_| is_refusal(why.kind));
             self.pause(why, refused);
         }
@@ -213,7 +213,7 @@ impl WakeupConnection {
 
     /// There is no connection for a while.
     fn pause(&self, why: Failure, refused: Option<Weak<Connection>>) {
-        let env = &*self.shared.env;
+        let env = &*self.core.env;
         let random = jitter(env);
         self.state.send_modify(|state| {
             let failures = match state {
@@ -232,12 +232,12 @@ impl WakeupConnection {
     /// Connects, and passes notifications on until the connection ends. Returns why it ended, or `None` if
     /// nobody has waited for a while.
     async fn live(&self, config: &RedisConfig, votes: &Connection) -> Option<Failure> {
-        let shared = &*self.shared;
-        let mut running =
-            match Running::connect(config, &shared.dialer, &votes.peer, RespVersion::RESP3).await {
-                Ok(running) => running,
-                Err(failure) => return Some(acl::with_rule(failure, &shared.config)),
-            };
+        let core = &*self.core;
+        let mut running = match Running::connect(config, &core.dialer, &votes.peer, RespVersion::RESP3).await
+        {
+            Ok(running) => running,
+            Err(failure) => return Some(acl::with_rule(failure, &core.config)),
+        };
         let client = Arc::clone(&running.client);
         let told = client.fred.invalidation_rx();
         let opened = async {
@@ -246,11 +246,11 @@ impl WakeupConnection {
             }
             client.command("CLIENT", vec!["TRACKING".into(), "ON".into()]).await
         };
-        let ended = match shared.dialer.step("CLIENT TRACKING", opened).await {
+        let ended = match core.dialer.step("CLIENT TRACKING", opened).await {
             Ok(_) => {
                 self.state.send_replace(WakeupState::Up(Arc::clone(&client)));
                 let auth = |arguments| client.command("AUTH", arguments);
-                let logins = login::stay_logged_in(&shared.dialer, config, running.valid_for, auth);
+                let logins = login::stay_logged_in(&core.dialer, config, running.valid_for, auth);
                 tokio::select! {
                     biased;
                     ended = self.listen(&mut running, told) => ended,
@@ -259,7 +259,7 @@ impl WakeupConnection {
                     never = logins => match never {},
                 }
             }
-            Err(failure) => Some(acl::with_rule(failure, &shared.config)),
+            Err(failure) => Some(acl::with_rule(failure, &core.config)),
         };
         // The connection is closed before its state changes, so that nobody waits on it.
         client.close(ended.clone().unwrap_or_else(nobody_waits));
@@ -296,7 +296,7 @@ impl WakeupConnection {
 
     /// Completes when nobody has waited for a while. Then there is no connection.
     async fn idle(&self) {
-        let env = &self.shared.env;
+        let env = &self.core.env;
         loop {
             while self.users.load(Ordering::SeqCst) > 0 {
                 env.sleep_until(env.now().saturating_add(IDLE)).await;

@@ -23,7 +23,7 @@ use crate::node::clock::NodeClock;
 use crate::protections::Protections;
 
 /// The state that the node and its task share.
-pub(super) struct Shared {
+pub(super) struct Core {
     pub(super) config: RedisConfig,
     pub(super) dialer: Arc<Dialer>,
     pub(super) protections: Protections,
@@ -39,7 +39,7 @@ pub(super) struct Shared {
     pub(super) retired: Mutex<u64>,
 }
 
-impl Shared {
+impl Core {
     /// Requests a look at the slots, which asks this member first.
     pub(super) fn look_at_slots(&self, informant: Endpoint) {
         *lock(&self.informant) = Some(informant);
@@ -55,79 +55,79 @@ impl Shared {
 }
 
 /// Runs until the node is dropped.
-pub(super) async fn keep(shared: Arc<Shared>) {
-    let seeds = shared.config.topology.named_hosts().map(|seed| follow_seed(&shared, seed));
-    join(follow_slots(&shared), join_all(seeds)).await;
+pub(super) async fn keep(core: Arc<Core>) {
+    let seeds = core.config.topology.named_hosts().map(|seed| follow_seed(&core, seed));
+    join(follow_slots(&core), join_all(seeds)).await;
 }
 
 /// Reads the slots from a seed whose name has moved to another Cluster. Masters are mostly known by their IP
 /// addresses, so their own connections would not notice.
-async fn follow_seed(shared: &Shared, seed: &Endpoint) {
+async fn follow_seed(core: &Core, seed: &Endpoint) {
     let is_same_cluster = |_| async {
-        let ranges = read_slots(shared, seed).await?;
-        let masters = shared.masters();
+        let ranges = read_slots(core, seed).await?;
+        let masters = core.masters();
         Ok(ranges.iter().any(|range| masters.iter().any(|master| master.server() == range.master)))
     };
     loop {
-        shared.dialer.until_moved(seed, Vec::new(), is_same_cluster).await;
-        shared.look_at_slots(seed.clone());
+        core.dialer.until_moved(seed, Vec::new(), is_same_cluster).await;
+        core.look_at_slots(seed.clone());
     }
 }
 
-async fn follow_slots(shared: &Shared) {
+async fn follow_slots(core: &Core) {
     let mut failures: u32 = 0;
     loop {
-        let helped = look(shared).await;
+        let helped = look(core).await;
         failures = if helped { 0 } else { failures.saturating_add(1) };
         // The pause is at least half of its length, so that members are not asked all the time.
         let longest = longest_pause(failures.saturating_add(1));
-        let random = u32::try_from(jitter(&*shared.env) % 1_000).unwrap_or(0);
-        sleep(&*shared.env, longest / 2 + longest / 2 * random / 1_000).await;
-        if failures == 0 || !shared.masters().is_empty() {
-            reason(shared).await;
+        let random = u32::try_from(jitter(&*core.env) % 1_000).unwrap_or(0);
+        sleep(&*core.env, longest / 2 + longest / 2 * random / 1_000).await;
+        if failures == 0 || !core.masters().is_empty() {
+            reason(core).await;
         }
     }
 }
 
 /// Completes when there is a reason to look again.
-async fn reason(shared: &Shared) {
+async fn reason(core: &Core) {
     let down = |master: Arc<RedisNode>| {
         async move {
             // This cannot fail while we hold the node.
-            drop(master.shared.state.wait_for(ConnectionState::is_down).await);
+            drop(master.core.state.wait_for(ConnectionState::is_down).await);
         }
         .boxed()
     };
-    let masters = shared.masters();
+    let masters = core.masters();
     let any_down = async {
         match masters.is_empty() {
             true => pending().await,
             false => drop(select_all(masters.into_iter().map(down)).await),
         }
     };
-    select(std::pin::pin!(shared.look.notified()), std::pin::pin!(any_down)).await;
+    select(std::pin::pin!(core.look.notified()), std::pin::pin!(any_down)).await;
 }
 
 /// Reads the slots and publishes them. Says whether all masters are connected.
-async fn look(shared: &Shared) -> bool {
-    match ask_members(shared).await {
+async fn look(core: &Core) -> bool {
+    match ask_members(core).await {
         Ok(ranges) => {
-            let old = shared.masters();
+            let old = core.masters();
             let map = Map::new(ranges, |address| {
                 let known = old.iter().find(|master| master.server() == *address);
-                known.map_or_else(|| begin(shared, address), Arc::clone)
+                known.map_or_else(|| begin(core, address), Arc::clone)
             });
             let gone = old.iter().filter(|old| !map.masters().iter().any(|new| Arc::ptr_eq(old, new)));
-            gone.for_each(|master| retire(shared, master));
-            let is_down = |master: &Arc<RedisNode>| master.shared.state.now().is_down();
+            gone.for_each(|master| retire(core, master));
+            let is_down = |master: &Arc<RedisNode>| master.core.state.now().is_down();
             let all_up = !map.masters().iter().any(is_down);
-            shared.view.send_replace(View::Known(Arc::new(map)));
+            core.view.send_replace(View::Known(Arc::new(map)));
             all_up
         }
         Err(failure) => {
-            crate::telemetry::events::slots_unknown(&shared.config.address(), &failure.detail);
+            crate::telemetry::events::slots_unknown(&core.config.address(), &failure.detail);
             // The known slots stay. The masters themselves report what is wrong with them.
-            shared.view.send_if_modified(|view| {
+            core.view.send_if_modified(|view| {
                 let knows_nothing = !matches!(view, View::Known(_));
                 if knows_nothing {
                     *view = View::Unknown(failure);
@@ -139,16 +139,16 @@ async fn look(shared: &Shared) -> bool {
     }
 }
 
-fn begin(shared: &Shared, master: &Endpoint) -> Arc<RedisNode> {
-    let config = shared.config.at(master);
-    RedisNode::launch(config, Arc::clone(&shared.dialer), Arc::clone(&shared.env), shared.protections)
+fn begin(core: &Core, master: &Endpoint) -> Arc<RedisNode> {
+    let config = core.config.at(master);
+    RedisNode::launch(config, Arc::clone(&core.dialer), Arc::clone(&core.env), core.protections)
 }
 
 /// Notes how far the clock of a former master may be behind ours. It gets no new requests, but may still run
 /// old ones.
-fn retire(shared: &Shared, master: &RedisNode) {
-    let behind = behind(&master.times(), shared.env.now());
-    let mut retired = lock(&shared.retired);
+fn retire(core: &Core, master: &RedisNode) {
+    let behind = behind(&master.times(), core.env.now());
+    let mut retired = lock(&core.retired);
     *retired = behind.max(*retired);
 }
 
@@ -159,20 +159,20 @@ fn behind(clock: &NodeClock, now: Instant) -> u64 {
 
 /// Asks the member that knows of the latest change first, then connected masters, then the seeds. The first
 /// reply counts.
-async fn ask_members(shared: &Shared) -> Result<Vec<Range<Endpoint>>, Failure> {
+async fn ask_members(core: &Core) -> Result<Vec<Range<Endpoint>>, Failure> {
     let mut members: Vec<Endpoint> = Vec::new();
-    members.extend(lock(&shared.informant).take());
-    let masters = shared.masters();
-    let is_up = |master: &&Arc<RedisNode>| master.shared.state.now().session().is_some();
+    members.extend(lock(&core.informant).take());
+    let masters = core.masters();
+    let is_up = |master: &&Arc<RedisNode>| master.core.state.now().session().is_some();
     members.extend(masters.iter().filter(is_up).map(|master| master.server()));
-    members.extend(shared.seeds.iter().cloned());
+    members.extend(core.seeds.iter().cloned());
     // One that cannot be reached is not tried twice.
     let mut failed: Vec<(Endpoint, Failure)> = Vec::new();
     for member in members {
         if failed.iter().any(|(asked, _)| *asked == member) {
             continue;
         }
-        match read_slots(shared, &member).await {
+        match read_slots(core, &member).await {
             Ok(ranges) => return Ok(ranges),
             Err(failure) => failed.push((member, failure)),
         }
@@ -180,11 +180,11 @@ async fn ask_members(shared: &Shared) -> Result<Vec<Range<Endpoint>>, Failure> {
     Err(no_map(&failed))
 }
 
-async fn read_slots(shared: &Shared, member: &Endpoint) -> Result<Vec<Range<Endpoint>>, Failure> {
-    let frame = ask(&shared.config.at(member), &shared.dialer, "CLUSTER", vec!["SLOTS".into()]).await?;
+async fn read_slots(core: &Core, member: &Endpoint) -> Result<Vec<Range<Endpoint>>, Failure> {
+    let frame = ask(&core.config.at(member), &core.dialer, "CLUSTER", vec!["SLOTS".into()]).await?;
     let ranges = read(&frame, member)?;
     #[cfg(feature = "_tls")]
-    if let Some(tls) = &shared.dialer.tls {
+    if let Some(tls) = &core.dialer.tls {
         tls.aliases.set_reported(super::map::names(&frame, member));
     }
     Ok(ranges)

@@ -89,10 +89,10 @@ impl Look {
         // This comes before the request is sent, so that later notifications are not mistaken for earlier
         // ones.
         self.watcher.skip_earlier();
-        let shared = &self.user.0.shared;
+        let core = &self.user.0.core;
         let looked = std::pin::pin!(look(&self.client, &self.key));
-        let patience = shared.config.access.connect_timeout;
-        let limit = shared.env.sleep_until(shared.env.now().saturating_add(patience));
+        let patience = core.config.access.connect_timeout;
+        let limit = core.env.sleep_until(core.env.now().saturating_add(patience));
         let outcome = match select(looked, limit).await {
             Either::Left((outcome, _)) => outcome,
             Either::Right(_) => {
@@ -109,7 +109,7 @@ impl Look {
             Outcome::GivenUp(waited) => return Err(cannot_tell(&self.node, &not_in_time(waited))),
         };
         if let Some(text) = reply::error(&frame) {
-            let rights = || acl::rule(&shared.config);
+            let rights = || acl::rule(&core.config);
             return Err(refused_by_server(&self.node, "watch", &text, rights));
         }
         KeyState::read(&frame).ok_or_else(|| {
@@ -120,14 +120,14 @@ impl Look {
 
     /// Reads the key again, at a limited rate.
     pub(super) async fn again(&mut self) -> Result<KeyState, NodeError> {
-        let env = &self.user.0.shared.env;
+        let env = &self.user.0.core.env;
         env.sleep_until(self.pace.take(env.now())).await;
         self.once().await
     }
 
     /// Returns `true` on a notification, or `false` when the key has expired or a routine read is due.
     pub(super) async fn changed(&mut self, left: Option<Duration>) -> bool {
-        let env = Arc::clone(&self.user.0.shared.env);
+        let env = Arc::clone(&self.user.0.core.env);
         let half = u64::try_from(LOOK_EVERY.as_nanos() / 2).unwrap_or(u64::MAX);
         let routine = LOOK_EVERY.saturating_add(Duration::from_nanos(jitter(&*env) % half));
         // A millisecond later, so that it has expired.
