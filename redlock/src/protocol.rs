@@ -16,7 +16,6 @@ pub(crate) use safety::clocks::{ClockFault, Clocks, Moved, Trust};
 pub use safety::membership::change::Progress;
 pub use safety::quorum::{DriftFactor, Quorum};
 pub(crate) use safety::quorum::{Fencing, ReleaseOutcome, Vote, VoteTally};
-pub(crate) use safety::session::LockSession;
 pub(crate) use waiting::backoff::Backoff;
 pub(crate) use waiting::failure::{Ballot, RoundFailure, classify_failure};
 pub(crate) use waiting::waiter::{FailedRound, NodeTurn, SlotState, Step, Turn, WaitPolicy, Waiter};

@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::id::Instant;
 use crate::protections::Protections;
 use crate::protocol::safety::session::{
-    Conclusion, Leftover, NextRequest, ReleaseReply, RoundId, RoundRequest,
+    Conclusion, Leftover, LockSession, NextRequest, ReleaseReply, RoundId, RoundRequest,
 };
-use crate::protocol::{LockSession, Quorum, ReleaseOutcome, Vote};
+use crate::protocol::{Quorum, ReleaseOutcome, Vote};
 
 const END: Instant = Instant::from_nanos(10_000_000_000);
 const NOW: Instant = Instant::from_nanos(1_000_000_000);

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
-use crate::protocol::safety::session::{Conclusion, Leftover, NextRequest, RoundId, RoundRequest};
-use crate::protocol::{LockSession, Quorum, Vote};
+use crate::protocol::safety::session::{
+    Conclusion, Leftover, LockSession, NextRequest, RoundId, RoundRequest,
+};
+use crate::protocol::{Quorum, Vote};
 
 /// The session of one owner token, as in the library. Time starts at 0 and advances in steps of any length.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -13,9 +13,9 @@ use super::quorum;
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
 use crate::protocol::safety::session::{
-    Conclusion, Leftover, NextRequest, ReleaseReply, RoundId, RoundRequest,
+    Conclusion, Leftover, LockSession, NextRequest, ReleaseReply, RoundId, RoundRequest,
 };
-use crate::protocol::{LockSession, LostReason, Quorum, Vote};
+use crate::protocol::{LostReason, Quorum, Vote};
 
 fn at(millis: u64) -> Instant {
     Instant::from_nanos(millis * 1_000_000)
