@@ -10,12 +10,16 @@ pub(crate) const ESCAPED: &[u8] = b"#redlock:esc:";
 /// `prefix:name`, or the name alone without a prefix.
 pub(crate) fn plain(prefix: &str, name: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(prefix.len() + 1 + name.len());
+    write_plain(prefix, name, &mut key);
+    key
+}
+
+fn write_plain(prefix: &str, name: &[u8], key: &mut Vec<u8>) {
     if !prefix.is_empty() {
         key.extend_from_slice(prefix.as_bytes());
         key.push(b':');
     }
     key.extend_from_slice(name);
-    key
 }
 
 /// The name in `prefix:name`. `None`: it has another prefix.
@@ -30,6 +34,14 @@ pub(crate) fn name_in_plain(prefix: &str, plain: &[u8]) -> Option<LockName> {
 /// The key of this name on a store that takes any bytes.
 pub(crate) fn main(prefix: &str, name: &LockName) -> Vec<u8> {
     escaped(plain(prefix, name.as_bytes()))
+}
+
+/// Replaces the content of `key` by the [`main`] key.
+#[cfg(feature = "redis")]
+pub(crate) fn write_main(prefix: &str, name: &LockName, key: &mut Vec<u8>) {
+    key.clear();
+    write_plain(prefix, name.as_bytes(), key);
+    *key = escaped(std::mem::take(key));
 }
 
 /// The name that has this key there. `None`: it has another prefix.

@@ -36,7 +36,7 @@ use crate::backend::common::failure::Failure;
 use crate::backend::common::lock;
 use crate::backend::common::reconnect::{Control, ControlRequest};
 use crate::env::Env;
-use crate::id::Instant;
+use crate::id::{Instant, LockName};
 use crate::node::NodeErrorKind;
 use flush::{Flush, Flusher};
 use output::Output;
@@ -71,11 +71,12 @@ pub(super) struct Connection {
     pub(super) control: Control,
 }
 
-/// An operation on the name with the main key `key`.
+/// An operation on a name.
 #[derive(Clone, Copy)]
 pub(super) struct Request<'a> {
     pub(super) hashes: &'a Hashes,
-    pub(super) key: &'a [u8],
+    pub(super) prefix: &'a str,
+    pub(super) name: &'a LockName,
     pub(super) operation: &'a Operation,
 }
 

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use fred::util::redis_keyslot;
 
-pub(super) use crate::backend::common::main_key::{escaped, main, name_of, unescaped};
+pub(super) use crate::backend::common::main_key::{escaped, main, name_of, unescaped, write_main};
 use crate::node::Ticket;
 
 const AUXILIARY: &[u8] = b"#redlock:aux:{";

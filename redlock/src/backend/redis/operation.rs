@@ -166,27 +166,27 @@ impl Operation {
         all
     }
 
-    /// Its entry in a batch.
-    pub(super) fn entry(&self, key_count: usize) -> Vec<u8> {
-        let mut packed = Packed::new();
+    /// Replaces the content of `entry` by its entry in a batch.
+    pub(super) fn write_entry(&self, key_count: usize, entry: &mut Vec<u8>) {
+        entry.clear();
+        let mut packed = Packed { bytes: entry };
         if let Some(number) = self.number() {
             packed.number(number);
             packed.number(key_count as u64);
         }
         self.pack(&mut packed);
-        packed.bytes
     }
 
     /// Its argument when it is sent alone.
     pub(super) fn argument(&self) -> Vec<u8> {
-        let mut packed = Packed::new();
-        self.pack(&mut packed);
-        packed.bytes
+        let mut bytes = Vec::with_capacity(USUAL);
+        self.pack(&mut Packed { bytes: &mut bytes });
+        bytes
     }
 
     /// Appends `owner, ttl, deadline, keep, token_text, token, span`, and `ticket` or `restore`,
     /// as far as it needs them. A release needs no more than the owner.
-    fn pack(&self, packed: &mut Packed) {
+    fn pack(&self, packed: &mut Packed<'_>) {
         match self {
             Self::Acquire { terms, fence, queue } => {
                 packed.terms(terms);
@@ -242,8 +242,8 @@ impl Operation {
 /// Values in MessagePack, one behind the other. It takes a script less time to unpack them than the server to read
 /// as many arguments. Numbers that a command needs are texts, which saves a conversion. Numbers that Lua calculates
 /// with are numbers.
-struct Packed {
-    bytes: Vec<u8>,
+struct Packed<'a> {
+    bytes: &'a mut Vec<u8>,
 }
 
 /// How many bytes an operation has at most, unless its description is long.
@@ -257,11 +257,7 @@ const SHORT_TEXT: u8 = 0xa0;
 /// The lead of a text with its length in two bytes.
 const LONG_TEXT: u8 = 0xda;
 
-impl Packed {
-    fn new() -> Self {
-        Self { bytes: Vec::with_capacity(USUAL) }
-    }
-
+impl Packed<'_> {
     /// Lua would read a value above half of the range as negative.
     fn number(&mut self, value: u64) {
         let value = value.min(i64::MAX as u64);

@@ -135,7 +135,12 @@ impl RedisNode {
     ) {
         let origin =
             Origin { node: Arc::clone(self), session: Arc::clone(session), script: operation.script() };
-        let request = Request { hashes: &session.hashes, key: &self.key(name), operation: &operation };
+        let request = Request {
+            hashes: &session.hashes,
+            prefix: &self.core.config.prefix,
+            name,
+            operation: &operation,
+        };
         session.connection.request(request, give_up_at, callback(origin));
     }
 

@@ -203,10 +203,17 @@ impl Script {
         }
         if self == Self::Batch {
             for operation in Self::BATCHED {
-                source.extend(["local function ", operation.name(), "(...)\n", operation.file(), "end\n"]);
+                let (parameters, body) = operation.parts();
+                source.extend(["local function ", operation.name(), "(", parameters, ")", body, "end\n"]);
             }
         }
         source + &self.file().replacen(" = ...", &format!(" = {}", self.arguments()), 1)
+    }
+
+    /// Splits the file at its first statement, `local a, b = ...`, into the parameters and the body.
+    fn parts(self) -> (&'static str, &'static str) {
+        let code = self.file().split_once("\nlocal ").and_then(|(_, code)| code.split_once(" = ..."));
+        code.unwrap_or_default()
     }
 }
 

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use super::resp::{self, Arguments};
 use super::{Flush, Outcome, Request};
 use crate::backend::redis::callback::Callback;
+use crate::backend::redis::keys;
 use crate::backend::redis::reply::ScriptReply;
 use crate::backend::redis::scripts::Script;
 use crate::id::Instant;
@@ -179,8 +180,8 @@ impl SendQueue {
 
     /// Appends the call of a single operation to `out`.
     pub(super) fn send_alone(&mut self, request: Request<'_>, waiting: Waiting, out: &mut Vec<u8>) {
-        let Request { hashes, key, operation } = request;
-        operation.keys(key, |key| self.spare.keys.push(key));
+        let Request { hashes, operation, .. } = request;
+        self.spare.add_keys(request);
         self.spare.arguments.push(&[&operation.argument()]);
         self.spare.finish(hashes.of(operation.script()), hashes.guard_keys(operation.script()), out);
         self.sent(waiting.since, Awaited::Alone(waiting));
@@ -188,7 +189,7 @@ impl SendQueue {
 
     /// Puts an operation behind all that have been collected.
     pub(super) fn collect(&mut self, request: Request<'_>, waiting: Waiting) {
-        let Request { hashes, key, operation } = request;
+        let hashes = request.hashes;
         let hash = hashes.of(Script::Batch);
         self.waiting += 1;
         // Another hash means another marker, which needs a batch of its own.
@@ -202,8 +203,7 @@ impl SendQueue {
             });
         }
         if let Some(batch) = self.collected.back_mut() {
-            let key_count = operation.keys(key, |key| batch.call.keys.push(key));
-            batch.call.arguments.push(&[&operation.entry(key_count)]);
+            batch.call.add_entry(request);
             batch.waiting.push(waiting);
         }
     }
@@ -277,9 +277,24 @@ struct Batch {
 struct Call {
     keys: Arguments,
     arguments: Arguments,
+    /// A buffer for one key or entry, which saves two allocations for each operation and node.
+    scratch: Vec<u8>,
 }
 
 impl Call {
+    /// Adds the keys of an operation, and returns their number.
+    fn add_keys(&mut self, request: Request<'_>) -> usize {
+        keys::write_main(request.prefix, request.name, &mut self.scratch);
+        request.operation.keys(&self.scratch, |key| self.keys.push(key))
+    }
+
+    /// Adds an operation to a batch.
+    fn add_entry(&mut self, request: Request<'_>) {
+        let key_count = self.add_keys(request);
+        request.operation.write_entry(key_count, &mut self.scratch);
+        self.arguments.push(&[&self.scratch]);
+    }
+
     /// Appends the command to `out`, and empties the buffers.
     fn finish(&mut self, hash: &str, guard_keys: &[&str], out: &mut Vec<u8>) {
         guard_keys.iter().for_each(|key| self.keys.push(&[key.as_bytes()]));

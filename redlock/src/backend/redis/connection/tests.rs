@@ -31,7 +31,12 @@ fn close(connection: &Connection) {
 
 fn inspect(send: impl FnOnce(Request<'_>)) {
     let hashes = Hashes::new(Script::ALL.map(|_| "0a".into()), false);
-    send(Request { hashes: &hashes, key: b"a", operation: &Operation::Inspect });
+    send(Request {
+        hashes: &hashes,
+        prefix: "",
+        name: &LockName::new("a").unwrap(),
+        operation: &Operation::Inspect,
+    });
 }
 
 fn waiting() -> Waiting {
