@@ -8,8 +8,9 @@ use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use redlock::Readiness;
+use redlock::node::NodeErrorKind;
 use redlock::preflight::{Finding, FindingKind, Report, Severity};
+use redlock::{Obstacle, ObstacleKind, Readiness};
 use serde_json::{Value, json};
 
 use crate::exit::{self, CliError};
@@ -101,6 +102,7 @@ impl Args {
         };
         let mut findings = memory::findings(&nodes, readiness.is_new());
         findings.retain(|finding| finding.severity() == Severity::Good || !is_unusable(&finding.node));
+        findings.extend(readiness.obstacles.iter().filter_map(|obstacle| lost_vote(obstacle, &report)));
         findings.into_iter().for_each(|finding| report.add(finding));
         let verdict = verdict(&report, &readiness, self.fail_on.into());
         let attempt = if self.tries { Some(Attempt::make(builder).await) } else { None };
@@ -126,6 +128,24 @@ impl Args {
             Verdict::Misconfigured => exit::CONFIGURATION.into(),
         })
     }
+}
+
+/// A warning for a node whose vote does not count, unless the report has the cause. Other obstacles follow from
+/// findings, or from the node's [`memory`].
+fn lost_vote(obstacle: &Obstacle, report: &Report) -> Option<Finding> {
+    let ObstacleKind::Failed(error) = &obstacle.kind else { return None };
+    let is_cause = |found: &Finding| match &found.kind {
+        FindingKind::Unusable { error: known } | FindingKind::Unreachable { error: known } => known == error,
+        FindingKind::SameServer { second, .. } => *second == obstacle.node,
+        _ => false,
+    };
+    if !matches!(error.kind, NodeErrorKind::Foreign | NodeErrorKind::Clock)
+        || report.findings().iter().any(is_cause)
+    {
+        return None;
+    }
+    let kind = FindingKind::Other { severity: Severity::Warning, what: error.detail.clone(), advice: None };
+    Some(Finding::new(Some(Arc::clone(&obstacle.node)), kind))
 }
 
 fn verdict(report: &Report, readiness: &Readiness, threshold: Severity) -> Verdict {

@@ -19,7 +19,7 @@ use crate::source::Source;
 /// maxExpiration or the list of nodes while all clients are stopped.
 ///
 /// If somebody does hold a lock, a second client can get it. The command shows the markers, locks and holders that it finds, but it
-/// cannot see locks that restarted nodes have forgotten. So do not use it to shorten an outage while clients run.
+/// cannot see locks of other prefixes, or those that restarted nodes have forgotten. So do not use it to shorten an outage while clients run.
 ///
 /// Nodes that are already admitted with the same settings stay unchanged, so the command can be repeated.
 /// Unless a maxExpiration is given, it keeps a stored one above 30 s. Directories, etcd and ZooKeeper need no init.

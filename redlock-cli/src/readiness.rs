@@ -28,12 +28,24 @@ pub(crate) fn sentence(readiness: &Readiness) -> String {
     format!("No lock can be acquired now: {readiness}.{advice}")
 }
 
+/// The nodes that have an error, unless [`sentence`] names it already.
+pub(crate) fn other_failures(readiness: &Readiness) -> impl Iterator<Item = &Obstacle> {
+    let are_named = !readiness.is_ready() && readiness.start_error.is_none();
+    readiness.obstacles.iter().filter(move |one| match &one.kind {
+        ObstacleKind::Failed(error) => {
+            !are_named && !readiness.start_error.as_ref().is_some_and(|text| text.contains(&error.detail))
+        }
+        _ => false,
+    })
+}
+
 pub(crate) fn json(readiness: &Readiness) -> Value {
+    let why = other_failures(readiness).fold(readiness.to_string(), |why, one| format!("{why}; {one}"));
     json!({
         "ready": readiness.is_ready(),
         "ready_in_ms": readiness.ready_in().map(millis),
         "granting": readiness.granting(),
         "needs_people": readiness.needs_people(),
-        "why": readiness.to_string(),
+        "why": why,
     })
 }

@@ -235,15 +235,17 @@ impl Args {
         let mut explains = true;
         loop {
             let reason = async {
-                sleep(pause).await;
-                while !self.explains() && !is_quarantined(locks) {
+                loop {
                     sleep(pause).await;
-                }
-                let readiness = locks.readiness().await;
-                if readiness.is_ready() {
-                    self.describe_holder(locks, name).await
-                } else {
-                    readiness.to_string()
+                    if !self.explains() && !is_quarantined(locks) {
+                        continue;
+                    }
+                    // The quarantine may end meanwhile.
+                    match locks.readiness().await {
+                        readiness if !readiness.is_ready() => break readiness.to_string(),
+                        _ if self.explains() => break self.describe_holder(locks, name).await,
+                        _ => {}
+                    }
                 }
             };
             tokio::select! {
@@ -301,7 +303,7 @@ impl Args {
             Some(holding) => format!("{name} is {holding}"),
             None if is_reserved => format!("{name} is free, but an earlier waiter is first in the queue"),
             None if is_free => format!("{name} was not available, but has just become free"),
-            None => format!("{name} is held by somebody else"),
+            None => format!("{name} was not available, and no holder is known"),
         }
     }
 

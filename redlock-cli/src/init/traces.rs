@@ -31,6 +31,9 @@ pub(super) async fn report(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> R
         let nodes = unlisted.join(", ");
         output::line(format_args!("Locks could not be listed on {nodes}; some may be held there."));
     }
+    output::line(
+        "Only locks with the prefix of this configuration were looked for; init affects all prefixes.",
+    );
     warn_of_holders(&held).await;
     warn_of_forgotten_locks(nodes, !held.is_empty());
     Ok(())

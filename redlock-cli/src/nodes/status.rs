@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use redlock::node::{MemoryStatus, NodeErrorKind, NodeSetConfig, Stage};
+use redlock::preflight::FindingKind;
 use redlock::{Obstacle, ObstacleKind};
 
 use super::listing;
@@ -35,8 +36,14 @@ impl Args {
             return Err(CliError::Unavailable(why));
         }
         output::line(summary(&configs, nodes.len()));
+        let report = builder.preflight(&nodes).await?;
+        for finding in report.findings().iter().filter(|finding| finding.node.is_none()) {
+            if let FindingKind::Other { severity, what, advice: Some(advice) } = &finding.kind {
+                output::line(format_args!("{severity}: {what}; {advice}"));
+            }
+        }
         // These errors name the addresses of the right list.
-        let obstacles = builder.preflight(&nodes).await?.readiness().obstacles;
+        let obstacles = report.readiness().obstacles;
         let is_refusal = |one: &&Obstacle| matches!(&one.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign);
         for obstacle in obstacles.iter().filter(is_refusal) {
             output::line(format_args!("This configuration cannot use {obstacle}"));

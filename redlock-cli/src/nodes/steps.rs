@@ -122,6 +122,10 @@ impl Position {
         change.finish().await?;
         print_in_force(change);
         copy_periods(change).await;
+        output::line(
+            "Stop every client that still has an earlier list, for good. If nodes of that list restart empty, it can \
+             hold locks beside all other clients.",
+        );
         for node in removed_nodes(change) {
             output::line(format_args!(
                 "Shut {} down for good. If it restarts empty, it can serve forgotten clients again.",
@@ -138,6 +142,12 @@ async fn open(change: &NodeSetChange, yes: bool) -> Result<(), CliError> {
     output::line(format_args!(
         "Node set {number} will replace node set {before}. Clients keep working meanwhile."
     ));
+    if let Some(node) = needed_as_gone(change) {
+        output::line(format_args!(
+            "{node} cannot be reached, and the other nodes are no majority. Shut it down for good now, before you go \
+             on: if it is only cut off, another change can run on it, and locks get two holders."
+        ));
+    }
     confirm(yes, "Open the nodes to clients of the new set?", "give --yes to begin")?;
     if !takes.is_zero() {
         output::line(format_args!(
@@ -166,6 +176,13 @@ async fn copy_periods(change: &NodeSetChange) {
 
 fn removed_nodes(change: &NodeSetChange) -> impl Iterator<Item = &Arc<dyn Node>> {
     change.nodes().iter().filter(|node| change.new_nodes().all(|new| new.address() != node.address()))
+}
+
+/// The removed node, if the plan excludes other changes only because that node is assumed to be gone.
+fn needed_as_gone(change: &NodeSetChange) -> Option<&str> {
+    let removed = removed_nodes(change).find(|node| node.standing() == MemoryStatus::Unknown)?;
+    let is_admitted = |node: &&Arc<dyn Node>| matches!(node.standing(), MemoryStatus::Marked(marker) if marker.floor.is_some());
+    (change.new_nodes().filter(is_admitted).count() <= change.nodes().len() / 2).then(|| removed.address())
 }
 
 fn print_in_force(change: &NodeSetChange) {

@@ -1,10 +1,9 @@
 //! The output for people: tables with aligned columns, and sentences for what does not fit into a column.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use redlock::node::{Inspection, MemoryStatus, OwnerId, QueuePlace};
-use redlock::{FleetView, Holder, Holding, LockView, NodeState, Readable};
+use redlock::{FleetView, Holder, Holding, LockView, NodeState, ObstacleKind, Readable};
 
 use crate::duration::whole_seconds;
 use crate::permits::readable_name;
@@ -24,7 +23,7 @@ pub(super) fn render(view: &FleetView, width: Option<usize>) -> String {
     );
     text += &format!("{}\n", wrap(&readiness::sentence(&view.readiness), width, ""));
     let mut rows = vec![["NODE", "STATE", "VERSION", "CLOCK"].map(str::to_owned).to_vec()];
-    rows.extend(view.nodes.iter().map(node_row));
+    rows.extend(view.nodes.iter().map(|node| node_row(node, view)));
     // Most fleets have never changed their nodes, and need no column for the node set.
     if view.node_set > 0 || view.nodes.iter().any(|node| node.node_set().is_some_and(|number| number > 0)) {
         let sets = view.nodes.iter().map(|node| node.node_set().map(|number| number.to_string()));
@@ -32,9 +31,12 @@ pub(super) fn render(view: &FleetView, width: Option<usize>) -> String {
         rows.iter_mut().zip(column).for_each(|(row, set)| row.insert(2, set.unwrap_or_default()));
     }
     text += &align(&rows);
-    text += &other_sets(view);
     for error in view.nodes.iter().filter_map(|node| node.identity.as_ref().err()) {
         text += &format!("  {error}\n");
+    }
+    let is_reached = |address| view.nodes.iter().any(|node| node.address == address && node.identity.is_ok());
+    for obstacle in readiness::other_failures(&view.readiness).filter(|one| is_reached(one.node.clone())) {
+        text += &format!("  {obstacle}\n");
     }
     for lock in &view.locks {
         text += "\n";
@@ -43,45 +45,27 @@ pub(super) fn render(view: &FleetView, width: Option<usize>) -> String {
     text
 }
 
-fn node_row(node: &NodeState) -> Vec<String> {
+fn node_row(node: &NodeState, view: &FleetView) -> Vec<String> {
     let identity = node.identity.as_ref();
     let version = identity.ok().and_then(|identity| identity.version.clone());
     vec![
         node.address.to_string(),
-        state(node),
+        state(node, view),
         version.map(|version| Readable(&version).to_string()).unwrap_or_default(),
         node.clock_ahead.map(clock_difference).unwrap_or_default(),
     ]
 }
 
-/// Names the nodes that refuse clients with this configuration because they are in another node set, and says what to do.
-fn other_sets(view: &FleetView) -> String {
-    let mut sets: BTreeMap<u64, Vec<&str>> = BTreeMap::new();
-    for node in view.of_other_sets() {
-        sets.entry(node.node_set().unwrap_or(0)).or_default().push(&node.address);
-    }
-    let configured = view.node_set;
-    let line = |(number, nodes): (u64, Vec<&str>)| {
-        let advice = if number > configured {
-            format!("clients need the list of nodes of that set, and nodeSet = {number}")
-        } else {
-            "run the `redlock nodes` command that made the change again".to_owned()
-        };
-        let belong = if nodes.len() == 1 { "belongs" } else { "belong" };
-        let nodes = nodes.join(", ");
-        format!(
-            "  {nodes} {belong} to node set {number}, and this configuration to node set {configured}: {advice}\n"
-        )
-    };
-    sets.into_iter().map(line).collect()
-}
-
-fn state(node: &NodeState) -> String {
+fn state(node: &NodeState, view: &FleetView) -> String {
     if node.identity.is_err() {
         return "not reached".to_owned();
     }
+    let mut obstacles = view.readiness.obstacles.iter();
+    let has_failed =
+        obstacles.any(|one| one.node == node.address && matches!(one.kind, ObstacleKind::Failed(_)));
     match (node.standing, node.quarantined_for) {
         (_, Some(left)) => format!("quarantined for {} s", whole_seconds(left)),
+        (MemoryStatus::Marked(_), None) if has_failed => "cannot grant".to_owned(),
         (MemoryStatus::Marked(_), None) => "ready".to_owned(),
         (MemoryStatus::Unmarked(None), _) => "new".to_owned(),
         (MemoryStatus::Unmarked(Some(_)), _) => "restarted or flushed".to_owned(),

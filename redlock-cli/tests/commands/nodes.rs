@@ -1,5 +1,6 @@
 //! `redlock nodes` on real servers.
 
+mod mistakes;
 mod periods;
 mod plans;
 mod steps;
@@ -189,7 +190,13 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
             "is not one of the nodes; `redlock nodes status` lists them",
         ),
         (&[0, 1, 2], 3, &["remove", &first, "--yes"], 78, "the nodes have node set 0"),
-        (&[3, 4], 0, &["remove", &spare, "--yes"], 78, "no client has used these nodes yet"),
+        (
+            &[3, 4],
+            0,
+            &["remove", &spare, "--yes"],
+            78,
+            "or they have restarted empty; stop all clients first",
+        ),
         (&[0, 1, 2], 0, &["add", &unguarded, "--yes"], 78, "has no restart guard"),
         (&[0], 0, &["replace", &first, &spare, "--yes"], 78, "is the only node"),
     ] {

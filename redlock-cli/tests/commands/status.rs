@@ -139,9 +139,9 @@ fn nodes_of_another_set_than_the_configured_one_are_named() {
     assert_eq!(belong_elsewhere(&view_of_new_client(&fleet.urls())), [true, false, false]);
 
     remove_a_node(0);
-    let all: Vec<String> = fleet.iter().map(|server| server.address()).collect();
-    let belong = "belong to node set 1, and this configuration to node set 0: clients need";
-    status(&fleet, &[]).exits(0).prints(&format!("  {} {belong}", all.join(", ")));
+    let ran =
+        status(&fleet, &[]).exits(0).prints("restart it with the list of nodes of set 1 and nodeSet = 1");
+    assert_eq!(ran.stdout.matches("  cannot grant  ").count(), 3, "{ran}");
     assert_eq!(belong_elsewhere(&status(&fleet, &["--json"]).json()), [true; 3]);
     assert_eq!(belong_elsewhere(&view_of_new_client(&fleet.urls()[1..])), [false; 2]);
 }

@@ -23,7 +23,8 @@ pub enum NodeChange {
     /// Adds a node.
     Add(String),
     /// Removes a node. It may be dead: a node that cannot be reached is assumed to be gone for good. If it
-    /// comes back with its data, clients with the old list could form a quorum with it again.
+    /// comes back with its data, clients with the old list could form a quorum with it again. If the others are no
+    /// majority, shut it down before the change: otherwise the opposite change can run on it.
     Remove(String),
 }
 

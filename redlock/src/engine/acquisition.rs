@@ -220,7 +220,7 @@ impl<'a> Acquisition<'a> {
     async fn find_slot(&mut self) -> Step {
         let state = |view: &LockView| match view.holder() {
             Some(_) => SlotState::Held,
-            None if view.is_free() => SlotState::Free,
+            None if view.has_free_quorum() => SlotState::Free,
             None => SlotState::Unknown,
         };
         let states: Vec<SlotState> = self.survey().await.iter().map(state).collect();

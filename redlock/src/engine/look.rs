@@ -114,6 +114,7 @@ impl LockView {
     pub(crate) fn snapshot(&self) -> Snapshot {
         let nodes = self.nodes.iter().map(|node| NodeReply {
             content: node.reply().map_or(Content::Unknown, content),
+            is_held: node.answer.as_ref().is_ok_and(|reply| reply.held),
             objection: node.doubt.as_ref().map(|doubt| doubt.objection),
             status: node.standing,
         });
@@ -148,7 +149,13 @@ impl LockView {
     }
 
     /// Whether the lock is available now: on a quorum of nodes nobody has it, and these nodes may grant.
+    /// `false` if a node shows that a client of another fleet may hold it.
     pub fn is_free(&self) -> bool {
+        self.has_free_quorum() && !self.snapshot().may_be_held_elsewhere()
+    }
+
+    /// Whether a quorum would grant the lock to this client.
+    pub(crate) fn has_free_quorum(&self) -> bool {
         self.nodes.iter().filter(|node| node.is_free()).count() >= self.quorum.size()
     }
 
@@ -174,7 +181,7 @@ impl LockView {
         }
         let could_be_free =
             || self.nodes.iter().filter(|node| node.is_free()).count() + more >= self.quorum.size();
-        self.holder().is_some() || self.is_free() || (self.is_held_by_nobody() && !could_be_free())
+        self.holder().is_some() || self.has_free_quorum() || (self.is_held_by_nobody() && !could_be_free())
     }
 
     /// The exclusive owner of each node that has one.
@@ -249,6 +256,7 @@ pub(crate) async fn look(driver: &Driver, name: LockName, timeout: Duration) -> 
     let is_enough = |replies: &[Answered<Inspection>]| {
         let more = driver.nodes().len() - replies.len();
         replies.len() >= driver.quorum.size()
+            && !inquiry.awaits_second_fleet(replies)
             && view(driver, name.clone(), replies.to_vec(), &inquiry).is_settled(more)
     };
     let replies = driver.inspect(&name, timeout, is_enough).await;

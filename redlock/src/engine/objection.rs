@@ -69,7 +69,10 @@ pub(crate) fn kind_of(mismatch: ConfigMismatch) -> NodeErrorKind {
 
 /// The detail for an address that leads to the server of `first`.
 pub(crate) fn same_server(first: &str) -> String {
-    format!("it is the same server as {first}, which counts only once; give every node a server of its own")
+    format!(
+        "it is the same server as {first}, which counts only once; give every node a server of its own. If one was \
+         started on a copy of the other's data, delete the key #redlock:marker on the copy"
+    )
 }
 
 impl fmt::Display for ConfigMismatch {
@@ -105,6 +108,11 @@ impl fmt::Display for ConfigMismatch {
                 "it still belongs to node set {theirs}, and this client has node set {ours}; `redlock nodes` moves the nodes to \
                  the new set: run it, or run it again if this node was unreachable then. If the change has removed this node, \
                  correct the list"
+            ),
+            Self::SecondFleet { fleet, theirs } => write!(
+                f,
+                "it serves a second fleet ({fleet:016x}, node set {theirs}), where a forgotten client with an earlier \
+                 list may hold the same locks; stop that client, and then flush this server"
             ),
             Self::Stranger { ours } => write!(
                 f,

@@ -110,6 +110,7 @@ impl LocksBuilder {
             for error in health.excluded(nodes) {
                 report.add(Finding::new(Some(Arc::clone(&error.node)), FindingKind::Unusable { error }));
             }
+            health.roster_findings(nodes).into_iter().for_each(|kind| report.add(Finding::new(None, kind)));
             report = report.hindered_by(health.assess(&*env, nodes).await);
         }
         Ok(self.with_start_error(report, &env, nodes).await)

@@ -64,8 +64,11 @@ pub enum NodeSetError {
         /// The value in this configuration.
         ours: std::time::Duration,
     },
-    /// No node has a marker, so no client has used these nodes yet.
-    #[error("no client has used these nodes yet; just change the list of nodes in the configuration")]
+    /// No node has a marker, so no client has used these nodes yet, or they have all lost their data.
+    #[error(
+        "no client has used these nodes yet, or they have restarted empty; stop all clients first, whichever list they \
+         have, and then change the list of nodes in the configuration"
+    )]
     Unused,
     /// The nodes belong to a node set that is neither the start nor the end of this change.
     #[error(

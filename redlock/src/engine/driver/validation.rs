@@ -12,6 +12,7 @@ use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::node::{Node, NodeError, NodeErrorKind, NodeFuture, Reply};
 use crate::protocol::Vote;
 use crate::protocol::safety::admit::{self, Evidence, Objection, Purpose, Servers};
+use crate::protocol::safety::restart::ConfigMismatch;
 use crate::telemetry::events;
 
 /// The pauses in which a node can read a changed marker.
@@ -198,6 +199,15 @@ impl Inquiry<'_> {
     /// The number of these replies that count.
     pub(crate) fn count<T>(&self, replies: &[Answered<T>]) -> usize {
         succeeded(replies).count() - self.doubts(replies).iter().flatten().count()
+    }
+
+    /// Whether a node of a second fleet has yet to reply. Only it can show the holders of that fleet.
+    pub(crate) fn awaits_second_fleet<T>(&self, replies: &[Answered<T>]) -> bool {
+        let exclusions = self.health.map(|health| health.exclusions(&self.driver.nodes)).unwrap_or_default();
+        exclusions.iter().enumerate().any(|(node, mismatch)| {
+            matches!(mismatch, Some(ConfigMismatch::SecondFleet { .. }))
+                && replies.iter().all(|reply| reply.0 != node)
+        })
     }
 
     /// Replaces the replies that do not count with errors.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::NodeHealth;
-use crate::node::{Identity, Node, NodeError};
-use crate::protocol::safety::membership::{Entry, RosterCopy};
+use crate::node::{FindingKind, Identity, Node, NodeError, Severity};
+use crate::protocol::safety::membership::{self, Entry, RosterCopy};
 use crate::protocol::safety::restart::ObservedNode;
 
 impl NodeHealth {
@@ -21,6 +21,33 @@ impl NodeHealth {
         if let Some(record) = self.state().nodes.get_mut(node) {
             record.roster = copy;
         }
+    }
+
+    /// The changes of the node set that need an operator, according to the rosters.
+    pub(crate) fn roster_findings(&self, nodes: &[Arc<dyn Node>]) -> Vec<FindingKind> {
+        let seen: Vec<_> =
+            nodes.iter().map(|node| ObservedNode { status: node.standing(), ceiling: None }).collect();
+        let finding = |severity, what, advice: &str| FindingKind::Other {
+            severity,
+            what,
+            advice: Some(advice.to_owned()),
+        };
+        self.with_list(nodes, &seen, |list| {
+            let fleet = membership::judge(self.guard.wanted, list, &self.guard.on).agreed.ours.fleet;
+            let conflict = membership::overfull_set(fleet, list).map(|(number, servers)| {
+                let what = format!(
+                    "node set {number} has more servers than it has nodes ({}): two changes have opened it, and the \
+                     clients of their lists do not exclude each other",
+                    servers.join(", ")
+                );
+                finding(Severity::Error, what, "stop the clients of one list, and then finish the other change")
+            });
+            let plan = membership::pending_plan(fleet, list).map(|(number, list)| {
+                let what = format!("a change plans node set {number} ({}), and blocks all others", list.addresses().join(", "));
+                finding(Severity::Note, what, "if it was interrupted, repeat it, or delete its plan with --abandon")
+            });
+            conflict.into_iter().chain(plan).collect()
+        })
     }
 
     /// Calls `decide` with the list of nodes, and everything that is known of each.

@@ -58,10 +58,8 @@ impl NodeHealth {
 
     /// Nodes that only lose their vote prevent no start while the others are a quorum.
     fn is_tolerated(&self, mismatches: &[Option<ConfigMismatch>]) -> bool {
-        use ConfigMismatch::{Behind, Returned, Stranger};
         let found = || mismatches.iter().flatten();
-        found().all(|mismatch| matches!(mismatch, Behind { .. } | Stranger { .. } | Returned))
-            && !self.guard.quorum.blocked_by(found().count())
+        found().all(|mismatch| mismatch.is_tolerable()) && !self.guard.quorum.blocked_by(found().count())
     }
 
     pub(super) fn errors(

@@ -60,7 +60,7 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
     let (mut names, mut replies) = (BTreeSet::new(), Vec::new());
     let ask = |node| async move { (node, names_and_clock_of(driver, node).await) };
     let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
-    while inquiry.count(&replies) < needed
+    while (inquiry.count(&replies) < needed || inquiry.awaits_second_fleet(&replies))
         && let Some((node, reply)) = lists.next().await
     {
         replies.push((node, reply.map(|found| names.extend(found))));

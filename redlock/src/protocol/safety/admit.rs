@@ -107,7 +107,7 @@ pub(crate) fn admit(
 ) -> Result<(), Objection> {
     let by_marker = |(theirs, ours)| mismatch_except_fleet(&theirs, &ours, on.node_set_epoch());
     let compares_sets = reply.purpose == Purpose::Vote || on.query_sets();
-    if let Some(mismatch) = reply.configs.and_then(by_marker).or(reply.mismatch).filter(|_| compares_sets) {
+    if let Some(mismatch) = reply.mismatch.or(reply.configs.and_then(by_marker)).filter(|_| compares_sets) {
         return Err(Objection::Foreign(mismatch));
     }
     if reply.earlier_server.zip(reply.server).is_some_and(|(before, after)| before != after) {

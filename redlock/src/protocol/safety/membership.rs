@@ -150,6 +150,29 @@ pub(crate) fn roster_to_spread(list: &[Entry<'_>], judgement: &Judgement) -> Opt
     roster.latest().map(|_| roster)
 }
 
+/// The number of a set and its servers, if they are more than its size. Two changes have opened that number then.
+pub(crate) fn overfull_set<'a>(fleet: u64, list: &[Entry<'a>]) -> Option<(u64, Vec<&'a str>)> {
+    let roster = merged(fleet, list);
+    let number = roster.latest()?;
+    let members = roster.set(number)?;
+    let seen: Vec<_> = list.iter().map(|entry| entry.seen).collect();
+    let is_member = |&(node, entry): &(usize, &Entry<'_>)| {
+        entry.seen.status.admitted().is_some_and(|config| (config.fleet, config.epoch) == (fleet, number))
+            && members.has(entry.address)
+            && !entry.copy.is_outside(fleet, number)
+            && !is_duplicate(node, &seen)
+    };
+    let servers: Vec<_> = list.iter().enumerate().filter(is_member).map(|(_, entry)| entry.address).collect();
+    (servers.len() > members.nodes).then_some((number, servers))
+}
+
+/// The plan of a set that is not open yet. It excludes every other change.
+pub(crate) fn pending_plan<'a>(fleet: u64, list: &[Entry<'a>]) -> Option<&'a (u64, Members)> {
+    let latest = merged(fleet, list).latest();
+    let rosters = list.iter().filter_map(|entry| entry.copy.roster()).filter(|roster| roster.fleet == fleet);
+    rosters.filter_map(|roster| roster.plan.as_ref()).find(|(number, _)| Some(*number) > latest)
+}
+
 fn merged(fleet: u64, list: &[Entry<'_>]) -> Roster {
     Roster::merged(fleet, list.iter().filter_map(|entry| entry.copy.roster()))
 }

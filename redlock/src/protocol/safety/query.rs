@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::admit::Objection;
+use super::restart::ConfigMismatch;
 use crate::id::{MemoryStatus, OwnerId};
 use crate::protocol::Quorum;
 
@@ -29,6 +30,8 @@ pub(crate) enum Content {
 #[derive(Debug, Clone)]
 pub(crate) struct NodeReply {
     pub(crate) content: Content,
+    /// Whether the node has shown a key, even if its keys do not count.
+    pub(crate) is_held: bool,
     /// With an objection, the reply rules out no key.
     pub(crate) objection: Option<Objection>,
     pub(crate) status: MemoryStatus,
@@ -46,6 +49,15 @@ impl NodeReply {
     /// The key of this owner, or its tombstone.
     pub(crate) fn key_of(&self, owner: OwnerId) -> Option<Key> {
         self.keys().iter().copied().find(|key| key.owner.is_same_lease(owner))
+    }
+
+    /// Whether the node may have granted to a holder whose quorum need not meet the other nodes at all.
+    fn may_serve_other_list(&self) -> bool {
+        match self.objection {
+            Some(Objection::Foreign(ConfigMismatch::SecondFleet { .. })) => self.is_held,
+            Some(Objection::Foreign(mismatch)) => !mismatch.is_tolerable(),
+            _ => false,
+        }
     }
 
     fn may_have_granted(&self, owner: Option<OwnerId>) -> bool {
@@ -79,9 +91,14 @@ impl Snapshot {
         self.quorum.nodes().saturating_sub(self.possible_votes(owner)) < self.witnesses
     }
 
+    /// Whether a client with an unrelated list of nodes may hold the lock.
+    pub(crate) fn may_be_held_elsewhere(&self) -> bool {
+        self.nodes.iter().any(NodeReply::may_serve_other_list)
+    }
+
     /// Whether no writer and no reader can have a quorum.
     pub(crate) fn is_held_by_nobody(&self) -> bool {
         let named = self.nodes.iter().flat_map(NodeReply::keys).map(|key| Some(key.owner));
-        !named.chain([None]).any(|owner| self.could_hold(owner))
+        !self.may_be_held_elsewhere() && !named.chain([None]).any(|owner| self.could_hold(owner))
     }
 }

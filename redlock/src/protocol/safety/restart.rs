@@ -54,8 +54,19 @@ pub(crate) enum ConfigMismatch {
     Fleet { theirs: u64, ours: u64 },
     Replaced { theirs: u64, ours: u64 },
     Behind { theirs: u64, ours: u64 },
+    SecondFleet { fleet: u64, theirs: u64 },
     Stranger { ours: u64 },
     Returned,
+}
+
+impl ConfigMismatch {
+    /// Whether a client works beside such a node. Any other mismatch shows that its own configuration may be wrong.
+    pub(crate) fn is_tolerable(self) -> bool {
+        matches!(
+            self,
+            Self::Behind { .. } | Self::SecondFleet { .. } | Self::Stranger { .. } | Self::Returned
+        )
+    }
 }
 
 /// The configuration that this client and its nodes agree on.
@@ -100,10 +111,11 @@ pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], has_epochs: bo
     Agreed { ours, marks }
 }
 
-/// The fleet that most nodes belong to. If several are equally frequent, the smallest.
+/// The fleet that most nodes belong to. Of equally frequent ones, that with the latest set, then the smallest.
 pub(crate) fn most_frequent(known: &[NodeSetConfig]) -> Option<u64> {
     let count = |one| known.iter().filter(|other| other.fleet == one).count();
-    known.iter().map(|config| config.fleet).max_by_key(|&one| (count(one), std::cmp::Reverse(one)))
+    let rank = |config: &&NodeSetConfig| (count(config.fleet), config.epoch, std::cmp::Reverse(config.fleet));
+    known.iter().max_by_key(rank).map(|config| config.fleet)
 }
 
 /// The step for each node. `has_epochs` says whether the numbers of node sets are compared.
@@ -133,6 +145,10 @@ fn step(status: MemoryStatus, agreed: Agreed, has_epochs: bool) -> Step {
         }
         MemoryStatus::Marked(marker) => match (mismatch(&marker.charter, &ours, has_epochs), marker.floor) {
             (Some(ConfigMismatch::Fleet { .. }), None) => marks.map_or(Step::Wait, Step::Join),
+            // A client with a replaced list has founded this fleet. No change of our node set moves the node.
+            (Some(ConfigMismatch::Behind { theirs, .. }), Some(_)) if marker.charter.fleet != ours.fleet => {
+                Step::Foreign(ConfigMismatch::SecondFleet { fleet: marker.charter.fleet, theirs })
+            }
             (Some(mismatch), _) => Step::Foreign(mismatch),
             (None, None) => Step::Wait,
             (None, Some(_)) if marker.provisional => Step::Confirm,

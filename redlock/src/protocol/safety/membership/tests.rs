@@ -177,3 +177,14 @@ fn gone_nodes_make_no_quorum() {
     assert!(is_decided(of(3), 2, 0) && is_decided(of(2), 1, 1) && is_decided(of(5), 2, 3));
     assert!(!is_decided(of(3), 1, 1) && !is_decided(of(5), 2, 2) && !is_decided(of(1), 0, 1));
 }
+
+#[test]
+fn second_fleet_loses_a_tie_with_a_later_set() {
+    let current = NodeSetConfig { epoch: 2, ..config() };
+    let founded = NodeSetConfig { fleet: 0, nodes: 1, quorum: 1, ..config() };
+    let states = [marked(1, founded, Some(1)), marked(2, current, Some(1)), marked(3, current, None)];
+    let seen = states.map(|status| ObservedNode { status, ceiling: None });
+    let steps = restart::steps(&seen, restart::agree(current, &seen, true), true);
+    let second_fleet = Step::Foreign(ConfigMismatch::SecondFleet { fleet: 0, theirs: 0 });
+    assert_eq!(steps, [second_fleet, Step::Rest, Step::Wait]);
+}

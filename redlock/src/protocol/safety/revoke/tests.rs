@@ -21,6 +21,7 @@ fn view(nodes: &str) -> Snapshot {
             '?' => Content::Unknown,
             _ => Content::Vacant,
         },
+        is_held: !"-f?".contains(letter),
         objection: (letter == 'f').then_some(Objection::Forgetful),
         status: MemoryStatus::Unguarded,
     };
