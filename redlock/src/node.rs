@@ -21,6 +21,8 @@ mod queue;
 mod reply;
 mod request;
 mod sharing;
+// Not re-exported: with `use node::*`, both traits would offer each method of a wrapper.
+pub mod wrapper;
 
 use std::fmt;
 use std::future::Future;
@@ -51,7 +53,7 @@ pub use reply::{Grant, Identity, Inspection, Refusal, RefusalReason, Released, R
 pub use request::{AcquireRequest, ExtendRequest, NodeRequest, RaiseRequest, ReleaseRequest, RevokeRequest};
 pub use sharing::{LockMode, ReaderEntry};
 
-/// Takes the answer to a request: see [`Node::submit`].
+/// The callback for the reply to a request: see [`Node::submit`].
 pub type ReplyTo<T> = Box<dyn FnOnce(Result<T, NodeError>) + Send + 'static>;
 
 /// The result of a node operation. Nothing is sent before the first poll.
@@ -61,19 +63,20 @@ pub type NodeFuture<T> = Pin<Box<dyn Future<Output = Result<T, NodeError>> + Sen
 pub type Watch = NodeFuture<()>;
 
 /// One independent lock store: a Redis master, an etcd ensemble, a table in memory, or your own
-/// implementation.
+/// implementation. To wrap a node, implement [`NodeWrapper`](wrapper::NodeWrapper) instead: it forwards the
+/// optional methods, on which the restart guard depends.
 ///
 /// # Contract
 /// * **Polling.** The first poll sends the request. On one connection, requests are sent in the order of
 ///   their first polls, so that a later release cannot overtake an earlier acquire. The futures need no
 ///   particular runtime.
-/// * **Dropping** a returned future abandons the answer, not the request. Its effect is then unknown.
+/// * **Dropping** a returned future abandons the reply, not the request. Its effect is then unknown.
 /// * **No retries.** A request takes effect at most once. The caller decides whether to ask again.
 /// * **Deadlines.** A store refuses a request that it would run after its `deadline`
 ///   ([`RefusalReason::Stale`]). The store's own time counts, because a paused server runs its queued
 ///   requests when it wakes. A store that cannot refuse late requests must ensure that their grants end no
 ///   later than if they had run in time ([`Abilities::late_requests`]).
-/// * **Bounded memory.** A store that does not answer costs a bounded amount of memory. Further requests are
+/// * **Bounded memory.** A store that does not reply costs a bounded amount of memory. Further requests are
 ///   refused with [`NodeErrorKind::Overloaded`] and [`Effect::None`].
 ///
 /// The trait is dyn-safe. Requests and replies may get new fields.
@@ -82,7 +85,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// different addresses.
     fn address(&self) -> &str;
 
-    /// What this kind of node can do. The default promises little.
+    /// The abilities of this kind of node. The default promises little.
     fn abilities(&self) -> Abilities {
         Abilities::default()
     }
@@ -108,7 +111,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
 
     /// Raises the fencing counter of the name to at least `to`. Refused unless `owner` has the name.
     ///
-    /// Idempotent. A request whose answer was abandoned can still raise the counter, but has no other effect.
+    /// Idempotent. A request whose reply was abandoned can still raise the counter, but has no other effect.
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply>;
 
     /// Removes the name from `owner`. Never affects another owner, and is never refused, however late it
@@ -117,12 +120,12 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// Idempotent.
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released>;
 
-    /// Sends a request at once, and gives the answer to the function that comes with it. Optional: by default
+    /// Sends a request at once, and passes the reply to its callback. Optional: by default
     /// the request is handed back, and the caller uses the methods above.
     ///
-    /// This saves a task that polls a future. The contract is the same. The function is called exactly once, on
-    /// any thread, also before this returns, and while the node holds no lock. It must not block. Without an
-    /// answer it is called soon after `give_up_at`, with [`NodeErrorKind::Timeout`] and [`Effect::Unknown`].
+    /// This saves a task that polls a future. The contract is the same. The callback is called exactly once, on
+    /// any thread, also before this returns, and while the node holds no lock. It must not block. Without a
+    /// reply it is called soon after `give_up_at`, with [`NodeErrorKind::Timeout`] and [`Effect::Unknown`].
     fn submit(self: Arc<Self>, request: NodeRequest, _give_up_at: Instant) -> Option<NodeRequest> {
         Some(request)
     }
@@ -235,7 +238,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// As [`list_periods`](Node::list_periods), for all prefixes that share the store. Each name includes its
     /// prefix, as `prefix:name`. A change of the node set copies these records.
     ///
-    /// The default suits a store without prefixes. A wrapper forwards both this and
+    /// The default suits a store without prefixes. Implement both this and
     /// [`period_by_key`](Node::period_by_key), or neither.
     fn list_period_keys(self: Arc<Self>) -> NodeFuture<NamePage> {
         self.list_periods()
@@ -256,11 +259,11 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         Box::pin(async { Ok(Examination::default()) })
     }
 
-    /// The store's own clock according to its latest answer. `None` before the first answer, and if the store
+    /// The store's own clock according to its latest reply. `None` before the first reply, and if the store
     /// does not tell its time.
     fn clock(&self) -> Option<ClockReading>;
 
-    /// What is known of the node's memory, without a request. It may be outdated.
+    /// The known status of the node's memory, without a request. It may be outdated.
     ///
     /// By default the node keeps no marker.
     fn standing(&self) -> MemoryStatus {
@@ -294,7 +297,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     }
 }
 
-/// What a kind of node answers that lacks an optional operation.
+/// The reply of a node that lacks an optional operation.
 fn unsupported<T: Send + 'static>(address: &str, why: &str) -> NodeFuture<T> {
     let error = NodeError::without_effect(&address.into(), NodeErrorKind::Unsupported, why);
     Box::pin(std::future::ready(Err(error)))

@@ -170,12 +170,12 @@ impl MemoryNode {
         let now = self.node_time(&table);
         let rules = Rules { now, wall: micros(now), floor: 0, protections: self.protections };
         let record = table.record(name, now);
-        let (answer, new) = decide(&mut table, &rules, &record);
+        let (reply, new) = decide(&mut table, &rules, &record);
         if let Some(new) = new {
             table.make_room(now);
             table.records.insert(name.clone(), new);
         }
-        answer
+        reply
     }
 
     fn acquire_now(&self, request: &AcquireRequest) -> Reply {
@@ -426,7 +426,7 @@ impl Node for MemoryNode {
     }
 
     fn standing(&self) -> MemoryStatus {
-        if self.guarded { lock(&self.table).memory.standing() } else { MemoryStatus::Unguarded }
+        if self.guarded { lock(&self.table).memory.status() } else { MemoryStatus::Unguarded }
     }
 
     fn incarnation(&self) -> Option<Incarnation> {

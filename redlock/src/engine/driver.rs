@@ -1,4 +1,4 @@
-//! The nodes of one `Locks`, and what their answers count for.
+//! The nodes of one `Locks`, and whether their replies count.
 
 mod connecting;
 mod latecomers;
@@ -47,7 +47,7 @@ pub(crate) struct Driver {
     pub(crate) meters: Meters,
     /// Leases that are being released, and may have left something.
     unsettled: AtomicUsize,
-    /// There is none left of them.
+    /// Notifies when `unsettled` reaches zero.
     all_settled: Notify,
 }
 
@@ -99,7 +99,7 @@ impl Driver {
         self.env.spawn(Box::pin(task));
     }
 
-    /// A lease is being released from now on.
+    /// Counts a lease as being released.
     pub(crate) fn note_release(&self) {
         self.count_release();
         self.meters.unsettled();
@@ -110,7 +110,7 @@ impl Driver {
         self.unsettled.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Every node is certain to hold nothing of it.
+    /// Counts a lease as settled: every node is certain to hold nothing of it.
     pub(crate) fn note_settled(&self) {
         self.meters.settled();
         if self.unsettled.fetch_sub(1, Ordering::SeqCst) == 1 {
@@ -123,7 +123,7 @@ impl Driver {
         self.unsettled.load(Ordering::SeqCst)
     }
 
-    /// Waits until none is.
+    /// Waits until no lease is being released.
     pub(crate) async fn all_settled(&self) {
         loop {
             let changed = self.all_settled.notified();
@@ -136,7 +136,7 @@ impl Driver {
         }
     }
 
-    /// Blocks the thread until none is, for so long at most.
+    /// Blocks the thread until no lease is being released, for `longest` at most.
     pub(crate) fn linger(self: &Arc<Self>, longest: Duration) {
         if !longest.is_zero() && self.unsettled() > 0 {
             let driver = Arc::clone(self);
@@ -163,7 +163,7 @@ impl Driver {
         self.health.as_ref().map_or(0, |health| health.own_moves())
     }
 
-    /// What each node said, for an error.
+    /// The reply of each node, for an error.
     pub(crate) fn report(&self, votes: impl IntoIterator<Item = NodeVote>) -> Vec<NodeReport> {
         let votes: Vec<NodeVote> = votes.into_iter().collect();
         let health = self.health.as_ref().filter(|_| votes.iter().any(NodeVote::is_quarantined));
@@ -195,9 +195,9 @@ impl Drop for Driver {
     }
 }
 
-/// What a node's answer says of who has the name.
-pub(crate) fn vote_of(answer: &Result<Reply, NodeError>) -> Vote {
-    match answer {
+/// The vote in a node's reply.
+pub(crate) fn vote_of(reply: &Result<Reply, NodeError>) -> Vote {
+    match reply {
         Ok(Reply::Granted(_)) => Vote::Granted,
         Ok(Reply::Refused(refusal)) => match refusal.reason {
             RefusalReason::Held => Vote::Taken,
@@ -209,5 +209,5 @@ pub(crate) fn vote_of(answer: &Result<Reply, NodeError>) -> Vote {
     }
 }
 
-/// The answer of one node to one request.
+/// The reply of one node to one request.
 pub(crate) type Answered<T> = (usize, Result<T, NodeError>);

@@ -36,7 +36,7 @@ pub enum Mark {
         floor: u64,
     },
     /// Ends a quarantine with a [provisional](crate::node::Marker::provisional) floor, because too few other
-    /// nodes answer.
+    /// nodes reply.
     AdmitProvisionally {
         /// The minimum for the node's fencing counters.
         floor: u64,

@@ -47,7 +47,7 @@ pub enum Durability {
     /// It depends on the configuration of the store.
     Configurable,
     /// The locks are kept. A grant is on disk, or on a majority of the store's members, before it is
-    /// answered.
+    /// confirmed.
     Durable,
 }
 

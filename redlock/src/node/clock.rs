@@ -1,4 +1,4 @@
-//! Estimates a node's clock from its answers.
+//! Estimates a node's clock from its replies.
 //!
 //! The deadline of a request must be given in the node's time, because a paused server does not know ours.
 //! The sample with the smallest round trip gives the best bounds of the offset (Cristian's algorithm).
@@ -10,8 +10,8 @@ use crate::id::Instant;
 /// Clocks drift apart, so a sample becomes less precise with age: by its age divided by this.
 const AGEING: u32 = 100;
 
-/// A reading of a node's clock from one answer. The node read its clock at some moment between the request
-/// and the answer.
+/// A reading of a node's clock from one reply. The node read its clock at some moment between the request
+/// and the reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClockReading {
@@ -19,7 +19,7 @@ pub struct ClockReading {
     pub least: i64,
     /// The upper bound of `node time - our time`, in microseconds.
     pub most: i64,
-    /// When the answer was received.
+    /// When the reply was received.
     pub taken: Instant,
 }
 
@@ -51,7 +51,7 @@ impl ClockReading {
 pub(crate) struct NodeClock {
     sample: Option<Sample>,
     latest: Option<ClockReading>,
-    /// The largest offset that was used for any deadline. An unanswered request is settled only when the
+    /// The largest offset that was used for any deadline. A request without a reply is settled only when the
     /// node's time has passed the deadline that the request carried. A later, smaller offset would give a
     /// time that is too early.
     highest: Option<i64>,
@@ -66,14 +66,14 @@ struct Sample {
 }
 
 impl NodeClock {
-    /// Takes a sample from an answer. `node_micros` is the node's time in microseconds since its epoch, and
+    /// Takes a sample from a reply. `node_micros` is the node's time in microseconds since its epoch, and
     /// `sent` is when the request was sent.
     pub(crate) fn sample(&mut self, node_micros: u64, sent: Instant, received: Instant) {
         if self.latest.is_none_or(|latest| latest.taken <= received) {
             self.latest = Some(ClockReading::new(node_micros, sent, received));
         }
         let new = Sample {
-            // The node read its clock before we received the answer, so deadlines may be early by up to the
+            // The node read its clock before we received the reply, so deadlines may be early by up to the
             // round trip. A request that is refused too early costs an attempt. One that runs too late could
             // cost a lock.
             offset: micros(node_micros).saturating_sub(micros(received.as_nanos() / 1_000)),
@@ -92,7 +92,7 @@ impl NodeClock {
         }
     }
 
-    /// Call this when another server with its own clock answers from now on. Deadlines in the time of the
+    /// Call this when another server with its own clock replies from now on. Deadlines in the time of the
     /// previous server are kept.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "nobody else changes servers"))]
     pub(crate) fn begin_anew(&mut self) {
@@ -113,7 +113,7 @@ impl NodeClock {
         Some(shift(at, offset))
     }
 
-    /// The reading from the latest answer.
+    /// The reading from the latest reply.
     pub(crate) fn latest(&self) -> Option<ClockReading> {
         self.latest
     }
@@ -144,7 +144,7 @@ mod tests {
     fn a_deadline_is_never_later_in_the_nodes_time_than_it_should_be() {
         let mut clock = NodeClock::default();
         assert_eq!(clock.deadline(at(5)), None);
-        // The true offset is 1,000,000. The request took 300 us, and the answer 100 us.
+        // The true offset is 1,000,000. The request took 300 us, and the reply 100 us.
         clock.sample(1_000_000 + 1_300, at(1_000), at(1_400));
         assert_eq!(clock.deadline(at(2_000)), Some(1_001_900));
     }
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_lay_unread_does_not_make_deadlines_early() {
+    fn late_read_reply_does_not_make_deadlines_early() {
         let mut clock = NodeClock::default();
         clock.sample(1_000_050, at(0), at(100));
         clock.sample(21_000_100, at(20_000_000), at(23_000_000));

@@ -24,9 +24,9 @@ pub struct NodeError {
 /// Whether a failed request may have taken effect on the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// It has certainly not taken effect: it was never sent, or the node said so.
+    /// The request has certainly not taken effect: it was never sent, or the node said so.
     None,
-    /// It is not known. Assume that it has taken effect until a release was answered.
+    /// The effect is not known. Assume that the request has taken effect until a release got its reply.
     Unknown,
 }
 
@@ -36,9 +36,9 @@ pub enum Effect {
 pub enum NodeErrorKind {
     /// No connection: it was refused, the host is unreachable, or the name does not resolve. This may pass.
     Unreachable,
-    /// No answer in time.
+    /// No reply in time.
     Timeout,
-    /// The connection broke before the answer arrived.
+    /// The connection broke before the reply arrived.
     Disconnected,
     /// Too many requests are already waiting for this node.
     Overloaded,
@@ -46,7 +46,7 @@ pub enum NodeErrorKind {
     Denied,
     /// TLS could not be established: wrong certificates or names, or only one side uses TLS.
     Tls,
-    /// The server is not of the expected kind, or its answer makes no sense.
+    /// The server is not of the expected kind, or its reply makes no sense.
     Protocol,
     /// The server is too old, or lacks a required feature.
     Unsupported,
@@ -56,7 +56,7 @@ pub enum NodeErrorKind {
     WrongType,
     /// The server is a member of a Redis Cluster, and another member is responsible for this name.
     Moved,
-    /// The node is temporarily unable to answer: it is loading, busy or shutting down, or its memory must be
+    /// The node is temporarily unable to reply: it is loading, busy or shutting down, or its memory must be
     /// judged first.
     NotReady,
     /// The node's clock was set, or differs from the others and was not watched for long enough. Its vote

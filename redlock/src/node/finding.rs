@@ -97,7 +97,7 @@ pub enum FindingKind {
     },
     /// Good: the node never evicts keys.
     NeverEvicts,
-    /// Good: every write is on disk before it is answered.
+    /// Good: every write is on disk before its reply.
     Durable,
     /// Good: this client has all necessary permissions.
     Permitted,
@@ -108,7 +108,7 @@ pub enum FindingKind {
         /// Its distance from the median of the clocks.
         off: Duration,
     },
-    /// Good: the node answers fast enough.
+    /// Good: the node replies fast enough.
     Prompt {
         /// The median of a few round trips.
         median: Duration,
@@ -145,7 +145,7 @@ pub enum FindingKind {
         reason: String,
     },
 
-    /// Warning: the node does not answer now.
+    /// Warning: the node does not reply now.
     Unreachable {
         /// The reason.
         error: NodeError,

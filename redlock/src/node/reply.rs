@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Description, Incarnation, NodeSetConfig, OwnerId, ReaderEntry, Ticket};
 
-/// The answer of a node to a request for its vote.
+/// The reply of a node to a request for its vote.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     /// The owner has the name for at least the requested TTL.
@@ -103,7 +103,7 @@ pub enum RefusalReason {
     Queued,
 }
 
-/// The answer of a node to a release.
+/// The reply of a node to a release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Released {
@@ -115,13 +115,13 @@ pub struct Released {
 }
 
 impl Released {
-    /// An answer with these fields.
+    /// A reply with these fields.
     pub fn new(was_held: bool, settled: bool) -> Self {
         Self { was_held, settled }
     }
 }
 
-/// What a node says about a name.
+/// The state of a name on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Inspection {

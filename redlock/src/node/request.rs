@@ -80,7 +80,7 @@ pub struct ReleaseRequest {
     pub owner: OwnerToken,
     /// Whether the owner is a writer or a [reader](super::Node::can_share).
     pub mode: LockMode,
-    /// The latest deadline of this owner's requests to this node that were never answered. `None` if there
+    /// The latest deadline of this owner's requests to this node that got no reply. `None` if there
     /// are none.
     pub unsettled: Option<Instant>,
 }
@@ -105,7 +105,7 @@ pub struct RevokeRequest {
     pub description: Option<Description>,
 }
 
-/// A request, and who takes its answer: see [`Node::submit`](super::Node::submit).
+/// A request with the callback for its reply: see [`Node::submit`](super::Node::submit).
 #[non_exhaustive]
 pub enum NodeRequest {
     /// [`Node::acquire`](super::Node::acquire)

@@ -46,16 +46,16 @@ impl Memory {
         if self.ahead < 0 { now.saturating_sub(ahead) } else { now.saturating_add(ahead) }
     }
 
-    pub(super) fn standing(&self) -> MemoryStatus {
+    pub(super) fn status(&self) -> MemoryStatus {
         self.marker.map_or(MemoryStatus::Unmarked(None), MemoryStatus::Marked)
     }
 
-    /// Adds to a grant which memory it comes from, and under which charter.
+    /// Adds to a grant its memory and the node set config.
     pub(super) fn sign(&self, (reply, record): Decision<Reply>) -> Decision<Reply> {
         let reply = match reply {
             Reply::Granted(grant) => {
-                let charter = self.marker.map(|marker| marker.charter);
-                Reply::Granted(grant.in_memory(self.incarnation()).under(charter))
+                let config = self.marker.map(|marker| marker.charter);
+                Reply::Granted(grant.in_memory(self.incarnation()).under(config))
             }
             refused @ Reply::Refused(_) => refused,
         };
@@ -104,43 +104,43 @@ impl MemoryNode {
     pub(super) fn mark_now(&self, request: &MarkRequest) -> MemoryStatus {
         let mut table = lock(&self.table);
         let now = self.node_time(&table);
-        let charter = request.charter;
+        let config = request.charter;
         let marker = table.memory.marker;
         let in_quarantine = marker.filter(|marker| marker.floor.is_none());
         let changed = match request.mark {
             Mark::Quarantine { incarnation, lasts } => {
                 let from = if self.protections.quarantine_from_marker() { now } else { table.memory.started };
-                Some(Marker::new(incarnation, charter, micros(from.saturating_add(lasts)), None))
+                Some(Marker::new(incarnation, config, micros(from.saturating_add(lasts)), None))
             }
-            Mark::Join => in_quarantine.map(|marker| Marker { charter, ..marker }),
+            Mark::Join => in_quarantine.map(|marker| Marker { charter: config, ..marker }),
             Mark::Admit { floor } => marker
                 .filter(|marker| {
                     marker.provisional || (marker.floor.is_none() && micros(now) >= marker.until)
                 })
                 .map(|marker| {
                     let floor = marker.floor.max(Some(floor));
-                    Marker { charter, floor, provisional: false, ..marker }
+                    Marker { charter: config, floor, provisional: false, ..marker }
                 }),
             Mark::AdmitProvisionally { floor, after } => in_quarantine
                 .filter(|marker| {
                     let after = u64::try_from(after.as_micros()).unwrap_or(u64::MAX);
                     micros(now) >= marker.until.saturating_add(after)
                 })
-                .map(|marker| Marker { charter, floor: Some(floor), provisional: true, ..marker }),
+                .map(|marker| Marker { charter: config, floor: Some(floor), provisional: true, ..marker }),
             Mark::Init { .. } if marker.is_some_and(|marker| request.has_lost_to(&marker)) => None,
             Mark::Init { incarnation, floor } => {
                 let incarnation = marker.map_or(incarnation, |marker| marker.incarnation);
                 let floor = floor.max(table.memory.floor());
-                Some(Marker::new(incarnation, charter, micros(now), Some(floor)))
+                Some(Marker::new(incarnation, config, micros(now), Some(floor)))
             }
             Mark::Raise { floor } => {
                 let raised = |marker: Marker| marker.floor.map(|old| old.max(floor));
-                marker.map(|marker| Marker { charter, floor: raised(marker), ..marker })
+                marker.map(|marker| Marker { charter: config, floor: raised(marker), ..marker })
             }
         };
         if changed.is_some() {
             table.memory.marker = changed;
         }
-        table.memory.standing()
+        table.memory.status()
     }
 }

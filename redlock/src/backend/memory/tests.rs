@@ -1,4 +1,4 @@
-//! Each clause of the contract of `Node`, on a clock that the test sets.
+//! Exact limits and internals, on a clock that the test sets. The conformance suite checks the contract of `Node`.
 
 #[cfg(feature = "testing")]
 mod guard;
@@ -73,7 +73,7 @@ fn name(text: &str) -> LockName {
     LockName::new(text).unwrap()
 }
 
-/// The answer, which must come on the first poll.
+/// The reply, which must come on the first poll.
 fn at_once<T>(future: NodeFuture<T>) -> T {
     future.now_or_never().expect("it completes on the first poll").expect("it does not fail")
 }
@@ -126,16 +126,7 @@ fn refusal(reason: RefusalReason) -> Reply {
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn a_name_has_one_owner_at_a_time_and_the_refusal_says_for_how_long() {
-    let bench = bench();
-    assert_eq!(bench.acquire(A), granted());
-    bench.clock.pass(SECOND);
-    assert_eq!(bench.acquire(B), held(TTL - SECOND));
-    assert_eq!(bench.inspect(), Inspection::new(true, Some(TTL - SECOND)).of_owner((&A).into(), None));
-}
-
-#[test]
-fn a_lock_expires_when_its_ttl_has_passed_and_not_a_nanosecond_earlier() {
+fn lock_expires_exactly_at_its_ttl() {
     let bench = bench();
     bench.acquire(A);
     bench.clock.pass(TTL - Duration::from_nanos(1));
@@ -147,27 +138,7 @@ fn a_lock_expires_when_its_ttl_has_passed_and_not_a_nanosecond_earlier() {
 }
 
 #[test]
-fn an_owner_that_asks_again_is_granted_again_with_a_fresh_ttl() {
-    let bench = bench();
-    bench.acquire(A);
-    bench.clock.pass(SECOND);
-    assert_eq!(bench.acquire(A), granted());
-    assert_eq!(bench.inspect().remaining, Some(TTL));
-    assert_eq!(bench.extend_for(A, 3 * TTL), granted());
-    assert_eq!(bench.acquire(A), granted());
-    assert_eq!(bench.inspect().remaining, Some(3 * TTL), "a repetition takes nothing back");
-}
-
-#[test]
-fn nothing_happens_before_the_first_poll() {
-    let bench = bench();
-    let ttl = Ttl::new(TTL).unwrap();
-    drop(bench.node.clone().acquire(AcquireRequest::new(name("x"), A, ttl, bench.in_time())));
-    assert!(!bench.inspect().held);
-}
-
-#[test]
-fn an_acquire_or_extend_after_its_deadline_is_refused_and_changes_nothing() {
+fn deadline_is_exact() {
     let bench = bench();
     let ttl = Ttl::new(TTL).unwrap();
     let (now, past) = (bench.now(), bench.now().saturating_sub(Duration::from_nanos(1)));
@@ -182,41 +153,7 @@ fn an_acquire_or_extend_after_its_deadline_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn an_owner_extends_what_it_has_and_nothing_else() {
-    let bench = bench();
-    assert_eq!(bench.extend_for(A, TTL), refusal(RefusalReason::Missing));
-    bench.acquire(A);
-    bench.clock.pass(SECOND);
-    assert_eq!(bench.extend_for(B, TTL), held(TTL - SECOND));
-    assert_eq!(bench.inspect().remaining, Some(TTL - SECOND));
-    assert_eq!(bench.extend_for(A, TTL), granted());
-    assert_eq!(bench.inspect().remaining, Some(TTL));
-    bench.clock.pass(TTL);
-    assert_eq!(bench.extend_for(A, TTL), refusal(RefusalReason::Missing));
-}
-
-#[test]
-fn an_extension_never_shortens_what_the_owner_has() {
-    let bench = bench();
-    bench.acquire(A);
-    assert_eq!(bench.extend_for(A, SECOND), granted());
-    assert_eq!(bench.inspect().remaining, Some(TTL));
-}
-
-#[test]
-fn an_owner_releases_what_it_has_and_nothing_else() {
-    let bench = bench();
-    assert_eq!(bench.release(A, None), Released::new(false, true));
-    bench.acquire(A);
-    assert_eq!(bench.release(B, None), Released::new(false, true));
-    assert!(bench.inspect().held);
-    assert_eq!(bench.release(A, None), Released::new(true, true));
-    assert!(!bench.inspect().held);
-    assert_eq!(bench.release(A, None), Released::new(false, true), "again, it changes nothing");
-}
-
-#[test]
-fn unanswered_requests_are_settled_once_their_deadline_has_passed() {
+fn release_settles_only_after_the_deadline() {
     let bench = bench();
     let deadline = bench.now();
     assert_eq!(bench.release(A, Some(deadline)), Released::new(false, false), "one could still be run now");
@@ -240,17 +177,7 @@ fn names_that_expire_do_not_fill_the_memory() {
 }
 
 #[test]
-fn names_are_independent_of_each_other() {
-    let bench = bench();
-    bench.acquire(A);
-    let other = AcquireRequest::new(name("y"), B, Ttl::new(TTL).unwrap(), bench.in_time());
-    assert_eq!(at_once(bench.node.clone().acquire(other)), granted());
-    bench.release(A, None);
-    assert!(at_once(bench.node.clone().inspect(name("y"))).held);
-}
-
-#[test]
-fn it_says_who_it_is_without_its_table() {
+fn identity_and_debug_omit_the_table() {
     let bench = bench();
     assert_eq!(bench.node.address(), "memory");
     let ceiling = Some(bench.now().as_nanos() / 1_000 + 1_000_000);
@@ -308,28 +235,14 @@ mod switches {
 }
 
 #[test]
-fn a_watch_tells_of_a_release_and_of_the_end_of_the_ttl_and_of_nothing_else() {
+fn watch_follows_extensions() {
     let bench = bench();
-    let watch = || Arc::clone(&bench.node).watch(name("n")).now_or_never().unwrap().unwrap();
-    let is_told = |watch: &mut Watch| watch.now_or_never().is_some_and(|told| told.is_ok());
-    assert!(is_told(&mut watch()), "it is free");
-
-    bench.node.acquire_now(&AcquireRequest::new(name("n"), A, Ttl::new(TTL).unwrap(), bench.clock.now()));
-    let (mut one, mut same) = (watch(), watch());
-    assert!(!is_told(&mut one) && !is_told(&mut same));
-    bench.clock.pass(TTL / 2);
-    let ttl = Ttl::new(TTL).unwrap();
-    bench.node.extend_now(&ExtendRequest::new(name("n"), A, ttl, bench.clock.now()));
-    bench.clock.pass(TTL / 2);
-    assert!(!is_told(&mut one), "it was extended");
-    assert!(!bench.node.release_now(&ReleaseRequest::new(name("n"), B, None)).was_held);
-    assert!(!is_told(&mut one), "somebody else's release");
-    bench.node.release_now(&ReleaseRequest::new(name("n"), A, None));
-    assert!(is_told(&mut one) && is_told(&mut same));
-
-    bench.node.acquire_now(&AcquireRequest::new(name("n"), B, ttl, bench.clock.now()));
-    let mut watch = watch();
-    assert!(!is_told(&mut watch));
+    bench.acquire(A);
+    let mut watch = at_once(bench.node.clone().watch(name("x")));
+    assert!((&mut watch).now_or_never().is_none());
+    bench.extend_for(A, 2 * TTL);
     bench.clock.pass(TTL);
-    assert!(is_told(&mut watch));
+    assert!((&mut watch).now_or_never().is_none());
+    bench.clock.pass(TTL);
+    at_once(watch);
 }

@@ -1,4 +1,4 @@
-//! What can happen to a request.
+//! The faults that a request can meet.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::env::Env;
 use crate::node::{Effect, NodeErrorKind};
 
-/// What happens to a request and its reply. Every fault can be combined with delays.
+/// The fate of a request and its reply. Every fault can be combined with delays.
 #[derive(Debug, Clone)]
 pub struct Fault {
     pub(super) fate: Fate,

@@ -84,7 +84,7 @@ impl Links {
         .collect()
     }
 
-    /// What has to be dropped, without a lock, to break the connection.
+    /// Returns the sender whose drop breaks the connection. Drop it outside the mutex.
     pub(super) fn break_current(&mut self) -> Option<oneshot::Sender<()>> {
         let broken = self.links.get_mut(&self.current)?.alive.take();
         self.forget_if_done(self.current);

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use futures::FutureExt;
+use futures::future::{Either, FutureExt, select};
 
 use super::*;
 use crate::backend::memory::MemoryNode;
 use crate::id::Ttl;
-use crate::node::{Grant, RefusalReason};
+use crate::node::{
+    AcquireRequest, Effect, Grant, NodeErrorKind, NodeFuture, RefusalReason, ReleaseRequest, Released, Reply,
+};
 use crate::testing::virtual_env::VirtualEnv;
 
 struct Bench {
@@ -49,17 +51,17 @@ impl Bench {
         self.memory.is_held_by_anyone(&name())
     }
 
-    /// What reached the node, and how many milliseconds after the start.
+    /// The operations that reached the node, and how many milliseconds after the start.
     fn log(&self) -> Vec<(u128, Op)> {
         let after = |event: Event| (event.at.saturating_since(VirtualEnv::START).as_millis(), event.op);
         self.node.log().into_iter().map(after).collect()
     }
 
     /// Drives a request for a minute; it must not complete.
-    fn is_never_answered<T>(&self, request: &mut NodeFuture<T>) {
+    fn assert_no_reply<T>(&self, request: &mut NodeFuture<T>) {
         let limit = self.sim.sleep(ms(60_000));
-        let answered = self.sim.block_on(async { matches!(select(request, limit).await, Either::Left(_)) });
-        assert!(!answered);
+        let replied = self.sim.block_on(async { matches!(select(request, limit).await, Either::Left(_)) });
+        assert!(!replied);
     }
 }
 
@@ -67,9 +69,9 @@ fn granted() -> Reply {
     Reply::Granted(Grant::default())
 }
 
-/// Sends a request without waiting for its answer.
+/// Sends a request without waiting for its reply.
 fn send<T>(mut request: NodeFuture<T>) -> NodeFuture<T> {
-    assert!((&mut request).now_or_never().is_none(), "it is answered later");
+    assert!((&mut request).now_or_never().is_none(), "the reply comes later");
     request
 }
 
@@ -88,7 +90,7 @@ fn without_faults_requests_pass_at_once() {
 }
 
 #[test]
-fn a_delay_before_holds_up_the_effect_and_a_delay_after_the_reply() {
+fn delays_apply_to_request_and_reply() {
     let bench = bench();
     bench.node.set(Fault::delay(ms(30), ms(20)));
     let request = send(bench.acquire(A));
@@ -111,11 +113,11 @@ fn a_slow_reply_does_not_hold_up_the_next_request() {
 }
 
 #[test]
-fn a_lost_request_has_no_effect_and_no_answer() {
+fn lost_request_has_no_effect() {
     let bench = bench();
     bench.node.next(Op::Acquire, Fault::drop_request());
     let mut request = bench.acquire(A);
-    bench.is_never_answered(&mut request);
+    bench.assert_no_reply(&mut request);
     assert_eq!(bench.log(), []);
     assert_eq!(bench.sim.block_on(bench.acquire(B)).unwrap(), granted(), "the next one passes");
 }
@@ -125,20 +127,20 @@ fn a_lost_reply_leaves_the_effect() {
     let bench = bench();
     bench.node.set_for(Op::Acquire, Fault::drop_reply().with_delay(ms(10), ms(10)));
     let mut request = bench.acquire(A);
-    bench.is_never_answered(&mut request);
+    bench.assert_no_reply(&mut request);
     assert_eq!(bench.log(), [(10, Op::Acquire)]);
     assert!(bench.sim.block_on(bench.release(A)).is_ok(), "other operations pass");
 }
 
 #[test]
-fn a_stopped_server_runs_what_has_queued_up_when_it_wakes() {
+fn resumed_server_runs_queued_requests() {
     let bench = bench();
     bench.node.set(Fault::delay(ms(10), ms(10)));
     let earlier = send(bench.acquire(A));
     bench.node.hang();
     let mut release = bench.release(A);
     drop(send(bench.acquire(B)));
-    bench.is_never_answered(&mut release);
+    bench.assert_no_reply(&mut release);
     assert_eq!(bench.log(), []);
     bench.node.resume();
     assert!(!bench.sim.block_on(release).unwrap().was_held);
@@ -149,7 +151,7 @@ fn a_stopped_server_runs_what_has_queued_up_when_it_wakes() {
 }
 
 #[test]
-fn a_refused_connection_and_a_failure_are_reported_as_what_they_are() {
+fn errors_have_their_kind_and_effect() {
     let bench = bench();
     bench.node.next(Op::Acquire, Fault::refuse());
     bench.node.next(Op::Acquire, Fault::fail(NodeErrorKind::ReadOnly, Effect::None));
@@ -177,7 +179,7 @@ fn a_duplicate_runs_past_a_release() {
 }
 
 #[test]
-fn a_duplicate_with_no_time_between_runs_before_a_release_that_queued_up_behind_it() {
+fn immediate_duplicate_precedes_queued_release() {
     let bench = bench();
     bench.node.next(Op::Acquire, Fault::duplicate(ms(0)));
     bench.node.hang();
@@ -190,7 +192,7 @@ fn a_duplicate_with_no_time_between_runs_before_a_release_that_queued_up_behind_
 }
 
 #[test]
-fn what_was_sent_over_a_broken_connection_arrives_and_may_be_overtaken() {
+fn new_connection_overtakes_broken_one() {
     let bench = bench();
     bench.node.next(Op::Acquire, Fault::delay(ms(50), ms(0)));
     let acquire = send(bench.acquire(A));

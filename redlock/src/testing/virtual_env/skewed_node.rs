@@ -4,15 +4,15 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::executor::Executor;
-use crate::id::{Instant, LockName};
+use crate::id::Instant;
 use crate::node::clock::NodeClock;
+use crate::node::wrapper::NodeWrapper;
 use crate::node::{
-    Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation,
-    Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeFuture, PeriodRecord,
-    PeriodRequest, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    AcquireRequest, ClockReading, ExtendRequest, Identity, MarkRequest, MemoryStatus, Node, NodeError,
+    NodeFuture, PeriodRecord, PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
 };
 
-/// Translates the deadlines of one client into the node's time. It estimates the node's clock from answers,
+/// Translates the deadlines of one client into the node's time. It estimates the node's clock from replies,
 /// with the same code as the real backends.
 pub(super) struct SkewedNode {
     node: Arc<dyn Node>,
@@ -39,26 +39,26 @@ impl SkewedNode {
         self.clock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a sample from the answer to a request that was sent at `sent`.
+    /// Takes a sample from the reply to a request that was sent at `sent`.
     fn sample(&self, sent: Instant) {
         if let Some(reading) = self.node.clock() {
-            // The node's time when it answered.
+            // The node's time when it replied.
             self.times().sample(reading.at(reading.taken), sent, self.now());
         }
     }
 
-    /// Sends a request, and reads the node's clock from the answer.
+    /// Sends a request, and reads the node's clock from the reply.
     async fn ask<T>(&self, asked: NodeFuture<T>) -> Result<T, NodeError> {
-        // What a crash drops would release its locks.
+        // The guards that a crash drops must not release their locks.
         if self.executor.has_crashed(self.client) {
             return std::future::pending().await;
         }
         let sent = self.now();
-        let answer = asked.await;
-        if answer.is_ok() {
+        let reply = asked.await;
+        if reply.is_ok() {
             self.sample(sent);
         }
-        answer
+        reply
     }
 
     fn deadline(&self, at: Instant) -> Instant {
@@ -74,13 +74,9 @@ fn from_micros(micros: u64) -> Instant {
     Instant::from_nanos(micros.saturating_mul(1_000))
 }
 
-impl Node for SkewedNode {
-    fn address(&self) -> &str {
-        self.node.address()
-    }
-
-    fn abilities(&self) -> Abilities {
-        self.node.abilities()
+impl NodeWrapper for SkewedNode {
+    fn inner(&self) -> &Arc<dyn Node> {
+        &self.node
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
@@ -115,10 +111,6 @@ impl Node for SkewedNode {
         })
     }
 
-    fn can_revoke(&self) -> bool {
-        self.node.can_revoke()
-    }
-
     fn revoke(self: Arc<Self>, mut request: RevokeRequest) -> NodeFuture<Reply> {
         Box::pin(async move {
             request.deadline = self.deadline(request.deadline);
@@ -126,68 +118,16 @@ impl Node for SkewedNode {
         })
     }
 
-    fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
-        Arc::clone(&self.node).list()
-    }
-
-    fn has_periods(&self) -> bool {
-        self.node.has_periods()
-    }
-
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
         Box::pin(async move { self.ask(Arc::clone(&self.node).period(request)).await })
-    }
-
-    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
-        Arc::clone(&self.node).list_periods()
-    }
-
-    fn list_period_keys(self: Arc<Self>) -> NodeFuture<NamePage> {
-        Arc::clone(&self.node).list_period_keys()
     }
 
     fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
         Box::pin(async move { self.ask(Arc::clone(&self.node).period_by_key(request)).await })
     }
 
-    fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
-        Arc::clone(&self.node).inspect(name)
-    }
-
-    fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
-        Arc::clone(&self.node).watch(name)
-    }
-
-    fn can_share(&self) -> bool {
-        self.node.can_share()
-    }
-
-    fn has_queue(&self) -> bool {
-        self.node.has_queue()
-    }
-
-    fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
-        Arc::clone(&self.node).leave_queue(place)
-    }
-
-    fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
-        Arc::clone(&self.node).watch_blocker(blocker)
-    }
-
-    fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
-        Arc::clone(&self.node).examine()
-    }
-
     fn clock(&self) -> Option<ClockReading> {
         self.times().latest()
-    }
-
-    fn standing(&self) -> MemoryStatus {
-        self.node.standing()
-    }
-
-    fn incarnation(&self) -> Option<Incarnation> {
-        self.node.incarnation()
     }
 
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {

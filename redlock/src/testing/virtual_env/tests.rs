@@ -302,7 +302,7 @@ fn a_clients_deadlines_reach_a_node_in_the_nodes_own_time() {
     let memory = MemoryNode::new("memory", sim.env());
     let node = client.reach(memory);
     sim.advance(100 * SECOND);
-    // The answer shows the clock of the node.
+    // The reply shows the clock of the node.
     sim.block_on(node.clone().probe()).unwrap();
     let name = LockName::new("x").unwrap();
     let owner = OwnerToken::from_bytes([1; OwnerToken::BYTES]);

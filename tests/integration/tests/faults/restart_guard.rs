@@ -13,6 +13,7 @@ mod replay;
 mod replicas;
 mod roster;
 mod switched;
+mod wrapped;
 
 use std::sync::Arc;
 use std::time::Duration;

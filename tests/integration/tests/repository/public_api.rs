@@ -1,4 +1,4 @@
-//! What the public types promise to the compiler. Everything here is checked when it is compiled.
+//! What the public types promise to the compiler. Most of it is checked when it is compiled.
 
 use std::error::Error;
 use std::fmt::Debug;
@@ -79,6 +79,25 @@ fn nodes_and_environments_can_be_trait_objects() {
     fn object<T: ?Sized + Send + Sync + 'static>() {}
     object::<dyn Env>();
     object::<dyn Node>();
+}
+
+/// A method with a default would compile without its line in the wrapper's list, and wrappers would lose it.
+#[test]
+fn wrapper_forwards_every_node_method() {
+    fn methods<'a>(source: &'a str, start: &str) -> Vec<&'a str> {
+        let body = source.split_once(start).unwrap().1.split_once("\n}").unwrap().0;
+        let signatures = body.lines().filter_map(|line| line.trim_start().strip_prefix("fn "));
+        let mut names: Vec<_> = signatures.filter_map(|rest| rest.split(['(', '<']).next()).collect();
+        names.sort_unstable();
+        names
+    }
+    let mut of_node = methods(include_str!("../../../../redlock/src/node.rs"), "pub trait Node:");
+    // Forwarding `submit` would bypass the wrapper.
+    of_node.remove(of_node.binary_search(&"submit").unwrap());
+    assert_eq!(
+        methods(include_str!("../../../../redlock/src/node/wrapper.rs"), "define_wrapper! {"),
+        of_node
+    );
 }
 
 /// Never called: that it compiles is the test.

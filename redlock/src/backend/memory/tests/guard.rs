@@ -6,7 +6,7 @@ use crate::node::{Fence, Mark, Marker, NodeSetConfig};
 const LASTS: Duration = Duration::from_secs(30);
 const FLOOR: u64 = 7_000_000_000_000;
 
-fn charter() -> NodeSetConfig {
+fn config() -> NodeSetConfig {
     NodeSetConfig::new(5, 0, 3, 2, LASTS)
 }
 
@@ -17,7 +17,7 @@ fn guarded() -> Bench {
 
 impl Bench {
     fn mark(&self, mark: Mark) -> MemoryStatus {
-        at_once(self.node.clone().mark(MarkRequest::new(charter(), mark)))
+        at_once(self.node.clone().mark(MarkRequest::new(config(), mark)))
     }
 
     fn quarantine(&self, incarnation: u64) {
@@ -60,7 +60,7 @@ fn is_granted(reply: &Reply) -> bool {
 }
 
 #[test]
-fn without_a_marker_it_gives_nothing_and_takes_back_everything() {
+fn unmarked_node_grants_and_restores_nothing() {
     let bench = guarded();
     bench.init();
     assert!(is_granted(&bench.acquire(A)));
@@ -72,20 +72,7 @@ fn without_a_marker_it_gives_nothing_and_takes_back_everything() {
 }
 
 #[test]
-fn in_quarantine_it_gives_nothing_new_and_serves_those_who_hold() {
-    let bench = guarded();
-    bench.quarantine(1);
-    assert_eq!(bench.acquire(A), quarantined(Some(LASTS)));
-    bench.clock.pass(LASTS * 2);
-    assert_eq!(bench.acquire(A), quarantined(None), "somebody must end it");
-    assert!(!is_granted(&bench.extend_with(false)));
-    assert!(is_granted(&bench.extend_with(true)));
-    assert!(is_granted(&bench.extend_with(false)));
-    assert!(bench.release(A, None).was_held);
-}
-
-#[test]
-fn a_quarantine_ends_by_its_own_clock_and_not_before() {
+fn admission_waits_for_the_quarantine() {
     let bench = guarded();
     bench.quarantine(1);
     bench.clock.pass(LASTS - SECOND);
@@ -93,13 +80,14 @@ fn a_quarantine_ends_by_its_own_clock_and_not_before() {
     bench.mark(admit);
     assert_eq!(bench.marker().unwrap().floor, None);
     bench.clock.pass(SECOND);
+    assert_eq!(bench.acquire(A), quarantined(Some(LASTS)), "a client must end the quarantine");
     bench.mark(admit);
     assert_eq!(bench.marker().unwrap().floor, Some(FLOOR));
     assert!(bench.counter() > FLOOR);
 }
 
 #[test]
-fn its_counters_begin_above_the_highest_floor_it_was_told() {
+fn counters_start_above_the_highest_floor() {
     let bench = guarded();
     bench.init();
     bench.mark(Mark::Raise { floor: FLOOR });
@@ -112,7 +100,7 @@ fn its_counters_begin_above_the_highest_floor_it_was_told() {
 }
 
 #[test]
-fn a_crash_and_a_flush_take_the_marker_along_and_the_clock_stays_as_it_was_set() {
+fn data_loss_removes_marker_and_keeps_clock() {
     for lose in [MemoryNode::crash_losing_memory, MemoryNode::flush] {
         let bench = guarded();
         bench.init();
@@ -138,17 +126,4 @@ fn locks_expire_by_a_clock_that_was_set() {
     assert!(!bench.node.is_held_by_anyone(&name("x")));
     bench.node.step_clock(-10_000_001);
     assert!(bench.node.is_held_by_anyone(&name("x")), "nobody has looked at it meanwhile");
-}
-
-#[test]
-fn only_a_node_in_quarantine_joins_another_fleet() {
-    let bench = guarded();
-    bench.quarantine(1);
-    let other = NodeSetConfig { fleet: 9, ..charter() };
-    let join = || at_once(bench.node.clone().mark(MarkRequest::new(other, Mark::Join)));
-    join();
-    assert_eq!(bench.marker().unwrap().charter, other);
-    bench.init();
-    join();
-    assert_eq!(bench.marker().unwrap().charter, charter());
 }

@@ -7,10 +7,11 @@ use std::time::Duration;
 use redlock::LockName;
 use redlock::backend::memory::MemoryNode;
 use redlock::env::Env;
+use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{
-    Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation,
-    Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeFuture, PeriodRecord,
-    PeriodRequest, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Inspection,
+    MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeFuture, PeriodRecord, PeriodRequest,
+    QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 
 /// What a defect works with.
@@ -77,9 +78,18 @@ macro_rules! requests {
             }
         })+
 
-        impl Node for WrongNode {
-            fn address(&self) -> &str {
-                self.place.node.address()
+        impl NodeWrapper for WrongNode {
+            fn inner(&self) -> &Arc<dyn Node> {
+                &self.place.node
+            }
+
+            // These two meet the defects of `list` and `period`.
+            fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
+                Box::pin(async move { Ok(NamePage::new(self.ask(List).await?, None)) })
+            }
+
+            fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+                self.ask(request)
             }
 
             fn abilities(&self) -> Abilities {
@@ -88,40 +98,8 @@ macro_rules! requests {
                 abilities
             }
 
-            fn can_revoke(&self) -> bool {
-                self.place.node.can_revoke()
-            }
-
-            fn can_share(&self) -> bool {
-                self.place.node.can_share()
-            }
-
-            fn has_periods(&self) -> bool {
-                self.place.node.has_periods()
-            }
-
-            fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
-                Arc::clone(&self.place.node).list_periods()
-            }
-
-            fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
-                Arc::clone(&self.place.node).swap_roster(expected, new)
-            }
-
-            fn has_queue(&self) -> bool {
-                self.place.node.has_queue()
-            }
-
             fn clock(&self) -> Option<ClockReading> {
                 self.place.node.clock().filter(|_| !self.wrong.tells_no_time)
-            }
-
-            fn standing(&self) -> MemoryStatus {
-                self.place.node.standing()
-            }
-
-            fn incarnation(&self) -> Option<Incarnation> {
-                self.place.node.incarnation()
             }
 
             $(fn $operation(self: Arc<Self>, $($given: $type)?) -> NodeFuture<$answer> {
