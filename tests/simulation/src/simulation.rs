@@ -11,6 +11,7 @@
 //! | `operators/` | change the node set, edit lists and move addresses |
 //! | `recovery.rs` | follows the advice in messages once the faults have ended |
 //! | `address.rs` | connects a process to the server behind an address |
+//! | `reader.rs`, `eager.rs` | run the callbacks of `Node::submit`, also before it returns |
 //! | `spy.rs`, `watched.rs` | report requests at the client and at the node |
 //! | `scene.rs`, `health.rs`, `sets.rs`, `members.rs` | keep the truth |
 //! | `invariants/` | judge each event; `ledger.rs` calls them |
@@ -20,6 +21,7 @@
 
 mod address;
 mod call;
+mod eager;
 mod event;
 mod health;
 mod invariants;
@@ -31,6 +33,7 @@ mod network;
 mod operators;
 mod outcome;
 mod plans;
+mod reader;
 mod recovery;
 mod run;
 mod scene;

@@ -13,9 +13,9 @@ pub(crate) struct Address {
     pub(crate) index: usize,
     pub(crate) name: Arc<str>,
     resolver: Arc<Resolver>,
-    env: Arc<ClientEnv>,
+    pub(crate) env: Arc<ClientEnv>,
     /// By node.
-    ways: Vec<Arc<FaultyNode>>,
+    ways: Vec<Arc<dyn Node>>,
     connection: Mutex<Connection>,
 }
 
@@ -27,8 +27,8 @@ struct Connection {
 }
 
 impl Connection {
-    fn open(binding: Binding, env: &Arc<ClientEnv>, ways: &[Arc<FaultyNode>]) -> Self {
-        let node = env.reach(Arc::clone(&ways[binding.node]) as Arc<dyn Node>);
+    fn open(binding: Binding, env: &Arc<ClientEnv>, ways: &[Arc<dyn Node>]) -> Self {
+        let node = env.reach(Arc::clone(&ways[binding.node]));
         Self { binding, node, has_reply: false }
     }
 }
@@ -40,13 +40,14 @@ impl Address {
         env: &Arc<ClientEnv>,
         ways: &[Arc<FaultyNode>],
     ) -> Arc<Self> {
+        let ways: Vec<_> = ways.iter().map(|way| Arc::clone(way) as Arc<dyn Node>).collect();
         Arc::new(Self {
             index,
             name: name_of(index).into(),
-            connection: Mutex::new(Connection::open(resolver.resolve(index), env, ways)),
+            connection: Mutex::new(Connection::open(resolver.resolve(index), env, &ways)),
             resolver: Arc::clone(resolver),
             env: Arc::clone(env),
-            ways: ways.to_vec(),
+            ways,
         })
     }
 
@@ -64,8 +65,9 @@ impl Address {
         self.connection().binding
     }
 
-    pub(crate) fn node(&self) -> Arc<dyn Node> {
-        Arc::clone(&self.connection().node)
+    /// The server that the address leads to. Requests must use [`Address::send`] instead.
+    pub(crate) fn server(&self) -> &Arc<dyn Node> {
+        &self.ways[self.resolver.resolve(self.index).node]
     }
 
     /// The node, once it has replied.
@@ -81,8 +83,11 @@ impl Address {
     ) -> NodeFuture<T> {
         let address = Arc::clone(self);
         Box::pin(async move {
-            let binding = address.binding();
-            let reply = request(address.node()).await;
+            let (binding, node) = {
+                let connection = address.connection();
+                (connection.binding, Arc::clone(&connection.node))
+            };
+            let reply = request(node).await;
             let mut connection = address.connection();
             if connection.binding != binding {
                 let (kind, detail) = (NodeErrorKind::Disconnected, "the address has moved");

@@ -37,7 +37,7 @@ pub(crate) enum Event<'a> {
         fleet: u64,
         node: usize,
     },
-    /// A client has an answer to a request that is still awaited.
+    /// A client has a reply to a request that is still awaited.
     Heard(&'a Asked, &'a Result<Reply, NodeError>),
     /// A node has run an acquire, an extend or a raise.
     Ran(&'a Ran),
@@ -51,7 +51,7 @@ pub(crate) enum Event<'a> {
     Marked {
         node: usize,
         mark: Mark,
-        charter: NodeSetConfig,
+        config: NodeSetConfig,
         was_admitted: bool,
         is_admitted: bool,
     },

@@ -71,8 +71,8 @@ impl Health {
         self.admitted[node] = (is_admitted, now);
     }
 
-    pub(crate) fn set_stage(&mut self, node: usize, charter: NodeSetConfig, now: Instant) {
-        let stage = (charter.epoch, charter.stage);
+    pub(crate) fn set_stage(&mut self, node: usize, config: NodeSetConfig, now: Instant) {
+        let stage = (config.epoch, config.stage);
         if std::mem::replace(&mut self.stages[node], stage) != stage {
             self.reconfigured = now;
         }

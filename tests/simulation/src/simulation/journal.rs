@@ -46,9 +46,9 @@ pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
         Event::Released { node, name, owner: token, was_held: true } => {
             format!("  node {node}  Release {name:?} of {}", owner(scene, *token))
         }
-        Event::Marked { node, mark, charter, is_admitted, .. } => {
+        Event::Marked { node, mark, config, is_admitted, .. } => {
             let state = if *is_admitted { "admitted" } else { "in quarantine" };
-            format!("  node {node}  {mark:?} for set {} {:?}: {state}", charter.epoch, charter.stage)
+            format!("  node {node}  {mark:?} for set {} {:?}: {state}", config.epoch, config.stage)
         }
         Event::RosterWritten { node, roster } => {
             format!("  node {node}  roster {:?}", String::from_utf8_lossy(roster))

@@ -60,6 +60,11 @@ impl Ledger {
         self.now().tell(event);
     }
 
+    /// Counts a situation that is no event.
+    pub(crate) fn count(&self, situation: &'static str) {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).record.count(situation);
+    }
+
     pub(crate) fn violate(&self, invariant: &'static str, what: String) {
         self.now().violate(invariant, what);
     }

@@ -91,13 +91,10 @@ impl World {
             None => ms(0)..ms(3),
         };
         let slow = Fault::delay(latency(), latency());
-        let way = &self.clients[client].ways[node];
-        match network {
-            Network::Slow => way.set(slow),
-            Network::Forgetful => {
-                way.set_random([(98, slow), (2, Fault::drop_reply().with_delay(latency(), ms(0)))]);
-            }
-            Network::Bad => way.set_random([
+        let mut faults = match network {
+            Network::Slow => vec![(100, slow)],
+            Network::Forgetful => vec![(98, slow), (2, Fault::drop_reply().with_delay(latency(), ms(0)))],
+            Network::Bad => vec![
                 (83, slow),
                 (4, Fault::drop_request()),
                 (4, Fault::drop_reply().with_delay(ms(0)..ms(30), ms(0))),
@@ -105,8 +102,15 @@ impl World {
                 (3, Fault::refuse()),
                 // No later request runs between a request and its duplicate.
                 (2, Fault::duplicate(ms(0)).with_delay(latency(), latency())),
-            ]),
+            ],
+        };
+        if self.clients[client].is_eager {
+            let half = faults[0].0 / 2;
+            faults[0].0 -= half;
+            faults.push((half, Fault::none()));
         }
+        let way = &self.clients[client].ways[node];
+        way.set_random(faults);
         way.resume();
         self.record(client, node, if network == Network::Slow { Link::Good } else { Link::Lossy });
     }

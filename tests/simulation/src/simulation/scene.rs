@@ -401,13 +401,13 @@ impl Scene {
             Event::Deleted { node, name } => {
                 self.promises[*node].remove(name);
             }
-            Event::Marked { node, was_admitted, is_admitted, mark, charter } => {
+            Event::Marked { node, was_admitted, is_admitted, mark, config } => {
                 // Clients must learn of a final floor too. A repeated `init` must not disturb them.
                 if was_admitted != is_admitted || matches!(mark, Mark::Admit { .. } | Mark::Raise { .. }) {
                     self.health.set_admitted(*node, *is_admitted, self.now);
                 }
-                let charter = self.marker(*node).map_or(*charter, |marker| marker.charter);
-                self.health.set_stage(*node, charter, self.now);
+                let config = self.marker(*node).map_or(*config, |marker| marker.charter);
+                self.health.set_stage(*node, config, self.now);
                 if *was_admitted && !is_admitted {
                     self.health.lost[*node] = self.now;
                 }

@@ -117,7 +117,7 @@ pub(crate) enum Lifetime {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Network {
     Slow,
-    /// Now and then an answer is lost, too.
+    /// Now and then a reply is lost, too.
     Forgetful,
     /// They are lost, refused, late and doubled.
     Bad,

@@ -13,6 +13,14 @@ use super::scene::{Role, Scene};
 use super::sets::Change;
 
 const ALL: &[&str] = &[
+    "an acquire by callback",
+    "an extension by callback",
+    "a raise by callback",
+    "a release by callback",
+    "a timeout by callback",
+    "a reply inside submit",
+    "an error inside submit",
+    "a request handed back",
     "split vote",
     "raise round",
     "stale refusal",
@@ -75,8 +83,12 @@ impl Record {
     /// Notes the situation that an event is, before the scene has changed by it.
     pub(super) fn see(&mut self, scene: &Scene, event: &Event<'_>) {
         if let Some(situation) = situation(scene, event) {
-            *self.0.entry(situation).or_default() += 1;
+            self.count(situation);
         }
+    }
+
+    pub(super) fn count(&mut self, situation: &'static str) {
+        *self.0.entry(situation).or_default() += 1;
     }
 
     /// Takes in what another run has come to.

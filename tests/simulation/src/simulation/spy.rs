@@ -2,10 +2,11 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{
-    Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation,
-    Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeFuture, PeriodRecord, PeriodRequest,
-    QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    AcquireRequest, Blocker, ClockReading, ExtendRequest, Incarnation, Inspection, MarkRequest, MemoryStatus,
+    NamePage, Node, NodeFuture, NodeRequest, PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest,
+    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use redlock::testing::faulty::Op;
 use redlock::{Instant, LockName, OwnerToken};
@@ -13,6 +14,8 @@ use redlock::{Instant, LockName, OwnerToken};
 use super::address::Address;
 use super::event::{Asked, Event};
 use super::ledger::Ledger;
+use super::reader::Reader;
+use super::world::World;
 
 /// A group of `LockGroups`. Both use the same servers, with different key prefixes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,6 +27,8 @@ pub(crate) enum Group {
 }
 
 const OLD_PREFIX: &[u8] = b"old/";
+/// The share of nodes without a [`Reader`].
+const HANDS_BACK_ONE_IN: u64 = 5;
 
 impl Group {
     pub(crate) fn key(self, name: &LockName) -> LockName {
@@ -54,6 +59,8 @@ pub(crate) struct Spy {
     process: Option<usize>,
     group: Group,
     ledger: Arc<Ledger>,
+    /// `None` for a node that hands submitted requests back, like every store but a single Redis.
+    reader: Option<Reader>,
     sightings: Mutex<Vec<Sighting>>,
 }
 
@@ -70,9 +77,11 @@ impl Spy {
         address: Arc<Address>,
         process: Option<usize>,
         group: Group,
-        ledger: &Arc<Ledger>,
+        world: &World,
     ) -> Arc<Self> {
-        Arc::new(Self { address, process, group, ledger: Arc::clone(ledger), sightings: Mutex::default() })
+        let ledger = Arc::clone(&world.ledger);
+        let reader = (world.below(HANDS_BACK_ONE_IN) != 0).then(|| Reader::start(&address, &ledger));
+        Arc::new(Self { address, process, group, ledger, reader, sightings: Mutex::default() })
     }
 
     pub(crate) fn process(&self) -> Option<usize> {
@@ -133,7 +142,42 @@ macro_rules! reported {
     };
 }
 
-impl Node for Spy {
+impl NodeWrapper for Spy {
+    fn inner(&self) -> &Arc<dyn Node> {
+        self.address.server()
+    }
+
+    fn forward<T: Send + 'static>(
+        self: Arc<Self>,
+        request: impl FnOnce(Arc<dyn Node>) -> NodeFuture<T> + Send + 'static,
+    ) -> NodeFuture<T> {
+        self.address.send(request)
+    }
+
+    fn submit(self: Arc<Self>, request: NodeRequest, give_up_at: Instant) -> Option<NodeRequest> {
+        let Some(reader) = &self.reader else {
+            self.ledger.count("a request handed back");
+            return Some(request);
+        };
+        let node = Arc::clone(&self) as Arc<dyn Node>;
+        match request {
+            NodeRequest::Acquire(request, callback) => {
+                reader.submit("an acquire by callback", node.acquire(request), give_up_at, callback);
+            }
+            NodeRequest::Extend(request, callback) => {
+                reader.submit("an extension by callback", node.extend(request), give_up_at, callback);
+            }
+            NodeRequest::Raise(request, callback) => {
+                reader.submit("a raise by callback", node.raise(request), give_up_at, callback);
+            }
+            NodeRequest::Release(request, callback) => {
+                reader.submit("a release by callback", node.release(request), give_up_at, callback);
+            }
+            _ => panic!("the simulation does not know this kind of request"),
+        }
+        None
+    }
+
     fn acquire(self: Arc<Self>, mut request: AcquireRequest) -> NodeFuture<Reply> {
         let (name, owner) = (request.name.clone(), request.owner);
         request.name = self.group.key(&name);
@@ -159,18 +203,6 @@ impl Node for Spy {
         self.address.send(move |node| node.mark(request))
     }
 
-    fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
-        self.address.send(|node| node.swap_roster(expected, new))
-    }
-
-    fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
-        self.address.send(|node| node.probe())
-    }
-
-    fn has_periods(&self) -> bool {
-        self.address.node().has_periods()
-    }
-
     fn period(self: Arc<Self>, mut request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
         request.name = self.group.key(&request.name);
         self.address.send(|node| node.period(request))
@@ -179,14 +211,6 @@ impl Node for Spy {
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
         let request = self.address.send(|node| node.list_periods());
         Box::pin(async move { Ok(NamePage::new(self.group.names(request.await?.names), None)) })
-    }
-
-    fn list_period_keys(self: Arc<Self>) -> NodeFuture<NamePage> {
-        self.address.send(|node| node.list_period_keys())
-    }
-
-    fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        self.address.send(|node| node.period_by_key(request))
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
@@ -199,17 +223,13 @@ impl Node for Spy {
         Box::pin(async move { Ok(self.group.names(request.await?)) })
     }
 
+    fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
+        Box::pin(async move { Ok(NamePage::new(Node::list(self).await?, None)) })
+    }
+
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
         let key = self.group.key(&name);
         self.address.send(|node| node.watch(key))
-    }
-
-    fn can_share(&self) -> bool {
-        self.address.node().can_share()
-    }
-
-    fn has_queue(&self) -> bool {
-        self.address.node().has_queue()
     }
 
     fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
@@ -227,20 +247,8 @@ impl Node for Spy {
         self.address.send(|node| node.watch_blocker(blocker))
     }
 
-    fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
-        self.address.send(|node| node.examine())
-    }
-
     fn address(&self) -> &str {
         &self.address.name
-    }
-
-    fn abilities(&self) -> Abilities {
-        self.address.node().abilities()
-    }
-
-    fn can_revoke(&self) -> bool {
-        self.address.node().can_revoke()
     }
 
     fn clock(&self) -> Option<ClockReading> {
@@ -248,13 +256,13 @@ impl Node for Spy {
     }
 
     fn standing(&self) -> MemoryStatus {
-        let standing = self.address.known().map_or(MemoryStatus::Unknown, |node| node.standing());
-        if let MemoryStatus::Marked(marker) = standing
+        let status = self.address.known().map_or(MemoryStatus::Unknown, |node| node.standing());
+        if let MemoryStatus::Marked(marker) = status
             && marker.floor.is_some()
         {
             self.note_sighting(marker.incarnation);
         }
-        standing
+        status
     }
 
     fn incarnation(&self) -> Option<Incarnation> {

@@ -144,7 +144,7 @@ impl World {
         self.clients[client].env.crash();
     }
 
-    /// Waits until a client renews, and stops it before it has the answers.
+    /// Waits until a client renews, and stops it before it has the replies.
     async fn pause_renewing(&self) {
         for _ in 0..300 {
             self.sim.sleep(Duration::from_millis(1)).await;

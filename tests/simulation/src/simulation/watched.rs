@@ -1,13 +1,14 @@
-//! A node that is looked at: what it runs, and what it answers.
+//! A node that reports the requests that it runs, and its replies.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use redlock::backend::memory::MemoryNode;
+use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{
-    Abilities, AcquireRequest, Blocker, ClockReading, ExtendRequest, Identity, Incarnation, Inspection,
-    LockMode, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord,
-    PeriodRequest, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    AcquireRequest, Blocker, Examination, ExtendRequest, Identity, Inspection, LockMode, MarkRequest,
+    MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply,
+    RevokeRequest, Watch,
 };
 use redlock::testing::faulty::Op;
 use redlock::{Instant, LockName, OwnerToken, Ttl};
@@ -20,11 +21,13 @@ use super::scene::time_of;
 #[derive(Debug)]
 pub(crate) struct Watched {
     pub(crate) node: Arc<MemoryNode>,
+    /// The same node.
+    inner: Arc<dyn Node>,
     pub(crate) index: usize,
-    pub(crate) ledger: Arc<Ledger>,
-    /// Whether it tells when a lock becomes free; otherwise waiters poll.
-    pub(crate) tells: bool,
-    pub(crate) restarts: AtomicU64,
+    ledger: Arc<Ledger>,
+    /// Whether it notifies when a lock becomes free; otherwise waiters poll.
+    notifies: bool,
+    restarts: AtomicU64,
 }
 
 struct About {
@@ -38,6 +41,16 @@ struct About {
 }
 
 impl Watched {
+    pub(crate) fn new(
+        node: Arc<MemoryNode>,
+        index: usize,
+        ledger: &Arc<Ledger>,
+        notifies: bool,
+    ) -> Arc<Self> {
+        let (inner, ledger) = (Arc::clone(&node) as Arc<dyn Node>, Arc::clone(ledger));
+        Arc::new(Self { node, inner, index, ledger, notifies, restarts: AtomicU64::new(0) })
+    }
+
     /// Gives the server a new process.
     pub(crate) fn restart(&self) {
         self.restarts.fetch_add(1, Ordering::Relaxed);
@@ -88,25 +101,14 @@ impl Watched {
     }
 }
 
-impl Node for Watched {
-    fn address(&self) -> &str {
-        self.node.address()
+impl NodeWrapper for Watched {
+    fn inner(&self) -> &Arc<dyn Node> {
+        &self.inner
     }
 
-    fn abilities(&self) -> Abilities {
-        self.node.abilities()
-    }
-
-    fn clock(&self) -> Option<ClockReading> {
-        self.node.clock()
-    }
-
-    fn standing(&self) -> MemoryStatus {
-        self.node.standing()
-    }
-
-    fn incarnation(&self) -> Option<Incarnation> {
-        self.node.incarnation()
+    /// Hides that the table is in this process: it stands for a server.
+    fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
+        Box::pin(async { Ok(Examination::default()) })
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
@@ -115,26 +117,6 @@ impl Node for Watched {
             identity.instance = Some(format!("{}.{}", self.index, self.restarts.load(Ordering::Relaxed)));
             Ok(identity)
         })
-    }
-
-    fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
-        Arc::clone(&self.node).list()
-    }
-
-    fn has_periods(&self) -> bool {
-        self.node.has_periods()
-    }
-
-    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Arc::clone(&self.node).period(request)
-    }
-
-    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
-        Arc::clone(&self.node).list_periods()
-    }
-
-    fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
-        Arc::clone(&self.node).inspect(name)
     }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
@@ -159,10 +141,6 @@ impl Node for Watched {
         self.run(about, call)
     }
 
-    fn can_revoke(&self) -> bool {
-        self.node.can_revoke()
-    }
-
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
         let RevokeRequest { mode, ttl, deadline, .. } = request;
         let (owner, name) = (request.owner.tombstone(), request.name.clone());
@@ -182,31 +160,20 @@ impl Node for Watched {
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
-        if self.tells {
+        if self.notifies {
             return Arc::clone(&self.node).watch(name);
         }
-        let detail = "this node does not tell";
-        let error = NodeError::without_effect(&self.address().into(), NodeErrorKind::Unsupported, detail);
+        let detail = "this node does not notify";
+        let error =
+            NodeError::without_effect(&self.node.address().into(), NodeErrorKind::Unsupported, detail);
         Box::pin(std::future::ready(Err(error)))
     }
 
-    fn can_share(&self) -> bool {
-        self.node.can_share()
-    }
-
-    fn has_queue(&self) -> bool {
-        self.node.has_queue()
-    }
-
-    fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
-        Arc::clone(&self.node).leave_queue(place)
-    }
-
     fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
-        if self.tells {
+        if self.notifies {
             Arc::clone(&self.node).watch_blocker(blocker)
         } else {
-            self.watch(blocker.name().clone())
+            Node::watch(self, blocker.name().clone())
         }
     }
 
@@ -221,11 +188,11 @@ impl Node for Watched {
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
         Box::pin(async move {
             let (node, mark, was_admitted) = (self.index, request.mark, self.is_admitted());
-            let charter = request.charter;
-            let standing = Arc::clone(&self.node).mark(request).await?;
+            let config = request.charter;
+            let status = Arc::clone(&self.node).mark(request).await?;
             let is_admitted = self.is_admitted();
-            self.ledger.tell(&Event::Marked { node, mark, charter, was_admitted, is_admitted });
-            Ok(standing)
+            self.ledger.tell(&Event::Marked { node, mark, config, was_admitted, is_admitted });
+            Ok(status)
         })
     }
 }

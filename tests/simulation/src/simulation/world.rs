@@ -7,11 +7,11 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use redlock::backend::memory::MemoryNode;
 use redlock::env::Env;
-use redlock::node::Node;
 use redlock::testing::faulty::FaultyNode;
 use redlock::testing::virtual_env::{ClientClock, ClientEnv, VirtualEnv};
 use redlock::{Instant, LockName, Protections};
 
+use super::eager::EagerEnv;
 use super::event::Event;
 use super::ledger::Ledger;
 use super::operators::{Chore, Console};
@@ -46,8 +46,12 @@ pub(crate) struct World {
 pub(crate) struct Client {
     pub(crate) env: Arc<ClientEnv>,
     pub(crate) ways: Vec<Arc<FaultyNode>>,
+    /// Whether half of its requests get their reply inside the call that sends them.
+    pub(crate) is_eager: bool,
 }
 
+/// The share of eager clients, among those without fixed distances.
+const EAGER_ONE_IN: u64 = 4;
 /// The clocks of nodes are turned this often, by little, to run at other rates.
 const TURN: Duration = Duration::from_millis(100);
 
@@ -65,17 +69,13 @@ impl World {
         let resolver = Arc::new(Resolver::new(nodes.len()));
         let scene = Scene::new(setting.clone(), nodes.clone(), envs.clone(), Arc::clone(&resolver));
         let ledger = Ledger::new(&sim, scene);
-        let nodes: Vec<_> = nodes
-            .into_iter()
-            .enumerate()
-            .map(|(index, node)| {
-                let (ledger, tells) = (Arc::clone(&ledger), setting.tells);
-                Arc::new(Watched { node, index, ledger, tells, restarts: 0.into() })
-            })
-            .collect();
-        let clients = envs.into_iter().map(|env| {
-            let way = |node: &Arc<Watched>| FaultyNode::new(Arc::clone(node) as Arc<dyn Node>, sim.env());
-            Client { env, ways: nodes.iter().map(way).collect() }
+        let watched = |(index, node)| Watched::new(node, index, &ledger, setting.tells);
+        let nodes: Vec<_> = nodes.into_iter().enumerate().map(watched).collect();
+        let clients = envs.into_iter().zip(&setting.clients).map(|(env, profile)| {
+            let is_eager = profile.distances.is_empty() && Dice(&sim).below(EAGER_ONE_IN) == 0;
+            let network = if is_eager { Arc::new(EagerEnv(sim.env())) } else { sim.env() };
+            let way = |node: &Arc<Watched>| FaultyNode::new(Arc::clone(node) as _, Arc::clone(&network));
+            Client { env, ways: nodes.iter().map(way).collect(), is_eager }
         });
         let clients: Vec<_> = clients.collect();
         let names =

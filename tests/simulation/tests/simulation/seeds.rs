@@ -35,6 +35,15 @@ fn nobody_holds_what_somebody_else_holds_and_nothing_is_left_behind() {
 }
 
 #[test]
+fn votes_and_releases_use_submit() {
+    let record = simulation::run_many(0..2, Protections::default(), 1, &|_| {}).record;
+    let count = |wanted| record.counts().find(|(situation, _)| *situation == wanted).unwrap().1;
+    let (acquires, releases) = (count("an acquire by callback"), count("a release by callback"));
+    assert!(acquires > 0 && releases > 0, "{record:?}");
+    assert!((1..acquires + releases).contains(&count("a request handed back")), "{record:?}");
+}
+
+#[test]
 fn one_seed() {
     let seed = number("REDLOCK_SEED").unwrap_or(0);
     let (run, journal) = simulation::replay(seed, Protections::default());

@@ -207,7 +207,7 @@ impl World {
             .node_set(list.number as u64);
         for &address in &list.addresses {
             let address = Address::new(address, &self.resolver, &env, ways);
-            builder = builder.node(Spy::new(address, None, group, &self.ledger));
+            builder = builder.node(Spy::new(address, None, group, self));
         }
         builder
     }

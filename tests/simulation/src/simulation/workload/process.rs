@@ -138,7 +138,7 @@ impl World {
         let list = self.ledger.now().scene.list_of(process).clone();
         for address in list.addresses {
             let address = Address::new(address, &self.resolver, env, &self.clients[client].ways);
-            let spy = Spy::new(address, Some(process), group, &self.ledger);
+            let spy = Spy::new(address, Some(process), group, self);
             self.add_spy(&spy);
             builder = builder.node(spy);
         }
