@@ -210,4 +210,4 @@ pub(crate) fn vote_of(reply: &Result<Reply, NodeError>) -> Vote {
 }
 
 /// The reply of one node to one request.
-pub(crate) type Answered<T> = (usize, Result<T, NodeError>);
+pub(crate) type IndexedReply<T> = (usize, Result<T, NodeError>);

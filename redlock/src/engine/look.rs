@@ -10,7 +10,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::driver::{Answered, Doubt, Driver, Inquiry};
+use crate::engine::driver::{Doubt, Driver, IndexedReply, Inquiry};
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::id::LockName;
 use crate::node::{
@@ -29,7 +29,7 @@ pub(crate) use list::list;
 /// that is reconnecting.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
 
-/// What the nodes say about a lock, from [`Locks::look`](crate::Locks::look). It is a snapshot for people and
+/// The state of a lock on all nodes, from [`Locks::look`](crate::Locks::look). It is a snapshot for people and
 /// reports, and may be outdated when it is returned. To find out whether you hold a lock yourself, ask its
 /// guard.
 #[derive(Debug, Clone)]
@@ -49,15 +49,15 @@ pub struct LockView {
     pub(crate) witnesses: usize,
 }
 
-/// What one node says about a lock.
+/// The state of a lock on one node.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct NodeView {
     /// The node's address, without credentials.
     pub address: Arc<str>,
-    /// What is known of the node's memory, which decides whether it may grant.
+    /// The known state of the node's memory, which decides whether it may grant.
     pub standing: MemoryStatus,
-    /// Who holds the lock on this node, or why it did not reply. [`Locks::look`](crate::Locks::look) does
+    /// The holder of the lock on this node, or why it did not reply. [`Locks::look`](crate::Locks::look) does
     /// not wait for nodes whose reply cannot change the result. They are shown with an error of the kind
     /// [`NodeErrorKind::Timeout`](crate::node::NodeErrorKind::Timeout).
     pub answer: Result<Inspection, NodeError>,
@@ -253,7 +253,7 @@ pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Durati
 /// Looks at a name on every node, and returns as soon as the holder is certain.
 pub(crate) async fn look(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     let inquiry = driver.inquiry(Purpose::Query);
-    let is_enough = |replies: &[Answered<Inspection>]| {
+    let is_enough = |replies: &[IndexedReply<Inspection>]| {
         let more = driver.nodes().len() - replies.len();
         replies.len() >= driver.quorum.size()
             && !inquiry.awaits_second_fleet(replies)
@@ -278,7 +278,7 @@ pub(crate) async fn look_with_retries(driver: &Driver, name: LockName, timeout: 
 fn view(
     driver: &Driver,
     name: LockName,
-    mut replies: Vec<Answered<Inspection>>,
+    mut replies: Vec<IndexedReply<Inspection>>,
     inquiry: &Inquiry<'_>,
 ) -> LockView {
     let mut doubts = inquiry.doubts(&replies);

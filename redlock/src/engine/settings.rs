@@ -17,7 +17,7 @@ pub(crate) struct Settings {
     /// The longest TTL that a lock may have.
     pub(crate) max_ttl: Ttl,
     pub(crate) max_ttl_source: MaxTtlSource,
-    /// How long a node may take to answer; `None` for the default, see [`Settings::node_timeout`].
+    /// How long a node may take to reply; `None` for the default, see [`Settings::node_timeout`].
     pub(crate) node_timeout: Option<Duration>,
     /// The largest number of steps that any of the nodes needs for a request.
     pub(crate) steps: u32,
@@ -96,7 +96,7 @@ impl Settings {
         (valid, ttl.get().saturating_sub(valid.get()))
     }
 
-    /// How long a node may take to answer a request about a lock with this TTL. The default is a twentieth of
+    /// How long a node may take to reply to a request about a lock with this TTL. The default is a twentieth of
     /// the TTL, within bounds, for each step that the nodes need.
     pub(crate) fn node_timeout(&self, ttl: Ttl) -> Duration {
         const SHORTEST: Duration = Duration::from_millis(50);
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_that_need_several_steps_have_several_times_as_long_to_answer_up_to_a_quarter_of_the_ttl() {
+    fn timeout_grows_with_the_steps_of_a_node() {
         let timeout = |millis: u64, steps| {
             let ttl = Ttl::from_const(Duration::from_millis(millis));
             Settings { steps, ..Settings::new(ttl) }.node_timeout(ttl).as_millis()

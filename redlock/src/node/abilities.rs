@@ -1,8 +1,8 @@
-//! What a kind of node can do. Used to choose and check nodes.
+//! The abilities of a kind of node. Used to choose and check nodes.
 
 use std::time::Duration;
 
-/// What a node can do. It never changes, and is known without asking the store.
+/// The abilities of a node. They never change, and are known without asking the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Abilities {
@@ -16,9 +16,9 @@ pub struct Abilities {
     pub longest_ttl: Option<Duration>,
     /// Whether [`Node::watch`](super::Node::watch) reports when a name becomes free.
     pub notification: bool,
-    /// What happens to locks when the store is restarted.
+    /// The effect of a restart of the store on its locks.
     pub durability: Durability,
-    /// What happens to a request that the store runs after its deadline.
+    /// The effect of a request that the store runs after its deadline.
     pub late_requests: LateRequests,
     /// How many consecutive round trips or disk writes an acquisition usually takes, at least 1. The default
     /// [node timeout](crate::LocksBuilder::node_timeout) is multiplied by this.
@@ -38,20 +38,20 @@ pub struct Abilities {
     pub wakes_when_answered: bool,
 }
 
-/// What happens to locks when the store is restarted.
+/// The effect of a restart of the store on its locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Durability {
     /// The locks are lost.
     None,
-    /// It depends on the configuration of the store.
+    /// Depends on the configuration of the store.
     Configurable,
     /// The locks are kept. A grant is on disk, or on a majority of the store's members, before it is
     /// confirmed.
     Durable,
 }
 
-/// What happens to a request that the store runs after its deadline.
+/// The effect of a request that the store runs after its deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LateRequests {

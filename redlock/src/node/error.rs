@@ -15,7 +15,7 @@ pub struct NodeError {
     pub kind: NodeErrorKind,
     /// Whether the request may have taken effect.
     pub effect: Effect,
-    /// What happened, what was expected and what to do. Never contains a secret.
+    /// The cause, the expectation and the advice. Never contains a secret.
     pub detail: String,
     /// Whether only one member of the node has failed, such as a master of a Cluster. `detail` names it.
     pub(crate) is_of_member: bool,

@@ -1,11 +1,11 @@
-//! What a node reports about its configuration.
+//! A node's report of its configuration.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
 use super::{ClockReading, FindingKind};
 
-/// What a node reports about its configuration. Contains findings about this node alone, and values that are
+/// A node's report of its configuration. Contains findings about this node alone, and values that are
 /// compared with those of other nodes.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]

@@ -1,4 +1,4 @@
-//! What checks of one node or of all nodes can find, with the severity and what to do about it.
+//! The findings of checks on one node or on all nodes, with severity and advice.
 
 mod words;
 
@@ -12,11 +12,11 @@ use crate::id::Readable;
 /// How bad a finding is. The order is ascending, so the worst is the greatest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Severity {
-    /// It was checked, and is as it should be.
+    /// Checked, and as it should be.
     Good,
     /// Worth knowing, but nothing is wrong.
     Note,
-    /// It could not be read, so it may be good or bad.
+    /// Unreadable, so it may be good or bad.
     Unknown,
     /// Locks work, but there is a fault, or a limit is close.
     Warning,
@@ -48,7 +48,7 @@ impl fmt::Display for Severity {
 pub struct Finding {
     /// The node's address, without credentials. `None` if the finding concerns all nodes together.
     pub node: Option<Arc<str>>,
-    /// What was found.
+    /// The finding.
     pub kind: FindingKind,
 }
 
@@ -63,7 +63,7 @@ impl Finding {
         self.kind.severity()
     }
 
-    /// What to do about it. `None` if nothing needs to be done.
+    /// The advice. `None` if nothing needs to be done.
     pub fn advice(&self) -> Option<String> {
         self.kind.advice()
     }
@@ -191,7 +191,7 @@ pub enum FindingKind {
     },
     /// Warning: the node loses locks when it restarts.
     ForgetsOnRestart {
-        /// What it keeps.
+        /// The node's persistence.
         persistence: Persistence,
     },
     /// Warning: the node cannot write to its disk, so it accepts no locks.
@@ -270,9 +270,9 @@ pub enum FindingKind {
     Other {
         /// How bad it is.
         severity: Severity,
-        /// What was found. Must not contain a secret.
+        /// The finding. Must not contain a secret.
         what: String,
-        /// What to do about it. `None` if nothing needs to be done.
+        /// The advice. `None` if nothing needs to be done.
         advice: Option<String>,
     },
     /// Error: the node has a policy that evicts keys, and does not report its memory limit.
@@ -292,7 +292,7 @@ pub enum FindingKind {
     },
 }
 
-/// What a node keeps over a restart, if that is not everything.
+/// The data that a node keeps over a restart, if that is not everything.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Persistence {
@@ -300,7 +300,7 @@ pub enum Persistence {
     Nothing,
     /// The data from the last snapshot.
     Snapshots,
-    /// It has no append only file. Whether it makes snapshots could not be read.
+    /// The node has no append only file. Whether it makes snapshots could not be read.
     NoAppendOnlyFile,
     /// Everything except the last writes.
     AppendOnly {
@@ -359,7 +359,7 @@ impl FindingKind {
         }
     }
 
-    /// What to do about it. `None` if nothing needs to be done.
+    /// The advice. `None` if nothing needs to be done.
     pub fn advice(&self) -> Option<String> {
         let advice = match self {
             Self::Other { advice, .. } => return advice.clone(),

@@ -101,7 +101,7 @@ pub struct RevokeRequest {
     pub deadline: Instant,
     /// How long the node keeps the name's fencing counter beyond that.
     pub retention: Duration,
-    /// Who revokes. [`inspect`](super::Node::inspect) returns it with the tombstone.
+    /// The revoker's description. [`inspect`](super::Node::inspect) returns it with the tombstone.
     pub description: Option<Description>,
 }
 

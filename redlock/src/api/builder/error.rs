@@ -110,7 +110,7 @@ pub enum BuildError {
     /// Somebody must change a setting, here or on these nodes. Waiting does not help.
     #[error("{} cannot be used: {}", if nodes.len() == 1 { "a node" } else { "nodes" }, list(nodes))]
     Misconfigured {
-        /// What each of them said.
+        /// The error of each.
         nodes: Vec<NodeError>,
     },
     /// The node set was changed, and this client still has the earlier list.
@@ -146,7 +146,7 @@ pub enum BuildError {
     /// too.
     #[error("preflight: {}", preflight::OneLine(findings))]
     Preflight {
-        /// What was found on which node, and what to do.
+        /// The findings, each with its node and advice.
         findings: Vec<Finding>,
     },
     /// The library's threads could not be started.

@@ -10,7 +10,7 @@ use crate::id::Instant;
 use crate::node::fence::LARGEST_LEAD;
 use crate::node::{Incarnation, Mark, MarkRequest, Marker, MemoryStatus, Reply};
 
-/// What the table knows of its own memory.
+/// The state of the table's memory.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Memory {
     /// When the process started, by its own clock.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
-use super::{Answered, Driver};
+use super::{Driver, IndexedReply};
 use crate::env::Env;
 use crate::id::LockName;
 use crate::node::{
@@ -26,7 +26,7 @@ impl Driver {
         &self,
         nodes: impl IntoIterator<Item = usize>,
         timeout: Duration,
-    ) -> Vec<Answered<Identity>> {
+    ) -> Vec<IndexedReply<Identity>> {
         let probes = nodes.into_iter().map(|index| (index, Arc::clone(&self.nodes[index]).probe()));
         let replies = self.ask_each(probes, timeout).await;
         for (node, reply) in &replies {
@@ -37,13 +37,13 @@ impl Driver {
         replies
     }
 
-    /// Looks at a name on every node, until `is_enough` of what has been answered; the answers are in no order.
+    /// Inspects a name on every node, until the replies are enough. They are in no order.
     pub(crate) async fn inspect(
         &self,
         name: &LockName,
         timeout: Duration,
-        is_enough: impl Fn(&[Answered<Inspection>]) -> bool,
-    ) -> Vec<Answered<Inspection>> {
+        is_enough: impl Fn(&[IndexedReply<Inspection>]) -> bool,
+    ) -> Vec<IndexedReply<Inspection>> {
         let looks = self.nodes.iter().map(|node| Arc::clone(node).inspect(name.clone())).enumerate();
         self.ask_until(looks, timeout, is_enough).await
     }
@@ -81,7 +81,7 @@ impl Driver {
         nodes: Vec<usize>,
         request: &RevokeRequest,
         timeout: Duration,
-    ) -> Vec<Answered<Reply>> {
+    ) -> Vec<IndexedReply<Reply>> {
         let calls =
             nodes.into_iter().map(|node| (node, Arc::clone(&self.nodes[node]).revoke(request.clone())));
         self.ask_each(calls, timeout).await
@@ -96,7 +96,7 @@ impl Driver {
         let marks = requests
             .into_iter()
             .map(|(index, request)| (index, Arc::clone(&self.nodes[index]).mark(request)));
-        self.ask_each(marks, timeout).await.into_iter().filter_map(|(_, answer)| answer.err()).collect()
+        self.ask_each(marks, timeout).await.into_iter().filter_map(|(_, reply)| reply.err()).collect()
     }
 
     /// Why a forked child cannot ask this node.
@@ -106,12 +106,12 @@ impl Driver {
         NodeError::without_effect(&self.addresses[node], NodeErrorKind::Unreachable, detail)
     }
 
-    /// Every answer, in order of arrival; those that do not come in time are errors.
+    /// Returns every reply, in order of arrival. Late ones are errors.
     async fn ask_each<T>(
         &self,
         calls: impl Iterator<Item = (usize, NodeFuture<T>)>,
         timeout: Duration,
-    ) -> Vec<Answered<T>> {
+    ) -> Vec<IndexedReply<T>> {
         self.ask_until(calls, timeout, |_| false).await
     }
 
@@ -119,8 +119,8 @@ impl Driver {
         &self,
         calls: impl Iterator<Item = (usize, NodeFuture<T>)>,
         timeout: Duration,
-        is_enough: impl Fn(&[Answered<T>]) -> bool,
-    ) -> Vec<Answered<T>> {
+        is_enough: impl Fn(&[IndexedReply<T>]) -> bool,
+    ) -> Vec<IndexedReply<T>> {
         if self.was_left_by_fork() {
             return calls.map(|(node, _)| (node, Err(self.left_with_parent(node)))).collect();
         }
@@ -128,14 +128,14 @@ impl Driver {
             (node, reply_within(&*self.env, &self.addresses[node], timeout, call).await)
         };
         let mut requests: FuturesUnordered<_> = calls.map(ask).collect();
-        let mut answers = Vec::new();
-        while let Some(answer) = requests.next().await {
-            answers.push(answer);
-            if is_enough(&answers) {
+        let mut replies = Vec::new();
+        while let Some(reply) = requests.next().await {
+            replies.push(reply);
+            if is_enough(&replies) {
                 break;
             }
         }
-        answers
+        replies
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use super::{Answered, Driver, vote_of};
+use super::{Driver, IndexedReply, vote_of};
 use crate::engine::health::NodeHealth;
 use crate::engine::objection;
 use crate::id::{Incarnation, Instant, MemoryStatus};
@@ -128,10 +128,10 @@ impl Driver {
             if !inquiry.has_markers() {
                 return Ok(());
             }
-            let is_enough = |replies: &[Answered<()>]| inquiry.count(replies) >= self.quorum.size();
+            let is_enough = |replies: &[IndexedReply<()>]| inquiry.count(replies) >= self.quorum.size();
             let probes = self.nodes.iter().map(confirm_marker).enumerate();
             let mut replies = self.ask_until(probes, timeout, is_enough).await;
-            let is_outdated = |(_, reply): &Answered<()>| {
+            let is_outdated = |(_, reply): &IndexedReply<()>| {
                 reply.as_ref().is_err_and(|error| error.kind == NodeErrorKind::NotReady)
             };
             if is_enough(&replies) || !replies.iter().any(is_outdated) {
@@ -172,7 +172,7 @@ pub(crate) struct Doubt {
 
 impl Inquiry<'_> {
     /// For each node, the doubt about its reply. `None` if the reply counts, has failed or is missing.
-    pub(crate) fn doubts<T>(&self, replies: &[Answered<T>]) -> Vec<Option<Doubt>> {
+    pub(crate) fn doubts<T>(&self, replies: &[IndexedReply<T>]) -> Vec<Option<Doubt>> {
         let driver = self.driver;
         let mut evidence = Vec::with_capacity(self.servers.len());
         for (node, &earlier_server) in driver.nodes.iter().zip(&self.servers) {
@@ -197,12 +197,12 @@ impl Inquiry<'_> {
     }
 
     /// The number of these replies that count.
-    pub(crate) fn count<T>(&self, replies: &[Answered<T>]) -> usize {
+    pub(crate) fn count<T>(&self, replies: &[IndexedReply<T>]) -> usize {
         succeeded(replies).count() - self.doubts(replies).iter().flatten().count()
     }
 
     /// Whether a node of a second fleet has yet to reply. Only it can show the holders of that fleet.
-    pub(crate) fn awaits_second_fleet<T>(&self, replies: &[Answered<T>]) -> bool {
+    pub(crate) fn awaits_second_fleet<T>(&self, replies: &[IndexedReply<T>]) -> bool {
         let exclusions = self.health.map(|health| health.exclusions(&self.driver.nodes)).unwrap_or_default();
         exclusions.iter().enumerate().any(|(node, mismatch)| {
             matches!(mismatch, Some(ConfigMismatch::SecondFleet { .. }))
@@ -211,7 +211,7 @@ impl Inquiry<'_> {
     }
 
     /// Replaces the replies that do not count with errors.
-    pub(crate) fn validate<T>(&self, replies: &mut [Answered<T>]) {
+    pub(crate) fn validate<T>(&self, replies: &mut [IndexedReply<T>]) {
         let mut doubts = self.doubts(replies);
         for (node, reply) in replies {
             if let Some(doubt) = doubts[*node].take() {
@@ -243,6 +243,6 @@ fn confirm_marker(node: &Arc<dyn Node>) -> NodeFuture<()> {
     })
 }
 
-fn succeeded<T>(replies: &[Answered<T>]) -> impl Iterator<Item = usize> {
+fn succeeded<T>(replies: &[IndexedReply<T>]) -> impl Iterator<Item = usize> {
     replies.iter().filter(|(_, reply)| reply.is_ok()).map(|&(node, _)| node)
 }

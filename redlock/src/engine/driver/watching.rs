@@ -1,4 +1,4 @@
-//! Waits until the nodes tell that a lock may be free.
+//! Waits until the nodes notify that a lock may be free.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -11,11 +11,10 @@ use crate::env::jitter;
 use crate::id::{Instant, LockName};
 use crate::node::{Blocker, LockMode, NodeError, NodeFuture, Watch};
 
-/// Who is told by enough nodes asks all the same after a time drawn from this one to twice as much: what no node tells
-/// does not stay unknown for ever.
+/// A waiter with enough watches still asks after this time, or up to twice as long, in case a notification is lost.
 const ASK_ANYWAY: Duration = Duration::from_secs(6);
 
-/// How long nodes may take to say whether they are free still: a few round trips, and no more than a poll's distance.
+/// The timeout for confirming that nodes are still free: a few round trips, and at most one poll interval.
 const STILL_FREE: Duration = Duration::from_millis(20);
 
 /// The watches of one waiter, a node each. Dropping it ends them.
@@ -28,13 +27,13 @@ pub(crate) struct Watching {
 }
 
 enum Node {
-    /// It tells nothing: not asked, or unable to.
+    /// No watch: the node was not asked, or cannot notify.
     Silent,
-    /// It is being asked to tell.
+    /// The watch is being set.
     Arming(NodeFuture<Watch>),
     /// Nothing is missed from now on.
     Watched(Watch),
-    /// It has told that the name may be free there.
+    /// The node has notified that the name may be free.
     Free,
 }
 
@@ -44,8 +43,8 @@ impl Watching {
         Self { driver: Arc::clone(driver), name: name.clone(), mode, nodes: Vec::new() }
     }
 
-    /// Waits until so many nodes have told that the name may be free there that a quorum may be had: `true`. `false`: at
-    /// `poll_at`, if so few nodes can tell that this might be missed; otherwise some seconds later.
+    /// Returns `true` once a quorum has notified that the name may be free. Returns `false` at `poll_at` if too few
+    /// nodes are watched, and otherwise some seconds later.
     ///
     /// Watches are set first and hold the nodes' state of that moment, so that nothing is missed that happens between the
     /// round before and this. A release takes a quorum of nodes at about one moment; asking at the first of them would split
@@ -69,7 +68,7 @@ impl Watching {
         .await
     }
 
-    /// Looks again at the nodes that have told: whether a quorum may still be had. Where too few say so in time, it may be.
+    /// Watches the free nodes again, and returns whether a quorum may still be free. A timeout counts as yes.
     /// Cancel safe as [`until_free`](Self::until_free).
     pub(crate) async fn still_free(&mut self) -> bool {
         self.arm();
@@ -89,7 +88,7 @@ impl Watching {
         .await
     }
 
-    /// Watches every node that is not watched: those that were free when they were last heard of, too.
+    /// Watches every node that is not watched: also those that were free.
     fn arm(&mut self) {
         self.nodes.resize_with(self.driver.nodes.len(), || Node::Silent);
         for (state, node) in self.nodes.iter_mut().zip(&self.driver.nodes) {
@@ -118,7 +117,7 @@ impl Watching {
     }
 }
 
-/// How many nodes may be free, would tell, and have not answered yet.
+/// The number of nodes in each state.
 struct States {
     free: usize,
     watched: usize,
@@ -127,7 +126,7 @@ struct States {
 
 impl Node {
     fn poll(&mut self, context: &mut Context<'_>) {
-        // Why it does not tell is said by the node itself.
+        // The node itself logs why it cannot notify.
         let silent = |_: NodeError| Self::Silent;
         loop {
             *self = match self {

@@ -35,9 +35,9 @@ pub struct FleetView {
 pub struct NodeState {
     /// The node's address, without credentials.
     pub address: Arc<str>,
-    /// Who the node is, or why it cannot be reached.
+    /// The node's identity, or why it cannot be reached.
     pub identity: Result<Identity, NodeError>,
-    /// What is known of the node's memory, which decides whether it may grant.
+    /// The known state of the node's memory, which decides whether it may grant.
     pub standing: MemoryStatus,
     /// For how long it still grants no new locks, by its own clock; `None` if it is not in quarantine.
     pub quarantined_for: Option<Duration>,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::driver::{Answered, Driver};
+use crate::engine::driver::{Driver, IndexedReply};
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::id::{LockName, PeriodRecord};
 use crate::node::{NodeError, NodeErrorKind, PeriodRequest, PeriodWrite};
@@ -13,7 +13,7 @@ use crate::protocol::safety::period::{Reading, awaited_nodes, is_quorum};
 /// The pauses before a round without a quorum is repeated.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
 
-type Replies = Vec<Answered<Option<PeriodRecord>>>;
+type Replies = Vec<IndexedReply<Option<PeriodRecord>>>;
 
 /// The records that a name can refer to.
 #[derive(Debug, Clone, Copy)]
@@ -103,7 +103,7 @@ impl Register {
     /// Asks `nodes`, until a quorum and the `awaited` ones have replied. Replies that do not count become errors.
     async fn ask(&self, nodes: &[usize], record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
         let inquiry = self.driver.inquiry(Purpose::Record);
-        let is_enough = |replies: &[Answered<Option<PeriodRecord>>]| {
+        let is_enough = |replies: &[IndexedReply<Option<PeriodRecord>>]| {
             awaited.iter().all(|node| replies.iter().any(|(from, _)| from == node))
                 && inquiry.count(replies) >= self.driver.quorum.size()
         };
@@ -122,7 +122,7 @@ impl Register {
         replies
     }
 
-    fn has_quorum(&self, replies: &[Answered<Option<PeriodRecord>>]) -> bool {
+    fn has_quorum(&self, replies: &[IndexedReply<Option<PeriodRecord>>]) -> bool {
         let succeeded = replies.iter().filter(|(_, reply)| reply.is_ok());
         is_quorum(succeeded.count(), self.driver.quorum, &self.driver.protections)
     }

@@ -8,7 +8,7 @@ use crate::engine::readiness::{Obstacle, Outlook, Readiness};
 use crate::protocol::Quorum;
 use crate::telemetry::events;
 
-/// What preflight has found. `Display` formats it for a terminal: the worst findings first, the good ones
+/// The findings of preflight. `Display` formats it for a terminal: the worst findings first, the good ones
 /// last, and equal findings on several nodes in one paragraph. The text contains no password and no control
 /// character.
 #[derive(Debug, Clone)]
@@ -17,7 +17,7 @@ pub struct Report {
     quorum: Quorum,
     nodes: Vec<Arc<str>>,
     findings: Vec<Finding>,
-    /// What else keeps nodes from granting, such as quarantines.
+    /// Other obstacles to granting, such as quarantines.
     obstacles: Vec<Obstacle>,
     outlook: Option<Arc<Outlook>>,
     /// Why a new client would refuse to start.

@@ -9,18 +9,18 @@ use crate::protocol::safety::restart::{Agreed, ObservedNode, floor};
 
 const TOKEN: u64 = 1_000;
 
-/// What has happened to a node since a quorum stored the token.
+/// The history of a node since a quorum stored the token.
 #[derive(Debug, Clone, Copy)]
 enum Fate {
-    /// It remembers, and has reported how far its counters have come.
+    /// The node remembers, and has reported how far its counters have come.
     Says,
-    /// It remembers, but has not replied.
+    /// The node remembers, but has not replied.
     Silent,
-    /// It cannot be reached, and may or may not remember.
+    /// The node cannot be reached, and may or may not remember.
     Away { remembers: bool },
-    /// It has forgotten, and was admitted with a provisional floor.
+    /// The node has forgotten, and was admitted with a provisional floor.
     Provisional,
-    /// It has forgotten, and is in quarantine.
+    /// The node has forgotten, and is in quarantine.
     Forgot,
 }
 

@@ -36,11 +36,11 @@ pub(crate) enum Step {
     /// Its current memory has no marker, or one with wrong settings. Create one with this configuration, which
     /// begins a quarantine.
     Quarantine(NodeSetConfig),
-    /// It is in quarantine in another fleet than the other nodes. Move it to this one.
+    /// The node is in quarantine in another fleet than the other nodes. Move it to this one.
     Join(NodeSetConfig),
     /// Wait. Its quarantine ends by its own clock, or nothing can be done now.
     Wait,
-    /// It may grant, but its floor is still provisional and must be made final.
+    /// The node may grant, but its floor is still provisional and must be made final.
     Confirm,
     /// This client cannot use it.
     Foreign(ConfigMismatch),

@@ -39,7 +39,7 @@ impl ClientClock {
         VirtualEnv::START.saturating_add(self.offset)
     }
 
-    /// What the clock shows at a given true time.
+    /// The clock's reading at a given true time.
     pub(super) fn local(self, at: Instant) -> Instant {
         let passed = i128::from(at.as_nanos()) - i128::from(VirtualEnv::START.as_nanos());
         instant(i128::from(self.start().as_nanos()) + (passed * self.rate()).div_euclid(MILLION))
@@ -75,7 +75,7 @@ impl StoppableClock {
         }
     }
 
-    /// What the clock shows at a given true time.
+    /// The clock's reading at a given true time.
     pub(super) fn local(&self, at: Instant) -> Instant {
         let stood = self.stops.iter().map(|&(from, until)| at.min(until).saturating_since(from)).sum();
         self.clock.local(at.saturating_sub(stood))
@@ -153,7 +153,7 @@ impl ClientEnv {
         self.executor.crash(self.number);
     }
 
-    /// What the client's clock shows at a given true time.
+    /// The reading of the client's clock at a given true time.
     pub fn local(&self, at: Instant) -> Instant {
         self.executor.with_clock(self.number, |clock| clock.local(at))
     }
