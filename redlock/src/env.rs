@@ -86,13 +86,8 @@ pub(crate) fn fresh_owner(env: &dyn Env) -> Result<OwnerToken, RandomError> {
     Ok(OwnerToken::from_bytes(bytes))
 }
 
-/// A random number for jitter.
-pub(crate) fn jitter(env: &dyn Env) -> u64 {
-    env.jitter()
-}
-
 /// The increment of the state of SplitMix64 (Steele, Lea and Flood, 2014) for each number.
-pub(crate) const SPLIT_MIX_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+const SPLIT_MIX_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// One step of SplitMix64 from the state `z`. It must never change, because names are assigned to groups by
 /// it.

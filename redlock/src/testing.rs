@@ -18,12 +18,12 @@ pub use tokio_env::tokio_env;
 /// The owner token that the nodes store for this lock. If a lock is handed over within a process, the next
 /// holder has the same token.
 pub fn owner_of(held: &crate::Held) -> crate::OwnerToken {
-    held.holds[0].lease().owner
+    held.holds[0].lease.owner
 }
 
 /// As [`owner_of`], with one token for each group of nodes in which the lock is held.
 pub fn owners_of(held: &crate::Held) -> Vec<crate::OwnerToken> {
-    held.holds.iter().map(|hold| hold.lease().owner).collect()
+    held.holds.iter().map(|hold| hold.lease.owner).collect()
 }
 
 /// The lock behind a leadership.

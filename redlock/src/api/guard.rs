@@ -39,29 +39,29 @@ impl Held {
 
     /// The lock's name.
     pub fn name(&self) -> &LockName {
-        &self.holds[0].lease().name
+        &self.holds[0].lease.name
     }
 
     /// Whether the lock is held as a [reader](crate::Lock::shared).
     pub fn is_shared(&self) -> bool {
-        self.holds[0].lease().mode == LockMode::Shared
+        self.holds[0].lease.mode == LockMode::Shared
     }
 
     /// How long the nodes keep the lock without renewal.
     pub fn ttl(&self) -> Ttl {
-        self.min_of(Hold::ttl)
+        self.min_of(|hold| hold.ttl)
     }
 
     /// A number that is strictly greater for every later holder of this name. Send it with every read and
     /// write of the protected resource, as [`FencingToken`] explains. `None` if fencing is switched off.
     /// The tokens of [readers](crate::Lock::shared) are ordered only against those of writers.
     pub fn fencing_token(&self) -> Option<FencingToken> {
-        self.holds[0].token()
+        self.holds[0].token
     }
 
     /// When the lock was acquired, on this machine's clock that also counts suspend time.
     pub fn acquired_at(&self) -> Instant {
-        self.holds[self.holds.len() - 1].acquired_at()
+        self.holds[self.holds.len() - 1].acquired_at
     }
 
     /// Until when the holder may act. Each renewal moves this time forward. It is read from this machine's
@@ -75,7 +75,7 @@ impl Held {
     /// How much of the validity is left. Zero if the lock is lost or released.
     pub fn remaining(&self) -> Duration {
         if self.is_valid() {
-            self.valid_until().saturating_since(self.holds[0].lease().now())
+            self.valid_until().saturating_since(self.holds[0].lease.now())
         } else {
             Duration::ZERO
         }
@@ -230,7 +230,7 @@ impl Ownership {
             Self::Released => Ok(()),
             Self::NotHeld => {
                 let reason = if let LockState::Lost(reason) = hold.state() { Some(reason) } else { None };
-                Err(ReleaseError::NotHeld { name: hold.lease().name.clone(), reason })
+                Err(ReleaseError::NotHeld { name: hold.lease.name.clone(), reason })
             }
         };
         match result {
@@ -250,7 +250,7 @@ impl LockGuard {
     /// The last step of every acquisition. Before it, a drop or a shutdown releases the lock whatever its minimum
     /// hold time.
     pub(crate) fn deliver(guards: &[Self]) -> Result<(), AcquireError> {
-        let leases = || guards.iter().flat_map(Self::holds).map(Hold::lease);
+        let leases = || guards.iter().flat_map(Self::holds).map(|hold| &hold.lease);
         if leases().all(|lease| lease.step(Event::Deliver) == Outcome::Done) {
             return Ok(());
         }

@@ -17,7 +17,7 @@ use crate::engine::look::LockView;
 use crate::engine::queue::{LockKind, QueueTicket};
 use crate::engine::report::readiness_of;
 use crate::engine::wait_queue::Enqueued;
-use crate::env::{Env, RandomError, fresh_owner, jitter};
+use crate::env::{Env, RandomError, fresh_owner};
 use crate::id::{Instant, OwnerToken};
 use crate::node::{OwnerId, QueuePlace};
 use crate::protocol::{FailedRound, RoundFailure, SlotState, Step, WaitPolicy, Waiter};
@@ -262,7 +262,7 @@ impl<'a> Acquisition<'a> {
     }
 
     fn random(&self) -> u64 {
-        jitter(self.env())
+        self.env().jitter()
     }
 }
 

@@ -19,6 +19,7 @@ use crate::engine::driver::Driver;
 use crate::engine::holder::HolderInfo;
 use crate::engine::report::NodeReport;
 use crate::engine::wait_queue::QueueEntries;
+use crate::env::Env;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::LockMode;
 use crate::protocol::LostReason;
@@ -66,6 +67,10 @@ struct Inner {
 impl Lease {
     fn inner(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn env(&self) -> &dyn Env {
+        &*self.driver.env
     }
 
     pub(crate) fn now(&self) -> Instant {
@@ -175,9 +180,8 @@ impl Lease {
     /// Calls `check` now, after every change, and at the time that it returns as `Err`.
     async fn until<T>(&self, check: impl Fn() -> Result<T, Instant>) -> T {
         loop {
-            let changed = self.changed.notified();
-            tokio::pin!(changed);
-            changed.as_mut().enable();
+            // This receives every later `notify_waiters`, even before its first poll.
+            let changed = std::pin::pin!(self.changed.notified());
             let at = match check() {
                 Ok(done) => return done,
                 Err(at) => at,

@@ -12,7 +12,7 @@ use crate::engine::open_leases::OpenLease;
 use crate::engine::queue::{LockKind, QueueKey};
 use crate::engine::renewal::RenewalTicket;
 use crate::engine::wait_queue::Enqueued;
-use crate::env::{Env, jitter};
+use crate::env::Env;
 use crate::id::Instant;
 use crate::protocol::LostReason;
 use crate::protocol::safety::lease::{Event, Outcome};
@@ -115,7 +115,7 @@ impl Drop for LeaseGuard {
 fn turn_of_others(env: &dyn Env, took: Duration) -> Instant {
     const SHORTEST: Duration = Duration::from_millis(1);
     const LONGEST_TRIP: Duration = Duration::from_millis(25);
-    let more = Duration::from_nanos(jitter(env) % 1_000_000);
+    let more = Duration::from_nanos(env.jitter() % 1_000_000);
     env.now().saturating_add(SHORTEST + more + 2 * took.min(LONGEST_TRIP))
 }
 

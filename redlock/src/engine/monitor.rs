@@ -15,7 +15,7 @@ use std::time::Duration;
 use crate::engine::driver::Driver;
 use crate::engine::health::NodeHealth;
 use crate::engine::renewal::Renewal;
-use crate::env::{jitter, random_number};
+use crate::env::random_number;
 use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::protocol::LostReason;
 use crate::protocol::safety::restart::{ObservedNode, Risk};
@@ -56,7 +56,7 @@ impl<'a> NodeMonitor<'a> {
             let pause = share.clamp(Duration::from_millis(5), longest);
             // Shorten the pause by up to a quarter, so that clients do not look at the same time.
             let quarter = u64::try_from((pause / 4).as_nanos()).unwrap_or(u64::MAX).max(1);
-            let pause = pause.saturating_sub(Duration::from_nanos(jitter(&*self.driver.env) % quarter));
+            let pause = pause.saturating_sub(Duration::from_nanos(self.driver.env.jitter() % quarter));
             let timer = self.driver.env.sleep_until(self.driver.env.now().saturating_add(pause));
             tokio::select! {
                 biased;

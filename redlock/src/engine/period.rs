@@ -52,7 +52,7 @@ pub(crate) fn ensure_held(hold: &Hold, on: &Protections) -> Result<(), PeriodFai
         LockState::Lost(reason) => Some(reason),
         LockState::Released => return Err(PeriodFailure::ShutDown),
     };
-    validate_lock(lost, on).map_err(|reason| PeriodFailure::Lost(hold.lease().name.clone(), reason))
+    validate_lock(lost, on).map_err(|reason| PeriodFailure::Lost(hold.lease.name.clone(), reason))
 }
 
 /// Starts all periods or none. `deliver` is the last step, and must [ensure](ensure_held) that all locks are held.
@@ -90,7 +90,7 @@ async fn write_starts(
             register.repair(&reading).await;
             return Err(PeriodFailure::NotDue(Box::new(period)));
         }
-        let record = reading.start(hold.token(), *length, holder.clone());
+        let record = reading.start(hold.token, *length, holder.clone());
         starts.push((register, reading.lacking(&record), record));
     }
     for (register, responsive, record) in starts {
@@ -106,7 +106,7 @@ pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>,
     for LockedRegister { register, hold, holder } in groups {
         let reading = register.read().await?;
         ensure_held(&hold, &register.driver.protections)?;
-        let record = reading.reset(hold.token(), holder);
+        let record = reading.reset(hold.token, holder);
         register.write(&record, &reading.lacking(&record)).await?;
         ended = ended.or_else(|| Period::of(&register.name, &reading));
     }

@@ -346,31 +346,17 @@ mod tests {
     }
 
     #[test]
-    fn turns_come_in_fifo_order_and_a_cancelled_waiter_is_skipped() {
-        let queue = LocalQueue::default();
-        let key = key("n");
-        let first = block_on(queue.enter(&key));
-        let mut second = Box::pin(queue.enter(&key));
-        let mut third = Box::pin(queue.enter(&key));
-        assert!(second.as_mut().now_or_never().is_none());
-        assert!(third.as_mut().now_or_never().is_none());
-        drop(second);
-        drop(first);
-        assert!(third.as_mut().now_or_never().is_some());
-    }
-
-    #[test]
-    fn one_who_was_made_the_head_and_never_looked_passes_it_on() {
-        let queue = LocalQueue::default();
-        let key = key("n");
-        let first = block_on(queue.enter(&key));
-        let mut second = Box::pin(queue.enter(&key));
-        let mut third = Box::pin(queue.enter(&key));
-        assert!(second.as_mut().now_or_never().is_none());
-        assert!(third.as_mut().now_or_never().is_none());
-        drop(first);
-        drop(second);
-        assert!(third.as_mut().now_or_never().is_some());
+    fn cancelled_waiter_passes_its_turn_on() {
+        for was_head in [false, true] {
+            let (queue, key) = (LocalQueue::default(), key("n"));
+            let mut first = Some(block_on(queue.enter(&key)));
+            let [mut second, mut third] = [(); 2].map(|()| Box::pin(queue.enter(&key)));
+            assert!(second.as_mut().now_or_never().is_none() && third.as_mut().now_or_never().is_none());
+            drop(first.take_if(|_| was_head));
+            drop(second);
+            drop(first);
+            assert!(third.as_mut().now_or_never().is_some());
+        }
     }
 
     #[test]
@@ -386,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_leave_at_the_same_moment_leave_nothing_behind() {
+    fn concurrent_exits_leave_nothing() {
         let queue = LocalQueue::default();
         let key = key("n");
         for _ in 0..1_000 {
@@ -402,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_who_come_and_go_on_several_threads_one_at_a_time_is_at_the_head() {
+    fn one_thread_at_a_time_is_the_head() {
         let queue = LocalQueue::default();
         let key = key("n");
         let at_head = std::sync::atomic::AtomicUsize::new(0);

@@ -20,7 +20,6 @@ use tokio::sync::Notify;
 use crate::engine::driver::Driver;
 use crate::engine::error::ExtendError;
 use crate::engine::lease::Lease;
-use crate::env::{SPLIT_MIX_STEP, jitter, split_mix};
 use crate::id::Instant;
 use crate::protocol::LostReason;
 use crate::protocol::safety::lease::{Event, Length};
@@ -51,7 +50,6 @@ pub(crate) struct Renewal {
 struct Schedule {
     plan: Plan<Arc<Lease>>,
     grid: Grid,
-    jitter_source: Jitter,
     /// When the scheduler will wake up next.
     armed: Option<Instant>,
     /// Whether leases are no longer renewed, and run out.
@@ -84,11 +82,9 @@ enum RenewalResult {
 impl Renewal {
     /// Starts the scheduler. [`Renewal::close`] ends it.
     pub(crate) fn start(driver: &Arc<Driver>) -> Arc<Self> {
-        let random = jitter(&*driver.env);
         let schedule = Schedule {
             plan: Plan::default(),
-            grid: Grid::new(random),
-            jitter_source: Jitter(random),
+            grid: Grid::new(driver.env.jitter()),
             armed: None,
             frozen: false,
             closed: false,
@@ -139,8 +135,6 @@ impl Renewal {
     pub(crate) async fn emptied(&self) {
         loop {
             let emptied = self.emptied.notified();
-            tokio::pin!(emptied);
-            emptied.as_mut().enable();
             if self.len() == 0 {
                 return;
             }
@@ -271,15 +265,15 @@ impl Schedule {
     /// After a third of the TTL, minus up to a sixth of that, so that locks acquired together are not renewed
     /// together. Earlier if less than half of the TTL would be left by then: the round may have been slow, or its
     /// caller blocked.
-    fn after_success(&mut self, TimeLeft { now, end, ttl }: TimeLeft) -> Instant {
+    fn after_success(&self, TimeLeft { now, end, ttl, random }: TimeLeft) -> Instant {
         let left = end.saturating_since(now);
         // A short pause remains, so that a validity that is always short causes no busy loop.
         let pause = left.saturating_sub(ttl / 2).max(left / 8).min(ttl / 3);
-        self.grid.before(now.saturating_add(self.jitter_source.jittered(pause)), ttl)
+        self.grid.before(now.saturating_add(jittered(pause, random)), ttl)
     }
 
-    fn after_failure(&mut self, TimeLeft { now, end, ttl }: TimeLeft) -> Instant {
-        let pause = self.jitter_source.jittered((ttl / 12).max(SHORTEST_RETRY));
+    fn after_failure(&self, TimeLeft { now, end, ttl, random }: TimeLeft) -> Instant {
+        let pause = jittered((ttl / 12).max(SHORTEST_RETRY), random);
         now.saturating_add(pause.min(end.saturating_since(now)))
     }
 }
@@ -290,11 +284,13 @@ struct TimeLeft {
     now: Instant,
     end: Instant,
     ttl: Duration,
+    random: u64,
 }
 
 impl TimeLeft {
     fn of(lease: &Lease) -> Self {
-        lease.inspect(|machine, now| Self { now, end: machine.lost_at(), ttl: machine.ttl().get() })
+        let random = lease.env().jitter();
+        lease.inspect(|machine, now| Self { now, end: machine.lost_at(), ttl: machine.ttl().get(), random })
     }
 
     /// The times for a renewal at `due`. It becomes urgent when half of the TTL is left.
@@ -303,23 +299,10 @@ impl TimeLeft {
     }
 }
 
-/// Jitter for renewals: SplitMix64, seeded from the environment once. A random number from the environment
-/// for every renewal would cost a system call each.
-#[derive(Debug)]
-struct Jitter(u64);
-
-impl Jitter {
-    fn next(&mut self) -> u64 {
-        let number = split_mix(self.0);
-        self.0 = self.0.wrapping_add(SPLIT_MIX_STEP);
-        number
-    }
-
-    /// `pause`, minus up to a sixth of it.
-    fn jittered(&mut self, pause: Duration) -> Duration {
-        let sixth = u64::try_from((pause / 6).as_nanos()).unwrap_or(u64::MAX);
-        pause.saturating_sub(Duration::from_nanos(self.next() % sixth.max(1)))
-    }
+/// `pause`, minus up to a sixth of it.
+fn jittered(pause: Duration, random: u64) -> Duration {
+    let sixth = u64::try_from((pause / 6).as_nanos()).unwrap_or(u64::MAX);
+    pause.saturating_sub(Duration::from_nanos(random % sixth.max(1)))
 }
 
 /// Renews a lock once, or ends it if it has expired.

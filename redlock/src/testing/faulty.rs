@@ -162,7 +162,7 @@ impl FaultyNode {
         if total == 0 {
             return Fault::none();
         }
-        let mut left = if faults.len() == 1 { 0 } else { crate::env::jitter(&*self.env) % total };
+        let mut left = if faults.len() == 1 { 0 } else { self.env.jitter() % total };
         let chosen = faults.iter().find(|(weight, _)| {
             let hit = left < u64::from(*weight);
             left = left.saturating_sub(u64::from(*weight));

@@ -71,5 +71,5 @@ fn tighter<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
 pub(super) fn owners_of(name: &LockName, guards: &[LockGuard]) -> Vec<OwnerToken> {
     // Guards are sorted by name.
     let same = guards.iter().rev().take_while(|guard| guard.name() == name);
-    same.flat_map(LockGuard::holds).map(|hold| hold.lease().owner).collect()
+    same.flat_map(LockGuard::holds).map(|hold| hold.lease.owner).collect()
 }

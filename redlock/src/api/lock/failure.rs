@@ -46,7 +46,7 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     };
 
     let started = acquisition.request.started;
-    let own = acquisition.core.queue.holder(&name).filter(|lease| lease.hold().acquired_at() <= started);
+    let own = acquisition.core.queue.holder(&name).filter(|lease| lease.hold().acquired_at <= started);
     let views = acquisition.diagnose().await;
     let view = views.get(acquisition.slot());
     // A wait limit that left the nodes no time is no outage. The inspection has given them their full timeout.

@@ -124,7 +124,7 @@ impl Lock {
                 register: Register::new(
                     &core.driver,
                     guard.name().clone(),
-                    core.settings.node_timeout(hold.ttl()),
+                    core.settings.node_timeout(hold.ttl),
                 ),
                 hold: hold.clone(),
                 holder: info.description().map(|text| text.as_str().to_owned()).unwrap_or_default(),

@@ -137,6 +137,6 @@ impl Lock {
 }
 
 fn guard(acquisition: &mut Acquisition<'_>, Acquired { guard, hold }: Acquired) -> LockGuard {
-    acquisition.span.acquired(hold.token());
+    acquisition.span.acquired(hold.token);
     LockGuard::new(guard, hold)
 }

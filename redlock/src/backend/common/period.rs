@@ -1,7 +1,7 @@
 //! Helpers for the stores that keep period records as text.
 
 use super::failure::Failure;
-use crate::env::{Env, jitter};
+use crate::env::Env;
 use crate::node::{NodeErrorKind, PeriodRecord};
 
 /// Parses the value of `key`. A damaged record never counts as "due".
@@ -16,5 +16,5 @@ pub(crate) fn parse(key: impl AsRef<[u8]>, stored: &[u8]) -> Result<PeriodRecord
 /// records is then obsolete.
 pub(crate) fn sweep_sample<T>(env: &dyn Env, mut all: Vec<T>) -> Vec<T> {
     const SAMPLE: usize = 4;
-    (0..SAMPLE.min(all.len())).map(|_| all.swap_remove((jitter(env) % all.len() as u64) as usize)).collect()
+    (0..SAMPLE.min(all.len())).map(|_| all.swap_remove((env.jitter() % all.len() as u64) as usize)).collect()
 }

@@ -8,7 +8,7 @@ use tokio::sync::{Notify, watch};
 
 use super::failure::Failure;
 use super::task::{sleep, within};
-use crate::env::{Env, jitter};
+use crate::env::Env;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 use crate::telemetry::Link;
@@ -154,7 +154,7 @@ pub(crate) async fn keep_connected<S, F: Future<Output = Failure>>(
         if was_connected && env.now().saturating_since(started) > LONGEST_PAUSE + connect_timeout {
             failures = 0;
         }
-        sleep(env, pause(failures, jitter(env))).await;
+        sleep(env, pause(failures, env.jitter())).await;
         failures = failures.saturating_add(1);
     }
 }

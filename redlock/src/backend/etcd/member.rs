@@ -11,7 +11,7 @@ use super::failure::{Failure, Result};
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::reconnect::longest_pause;
-use crate::env::{Env, jitter};
+use crate::env::Env;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
@@ -164,7 +164,7 @@ impl Member {
     /// The member could not be reached, or says that it cannot serve.
     pub(super) fn failed(&self, failure: &Failure) {
         let now = self.env.now();
-        let random = jitter(&*self.env) % 1_000;
+        let random = self.env.jitter() % 1_000;
         self.state.send_modify(|state| {
             // Requests that failed together count once.
             if now >= state.rests_until {

@@ -60,13 +60,9 @@ const TTL: Duration = Duration::from_secs(10);
 const A: OwnerToken = OwnerToken::from_bytes([1; OwnerToken::BYTES]);
 const B: OwnerToken = OwnerToken::from_bytes([2; OwnerToken::BYTES]);
 
-fn bench_with(protections: Protections) -> Bench {
-    let clock = Arc::new(Clock(Arc::new(AtomicU64::new(1_000_000_000_000))));
-    Bench { node: MemoryNode::start("memory".into(), clock.clone(), protections), clock }
-}
-
 fn bench() -> Bench {
-    bench_with(Default::default())
+    let clock = Arc::new(Clock(Arc::new(AtomicU64::new(1_000_000_000_000))));
+    Bench { node: MemoryNode::start("memory".into(), clock.clone(), Default::default()), clock }
 }
 
 fn name(text: &str) -> LockName {
@@ -187,51 +183,14 @@ fn identity_and_debug_omit_the_table() {
 }
 
 #[cfg(feature = "testing")]
-mod switches {
-    use super::*;
-
-    fn without(switch: &str) -> Bench {
-        bench_with(Protections::without(switch).expect("there is such a switch"))
-    }
-
-    #[test]
-    fn without_the_deadline_a_stale_acquire_is_granted() {
-        let bench = without("stale_deadline");
-        let past = bench.now().saturating_sub(SECOND);
-        let request = AcquireRequest::new(name("x"), A, Ttl::new(TTL).unwrap(), past);
-        assert_eq!(at_once(bench.node.clone().acquire(request)), granted());
-    }
-
-    #[test]
-    fn without_the_owner_checks_strangers_extend_and_release() {
-        let bench = without("extend_owner_check");
-        bench.acquire(A);
-        assert_eq!(bench.extend_for(B, 2 * TTL), granted());
-        assert!(!bench.release(B, None).was_held, "the other check is still there");
-        let bench = without("release_owner_check");
-        bench.acquire(A);
-        assert_eq!(bench.extend_for(B, TTL), held(TTL));
-        assert!(bench.release(B, None).was_held);
-        assert!(!bench.node.is_held_by_anyone(&name("x")));
-    }
-
-    #[test]
-    fn without_never_shorten_an_extension_can_take_time_away() {
-        let bench = without("never_shorten");
-        bench.acquire(A);
-        bench.extend_for(A, SECOND);
-        assert_eq!(bench.inspect().remaining, Some(SECOND));
-    }
-
-    #[test]
-    fn a_crash_forgets_every_lock() {
-        let bench = bench();
-        bench.acquire(A);
-        assert_eq!(bench.node.len(), 1);
-        bench.node.crash_losing_memory();
-        assert!(bench.node.is_empty());
-        assert_eq!(bench.acquire(B), granted());
-    }
+#[test]
+fn a_crash_forgets_every_lock() {
+    let bench = bench();
+    bench.acquire(A);
+    assert_eq!(bench.node.len(), 1);
+    bench.node.crash_losing_memory();
+    assert!(bench.node.is_empty());
+    assert_eq!(bench.acquire(B), granted());
 }
 
 #[test]

@@ -18,7 +18,6 @@ use super::reply;
 use super::topology::Topology;
 use crate::backend::common::endpoint::{Endpoint, join};
 use crate::backend::common::failure::Failure;
-use crate::env::jitter;
 use crate::node::NodeErrorKind;
 
 /// About how often sentinels are asked whether the master is still the one that we are connected to.
@@ -30,7 +29,7 @@ pub(super) async fn find(core: &Core) -> Result<RedisConfig, Failure> {
         return Ok(core.config.clone());
     };
     let replies = ask_all(core, master_name, sentinels).await;
-    let random = usize::try_from(jitter(&*core.env)).unwrap_or(0);
+    let random = usize::try_from(core.env.jitter()).unwrap_or(0);
     replies
         .master(random)
         .map(|master| core.config.at(&master))
@@ -43,8 +42,8 @@ pub(super) async fn moved(core: &Core, current: &RedisConfig) -> Failure {
         return pending().await;
     };
     let current = current.endpoint();
-    for turn in jitter(&*core.env) % 64.. {
-        let mut pause = LOOK_EVERY / 2 + Duration::from_nanos(jitter(&*core.env) % 2_500_000_000);
+    for turn in core.env.jitter() % 64.. {
+        let mut pause = LOOK_EVERY / 2 + Duration::from_nanos(core.env.jitter() % 2_500_000_000);
         if sentinels.iter().any(Endpoint::is_name) {
             // Each query resolves the name again, and so notices that it has moved to other sentinels.
             pause = pause.min(core.config.access.resolve_interval);

@@ -29,7 +29,6 @@ use super::login;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{ConnectionState, not_yet, pause};
 use crate::backend::common::watchers::Watchers;
-use crate::env::jitter;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind, NodeFuture, Watch};
 use crate::telemetry;
@@ -214,7 +213,7 @@ impl WakeupConnection {
     /// There is no connection for a while.
     fn pause(&self, why: Failure, refused: Option<Weak<Connection>>) {
         let env = &*self.core.env;
-        let random = jitter(env);
+        let random = env.jitter();
         self.state.send_modify(|state| {
             let failures = match state {
                 WakeupState::Opening { failures } | WakeupState::Down { failures, .. } => *failures,

@@ -14,7 +14,6 @@ use super::record::Counter;
 use super::session::{Session, found};
 use crate::backend::common::lock;
 use crate::backend::common::task::sleep;
-use crate::env::jitter;
 use crate::id::{Instant, LockName};
 
 /// How many names are remembered. The listing finds the others.
@@ -59,7 +58,7 @@ impl UsedNames {
 pub(super) async fn sweep(core: Arc<Core>) {
     let soon = || {
         let spread = u64::try_from(LISTING.as_millis()).unwrap_or(u64::MAX).max(1);
-        let wait = LISTING / 2 + Duration::from_millis(jitter(&*core.env) % spread);
+        let wait = LISTING / 2 + Duration::from_millis(core.env.jitter() % spread);
         core.env.now().saturating_add(wait)
     };
     let mut listing = soon();
@@ -89,7 +88,7 @@ async fn list(core: &Core, session: &Session) -> Result<(), Error> {
     }
     let parts = session.client.list_children(root).await?;
     let now = core.env.now();
-    let begin = usize::try_from(jitter(&*core.env)).unwrap_or(0).checked_rem(parts.len()).unwrap_or(0);
+    let begin = usize::try_from(core.env.jitter()).unwrap_or(0).checked_rem(parts.len()).unwrap_or(0);
     for part in parts.iter().cycle().skip(begin).take(A_ROUND.min(parts.len())) {
         if core.tree.listed(part).is_some() && !lock(&core.used.names).contains_key(part) {
             core.used.put(part.clone(), now);

@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures::FutureExt;
 
 use super::Driver;
-use crate::env::jitter;
 use crate::id::{Instant, LockName};
 use crate::node::{Blocker, LockMode, NodeError, NodeFuture, Watch};
 
@@ -53,7 +52,7 @@ impl Watching {
         self.arm();
         let env = Arc::clone(&self.driver.env);
         let spread = u64::try_from(ASK_ANYWAY.as_nanos()).unwrap_or(u64::MAX);
-        let anyway = ASK_ANYWAY.saturating_add(Duration::from_nanos(jitter(&*env) % spread));
+        let anyway = ASK_ANYWAY.saturating_add(Duration::from_nanos(env.jitter() % spread));
         let mut anyway = env.sleep_until(env.now().saturating_add(anyway));
         let mut poll = env.sleep_until(poll_at);
         std::future::poll_fn(|context| {

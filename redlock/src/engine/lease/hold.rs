@@ -13,12 +13,12 @@ use crate::protocol::safety::lease::{Event, Length, Outcome, State};
 
 #[derive(Debug, Clone)]
 pub(crate) struct Hold {
-    lease: Arc<Lease>,
+    pub(crate) lease: Arc<Lease>,
     /// The number of earlier holds of this lease.
     number: usize,
-    token: Option<FencingToken>,
-    acquired_at: Instant,
-    ttl: Ttl,
+    pub(crate) token: Option<FencingToken>,
+    pub(crate) acquired_at: Instant,
+    pub(crate) ttl: Ttl,
 }
 
 impl Lease {
@@ -67,22 +67,6 @@ impl Lease {
 }
 
 impl Hold {
-    pub(crate) fn lease(&self) -> &Arc<Lease> {
-        &self.lease
-    }
-
-    pub(crate) fn ttl(&self) -> Ttl {
-        self.ttl
-    }
-
-    pub(crate) fn token(&self) -> Option<FencingToken> {
-        self.token
-    }
-
-    pub(crate) fn acquired_at(&self) -> Instant {
-        self.acquired_at
-    }
-
     /// Stays the same once the hold has ended.
     pub(crate) fn valid_until(&self) -> Instant {
         self.lease.inner().machine.valid_until(self.number)

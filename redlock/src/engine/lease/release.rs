@@ -7,7 +7,6 @@ use super::Lease;
 use super::subscription::{Subscriber, Subscription, Topic};
 use crate::engine::error::{ReleaseError, release_end};
 use crate::engine::report::{NodeVote, Nodes};
-use crate::env::jitter;
 use crate::node::{Refusal, RefusalReason};
 use crate::protocol::safety::lease::{Event, Outcome, State};
 use crate::protocol::safety::session::ReleaseState;
@@ -74,7 +73,7 @@ impl Lease {
         let env = &*self.driver.env;
         let mut backoff = Backoff::new(RETRY_INTERVAL);
         while self.inner().machine.session().release_state() != ReleaseState::Settled {
-            let pause = backoff.pause(RoundFailure::Unreachable, jitter(env));
+            let pause = backoff.pause(RoundFailure::Unreachable, env.jitter());
             env.sleep_until(env.now().saturating_add(pause)).await;
             self.step(Event::RetryReleases);
         }

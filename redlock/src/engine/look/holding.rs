@@ -69,12 +69,12 @@ impl Holding {
 
     /// A hold of this process, completed by what the nodes say about it.
     pub(crate) fn of_this_process(hold: &Hold, shown: Option<Self>) -> Self {
-        let now = hold.lease().now();
+        let now = hold.lease.now();
         let unseen = || Self {
             holder: None,
-            held_for: Some(now.saturating_since(hold.acquired_at())),
+            held_for: Some(now.saturating_since(hold.acquired_at)),
             remaining: Some(hold.valid_until().saturating_since(now)),
-            token: hold.token(),
+            token: hold.token,
             votes: 0,
             is_revoked: false,
             readers: 0,

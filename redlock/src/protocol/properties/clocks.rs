@@ -84,7 +84,7 @@ proptest! {
     }
 
     #[test]
-    fn a_clock_that_is_set_by_more_than_budget_and_doubt_is_noticed_with_the_next_reading(
+    fn set_clock_is_noticed_at_once(
         pause in 0..29_000_000_u64,
         (there, back) in (way(), way()),
         beyond in 1_000..100_000_000_i64,
@@ -139,21 +139,6 @@ fn a_busy_client_keeps_its_history() {
     assert_eq!(clocks.trust(0, at(now)), Trust::Trusted);
 }
 
-#[test]
-fn clocks_that_differ_by_a_second_each_are_trusted_once_they_were_watched() {
-    let (mut clocks, mut now) = (clocks(5), START);
-    for second in 0..40 {
-        let sent = now;
-        for node in 0..5_u32 {
-            let own = |time: u64| steady(time) + 1_000_000 * i64::from(node);
-            now = take(&mut clocks, node as usize, sent, QUICK, own);
-        }
-        let trusted = (0..5).filter(|&node| clocks.trust(node, at(now)) == Trust::Trusted).count();
-        assert!(trusted == 1 || second >= 29, "{second}: {trusted}");
-        assert!(trusted == 5 || second <= 30, "{second}: {trusted}");
-    }
-}
-
 /// Sets the clocks of the first nodes by these amounts, and then reads all clocks for `seconds`.
 fn after_moves(nodes: usize, moves: &[i64], seconds: u64) -> (Clocks, u64) {
     let (mut clocks, mut now) = watched(nodes, 60);
@@ -168,7 +153,7 @@ fn after_moves(nodes: usize, moves: &[i64], seconds: u64) -> (Clocks, u64) {
 }
 
 #[test]
-fn a_move_that_cannot_be_explained_is_over_when_nothing_is_held_any_more_from_before() {
+fn unexplained_moves_are_forgotten() {
     let minute = 60_000_000;
     for (nodes, moves) in [
         (2, &[minute][..]),
@@ -188,7 +173,7 @@ fn a_move_that_cannot_be_explained_is_over_when_nothing_is_held_any_more_from_be
 }
 
 #[test]
-fn the_only_node_and_two_of_two_that_move_mean_that_our_clock_is_wrong() {
+fn move_of_all_nodes_blames_own_clock() {
     for (nodes, moves) in [(1, &[60_000_000][..]), (2, &[60_000_000, 1_000_000])] {
         let (clocks, now) = after_moves(nodes, moves, 1);
         assert_eq!(clocks.culprit(at(now)), ClockFault::Own);

@@ -92,7 +92,7 @@ impl Delay {
         if spread == 0 {
             return self.at_least;
         }
-        self.at_least.saturating_add(Duration::from_nanos(crate::env::jitter(env) % spread))
+        self.at_least.saturating_add(Duration::from_nanos(env.jitter() % spread))
     }
 }
 

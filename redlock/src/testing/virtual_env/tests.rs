@@ -63,7 +63,7 @@ fn trace(seed: u64) -> Vec<(Instant, usize, u64)> {
         let (world, notes) = (sim.env(), notes.clone());
         env.clone().run(async move {
             for _ in 0..50 {
-                let number = crate::env::jitter(&*env);
+                let number = env.jitter();
                 notes.lock().unwrap().push((world.now(), client, number));
                 env.sleep_until(env.now().saturating_add(ms(number % 7))).await;
             }

@@ -16,7 +16,7 @@ use crate::backend::common::failure::Failure;
 use crate::backend::common::lock;
 use crate::backend::common::reconnect::{ConnectionState, longest_pause};
 use crate::backend::common::task::sleep;
-use crate::env::{Env, jitter};
+use crate::env::Env;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 use crate::node::clock::NodeClock;
@@ -81,7 +81,7 @@ async fn follow_slots(core: &Core) {
         failures = if helped { 0 } else { failures.saturating_add(1) };
         // The pause is at least half of its length, so that members are not asked all the time.
         let longest = longest_pause(failures.saturating_add(1));
-        let random = u32::try_from(jitter(&*core.env) % 1_000).unwrap_or(0);
+        let random = u32::try_from(core.env.jitter() % 1_000).unwrap_or(0);
         sleep(&*core.env, longest / 2 + longest / 2 * random / 1_000).await;
         if failures == 0 || !core.masters().is_empty() {
             reason(core).await;

@@ -15,7 +15,6 @@ use crate::backend::redis::client::Client;
 use crate::backend::redis::connection::Outcome;
 use crate::backend::redis::failure::refused_by_server;
 use crate::backend::redis::reply;
-use crate::env::jitter;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind};
 
@@ -129,7 +128,7 @@ impl Look {
     pub(super) async fn changed(&mut self, left: Option<Duration>) -> bool {
         let env = Arc::clone(&self.user.0.core.env);
         let half = u64::try_from(LOOK_EVERY.as_nanos() / 2).unwrap_or(u64::MAX);
-        let routine = LOOK_EVERY.saturating_add(Duration::from_nanos(jitter(&*env) % half));
+        let routine = LOOK_EVERY.saturating_add(Duration::from_nanos(env.jitter() % half));
         // A millisecond later, so that it has expired.
         let expired = left.map_or(Duration::MAX, |left| left.saturating_add(Duration::from_millis(1)));
         let timer = env.sleep_until(env.now().saturating_add(expired.min(routine)));

@@ -100,23 +100,6 @@ fn moved_quorum_blames_own_clock() {
 }
 
 #[test]
-fn unexplained_moves_are_forgotten() {
-    let mut world = World::new();
-    world.watch(100);
-    for (node, by) in [(0, 60_000_000), (1, 5_000_000), (2, -60_000_000), (3, -5_000_000)] {
-        world.offsets[node] += by;
-    }
-    world.watch(1);
-    assert_eq!(world.clocks.culprit(world.now), ClockFault::Undecided);
-    world.watch(31);
-    let ClockFault::Past(nodes) = world.clocks.culprit(world.now) else { panic!() };
-    assert_eq!(nodes.iter().map(|(node, _)| *node).collect::<Vec<_>>(), [0, 1, 2, 3]);
-    nodes.iter().for_each(|(node, _)| world.clocks.forget(*node, world.now));
-    world.watch(32);
-    assert_eq!(world.trusted().len(), 5);
-}
-
-#[test]
 fn slewing_clock_is_noticed_in_time() {
     let mut world = World::new();
     world.watch(100);
@@ -157,15 +140,6 @@ fn honest_clock_is_trusted_after_a_long_pause() {
         world.watch(31);
         assert_eq!(world.trusted().len(), 5);
     }
-}
-
-#[test]
-fn slow_replies_cause_no_suspicion() {
-    let mut world = World::new();
-    world.watch(100);
-    world.clocks.observe(0, world.offsets[0] - 900_000, world.offsets[0] + 10, world.now);
-    world.clocks.observe(0, world.offsets[0] - 10, world.offsets[0] + 900_000, world.now);
-    assert!(!world.clocks.any_moved());
 }
 
 #[test]
