@@ -153,7 +153,7 @@ impl<'a> Acquisition<'a> {
             return Err(NotAcquired::NodeSetChanged { ours, theirs });
         }
         let is_held_here = |slot: usize| core.queue.holder(&self.request.names()[slot]).is_some();
-        Ok(Progress::Next(self.waiter.begin_attempt(is_held_here, self.random())))
+        Ok(Progress::Next(self.waiter.begin_attempt(is_held_here, self.env().jitter())))
     }
 
     async fn round(&mut self) -> Result<Progress, NotAcquired> {
@@ -192,7 +192,7 @@ impl<'a> Acquisition<'a> {
             ended: self.env().now(),
             is_permanent: failure.is_permanent(),
         };
-        let step = self.waiter.on_failure(&round, self.random());
+        let step = self.waiter.on_failure(&round, self.env().jitter());
         // A round that ran out of time says less about the nodes than the one before it.
         let had_no_time = failure.cut_short && failure.cause == RoundFailure::Unreachable;
         if !had_no_time || self.failure.is_none() {
@@ -224,7 +224,7 @@ impl<'a> Acquisition<'a> {
             None => SlotState::Unknown,
         };
         let states: Vec<SlotState> = self.survey().await.iter().map(state).collect();
-        self.waiter.on_survey(&states, self.env().now(), self.random())
+        self.waiter.on_survey(&states, self.env().now(), self.env().jitter())
     }
 
     fn survey(&self) -> impl Future<Output = Arc<[LockView]>> + use<> {
@@ -259,10 +259,6 @@ impl<'a> Acquisition<'a> {
 
     fn env(&self) -> &'a dyn Env {
         &*self.core.driver.env
-    }
-
-    fn random(&self) -> u64 {
-        self.env().jitter()
     }
 }
 

@@ -115,10 +115,13 @@ impl Lease {
             Some(Change::Granted) => meters.held(),
             Some(Change::HandedOver { held_since }) => meters.handed_over(now.saturating_since(held_since)),
             Some(Change::Ended { lost, held_since }) => {
-                meters.ended(lost, || now.saturating_since(held_since));
-                lost.into_iter().for_each(|reason| events::lock_lost(&self.name, reason));
+                meters.ended(lost, || now.saturating_since(held_since))
             }
             None => {}
+        }
+        // The holder must learn of a loss before its keys go, and before a log subscriber can block.
+        if change.is_some_and(|change| change != Change::Granted) {
+            self.changed.notify_waiters();
         }
         if begins_release {
             meters.unsettled();
@@ -132,8 +135,8 @@ impl Lease {
             Some(ReleaseEvent::Stalled) => self.driver.env.spawn(Box::pin(Arc::clone(self).retry_release())),
             None => {}
         }
-        if change.is_some_and(|change| change != Change::Granted) {
-            self.changed.notify_waiters();
+        if let Some(Change::Ended { lost: Some(reason), .. }) = change {
+            events::lock_lost(&self.name, reason);
         }
     }
 

@@ -22,7 +22,7 @@ pub(crate) struct LeaseGuard {
     core: Arc<Core>,
     open: OpenLease,
     /// The queue that the lease was acquired for. It can be handed over only there.
-    key: QueueKey,
+    pub(crate) key: QueueKey,
     /// `None` once the release has begun.
     renewal: Option<RenewalTicket>,
     /// The holder's place in the wait queue.
@@ -46,10 +46,6 @@ impl LeaseGuard {
             core.queue.held(lease);
         }
         Self { core, open, key: key.clone(), renewal: Some(renewal), enqueued, yields: false }
-    }
-
-    pub(crate) fn key(&self) -> &QueueKey {
-        &self.key
     }
 
     pub(crate) fn lease(&self) -> &Arc<Lease> {

@@ -200,7 +200,7 @@ impl LocalQueue {
     /// Offers a lease to the waiter at the head. Returns it if nobody waits any more.
     pub(crate) fn offer(&self, guard: Box<LeaseGuard>) -> Result<(), Box<LeaseGuard>> {
         let mut state = self.state();
-        let line = state.line(guard.key()).filter(|line| line.wants_lease());
+        let line = state.line(&guard.key).filter(|line| line.wants_lease());
         let Some(line) = line else { return Err(guard) };
         line.offered.push(guard);
         let signals = line.mark_changed();

@@ -105,12 +105,9 @@ impl Renewal {
         let mut schedule = self.schedule();
         let times = left.until(schedule.after_success(left));
         let ticket = schedule.plan.add(Arc::clone(lease), times);
-        let is_earlier = schedule.armed.is_none_or(|armed| times.due < armed);
-        if is_earlier {
+        if schedule.armed.is_none_or(|armed| times.due < armed) {
             schedule.armed = Some(times.due);
-        }
-        drop(schedule);
-        if is_earlier {
+            drop(schedule);
             self.wake.notify_one();
         }
         ticket

@@ -18,12 +18,12 @@
 //! | A late quorum grants nothing | `Round::is_late` | `validity_check` | `scenarios::late_replies` |
 //! | An extension never revives a lock | `LockSession::conclude` | `extend_in_time` | `scenarios::late_extension` |
 //! | A lock is lost when no quorum can have it | `Round::conclusion` | `lost_on_majority` | `scenarios::deleted_and_taken` |
-//! | An extension restores a key only in a new memory | `NodeAccount::may_restore` | `restore`, `restore_new_only` | `scenarios::deleted_and_held_in_between` |
+//! | An extension creates a key only in a memory that has not granted it | `NodeAccount::may_restore` | `restore`, `restore_new_only` | `scenarios::deleted_and_held_in_between` |
 //! | A release repeats until no request can take effect | `NodeAccount::is_settled` | `release_unknown`, `adopt_stragglers` | `settled_session_leaves_nothing` |
 //! | **lease** | | | |
 //! | A holder learns of a loss before the validity ends | `LeaseMachine::lost_at` | `lost_ahead` | `scenarios::told_late` |
 //! | A shutdown releases only leases that no caller has | `LeaseMachine::apply` | | `within::lifecycle` |
-//! | The keys of a lost lease stay while its holder may work | `LeaseMachine::lose` | `takeover_delay`, `revoke_keeps_out` | `scenarios::revoked_while_working` |
+//! | After a revocation, or with a takeover delay, lost keys stay until the drop | `LeaseMachine::lose` | `takeover_delay`, `revoke_keeps_out` | `scenarios::revoked_while_working` |
 //! | The keys stay for the minimum hold time | `LeaseMachine::end_hold` | `at_least` | `scenarios::job_runs_twice` |
 //! | A hand-over ends the old hold, and draws a new token | `LeaseMachine::offer`, `LeaseMachine::end_of` | `handoff_hold`, `handoff_token`, `handoff_bound` | `scenarios::handed_over` |
 //! | The next hold begins with half of its TTL | `LeaseMachine::begin` | `handoff_validity` | `scenarios::handed_over_late` |
@@ -38,11 +38,11 @@
 //! | A new memory gets a quarantine | `RestartGuard::next_mark` | `quarantine` | `scenarios::amnesia` |
 //! | Its counters then start above every token | `restart::floor` | `fence_floor` | `scenarios::forgotten_tokens` |
 //! | A floor from the time comes later, and is provisional | `RestartGuard::admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens` |
-//! | Locks end before a quarantine that is too short | `ShortQuarantines::observe` | `max_ttl_lowered` | `scenarios::short_quarantine` |
+//! | A quarantine that is too short is noticed in time | `ShortQuarantines::observe` | `max_ttl_lowered` | `scenarios::short_quarantine` |
 //! | A holder relies on a learnt `maxExpiration` for 30 s at most | `MaxTtlSource::reliable_part` | | `learnt_max_ttl_is_relied_on_up_to_the_default` |
 //! | **clocks** | | | |
 //! | A node whose clock has moved loses its vote | `Clocks::trust`, `RestartGuard::after_clock_move` | `clock_guard` | `scenarios::clock_jump` |
-//! | A wrong own clock ends all locks | `RestartGuard::after_own_clock_move` | `own_clock` | `scenarios::clocks_jump_together` |
+//! | If a quorum of clocks moves together, ours is wrong | `RestartGuard::after_own_clock_move` | `own_clock` | `scenarios::clocks_jump_together` |
 //! | A distant clock gives no fencing token | `RestartGuard::clock_too_far` | `near_clocks` | `scenarios::absent_clock` |
 //! | **membership** | | | |
 //! | Only an address in the roster gets a marker | `membership::judge` | `roster` | `scenarios::edited_list` |
@@ -64,7 +64,10 @@
 //!
 //! | file | check | switch |
 //! |---|---|---|
-//! | `engine/lease.rs`, `engine/lease/requests.rs` | Each step reads the clock under the mutex. Replies become the right events | |
+//! | `api/lock/request.rs` | No TTL, delay or hold time exceeds `maxExpiration`. Every quarantine depends on that | |
+//! | `api/guard.rs`, `api/lock/both.rs` | A lock in two groups is valid only in both, with one token | |
+//! | `engine/lease.rs`, `engine/lease` | A round reads the clock before it sends, a step under the mutex. Replies become events | |
+//! | `engine/monitor.rs`, `engine/monitor/clocks.rs`, `engine/lease_guard.rs` | A wrong own clock or a short quarantine ends every lease, also a new one | |
 //! | `engine/acquisition.rs` | Each round has a new owner token | `fresh_owner` |
 //! | `engine/driver/validation.rs`, `engine/health/votes.rs` | Every vote passes `admit` | |
 //! | `engine/monitor/memories.rs`, `engine/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` skips it | |
@@ -73,9 +76,10 @@
 //! | `engine/period.rs`, `engine/period/copy.rs` | A failed start is taken back. A change of the node set copies all records | `period_rollback`, `copy_all_periods` |
 //! | `api/builder/connect.rs`, `engine/start/latecomers.rs` | No node votes before the preflight checks | `preflight` |
 //! | `api/election.rs`, `api/election/run.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` |
-//! | `env/clock.rs` | The clock counts suspend time | |
+//! | `env/clock.rs`, `env/process.rs` | The clock counts suspend time. A forked child holds nothing | |
 //!
 //! The store must keep the contract in `node.rs`, which `testing::conformance` checks. For Redis these files do that.
+//! Each other store has its contract and limits on its page in `backend`.
 //!
 //! | file | check | switch |
 //! |---|---|---|
@@ -83,6 +87,7 @@
 //! | `backend/redis/scripts` | A counter rises once for each owner, and stays near the clock | `fence_once`, `fence_clamp` |
 //! | `backend/redis/scripts` | Readers exclude writers, each until its own end | `reader_exclusion`, `reader_expiry`, `reader_release`, `reader_clock_shift` |
 //! | `backend/redis/marking.rs`, `backend/redis/carry_over.rs` | A node grants only with the marker that the client has judged | `marker_check`, `quarantine_from_marker` |
+//! | `backend/redis/connection/reader.rs`, `backend/redis/reply.rs` | Each reply reaches its own request | |
 //! | `backend/redis/period.lua` | Only a greater version replaces a record | `period_order` |
 //! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` |
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` |

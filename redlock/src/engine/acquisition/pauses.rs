@@ -14,7 +14,7 @@ impl Acquisition<'_> {
     pub(super) async fn back_off(&mut self, until: Instant) -> Step {
         self.env().sleep_until(until).await;
         let ballots = self.failure.as_ref().map(RoundError::latest_ballots).unwrap_or_default();
-        self.waiter.on_late_replies(&ballots, self.env().now(), self.random())
+        self.waiter.on_late_replies(&ballots, self.env().now(), self.env().jitter())
     }
 
     pub(super) async fn reconnect(&mut self) -> Step {
@@ -38,13 +38,15 @@ impl Acquisition<'_> {
                 .map(|name| Watching::new(&self.core.driver, name, mode))
                 .collect();
         }
-        let random = self.random();
+        let random = self.env().jitter();
         let free_slot = tokio::select! {
             biased;
             () = released_here(self.head.as_ref()) => None,
             slot = until_one_is_free(&mut self.watching, random, poll_at) => slot,
         };
-        free_slot.map_or(Step::Attempt, |slot| self.waiter.on_notified(slot, self.env().now(), self.random()))
+        free_slot.map_or(Step::Attempt, |slot| {
+            self.waiter.on_notified(slot, self.env().now(), self.env().jitter())
+        })
     }
 
     pub(super) async fn stagger(&mut self, until: Instant) -> Step {
@@ -52,7 +54,7 @@ impl Acquisition<'_> {
         if was_released || self.watching[self.waiter.slot()].still_free().await {
             return Step::Attempt;
         }
-        self.waiter.on_taken(self.env().now(), self.random())
+        self.waiter.on_taken(self.env().now(), self.env().jitter())
     }
 }
 

@@ -39,10 +39,7 @@ impl LockState {
             (Self::Suspect { until: one }, Self::Suspect { until: other }) => {
                 Self::Suspect { until: one.min(other) }
             }
-            (Self::Suspect { until }, Self::Held) | (Self::Held, Self::Suspect { until }) => {
-                Self::Suspect { until }
-            }
-            (Self::Held, Self::Held) => Self::Held,
+            (state, Self::Held) | (Self::Held, state) => state,
         }
     }
 }

@@ -168,7 +168,8 @@ impl LeaseMachine {
 
     fn release(&mut self, now: Instant) -> Outcome {
         let is_repeated = self.state == State::Released;
-        if !self.end_hold(now) {
+        let was_kept = is_repeated && !self.session.is_closing();
+        if was_kept || !self.end_hold(now) {
             return Outcome::Refused;
         }
         self.session.release(now);

@@ -45,7 +45,7 @@ fn minimum_hold_time_binds_only_a_delivered_lease() {
     let terms = Terms { at_least: Some(SECOND), ..PLAIN };
     for end in [Event::Release, Event::Drop] {
         assert!(releases(terms, &[end]));
-        assert!(!releases(terms, &[Event::Deliver, end, Event::Drop, Event::Shutdown]));
+        assert!(!releases(terms, &[Event::Deliver, end, end, Event::Drop, Event::Shutdown]));
     }
     assert!(releases(terms, &[Event::Deliver, Event::Abandon]));
 }
