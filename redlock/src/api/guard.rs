@@ -347,6 +347,9 @@ impl LockGuard {
     /// As [`release`](LockGuard::release). Once it has returned `Ok` or [`ReleaseError::NotHeld`], further
     /// calls return the same.
     pub async fn try_release(&mut self) -> Result<(), ReleaseError> {
+        if let [lease] = &mut self.leases[..] {
+            return lease.release(&self.held.holds[0]).await;
+        }
         let releases = self.leases.iter_mut().zip(&self.held.holds).map(|(lease, hold)| lease.release(hold));
         let errors = join_all(releases).await.into_iter().filter_map(Result::err);
         // "Not held" is more important than "not confirmed".

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod tests;
 
+use smallvec::SmallVec;
+
 use super::restart::{ConfigMismatch, mismatch_except_fleet};
 use crate::id::{Incarnation, MemoryStatus, NodeSetConfig};
 use crate::protections::Protections;
@@ -85,7 +87,7 @@ impl Objection {
 
 /// The servers that one round or query has counted, each with its node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Servers(Vec<(Incarnation, usize)>);
+pub(crate) struct Servers(SmallVec<[(Incarnation, usize); 5]>);
 
 impl Servers {
     /// Counts a server for a node. Returns the other node for which it was counted before, if there is one.

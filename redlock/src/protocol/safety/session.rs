@@ -9,8 +9,6 @@ mod round;
 
 use std::time::Duration;
 
-use smallvec::SmallVec;
-
 use super::admit::{Evidence, Objection, Servers, admit};
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
@@ -29,7 +27,7 @@ pub(crate) struct LockSession {
     /// The account of each node.
     nodes: Box<[NodeAccount]>,
     /// Undecided rounds: one while it is acquired, none while it is just held.
-    rounds: SmallVec<[Round; 1]>,
+    rounds: Vec<Round>,
     /// How many rounds were begun.
     begun: u32,
     valid_until: Instant,
@@ -91,7 +89,7 @@ impl LockSession {
             quorum,
             on,
             nodes: vec![NodeAccount::default(); quorum.nodes()].into(),
-            rounds: SmallVec::new(),
+            rounds: Vec::new(),
             begun: 0,
             valid_until: Instant::from_nanos(0),
             release: ReleaseState::NotStarted,
@@ -132,6 +130,7 @@ impl LockSession {
         self.begun = self.begun.wrapping_add(1);
         let id = RoundId(self.begun);
         let votes = VoteTally::new(self.quorum);
+        self.rounds.reserve_exact(1);
         self.rounds.push(Round {
             id,
             votes,
@@ -230,6 +229,7 @@ impl LockSession {
     /// Drops a round that no caller waits for. Its requests stay in the accounts.
     pub(crate) fn forget(&mut self, id: RoundId) {
         self.rounds.retain(|round| round.id != id);
+        self.rounds.shrink_to_fit();
         if !self.on.adopt_stragglers() {
             self.nodes.iter_mut().for_each(NodeAccount::forget_awaited);
         }

@@ -4,20 +4,22 @@
 //! granted stores at least that value. Every later quorum shares a node with them, and that node continues
 //! from there.
 
+use smallvec::{SmallVec, smallvec};
+
 use crate::protocol::Quorum;
 
 /// The counters that the nodes have stored.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Fencing {
     quorum: Quorum,
-    stored: Vec<Option<u64>>,
+    stored: SmallVec<[Option<u64>; 5]>,
     /// The token. It is fixed by the first quorum of grants, and later grants do not change it.
     top: Option<u64>,
 }
 
 impl Fencing {
     pub(crate) fn new(quorum: Quorum) -> Self {
-        Self { quorum, stored: vec![None; quorum.nodes()], top: None }
+        Self { quorum, stored: smallvec![None; quorum.nodes()], top: None }
     }
 
     /// Records that a node has granted or raised its counter, and now stores this value.
