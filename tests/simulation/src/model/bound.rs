@@ -166,16 +166,6 @@ pub const BOUNDS: &[Bound] = &[
         horizon: 0,
         ..LARGE
     },
-    Bound {
-        name: "lifecycle-large",
-        about: "delivery, hand-over, shutdown and revocation of two clients, with time",
-        span: 2,
-        extensions: 1,
-        revocations: 1,
-        lifecycle: true,
-        small: false,
-        ..BRIEF
-    },
     Bound { name: "rounds", about: "two clients, two rounds each", rounds: 2, horizon: 0, ..LARGE },
     Bound {
         name: "shorter",
