@@ -199,7 +199,7 @@ impl<'a> View<'a> {
                 .is_some_and(|ours| ours.epoch == number.saturating_sub(1) && ours.stage == Stage::Settled)
         };
         let ready = || self.old_nodes().filter(is_ready);
-        match self.old_configs().map(|config| config.epoch).max() {
+        match self.nodes.iter().filter_map(|node| self.config(node)).map(|config| config.epoch).max() {
             Some(found) if found > number => Err(Refusal::OtherSet(found)),
             _ if self.settled() >= size => Ok(Progress::Done),
             _ if stages().any(|stage| rank(stage) > 0) => Ok(Progress::Closing),

@@ -94,6 +94,10 @@ pub(super) fn no_false_skip() -> Rule {
         };
         let explains = |(other, starter): (usize, &Call)| {
             let Some(period) = starter.request().and_then(|request| request.once_per) else { return false };
+            // A reply that is polled late misleads the starter about the nodes' time by up to half of the stall.
+            let stall =
+                starter.stalled_until.map_or(Duration::ZERO, |until| until.saturating_since(starter.began));
+            let period = period + stall / 2;
             other != number
                 && starter.wants(name)
                 && starter.lasted_until(call.began.saturating_sub(period + tolerance(scene, [call, starter])))

@@ -204,7 +204,9 @@ pub(super) fn available(scene: &Scene, event: &Event<'_>) -> Verdict {
         }
         // A new process validates its slow nodes in the background. A caller with a short wait, or one that stalls
         // until its deadline, gets the result of a round from before that.
-        _ if (call.stalled_until.is_some() || message.contains("passed the preflight checks"))
+        _ if (call.stalled_until.is_some()
+            || message.contains("passed the preflight checks")
+            || message.contains("has another marker"))
             && call.began < scene.processes[call.process].started + 10 * MAX_ROUND_TRIP =>
         {
             false

@@ -52,6 +52,8 @@ fn change_begins_only_after_the_previous_one() {
     assert_eq!(progress(2, OPEN), Err(Refusal::OtherSet(2)));
     let stages = [OPEN, Stage::Closed, Stage::Settled].map(|stage| progress(1, stage).unwrap());
     assert_eq!(stages, [Progress::Open, Progress::Closing, Progress::Done]);
+    let (plan, states) = (self::plan(2, (1, Role::Joins)), [at(1, 1, Stage::Settled), at(2, 2, OPEN)]);
+    assert_eq!(view(&plan, &states).progress(), Err(Refusal::OtherSet(2)), "only the added node knows");
 }
 
 #[test]
