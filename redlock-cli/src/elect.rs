@@ -4,6 +4,7 @@
 //! manager.
 
 mod health;
+mod reporter;
 
 use std::ffi::OsString;
 use std::ops::ControlFlow;
@@ -20,6 +21,9 @@ use crate::exit::{self, CliError};
 use crate::source::LockSource;
 use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome};
 use crate::telemetry::TelemetryArgs;
+use health::State;
+pub(crate) use health::probe_leading;
+use reporter::Reporter;
 
 /// The pause before the next campaign. After a resignation it lets another candidate win.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -69,7 +73,7 @@ pub(crate) struct Args {
     /// A text that is shown with the leader's name, such as the leader's address
     #[arg(long, value_name = "TEXT")]
     value: Option<String>,
-    /// Write the health of this process to this file about once a second, for --probe; best in memory, such as /run
+    /// Write the health of this process to this file about once a second, for --probe and `redlock leading`; best in memory, such as /run
     #[arg(long, value_name = "FILE")]
     health_file: Option<PathBuf>,
     /// Only check the process that writes this health file, as a liveness probe: 0 means healthy, 1 that it should be restarted
@@ -99,7 +103,11 @@ pub(crate) fn run(args: &Args) -> ExitCode {
             let most = Term::MAX_VALUE_BYTES;
             CliError::Usage(format!("--value: the text has more than {most} bytes; shorten it")).report()
         }
-        Ok(_) => supervise::front("elect-keeper"),
+        Ok(_) => {
+            let code = supervise::front("elect-keeper");
+            args.health_file.iter().for_each(|file| health::withdraw(file));
+            code
+        }
         Err(error) => error.report(),
     }
 }
@@ -126,12 +134,15 @@ impl Args {
         let margins = self.source.margins(&locks, self.grace)?;
         let election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
         let election = self.takeover_delay.into_iter().fold(election, Election::takeover_delay);
-        if let Some(file) = &self.health_file {
-            health::write_regularly(file.clone(), election.clone()).map_err(|error| {
-                CliError::Misconfigured(format!("--health-file: {}: {error}", file.display()))
-            })?;
-        }
-        let result = self.campaign(&election, margins, keeper).await;
+        let reporter = match &self.health_file {
+            None => Reporter::silent(),
+            Some(file) => Reporter::start(file.clone(), election.clone(), margins.check_interval()).map_err(
+                |error| CliError::Misconfigured(format!("--health-file: {}: {error}", file.display())),
+            )?,
+        };
+        let result = self.campaign(&election, &reporter, margins, keeper).await;
+        reporter.set_unless_stalled(State::Ended);
+        reporter.flush().await;
         locks.shutdown(Duration::from_secs(1)).await;
         result
     }
@@ -139,15 +150,17 @@ impl Args {
     async fn campaign(
         &self,
         election: &Election,
+        reporter: &Reporter,
         margins: Margins,
         keeper: &mut Keeper,
     ) -> Result<ExitCode, CliError> {
         loop {
+            reporter.set(State::Standby);
             if self.verbose {
                 keeper.say(format!("candidate {} waits to lead", election.candidate()));
             }
             let next = match keeper.unless_interrupted(|| campaign_unless_refused(election)).await?? {
-                Ok(leadership) => self.lead(leadership, margins, keeper).await?,
+                Ok(leadership) => self.lead(leadership, reporter, margins, keeper).await?,
                 Err(error) if is_temporary(&error) => ControlFlow::Continue(()),
                 Err(CampaignError::Acquire(AcquireError::TtlAboveMax { ttl, max })) => {
                     return Err(CliError::Misconfigured(format!(
@@ -169,6 +182,7 @@ impl Args {
     async fn lead(
         &self,
         mut leadership: Leadership,
+        reporter: &Reporter,
         margins: Margins,
         keeper: &mut Keeper,
     ) -> Result<ControlFlow<ExitCode>, CliError> {
@@ -186,7 +200,11 @@ impl Args {
             keeper.say(format!("leads {}, epoch {}", leadership.name(), leadership.epoch()));
         }
         let job = Job::new(leadership.name(), self.words.clone());
+        reporter.set(State::Leading);
         let outcome = job.run(&leadership.term(), margins, keeper).await?;
+        // The file must not name this leader once the next one can begin.
+        reporter.set_unless_stalled(State::Stopping);
+        reporter.flush().await;
         let resigned = leadership.resign().await;
         if self.verbose {
             keeper.say(resigned.as_ref().map_or_else(ToString::to_string, |()| "resigned".to_owned()));

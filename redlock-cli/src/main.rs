@@ -14,6 +14,7 @@ mod duration;
 mod elect;
 mod exit;
 mod init;
+mod leading;
 mod list;
 mod man;
 mod nodes;
@@ -54,6 +55,7 @@ enum Command {
     ElectKeeper(elect::Args),
     #[command(name = "exec-command", hide = true)]
     Exec(supervise::ExecArgs),
+    Leading(leading::Args),
     Observe(observe::Args),
     Init(init::Args),
     Status(status::Args),
@@ -81,6 +83,7 @@ fn main() -> ExitCode {
         Command::Elect(args) => elect::run(&args),
         Command::ElectKeeper(args) => elect::run_keeper(&args),
         Command::Exec(args) => supervise::exec(args),
+        Command::Leading(args) => leading::run(&args),
         Command::Observe(args) => observe::run(args),
         Command::Init(args) => init::run(args),
         Command::Status(args) => status::run(args),

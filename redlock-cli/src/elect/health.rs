@@ -1,85 +1,147 @@
-//! The health file of a candidate, and the probe that reads it.
+//! The health file of a candidate, and the probes that read it.
 //!
 //! The file is one line, `UNTIL STATE`. The state is valid until that time of this machine's suspend-aware clock. A candidate that hangs
-//! no longer writes the file, so its state expires.
+//! no longer writes the file, so its state expires. The state of a leader never outlasts its leadership.
 
+use std::fmt;
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use redlock::{Election, Health, Instant};
-use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use redlock::Instant;
 
-use crate::atomic_file;
-use crate::exit;
-use crate::output;
+use crate::{atomic_file, exit, output};
 
-const WRITE_INTERVAL: Duration = Duration::from_secs(1);
-/// Much longer than the interval, because a machine may be busy.
-const VALID_FOR: Duration = Duration::from_secs(10);
+/// The longest validity of a report. Much longer than the time between two writes, because a machine may be busy.
+pub(super) const VALID_FOR: Duration = Duration::from_secs(10);
 
-/// Writes the file now, and regularly from a task of this runtime. A runtime that hangs does not run the task.
-pub(super) fn write_regularly(file: PathBuf, election: Election) -> io::Result<()> {
-    write(&file, election.health())?;
-    tokio::spawn(async move {
-        loop {
-            sleep(WRITE_INTERVAL).await;
-            let (file, health) = (file.clone(), election.health());
-            // A disk that hangs must not block this runtime, which ends the command in time. An error needs no report: the next
-            // write may succeed, and otherwise the probe finds an expired state.
-            let _ = spawn_blocking(move || write(&file, health)).await;
-        }
-    });
-    Ok(())
+/// The state of a candidate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum State {
+    Standby,
+    /// It leads, and runs its command.
+    Leading,
+    /// It leads, and its command is ending.
+    Stopping,
+    /// The check has failed, for this reason.
+    Stalled(String),
+    Overdue,
+    Refused,
+    Wedged,
+    Ended,
 }
 
-fn write(file: &Path, health: Health) -> io::Result<()> {
-    let until = Instant::now().saturating_add(VALID_FOR).as_nanos();
-    let state = match health {
-        Health::Standby => "standby",
-        Health::Leading { .. } => "leading",
-        _ if health.is_ok() => "well",
-        Health::Overdue { .. } => "overdue",
-        Health::CannotWin => "refused",
-        _ => "wedged",
-    };
-    atomic_file::replace(file, format!("{until} {state}\n").as_bytes())
+/// The content of a health file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Report {
+    pub(super) until: Instant,
+    pub(super) state: State,
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ", self.until.as_nanos())?;
+        f.write_str(match &self.state {
+            State::Standby => "standby",
+            State::Leading => "leading",
+            // The only other word that probes of earlier versions accept as healthy.
+            State::Stopping => "well",
+            State::Stalled(why) => return write!(f, "stalled {why}"),
+            State::Overdue => "overdue",
+            State::Refused => "refused",
+            State::Wedged => "wedged",
+            State::Ended => "ended",
+        })
+    }
+}
+
+impl Report {
+    fn parse(text: &str) -> Option<Self> {
+        let (until, state) = text.trim_end().split_once(' ')?;
+        let state = match state.split_once(' ').unwrap_or((state, "")) {
+            ("standby", _) => State::Standby,
+            ("leading", _) => State::Leading,
+            ("well", _) => State::Stopping,
+            ("stalled", why) => State::Stalled(why.to_owned()),
+            ("overdue", _) => State::Overdue,
+            ("refused", _) => State::Refused,
+            ("wedged", _) => State::Wedged,
+            ("ended", _) => State::Ended,
+            _ => return None,
+        };
+        Some(Self { until: Instant::from_nanos(until.parse().ok()?), state })
+    }
+
+    fn read(file: &Path) -> Result<Self, String> {
+        // The limit is for files that are no health files.
+        let text = File::open(file).and_then(|file| io::read_to_string(file.take(4_096)));
+        Self::parse(&text.map_err(|error| error.to_string())?)
+            .ok_or_else(|| "this is not a health file; give the path of --health-file".to_owned())
+    }
+
+    pub(super) fn write(&self, file: &Path) -> io::Result<()> {
+        atomic_file::replace(file, format!("{self}\n").as_bytes())
+    }
+
+    /// The role of a healthy candidate, or why it is unhealthy. Read `now` after the file.
+    fn role(&self, now: Instant) -> Result<&'static str, String> {
+        let role = match &self.state {
+            State::Standby => Ok("standby"),
+            State::Leading => Ok("leading"),
+            State::Stopping => Ok("stopping"),
+            State::Stalled(why) => return Err(why.clone()),
+            State::Overdue => Err("the leadership was lost, and the command has not ended"),
+            State::Refused => Err("the nodes refuse the login or the settings of the candidate"),
+            State::Wedged => Err("the leadership is not renewed any more"),
+            State::Ended => return Err("the candidate has ended".to_owned()),
+        };
+        if now >= self.until {
+            let ago = now.saturating_since(self.until);
+            return Err(format!("the candidate has not written it in time; it expired {ago:.0?} ago"));
+        }
+        if self.until > now.saturating_add(VALID_FOR) {
+            return Err("it was written before this machine restarted, or on another machine".to_owned());
+        }
+        role.map_err(str::to_owned)
+    }
+
+    /// As [`role`](Self::role), but only a leader that runs its command passes.
+    fn leading(&self, now: Instant) -> Result<&'static str, String> {
+        match (self.role(now)?, &self.state) {
+            (role, State::Leading) => Ok(role),
+            (_, State::Stopping) => Err("the leader is stopping".to_owned()),
+            _ => Err("the candidate is a standby".to_owned()),
+        }
+    }
 }
 
 /// Says whether the candidate that writes this file is healthy.
 pub(super) fn probe(file: &Path) -> ExitCode {
-    // The limit is for files that are no health files.
-    let text = File::open(file).and_then(|file| io::read_to_string(file.take(4_096)));
-    match check(text, Instant::now()) {
-        Ok(state) => {
-            output::line(state);
+    answer(file, Report::role)
+}
+
+/// Says whether the candidate that writes this file leads and runs its command.
+pub(crate) fn probe_leading(file: &Path) -> ExitCode {
+    answer(file, Report::leading)
+}
+
+fn answer(file: &Path, ask: fn(&Report, Instant) -> Result<&'static str, String>) -> ExitCode {
+    match Report::read(file).and_then(|report| ask(&report, Instant::now())) {
+        Ok(role) => {
+            output::line(role);
             ExitCode::SUCCESS
         }
         Err(why) => exit::failure(format!("{}: {why}", file.display())),
     }
 }
 
-fn check(text: io::Result<String>, now: Instant) -> Result<String, String> {
-    let text = text.map_err(|error| error.to_string())?;
-    let fields = text.trim_end().split_once(' ');
-    let fields = fields.and_then(|(until, state)| Some((Instant::from_nanos(until.parse().ok()?), state)));
-    let Some((until, state)) = fields else {
-        return Err("this is not a health file; give the path of --health-file".to_owned());
-    };
-    if now >= until {
-        return Err(format!(
-            "the candidate has not written it for {:.0?}",
-            now.saturating_since(until) + VALID_FOR
-        ));
-    }
-    match state {
-        "standby" | "leading" | "well" => Ok(state.to_owned()),
-        "refused" => Err("the nodes refuse the login or the settings of the candidate".to_owned()),
-        "overdue" => Err("the leadership was lost, and the command has not ended".to_owned()),
-        _ => Err("the leadership is not renewed any more".to_owned()),
+/// Withdraws the healthy report of a keeper that has died.
+pub(super) fn withdraw(file: &Path) {
+    if Report::read(file).is_ok_and(|report| report.role(Instant::now()).is_ok()) {
+        // After an error the report expires.
+        let _ = Report { until: Instant::now(), state: State::Ended }.write(file);
     }
 }
 
@@ -87,17 +149,44 @@ fn check(text: io::Result<String>, now: Instant) -> Result<String, String> {
 mod tests {
     use super::*;
 
+    const NOW: Instant = Instant::from_nanos(100);
+
+    fn report(text: &str) -> Report {
+        let report = Report::parse(text).unwrap();
+        assert_eq!(report.to_string(), text);
+        report
+    }
+
     #[test]
     fn only_a_fresh_and_good_state_is_healthy() {
-        let at = |nanos| Instant::from_nanos(nanos);
-        let checked = |text: &str| check(Ok(text.to_owned()), at(100));
-        assert_eq!(checked("101 leading\n"), Ok("leading".to_owned()));
-        assert_eq!(checked("101 standby\n"), Ok("standby".to_owned()));
-        for bad in
-            ["100 leading\n", "101 overdue\n", "101 wedged\n", "101 refused\n", "", "leading", "x leading"]
+        for (text, role) in [("101 leading", "leading"), ("101 standby", "standby"), ("101 well", "stopping")]
         {
-            assert!(checked(bad).is_err(), "{bad:?}");
+            assert_eq!(report(text).role(NOW), Ok(role));
         }
-        assert!(check(Err(io::ErrorKind::NotFound.into()), at(0)).is_err());
+        for bad in ["100 leading", "101 overdue", "101 wedged", "101 refused", "101 ended"] {
+            assert!(report(bad).role(NOW).is_err(), "{bad}");
+        }
+        assert_eq!(report("1 stalled no reply").role(NOW), Err("no reply".to_owned()));
+    }
+
+    #[test]
+    fn only_a_fresh_leader_is_leading() {
+        assert!(report("101 leading").leading(NOW).is_ok());
+        for bad in ["100 leading", "101 standby", "101 well", "101 wedged", "101 stalled why"] {
+            assert!(report(bad).leading(NOW).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_report_from_before_a_reboot_is_refused() {
+        assert!(report("10000000100 leading").role(NOW).is_ok());
+        assert!(report("10000000101 leading").role(NOW).unwrap_err().contains("restarted"));
+    }
+
+    #[test]
+    fn other_text_is_no_report() {
+        for text in ["", "leading", "x leading", "101 what"] {
+            assert_eq!(Report::parse(text), None, "{text}");
+        }
     }
 }

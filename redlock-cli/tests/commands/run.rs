@@ -5,6 +5,7 @@ mod elect;
 mod leftovers;
 mod loss;
 mod outages;
+mod probes;
 mod readers;
 mod sharing;
 mod signals;

@@ -1,0 +1,30 @@
+//! `redlock leading`: a probe that succeeds only on the leader.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// Succeed only if the `redlock elect` on this machine leads
+///
+/// Use it as a probe that routes traffic to the leader. It reads the file of `redlock elect --health-file`, and contacts no node. It
+/// fails on a standby and on a leader whose command is stopping. If `redlock elect` is killed or frozen, it fails before the
+/// leadership expires.
+///
+/// Do not use it as a liveness probe, which would restart every standby; `redlock elect --probe` is for that. As a readiness probe it
+/// stalls a rolling update, because standbys never become ready. It is no fencing either: a former leader still gets requests until the
+/// router has noticed the change.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  redlock elect --health-file /run/scheduler.health scheduler -- /usr/bin/scheduler
+  redlock leading /run/scheduler.health
+
+Exit codes: 0 it leads, 1 it does not lead or that is unknown, 64 usage")]
+pub(crate) struct Args {
+    /// The health file of the candidate
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+}
+
+pub(crate) fn run(args: &Args) -> ExitCode {
+    crate::elect::probe_leading(&args.file)
+}

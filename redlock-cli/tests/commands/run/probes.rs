@@ -1,0 +1,75 @@
+//! The health file of `redlock elect`, as `redlock leading` and `redlock elect --probe` read it.
+
+use std::process::Stdio;
+
+use rustix::process::Signal;
+
+use crate::processes::{Running, children, send, start, until_gone};
+use crate::support::{Finished, Sandbox, finish, redlock, until};
+
+/// Starts a candidate with this health file.
+pub(super) fn candidate(sandbox: &Sandbox, file: &str, options: &[&str], script: &str) -> Running {
+    let arguments = [&["--health-file", file], options, &["a", "sh", "-c", script]].concat();
+    start(sandbox.redlock("elect", &arguments).stdin(Stdio::piped()))
+}
+
+pub(super) fn leading(sandbox: &Sandbox, file: &str) -> Finished {
+    finish(redlock(["leading"]).arg(sandbox.path(file)))
+}
+
+pub(super) fn liveness(sandbox: &Sandbox, file: &str) -> Finished {
+    finish(redlock(["elect", "--probe"]).arg(sandbox.path(file)))
+}
+
+fn leader(sandbox: &Sandbox, options: &[&str], script: &str) -> Running {
+    let mut leader = candidate(sandbox, "leader", options, script);
+    assert_eq!(leader.line(), "up");
+    until("it leads", || leading(sandbox, "leader").code == Some(0));
+    leader
+}
+
+const SERVE: &str = "echo up; read go";
+
+#[test]
+fn only_the_leader_is_leading() {
+    let sandbox = Sandbox::new();
+    leading(&sandbox, "leader").exits(1).reports("No such file");
+    let mut first = leader(&sandbox, &[], SERVE);
+    let mut second = candidate(&sandbox, "standby", &[], SERVE);
+    until("the standby is healthy", || liveness(&sandbox, "standby").code == Some(0));
+    leading(&sandbox, "standby").exits(1).reports("standby");
+    first.close_stdin();
+    assert_eq!(second.line(), "up");
+    leading(&sandbox, "leader").exits(1);
+    until("the next one leads", || leading(&sandbox, "standby").stdout == "leading\n");
+    first.finish();
+    liveness(&sandbox, "leader").exits(1).reports("has ended");
+}
+
+#[test]
+fn both_probes_fail_after_a_crash() {
+    for kills_keeper in [true, false] {
+        let sandbox = Sandbox::new();
+        let leader = leader(&sandbox, &[], SERVE);
+        let processes = [leader.pid(), children(leader.pid())[0]];
+        send(processes[usize::from(kills_keeper)], Signal::KILL);
+        until_gone(&processes);
+        leading(&sandbox, "leader").exits(1).reports("has ended");
+        liveness(&sandbox, "leader").exits(1).reports("has ended");
+    }
+}
+
+#[test]
+fn a_frozen_leader_is_not_leading_when_the_next_one_starts() {
+    let sandbox = Sandbox::new();
+    let frozen = leader(&sandbox, &["--ttl", "3"], SERVE);
+    let processes = [frozen.pid(), children(frozen.pid())[0]];
+    for pid in processes {
+        send(pid, Signal::STOP);
+    }
+    let mut next = candidate(&sandbox, "next", &[], SERVE);
+    let (line, probed) = (next.line(), leading(&sandbox, "leader"));
+    send(processes[1], Signal::KILL);
+    assert_eq!(line, "up");
+    probed.exits(1).reports("expired");
+}
