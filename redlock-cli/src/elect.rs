@@ -4,6 +4,7 @@
 //! manager.
 
 mod health;
+mod priority;
 mod reporter;
 
 use std::ffi::OsString;
@@ -70,6 +71,8 @@ pub(crate) struct Args {
     /// and the delay together must not exceed maxExpiration.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     takeover_delay: Option<Duration>,
+    #[command(flatten)]
+    priority: priority::PriorityArgs,
     /// A text that is shown with the leader's name, such as the leader's address
     #[arg(long, value_name = "TEXT")]
     value: Option<String>,
@@ -134,6 +137,7 @@ impl Args {
         let margins = self.source.margins(&locks, self.grace)?;
         let election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
         let election = self.takeover_delay.into_iter().fold(election, Election::takeover_delay);
+        let election = self.priority.apply(election, keeper);
         let reporter = match &self.health_file {
             None => Reporter::silent(),
             Some(file) => Reporter::start(file.clone(), election.clone(), margins.check_interval()).map_err(

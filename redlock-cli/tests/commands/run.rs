@@ -5,6 +5,7 @@ mod elect;
 mod leftovers;
 mod loss;
 mod outages;
+mod priority;
 mod probes;
 mod readers;
 mod sharing;

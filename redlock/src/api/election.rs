@@ -7,6 +7,7 @@ mod health;
 mod leadership;
 mod observe;
 mod office;
+mod priority;
 mod record;
 mod run;
 mod term;

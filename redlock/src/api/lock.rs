@@ -4,6 +4,7 @@ mod both;
 mod duplicates;
 mod failure;
 mod period;
+mod priority;
 mod request;
 mod several;
 mod shared;
@@ -61,6 +62,8 @@ pub struct Lock {
     at_least: Option<Duration>,
     /// The minimum time between two starts.
     once_per: Option<Duration>,
+    /// The rank of an election's candidate in the wait queue of the nodes.
+    priority: u64,
     kind: LockKind,
     /// Text that describes the holder to people.
     description: Option<Arc<str>>,
@@ -98,6 +101,7 @@ impl Lock {
             takeover_delay: Duration::ZERO,
             at_least: None,
             once_per: None,
+            priority: 0,
             kind: LockKind::Exclusive,
             description: None,
             second: None,

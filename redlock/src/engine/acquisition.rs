@@ -66,7 +66,7 @@ pub(crate) struct Acquisition<'a> {
     /// The owner token of the latest round.
     pub(crate) last_owner: Option<OwnerToken>,
     waiter: Waiter<OwnerId>,
-    /// The head of the local queue. Readers, and acquisitions with a limit of retries, have none.
+    /// The head of the local queue. Readers, and acquisitions with a priority or a limit of retries, have none.
     head: Option<QueueTicket<'a>>,
     /// The place in the wait queue of the nodes, from the first round on.
     enqueued: Option<Enqueued>,
@@ -142,8 +142,7 @@ impl<'a> Acquisition<'a> {
 
     async fn begin_attempt(&mut self) -> Result<Progress, NotAcquired> {
         let core = self.core;
-        // In the queue, a caller with a limit of retries could wait for ever behind callers without one.
-        if self.request.max_retries.is_none() && self.request.key.kind != LockKind::Shared {
+        if self.request.queues_locally() {
             let handed_over = interruptible(core, self.request.deadline, self.wait_for_turn());
             if let Some(acquired) = handed_over.await? {
                 return Ok(Progress::Done(acquired));

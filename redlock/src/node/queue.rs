@@ -15,7 +15,8 @@ use crate::id::{LockName, Ttl};
 pub struct Ticket([u8; Self::BYTES]);
 
 impl Ticket {
-    /// The length of its text: 16 digits of time, 7 random digits, and `w` (writer) or `r` (reader).
+    /// The length of its text: 16 digits of time, 7 random digits, and `w` (writer) or `r` (reader). A candidate
+    /// with a [priority](crate::Election::priority) has other characters in place of the digits.
     pub const BYTES: usize = 24;
 
     /// The ticket of a writer that arrives at `micros` on the nodes' clocks. `random` breaks ties.
@@ -23,6 +24,28 @@ impl Ticket {
         let mut text = [b'w'; Self::BYTES];
         write_digits::<16>(&mut text, micros);
         write_digits::<7>(&mut text[16..], random);
+        Self(text)
+    }
+
+    /// As [`new`](Self::new), but before every ticket of a lower priority. `new` has priority 0.
+    ///
+    /// The text is `0` and 22 digits of base 64: the inverted priority (64 bits), the time (52 bits, enough until the
+    /// year 2112) and 12 random bits. The first of these digits has two bits, so it sorts before a decimal digit.
+    /// Released clients compare in the server's locale, where the leading `0` decides against their own tickets.
+    pub(crate) fn with_priority(priority: u64, micros: u64, random: u64) -> Self {
+        const DIGITS: &[u8; 64] = b"+,-.0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx";
+        const RANDOM_BITS: u32 = 12;
+        if priority == 0 {
+            return Self::new(micros, random);
+        }
+        let arrival = (micros.min(u64::MAX >> RANDOM_BITS) << RANDOM_BITS) | (random % (1 << RANDOM_BITS));
+        let mut rank = (u128::from(!priority) << u64::BITS) | u128::from(arrival);
+        let mut text = [b'w'; Self::BYTES];
+        text[0] = b'0';
+        for digit in text[1..Self::BYTES - 1].iter_mut().rev() {
+            *digit = DIGITS[(rank % 64) as usize];
+            rank /= 64;
+        }
         Self(text)
     }
 
@@ -43,7 +66,7 @@ impl Ticket {
         text.try_into().ok().map(Self)
     }
 
-    /// The text to store. Texts sort as their tickets do.
+    /// The text to store. Texts sort as their tickets do, byte by byte.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -119,5 +142,15 @@ mod tests {
     fn tickets_sort_by_time_first() {
         assert_eq!(Ticket::new(1_798_177_249_231_918, 123_456_789).as_bytes(), b"17981772492319183456789w");
         assert!(Ticket::new(9, 9_999_999) < Ticket::new(10, 0));
+    }
+
+    #[test]
+    fn priority_sorts_before_time() {
+        let priorities = [u64::MAX, 1 << 63, 20_261_226_101_500, 64, 63, 10, 9, 2, 1, 0];
+        let arrivals = [(0, 0), (0, 4_095), (1, 0), (63, u64::MAX), (64, 0), (1_798_177_249_231_918, 0)];
+        let tickets = priorities
+            .map(|priority| arrivals.map(|(at, random)| Ticket::with_priority(priority, at, random)));
+        assert!(tickets.as_flattened().is_sorted_by(|one, next| one < next), "{tickets:?}");
+        assert_eq!(Ticket::with_priority(1, 1, 2).as_bytes(), b"0.xxxxxxxxxxS+++++++,+-w");
     }
 }

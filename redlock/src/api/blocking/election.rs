@@ -20,6 +20,12 @@ impl Election {
         Self { inner }
     }
 
+    /// As [`Election::priority`](crate::Election::priority).
+    #[must_use]
+    pub fn priority(self, priority: u64) -> Self {
+        Self::new(self.inner.priority(priority))
+    }
+
     /// As [`Election::campaign`](crate::Election::campaign); blocks until it is won or a limit is reached.
     ///
     /// # Errors

@@ -70,7 +70,11 @@ impl Lock {
         };
         let key = QueueKey { name, kind: self.kind };
         let options = self.hold_options(core, ttl);
-        Ok(Acquisition::new(core, Request { key, permits, options, started, deadline, max_retries }))
+        let priority = if core.has_wait_queue { self.priority } else { 0 };
+        Ok(Acquisition::new(
+            core,
+            Request { key, permits, options, started, deadline, max_retries, priority },
+        ))
     }
 
     fn hold_options(&self, core: &Core, ttl: Ttl) -> HoldOptions {

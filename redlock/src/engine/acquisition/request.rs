@@ -13,9 +13,17 @@ pub(crate) struct Request {
     /// The end of the wait limit.
     pub(crate) deadline: Option<Instant>,
     pub(crate) max_retries: Option<u32>,
+    /// The rank in the wait queue of the nodes: the highest goes first. 0 if they have no queue.
+    pub(crate) priority: u64,
 }
 
 impl Request {
+    /// Whether the caller waits behind the other callers of this process. One with a limit of retries could wait
+    /// there for ever. One with a priority needs its own entry on the nodes, even while this process holds the lock.
+    pub(super) fn queues_locally(&self) -> bool {
+        self.max_retries.is_none() && self.key.kind != LockKind::Shared && self.priority == 0
+    }
+
     /// The name of the wait queue on the nodes. Semaphores with different numbers of permits have different
     /// queues, so that a narrow one blocks no wider one.
     pub(super) fn queue_name(&self) -> &LockName {

@@ -31,7 +31,8 @@ impl Acquisition<'_> {
             let released_at = self.head.as_ref().map(QueueTicket::released_at).unwrap_or_default();
             let waited = self.env().now().saturating_since(self.request.started.max(released_at));
             let arrival = hint.saturating_sub(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX));
-            let ticket = Ticket::new(arrival, self.env().jitter()).with_mode(self.request.options.mode());
+            let ticket = Ticket::with_priority(self.request.priority, arrival, self.env().jitter())
+                .with_mode(self.request.options.mode());
             let place = QueuePlace::new(self.request.queue_name().clone(), ticket);
             let enqueued = Enqueued::new(&self.core.driver, place, self.request.options.terms.node_timeout);
             if let Some(head) = &self.head {

@@ -8,6 +8,7 @@ mod holding;
 mod interrupted;
 mod least_time;
 mod periods;
+mod priority;
 mod races;
 mod revoking;
 mod semaphore;

@@ -12,12 +12,20 @@ local function entry_millis(queue, at)
     if millis > 0 and millis <= MAX_ENTRY_MILLIS then return millis end
 end
 
+-- Says whether the entry at position `at` ranks behind `ticket`. The operator > would follow the server's locale.
+local function is_behind(queue, at, ticket)
+    for index = 1, TICKET_LENGTH do
+        local stored, own = string.byte(queue, at + index - 1), string.byte(ticket, index)
+        if stored ~= own then return stored > own end
+    end
+end
+
 -- Splits a queue into the entries before and after `ticket`, and says whether it has an entry for it.
 local function split_queue(queue, ticket)
     local at = string.find(queue, ticket, 1, true)
     if at then return string.sub(queue, 1, at - 1), string.sub(queue, at + ENTRY_LENGTH), true end
     local cut = #queue
-    while cut > 0 and string.sub(queue, cut - ENTRY_LENGTH + 1, cut - ENTRY_LENGTH + TICKET_LENGTH) > ticket do
+    while cut > 0 and is_behind(queue, cut - ENTRY_LENGTH + 1, ticket) do
         cut = cut - ENTRY_LENGTH
     end
     return string.sub(queue, 1, cut), string.sub(queue, cut + 1), false

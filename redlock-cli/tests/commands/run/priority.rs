@@ -1,0 +1,115 @@
+//! `redlock elect --priority`.
+
+use std::collections::VecDeque;
+use std::fs;
+
+use redlock::testing::servers::RedisFleet;
+use redlock::{Locks, blocking};
+use rustix::process::Signal;
+
+use crate::processes::{Running, start};
+use crate::support::{Sandbox, finish, fleet, on, until};
+
+/// Candidates for one name. Each leader adds its label to a file.
+struct Replicas {
+    fleet: RedisFleet,
+    locks: blocking::Locks,
+    sandbox: Sandbox,
+}
+
+impl Replicas {
+    fn new() -> Self {
+        let fleet = fleet(3);
+        let locks = Locks::builder().nodes(fleet.urls()).build_blocking().unwrap();
+        let sandbox = Sandbox::new();
+        sandbox.write("leaders", "");
+        Self { fleet, locks, sandbox }
+    }
+
+    /// Returns when the candidate leads, or waits as the last of `waiters`.
+    fn start(&self, label: &str, priority: &str, work: &str, waiters: usize) -> Running {
+        let script = format!("echo {label} >>leaders; {work}");
+        let mut elect = on(&self.fleet, &["elect", "--priority", priority, "a", "sh", "-c", &script]);
+        let running = start(elect.current_dir(self.sandbox.path("")));
+        self.settle(waiters);
+        running
+    }
+
+    /// Waits until a leader has begun its work, and so many candidates wait.
+    fn settle(&self, waiters: usize) {
+        until("the candidates are in place", || {
+            let view = self.locks.look("a").unwrap();
+            view.holder().is_some() && view.waiters() == Some(waiters) && !self.leaders().is_empty()
+        });
+    }
+
+    fn leaders(&self) -> Vec<String> {
+        fs::read_to_string(self.sandbox.path("leaders")).unwrap().lines().map(str::to_owned).collect()
+    }
+}
+
+const SERVE: &str = "exec sleep 1000";
+
+fn stop(replica: Running) {
+    replica.signal(Signal::TERM);
+    assert_eq!(replica.finish().exits(143).stderr, "");
+}
+
+#[test]
+fn rollout_changes_the_leader_once() {
+    let replicas = Replicas::new();
+    let mut running: VecDeque<_> =
+        (0..5).map(|index| replicas.start(&format!("old-{index}"), "2014003", SERVE, index)).collect();
+    for index in 0..5 {
+        running.push_back(replicas.start(&format!("new-{index}"), "2015000", SERVE, 5));
+        assert_eq!(replicas.leaders().len(), 1 + index.min(1), "a leader is never deposed");
+        stop(running.pop_front().unwrap());
+        until("the next one leads", || replicas.leaders().len() > 1);
+        replicas.settle(4);
+    }
+    assert_eq!(replicas.leaders(), ["old-0", "new-0"]);
+    running.into_iter().rev().for_each(stop);
+}
+
+#[test]
+fn highest_goes_first_and_equals_in_order() {
+    let replicas = Replicas::new();
+    let leader = replicas.start("leader", "0", SERVE, 0);
+    let priorities = ["0", "24", "20261226101500", "25", "24", "18446744073709551615", "0"];
+    let enqueue =
+        |(index, priority): (usize, &str)| replicas.start(&index.to_string(), priority, "", index + 1);
+    let waiting: Vec<_> = priorities.into_iter().enumerate().map(enqueue).collect();
+    stop(leader);
+    waiting.into_iter().for_each(|replica| drop(replica.finish().exits(0)));
+    assert_eq!(replicas.leaders(), ["leader", "5", "2", "3", "1", "4", "0", "6"]);
+}
+
+#[test]
+fn priority_without_a_queue_warns_once() {
+    let (sandbox, fleet) = (Sandbox::new(), fleet(1));
+    let elect =
+        |options: &[&str]| finish(sandbox.redlock("elect", &[options, &["a", "true"]].concat())).exits(0);
+    elect(&["--priority", "1"]).reports("--priority has no effect: ").reports("has no wait queue");
+    assert_eq!(elect(&["--priority", "1", "--log", "json"]).stderr.matches("has no effect").count(), 1);
+    assert_eq!(elect(&["--priority", "0"]).stderr, "");
+
+    let with_setting = |setting: &str| {
+        let file =
+            sandbox.write("etc.toml", &format!("[lock.redlock]\nnodes = {:?}\n{setting}", fleet.urls()));
+        let file = file.to_str().unwrap();
+        finish(crate::support::redlock(["elect", "--config", file, "--priority", "1", "a", "true"])).exits(0)
+    };
+    with_setting("waitQueue = false").reports("remove waitQueue = false");
+    with_setting("acquireMaxRetries = 3").reports("remove acquireMaxRetries");
+    assert!(!with_setting("").stderr.contains("no effect"));
+}
+
+#[test]
+fn priority_out_of_range_is_refused() {
+    let sandbox = Sandbox::new();
+    let elect = |priority| finish(sandbox.redlock("elect", &["--priority", priority, "a", "true"])).exits(64);
+    for priority in ["-1", "18446744073709551616", "", "high"] {
+        elect(priority).reports("from 0 to 18446744073709551615");
+    }
+    elect("2.14.3").reports("as 2014003");
+}

@@ -1,0 +1,40 @@
+//! The order among waiting candidates.
+
+use super::Election;
+use crate::telemetry::events;
+
+impl Election {
+    /// Lets this candidate go before all waiting candidates with a lower priority. Equals go in the order of their
+    /// arrival. Every `u64` is valid, so a build number or a timestamp fits. The default is 0, which is also the
+    /// priority of earlier versions of this library.
+    ///
+    /// With the program's version as the priority, a rollout changes the leader once, provided that the first new
+    /// replica campaigns before the leader stops:
+    ///
+    /// ```
+    /// # fn example(locks: redlock::Locks) {
+    /// let (major, minor, patch) = (2, 14, 3);
+    /// let election = locks.election("scheduler").priority(major * 1_000_000 + minor * 1_000 + patch);
+    /// # }
+    /// ```
+    ///
+    /// A priority only orders the [wait queue](crate::LocksBuilder::wait_queue). It never deposes a leader, and
+    /// [`try_campaign`](Election::try_campaign) ignores it. A leader that resigns and campaigns again at once may win
+    /// again. [`run`](Election::run) pauses first, so that the next candidate gets its turn.
+    ///
+    /// It has no effect without that queue: on nodes other than Redis and memory, with `waitQueue = false`, and with a
+    /// limit of [retries](crate::LocksBuilder::retries). This call then logs the warning "setting has no effect".
+    pub fn priority(mut self, priority: u64) -> Self {
+        self.lock = self.lock.priority(priority);
+        if let Some(ignored) = self.lock.ignored_priority() {
+            events::setting_ignored("priority", &ignored.reason, ignored.advice);
+        }
+        self
+    }
+
+    /// Why the [priority](Election::priority) of this candidate has no effect, and what to do. `None` if it has one,
+    /// or is 0. Contacts no node.
+    pub fn why_priority_is_ignored(&self) -> Option<String> {
+        self.lock.ignored_priority().map(|ignored| format!("{}; {}", ignored.reason, ignored.advice))
+    }
+}
