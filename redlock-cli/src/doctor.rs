@@ -2,6 +2,7 @@
 
 mod attempt;
 mod memory;
+mod restart;
 mod text;
 
 use std::io;
@@ -22,12 +23,12 @@ use attempt::Attempt;
 
 /// Check the nodes, and say what is wrong and what to do
 ///
-/// The command checks how each node is set up, and whether the nodes fit together. The worst findings come first, each with advice. The last line says whether
-/// a lock can be acquired now, or why not. Settings that this user may not read are reported as unknown. Without --try the command changes nothing, so you can
+/// The command checks how each node is set up, and whether the nodes fit together. The worst findings come first, each with advice. Then it says what a
+/// restart of each node costs, and which change avoids that. The last line says whether a lock can be acquired now, or why not. Settings that this user may not read are reported as unknown. Without --try the command changes nothing, so you can
 /// run it at any time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the configuration of the clients: the checks use its TTL, maxExpiration and node timeout.
+Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the configuration of the clients: the checks use its TTL, maxExpiration, trustAof and node timeout.
 
 Examples:
   redlock doctor --config etc/etc.toml
@@ -113,7 +114,7 @@ impl Args {
             let (colours, width) = (Colours::of(&out), terminal::width(&out));
             let report_text = text::report(&report, colours, width);
             let has_failed = attempt.as_ref().and_then(Attempt::error).is_some();
-            let summary = text::summary(&readiness, report.worst(), has_failed, colours, width);
+            let summary = text::summary(&report, &readiness, has_failed, colours, width);
             let attempt =
                 attempt.as_ref().map(|attempt| terminal::wrap(&attempt.sentence(), width, "") + "\n");
             output::print(format_args!("{report_text}\n{summary}\n{}", attempt.unwrap_or_default()));
@@ -179,6 +180,7 @@ fn to_json(report: &Report, readiness: &Readiness, verdict: Verdict, attempt: Op
         "worst": report.worst().to_string(),
         "findings": report.findings().iter().map(finding).collect::<Vec<_>>(),
         "readiness": readiness::json(readiness),
+        "restart": restart::json(report),
         "try": attempt.map(Attempt::json),
     })
 }

@@ -31,6 +31,7 @@ mod status;
 mod supervise;
 mod telemetry;
 mod terminal;
+mod wait;
 
 use std::process::ExitCode;
 
@@ -63,6 +64,7 @@ enum Command {
     Revoke(revoke::Args),
     Reset(reset::Args),
     Doctor(doctor::Args),
+    Wait(wait::Args),
     Nodes(nodes::Args),
     Demo(demo::Args),
     #[cfg(feature = "demo")]
@@ -91,6 +93,7 @@ fn main() -> ExitCode {
         Command::Reset(args) => reset::run(args),
         Command::Revoke(args) => revoke::run(args),
         Command::Doctor(args) => doctor::run(args),
+        Command::Wait(args) => wait::run(args),
         Command::Nodes(args) => nodes::run(args),
         Command::Demo(args) => demo::run(args),
         #[cfg(feature = "demo")]

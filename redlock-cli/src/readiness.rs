@@ -11,18 +11,30 @@ use crate::duration::millis;
 /// A sentence, with advice if somebody can do something.
 pub(crate) fn sentence(readiness: &Readiness) -> String {
     if readiness.is_ready() {
-        return format!("Locks can be acquired: {readiness}.");
+        let is_quarantine = |one: &Obstacle| {
+            matches!(one.kind, ObstacleKind::Quarantined { .. } | ObstacleKind::Unmarked { .. })
+        };
+        let advice = match readiness.obstacles.iter().any(is_quarantine) {
+            true => " Run `redlock wait` before the next restart.",
+            false => "",
+        };
+        return format!("Locks can be acquired: {readiness}.{advice}");
     }
     let is_foreign = |obstacle: &Obstacle| matches!(&obstacle.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign);
     let advice = match readiness.ready_in() {
         _ if readiness.is_new() => "",
-        Some(Duration::ZERO) => " Start a client, or run `redlock doctor --try`.",
-        Some(_) => " This ends by itself while a client runs.",
+        Some(Duration::ZERO) => " Start a client, or run `redlock wait`.",
+        Some(_) => " This ends by itself while a client or `redlock wait` runs.",
         None if readiness.needs_people() => {
             " Waiting does not help: correct the settings of the nodes or of the client."
         }
         None if readiness.obstacles.iter().any(is_foreign) => " Check the nodes and settings of this client.",
-        None if readiness.obstacles.iter().all(|one| !matches!(one.kind, ObstacleKind::Failed(_))) => "",
+        None if readiness.obstacles.iter().all(|one| !matches!(one.kind, ObstacleKind::Failed(_))) => {
+            match readiness.obstacles.iter().any(|one| matches!(one.kind, ObstacleKind::Unmarked { .. })) {
+                true => " `redlock wait` starts the quarantine, and ends it.",
+                false => "",
+            }
+        }
         None => " Waiting clients continue when this is fixed.",
     };
     format!("No lock can be acquired now: {readiness}.{advice}")

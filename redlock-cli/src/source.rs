@@ -20,6 +20,9 @@ pub(crate) const PASSWORD: &str = "REDLOCK_PASSWORD";
 /// The variable that stands for `--max-ttl`.
 const MAX_EXPIRATION: &str = "REDLOCK_MAX_EXPIRATION";
 
+/// The variable that stands for `--trust-aof`.
+const TRUST_AOF: &str = "REDLOCK_TRUST_AOF";
+
 /// Names the nodes.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Source {
@@ -48,6 +51,12 @@ pub(crate) struct Source {
     /// Accept a Redis that evicts keys, and so can lose locks when its memory is full
     #[arg(long)]
     allow_eviction: bool,
+    /// Let a Redis with `appendfsync always` grant at once after a restart (trustAof)
+    ///
+    /// The default is REDLOCK_TRUST_AOF (true or false), or else the value of the configuration file. Set it on every
+    /// client: one without it starts a quarantine if it reaches a restarted server first. `redlock doctor` says what the servers need.
+    #[arg(long)]
+    trust_aof: bool,
     /// The longest TTL of any client (maxExpiration): 30s, 1m30s; a plain number is seconds
     ///
     /// The default is REDLOCK_MAX_EXPIRATION, or else the value of the configuration file. With only a list of
@@ -74,7 +83,10 @@ impl Source {
             (None, None) => reader.env().transpose(),
         };
         let Some(config) = config else { return Ok(None) };
-        let config = config.map_err(BuildError::from)?;
+        let mut config = config.map_err(BuildError::from)?;
+        if let Some((on, origin)) = self.stated_trust_aof()? {
+            config = config.with_trust_aof(on, origin).map_err(BuildError::from)?;
+        }
         let builder = match self.stated_max_ttl()? {
             Some(max) => config.with_max_ttl(max).map_err(BuildError::from)?.into_builder()?,
             None if self.is_file() => config.into_builder()?,
@@ -93,6 +105,22 @@ impl Source {
                 .map_err(|why| CliError::Misconfigured(format!("{MAX_EXPIRATION}: {why}"))),
             (max, _) => Ok(max),
         }
+    }
+
+    /// The value of `--trust-aof` or of its variable, and the name of the one that has set it.
+    fn stated_trust_aof(&self) -> Result<Option<(bool, &'static str)>, CliError> {
+        match env::var_os(TRUST_AOF).as_ref().map(|text| text.to_str()) {
+            _ if self.trust_aof => Ok(Some((true, "--trust-aof"))),
+            None => Ok(None),
+            Some(Some("true" | "1")) => Ok(Some((true, TRUST_AOF))),
+            Some(Some("false" | "0")) => Ok(Some((false, TRUST_AOF))),
+            Some(_) => Err(CliError::Misconfigured(format!("{TRUST_AOF}: expected true, false, 1 or 0"))),
+        }
+    }
+
+    /// Whether the longest TTL is read from the nodes, because no option, variable or file states it.
+    pub(crate) fn reads_max_ttl(&self) -> bool {
+        !self.is_file() && matches!(self.stated_max_ttl(), Ok(None))
     }
 
     /// A reader with the password of `--password-file` or `REDLOCK_PASSWORD`. If the nodes come from the
@@ -126,7 +154,7 @@ pub(crate) struct LockSource {
     /// Lock only between the processes of this user on this machine; this needs no nodes
     ///
     /// A reboot frees all these locks. Fencing tokens keep rising, unless the clock was set back.
-    #[arg(long, conflicts_with_all = ["nodes", "config", "cluster", "allow_eviction", "max_ttl"])]
+    #[arg(long, conflicts_with_all = ["nodes", "config", "cluster", "allow_eviction", "trust_aof", "max_ttl"])]
     local: bool,
     /// How long the nodes keep the lock without renewal: 30s, 500ms; a plain number is seconds [default: that of the configuration]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
@@ -165,18 +193,12 @@ impl LockSource {
     /// Completes when the longest TTL must be read again: the nodes were down at the start, or were initialised
     /// since. Never completes if the value is stated. Sends no request.
     pub(crate) async fn max_ttl_outdated(&self, locks: &Locks) {
-        if self.local || self.source.is_file() || !matches!(self.source.stated_max_ttl(), Ok(None)) {
+        if self.local || !self.source.reads_max_ttl() {
             return std::future::pending().await;
         }
-        let differs = |memory: &MemoryStatus| match memory {
-            MemoryStatus::Marked(marker) => marker.charter.max_ttl != locks.max_ttl(),
-            MemoryStatus::Unmarked(Some(earlier)) => earlier.max_ttl != locks.max_ttl(),
-            _ => false,
-        };
         loop {
             tokio::time::sleep(Duration::from_millis(500)).await;
-            let memories = locks.nodes().iter().map(|node| node.standing());
-            if memories.filter(differs).count() >= locks.quorum().size() {
+            if with_other_max_ttl(locks) >= locks.quorum().size() {
                 return;
             }
         }
@@ -197,4 +219,14 @@ impl LockSource {
             Margins::new(valid, Some(grace)).map_err(CliError::Usage)
         })
     }
+}
+
+/// The number of nodes that store another longest TTL than this client has. Sends no request.
+pub(crate) fn with_other_max_ttl(locks: &Locks) -> usize {
+    let differs = |memory: &MemoryStatus| match memory {
+        MemoryStatus::Marked(marker) => marker.charter.max_ttl != locks.max_ttl(),
+        MemoryStatus::Unmarked(Some(earlier)) => earlier.max_ttl != locks.max_ttl(),
+        _ => false,
+    };
+    locks.nodes().iter().map(|node| node.standing()).filter(differs).count()
 }

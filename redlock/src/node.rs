@@ -43,7 +43,7 @@ pub use clock::ClockReading;
 pub use description::Description;
 pub use error::{Effect, NodeError, NodeErrorKind};
 pub use examination::Examination;
-pub(crate) use examination::is_this_machine;
+pub(crate) use examination::{AofSetup, SettingsAccess, is_this_machine};
 pub use fence::{Fence, Raise};
 pub use finding::{Finding, FindingKind, Persistence, Severity};
 pub use page::NamePage;

@@ -39,7 +39,7 @@ fn was_used(memory: MemoryStatus) -> bool {
 }
 
 fn judge(memory: MemoryStatus, fleet: Fleet) -> Option<(Severity, Option<&'static str>)> {
-    const WAIT: &str = "keep the other nodes up until the quarantine ends, and find out why this one lost \
+    const WAIT: &str = "keep the other nodes up until `redlock wait` ends, and find out why this one lost \
          its data";
     Some(match memory {
         MemoryStatus::Marked(marker) if marker.floor.is_some() => (Severity::Good, None),

@@ -3,6 +3,7 @@
 use redlock::Readiness;
 use redlock::preflight::{Report, Severity};
 
+use super::restart;
 use crate::readiness;
 use crate::terminal::{Colours, Tone, wrap};
 
@@ -10,9 +11,9 @@ use crate::terminal::{Colours, Tone, wrap};
 const INDENT: &str = "         ";
 const ADVICE_INDENT: &str = "            ";
 
-/// The library's text, wrapped to the terminal and with coloured severities.
+/// The library's text and the cost of a restart, wrapped to the terminal and with coloured severities.
 pub(super) fn report(report: &Report, colours: Colours, width: Option<usize>) -> String {
-    let text = report.to_string();
+    let text = report.to_string() + &restart::text(report);
     let wrapped = text.lines().map(|line| {
         let is_advice = line.trim_start().starts_with("->");
         wrap(line, width, if is_advice { ADVICE_INDENT } else { INDENT }) + "\n"
@@ -32,8 +33,10 @@ pub(super) fn report(report: &Report, colours: Colours, width: Option<usize>) ->
 
 /// The colour of a severity, which is the first word of its line.
 fn tone(word: &str) -> Option<Tone> {
-    if word == "passed" {
-        return Some(Tone::Good);
+    match word {
+        "passed" => return Some(Tone::Good),
+        "restart" => return Some(Tone::Heading),
+        _ => {}
     }
     let tones = [
         (Severity::Error, Tone::Bad),
@@ -46,17 +49,20 @@ fn tone(word: &str) -> Option<Tone> {
 
 /// The last sentence: whether locks work.
 pub(super) fn summary(
+    report: &Report,
     readiness: &Readiness,
-    worst: Severity,
     attempt_failed: bool,
     colours: Colours,
     width: Option<usize>,
 ) -> String {
-    let (tone, text) = match worst {
+    let (tone, text) = match report.worst() {
         Severity::Error if readiness.start_error.is_some() || readiness.is_new() => {
             (Tone::Bad, "Not fit for locks: see the errors.".to_owned())
         }
         _ if !readiness.is_ready() && !readiness.is_new() => (Tone::Bad, readiness::sentence(readiness)),
+        _ if restart::has_unusable(report) => {
+            (Tone::Bad, "Clients with trustAof cannot use every node: see the advice on restarts.".to_owned())
+        }
         Severity::Warning if readiness.is_new() => {
             (Tone::Warning, "Ready for `redlock init`; see the warnings.".to_owned())
         }

@@ -15,6 +15,7 @@ fn keys(subcommand: &str) -> Vec<&'static (&'static str, &'static str)> {
             return STATUS.iter().filter(|(key, _)| is_shown(key)).chain(LIST).collect();
         }
         "doctor" => DOCTOR,
+        "wait" => WAIT,
         "observe" => OBSERVE,
         "demo" => DEMO,
         _ => &[],
@@ -129,11 +130,36 @@ const DOCTOR: &[(&str, &str)] = &[
     ("readiness.ready_in_ms", "when enough of them will, if that needs no help"),
     ("readiness.needs_people", "whether waiting does not help, because a setting must be changed"),
     ("readiness.why", "the same in a sentence"),
+    ("restart.outage_ms", "how long no new lock is granted after a restart of all nodes at once"),
+    ("restart.paced_ms", "how long the quarantines take if the nodes restart one after the other"),
+    ("restart.nodes[].address", "the node"),
+    (
+        "restart.nodes[].effect",
+        "of its restart: nothing, quarantine, lost_locks (a held lock can be granted again), unusable (clients with trustAof cannot use the node) or unknown",
+    ),
+    ("restart.nodes[].quarantine_ms", "how long it grants no new locks after a restart"),
+    ("restart.nodes[].why", "the cause of the effect"),
+    ("restart.nodes[].advice", "the change that avoids it"),
     ("try.name", "the name of the lock that --try used"),
     ("try.acquired", "whether it was acquired and released"),
     ("try.acquire_ms", "how long the acquisition took"),
     ("try.release_ms", "how long the release took"),
     ("try.error", "why it was not acquired or not released"),
+];
+
+const WAIT: &[(&str, &str)] = &[
+    ("ok", "whether the exit code is 0"),
+    ("waited_ms", "how long the command has waited"),
+    ("timeout_ms", "how long it would have waited at most"),
+    ("error", "why the exit code is not 0"),
+    ("nodes[].address", "the node, without credentials"),
+    ("nodes[].ready", "whether its state is ready"),
+    (
+        "nodes[].state",
+        "ready, unreached, unusable (it refuses this client, or its vote does not count), starting, new (its quarantine has not begun), quarantined, provisional (its fencing counters are not confirmed) or degraded (a member of the ensemble does not serve)",
+    ),
+    ("nodes[].quarantined_for_ms", "the rest of its quarantine"),
+    ("nodes[].why", "why it is not ready"),
 ];
 
 const OBSERVE: &[(&str, &str)] = &[

@@ -93,6 +93,9 @@ The number of the node set that REDLOCK_NODES lists. 0 if it is not set.
 \\fBREDLOCK_MAX_EXPIRATION\\fR
 The longest TTL of any client (maxExpiration), if \\-\\-max\\-ttl is not given.
 .TP
+\\fBREDLOCK_TRUST_AOF\\fR
+true or false (also 1 or 0): the value of trustAof, if \\-\\-trust\\-aof is not given.
+.TP
 \\fBREDLOCK_PASSWORD\\fR
 The password of all nodes that have none in their URL or in the configuration. The command that runs under a lock does not inherit it.
 .TP

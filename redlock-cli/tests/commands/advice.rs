@@ -100,6 +100,7 @@ fn finished_quarantine_asks_for_a_client() {
     let fleet = RedisFleet::start(3).unwrap();
     let command = |arguments: &[&str]| finish(on(&fleet, arguments).env("REDLOCK_MAX_EXPIRATION", "4"));
     command(&["run", "-n", "a", "true"]).exits(69);
-    until("the quarantine is over", || command(&["status"]).stdout.contains("`redlock doctor --try`"));
+    until("the quarantine is over", || command(&["status"]).stdout.contains("or run `redlock wait`"));
+    command(&["wait"]).exits(0);
     command(&["doctor", "--try"]).prints("Tried: a lock was taken");
 }

@@ -52,6 +52,7 @@ fn every_key_is_in_the_manual() {
         &["status", "--json", "a", "b", "c", "d"][..],
         &["list", "--json"],
         &["doctor", "--json", "--try"],
+        &["wait", "--json"],
         &["demo", "--json", "--in-process", "--contenders", "4"],
     ] {
         assert_eq!(described(command[0]), printed(&finish(on(&fleet, command))), "{command:?}");

@@ -40,6 +40,7 @@ fn no_subcommand_prints_a_password() {
         &["status", "a"],
         &["status", "--json", "a"],
         &["doctor"],
+        &["wait", "--json", "--timeout", "0"],
         &["doctor", "--json", "--try"],
     ] {
         assert_no_password(&fleet, &finish(on(&fleet, command)));

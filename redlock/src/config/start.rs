@@ -7,7 +7,7 @@ use crate::api::builder::{BuildError, LocksBuilder, NodeConfig};
 use crate::api::locks::Locks;
 use crate::id::{InvalidTtl, Ttl};
 
-use super::Config;
+use super::{Config, ConfigError, ConfigErrorKind};
 
 impl Config {
     /// Replaces `maxExpiration`, and lowers `expiration` to it if necessary.
@@ -16,6 +16,24 @@ impl Config {
     /// [`InvalidTtl`] if it is out of range.
     pub fn with_max_ttl(mut self, max: Duration) -> Result<Self, InvalidTtl> {
         self.settings = self.settings.with_max_ttl(Ttl::new(max)?);
+        Ok(self)
+    }
+
+    /// Replaces `trustAof`, which has no effect on other stores than Redis. `origin` says where the value comes
+    /// from, for example the name of an option. It appears in error messages.
+    ///
+    /// # Errors
+    /// [`ConfigError`] if it is turned on for a Redis without the restart guard.
+    pub fn with_trust_aof(mut self, on: bool, origin: &str) -> Result<Self, ConfigError> {
+        #[cfg(feature = "redis")]
+        let has_redis = self.nodes.iter().any(|node| matches!(node, NodeConfig::Redis(_)));
+        #[cfg(not(feature = "redis"))]
+        let has_redis = false;
+        if on && has_redis && !self.settings.restart_guard {
+            let problem = "it needs restartGuard = true in the configuration";
+            return Err(ConfigError::new(ConfigErrorKind::Incomplete, origin, problem));
+        }
+        self.settings.trust_aof = on;
         Ok(self)
     }
 

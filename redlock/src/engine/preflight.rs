@@ -2,6 +2,7 @@
 
 mod fleet;
 mod report;
+mod restart;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use crate::protocol::{DriftFactor, Quorum};
 
 pub(crate) use report::OneLine;
 pub use report::Report;
+pub use restart::{RestartCost, RestartEffect};
 
 /// How long a node may take to describe its configuration. Backends detect nodes that hang before this.
 const LIMIT: Duration = Duration::from_secs(3);
@@ -30,6 +32,8 @@ pub(crate) struct Criteria {
     drift: DriftFactor,
     allow_eviction: bool,
     restart_guard: bool,
+    trust_aof: bool,
+    max_ttl: Ttl,
 }
 
 impl Criteria {
@@ -41,6 +45,8 @@ impl Criteria {
             node_timeout: settings.node_timeout(ttl),
             allow_eviction: settings.allow_eviction,
             restart_guard: settings.restart_guard,
+            trust_aof: settings.trust_aof,
+            max_ttl: settings.max_ttl,
             drift,
         }
     }
@@ -82,7 +88,11 @@ pub(crate) async fn run_on_probed(
         NodeReply { address: node.address().into(), reply }
     });
     let looked = join_all(looks).await;
-    Report::new(criteria.quorum, &looked, fleet::judge(&looked, criteria))
+    let cost = |(node, reply): (&Arc<dyn Node>, _)| {
+        restart::cost(reply, node.abilities().durability, node.standing(), criteria)
+    };
+    let costs = nodes.iter().zip(&looked).map(cost).collect();
+    Report::new(criteria.quorum, &looked, fleet::judge(&looked, criteria)).with_restart_costs(costs)
 }
 
 async fn in_time<T>(

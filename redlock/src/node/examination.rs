@@ -21,6 +21,32 @@ pub struct Examination {
     pub clock: Option<ClockReading>,
     /// The durations of a few round trips, for requests that need no processing time.
     pub round_trips: Vec<Duration>,
+    /// The state of its append only file. `None` for a store that `trustAof` does not apply to.
+    pub(crate) aof: Option<AofSetup>,
+    /// For each configured member of an ensemble that does not serve, a sentence with its address and the reason.
+    pub(crate) absent_members: Vec<String>,
+}
+
+/// The differences between a Redis and one that `trustAof` can trust.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct AofSetup {
+    /// The lines that its configuration needs.
+    pub(crate) missing_settings: Vec<&'static str>,
+    /// Whether it drops locks when it replays the file, because its default user lacks permissions.
+    pub(crate) drops_locks: bool,
+    pub(crate) access: SettingsAccess,
+}
+
+/// Whether a client can read the persistence settings of a Redis.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[cfg_attr(not(feature = "redis"), allow(dead_code))]
+pub(crate) enum SettingsAccess {
+    #[default]
+    Readable,
+    /// The user lacks the permission, or is not expected to have it.
+    Denied { user: String },
+    /// The server shows them to nobody.
+    Hidden,
 }
 
 impl Examination {

@@ -394,11 +394,11 @@ impl FindingKind {
             }
             Self::MemoryNearlyFull { .. } => "raise maxmemory, or move other data elsewhere",
             Self::ForgetsOnRestart { .. } => {
-                "nothing to do while the restart guard is on; without it, set appendfsync always, \
+                "safe while the restart guard is on, at the cost of a quarantine; without it, set appendfsync always, \
                  or start the server again only after maxExpiration"
             }
             Self::DiskFails { .. } => "make room on its disk; its log has the reason",
-            Self::Loading => "wait until it has loaded",
+            Self::Loading => "wait until it has loaded: `redlock wait` ends then",
             Self::ClientsNearlyFull { .. } => {
                 "raise maxclients, or find the clients that open so many connections"
             }

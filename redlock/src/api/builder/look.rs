@@ -44,8 +44,7 @@ impl LocksBuilder {
     }
 
     fn read_only_settings(&self) -> Result<Settings, BuildError> {
-        // With `trust_aof` the client would renew the markers of trusted nodes.
-        Ok(Settings { trust_aof: false, only_looks: true, ..self.checked_settings()? })
+        Ok(Settings { only_looks: true, ..self.checked_settings()? })
     }
 
     /// Runs the checks of [`build`](LocksBuilder::build) on nodes that are started, and writes nothing.

@@ -262,5 +262,9 @@ fn guarded(config: RedisConfig, settings: &Settings) -> RedisConfig {
         }
         return config;
     }
-    config.restart_guard(settings.restart_guard).trust_aof(settings.trust_aof)
+    // With `trust_aof` a client that only reads would renew the markers of trusted nodes.
+    let mut config =
+        config.restart_guard(settings.restart_guard).trust_aof(settings.trust_aof && !settings.only_looks);
+    config.expects_config_get = settings.restart_guard && settings.trust_aof;
+    config
 }

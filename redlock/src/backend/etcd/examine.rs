@@ -52,14 +52,14 @@ impl Core {
             "a majority of the members has a lock on disk before it is granted".to_owned(),
             None,
         ));
-        self.members_found(until, &mut findings).await;
+        let absent_members = self.members_found(until, &mut findings).await;
         self.rights_found(until, &mut findings).await;
         findings.extend(status.as_ref().map(size));
         self.alarms_found(until, &mut findings).await;
         if self.ensemble.members().iter().all(|member| member.has_tls()) {
             findings.push(FindingKind::Encrypted);
         }
-        let mut examination = Examination::new(findings);
+        let mut examination = Examination { absent_members, ..Examination::new(findings) };
         for _ in 0..ROUND_TRIPS {
             let sent = self.env.now();
             if self.status(until).await.is_ok() {
@@ -81,31 +81,31 @@ impl Core {
         }
     }
 
-    /// Finds out how many members there are, and which of the configured ones reply.
-    async fn members_found(&self, until: Instant, findings: &mut Vec<FindingKind>) {
+    /// Finds out how many members there are, and which of the configured ones reply. Returns the reasons of the others.
+    async fn members_found(&self, until: Instant, findings: &mut Vec<FindingKind>) -> Vec<String> {
         let request = |client: Client| async move { client.cluster_client().member_list().await };
         match self.ensemble.call(until, request).await {
             Ok(list) => findings.push(count(list.members().len(), self.ensemble.members().len())),
             Err(failure) => findings.push(unreadable("its members", &failure)),
         }
+        let mut absent = Vec::new();
         for member in self.ensemble.members() {
-            match self.has_leader(member, until).await {
-                Ok(true) => {}
-                Ok(false) => findings.push(other(
-                    Severity::Warning,
-                    format!(
-                        "its member {} has no leader: it is cut off, or a majority of the members is down",
-                        member.address
-                    ),
-                    Some("check its connection to the other members".to_owned()),
-                )),
-                Err(failure) => findings.push(other(
-                    Severity::Warning,
-                    format!("its member {} does not answer: {}", member.address, failure.detail),
-                    Some("start it, or check its address and the network".to_owned()),
-                )),
-            }
+            let (problem, advice) = match self.has_leader(member, until).await {
+                Ok(true) => continue,
+                Ok(false) => (
+                    "has no leader: it is cut off, or a majority of the members is down".to_owned(),
+                    "check its connection to the other members",
+                ),
+                Err(failure) => (
+                    format!("does not answer: {}", failure.detail),
+                    "start it, or check its address and the network",
+                ),
+            };
+            let what = format!("its member {} {problem}", member.address);
+            findings.push(other(Severity::Warning, what.clone(), Some(advice.to_owned())));
+            absent.push(what);
         }
+        absent
     }
 
     async fn has_leader(&self, member: &Arc<Member>, until: Instant) -> Result<bool> {

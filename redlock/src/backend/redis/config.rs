@@ -43,6 +43,8 @@ pub struct RedisConfig {
     pub(crate) sentinel_login: Login,
     pub(super) restart_guard: bool,
     pub(super) trust_aof: bool,
+    /// Whether the user should have the permissions of `trust_aof`, even if this client only reads.
+    pub(crate) expects_config_get: bool,
 }
 
 impl RedisConfig {
@@ -68,6 +70,7 @@ impl RedisConfig {
             sentinel_login: Login::default(),
             restart_guard: false,
             trust_aof: false,
+            expects_config_get: false,
         }
     }
 

@@ -1,6 +1,7 @@
 //! Reads how a server is set up, for preflight, in four round trips. It needs only the rights that every node
 //! needs, and tries nothing that the user may not do.
 
+mod aof;
 mod check;
 mod judge;
 mod rights;
@@ -14,7 +15,7 @@ use futures::future::{join, join_all, join4};
 
 use super::connection::Connection;
 use super::failure::not_redis;
-use super::identity::Server;
+use super::identity::{Server, field};
 use super::link::{Core, Session};
 use super::reply;
 use crate::backend::common::failure::Failure;
@@ -41,6 +42,8 @@ struct Readings {
     must_poll: bool,
     /// Whether the default user gets in without a password; `None`: it was not asked for.
     open: Option<Result<bool, Unread>>,
+    /// Whether the default user may run what the append only file contains; `None`: unknown.
+    may_replay: Option<bool>,
 }
 
 pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examination, Failure> {
@@ -61,6 +64,7 @@ pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examinatio
     if let Some(field) = session.server.missing_id() {
         examination.findings.extend(judge::without_id(field, &readings.info));
     }
+    examination.aof = Some(aof::setup(&readings, client.user));
     examination.host = Some(session.config.host.clone());
     examination.eviction_policy = judge::eviction_policy(&readings.info).map(str::to_owned);
     examination.clock = times.iter().map(Time::clock).min_by_key(ClockReading::error);
@@ -123,13 +127,18 @@ async fn read(core: &Core, session: &Session) -> Result<Readings, Failure> {
         core.config.access.login.username.as_deref(),
         core.config.access.login.password.is_some(),
     );
-    let open = async {
-        match asks_for_default {
-            true => Some(default_user_is_open(connection, may_look_up).await),
+    // Redis 6.2 cannot test permissions, and replays its log without them.
+    let replays_as_default = checked.may().is_some() && field(&info, "aof_enabled") == Some("1");
+    let user = async {
+        match asks_for_default || replays_as_default {
+            true => Some(default_user(connection, may_look_up).await),
             false => None,
         }
     };
-    let (mut settings, pauses, truncated, open) = join4(settings, pauses, truncated, open).await;
+    let (mut settings, pauses, truncated, user) = join4(settings, pauses, truncated, user).await;
+    let may_replay =
+        user.as_ref().filter(|_| replays_as_default).and_then(|user| user.as_ref().ok()?.may_replay);
+    let open = user.filter(|_| asks_for_default).map(|user| user.map(|user| user.is_open));
     let loads_truncated_log = truncated.as_deref() == Ok("yes");
     // With this setting nothing is synced while the server writes a snapshot or rewrites its log.
     if let (Some(Ok(fsync)), Ok("yes")) = (settings.first_mut(), pauses.as_deref())
@@ -144,7 +153,7 @@ async fn read(core: &Core, session: &Session) -> Result<Readings, Failure> {
         CheckResult::ScriptReply(checked) => checked.refusal,
         CheckResult::Lacks(_) | CheckResult::Unread(_) => None,
     };
-    Ok(Readings { info, settings, loads_truncated_log, refusal, missing, must_poll, open })
+    Ok(Readings { info, settings, loads_truncated_log, refusal, missing, must_poll, open, may_replay })
 }
 
 async fn setting(
@@ -157,15 +166,25 @@ async fn setting(
     judge::setting(reply::texts(&frame).as_deref(), name)
 }
 
-async fn default_user_is_open(connection: &Arc<Connection>, may: Result<(), Unread>) -> Result<bool, Unread> {
+struct DefaultUser {
+    /// Whether it gets in without a password.
+    is_open: bool,
+    may_replay: Option<bool>,
+}
+
+async fn default_user(connection: &Arc<Connection>, may: Result<(), Unread>) -> Result<DefaultUser, Unread> {
     may?;
     let frame = ask(connection, "ACL", vec!["GETUSER".into(), "default".into()]).await?;
-    // The reply contains hashes of passwords. Only the flags are read.
+    // The reply contains hashes of passwords. Only the flags and permissions are read.
     let Resp3Frame::Array { data, .. } = &frame else { return Err(Unread::new("no list of flags")) };
-    let flags = data.iter().position(|item| reply::text(item) == Some("flags"));
-    let flags = flags.and_then(|at| reply::texts(data.get(at + 1)?));
+    let value = |name| data.get(data.iter().position(|item| reply::text(item) == Some(name))? + 1);
+    let flags = value("flags").and_then(reply::texts);
     let flags = flags.ok_or_else(|| Unread::new("its reply to ACL GETUSER has no flags"))?;
-    Ok(flags.contains(&"nopass") && flags.contains(&"on"))
+    let rules = value("commands").and_then(reply::text).zip(value("keys").and_then(reply::text));
+    Ok(DefaultUser {
+        is_open: flags.contains(&"nopass") && flags.contains(&"on"),
+        may_replay: rules.and_then(|(commands, keys)| aof::may_replay(commands, keys)),
+    })
 }
 
 async fn ask(

@@ -43,6 +43,10 @@ pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examinatio
     examination.host = (hosts.len() == 1).then(|| hosts[0].to_owned());
     examination.clock = core.clock();
     examination.round_trips = round_trips;
+    // A member that hangs must not delay the start of a client that locks.
+    if core.config.for_reader {
+        examination.absent_members = four_letter_words::absent_members(core).await;
+    }
     Ok(examination)
 }
 

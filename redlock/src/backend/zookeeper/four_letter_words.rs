@@ -1,5 +1,8 @@
 //! Sends four-letter words to a member. Each has its own connection, which closes after the reply.
 
+use std::time::Duration;
+
+use futures::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::core::Core;
@@ -28,6 +31,25 @@ pub(super) async fn version(core: &Core) -> Result<String, String> {
         }
     }
     Err(reason)
+}
+
+/// The reasons of the members that do not serve. Empty with TLS, because the ports then take no four-letter words.
+pub(super) async fn absent_members(core: &Core) -> Vec<String> {
+    /// Leaves time for the rest of an examination.
+    const TIMEOUT: Duration = Duration::from_secs(1);
+    let members = core.config.members.iter().filter(|_| core.config.access.tls.is_none());
+    let reasons = members.map(|member| async move {
+        let problem = match within(&*core.env, TIMEOUT, ask(core, member, b"srvr")).await {
+            Some(Ok(text)) if text.contains("not currently serving") => {
+                "has not joined the others".to_owned()
+            }
+            Some(Ok(_)) => return None,
+            Some(Err(error)) => format!("does not answer: {error}"),
+            None => format!("does not answer within {TIMEOUT:?}"),
+        };
+        Some(format!("its member {member} {problem}"))
+    });
+    join_all(reasons).await.into_iter().flatten().collect()
 }
 
 async fn ask(core: &Core, member: &Endpoint, word: &[u8]) -> std::io::Result<String> {

@@ -241,7 +241,7 @@ fn the_environment_names_nodes_or_a_file_or_nothing() {
             "REDLOCK_CONFIG" => config.clone(),
             "REDLOCK_NODES" => nodes.clone(),
             "REDLOCK_NODE_SET" => number.map(OsString::from),
-            "REDLOCK_PASSWORD" | "REDLOCK_MAX_EXPIRATION" => None,
+            "REDLOCK_PASSWORD" | "REDLOCK_MAX_EXPIRATION" | "REDLOCK_TRUST_AOF" => None,
             other => panic!("{other} was asked for"),
         })
     };
@@ -258,6 +258,30 @@ fn the_environment_names_nodes_or_a_file_or_nothing() {
         variables(None, Some(" redis://a:1,redis://b:1/2 , c\n")),
         load("[lock.redlock]\nnodes = ['redis://a:1', 'redis://b:1/2', 'c']").map(Some)
     );
+}
+
+#[test]
+fn variable_replaces_trust_aof() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("etc.toml");
+    let trusts = |text: &str, value: Option<&str>| {
+        std::fs::write(&file, text).unwrap();
+        let config = from_variables(|name| match name {
+            "REDLOCK_CONFIG" => Some(file.clone().into()),
+            "REDLOCK_TRUST_AOF" => value.map(OsString::from),
+            _ => None,
+        });
+        config.map(|config| config.unwrap().settings.trust_aof).map_err(|error| error.to_string())
+    };
+    let (off, on) = ("[lock.redlock]\nnodes = ['a']", "[lock.redlock]\nnodes = ['a']\ntrustAof = true");
+    assert_eq!([trusts(off, None), trusts(on, None)], [Ok(false), Ok(true)]);
+    assert_eq!([trusts(off, Some("true")), trusts(off, Some("1"))], [Ok(true), Ok(true)]);
+    assert_eq!([trusts(on, Some("false")), trusts(on, Some("0"))], [Ok(false), Ok(false)]);
+    for value in ["", "yes please", "-1"] {
+        assert_eq!(trusts(off, Some(value)).unwrap_err(), "REDLOCK_TRUST_AOF: expected true, false, 1 or 0");
+    }
+    assert!(trusts("[lock.redis]", Some("true")).unwrap_err().contains("it needs restartGuard = true"));
+    assert!(trusts("[lock.memory]", Some("true")).is_ok());
 }
 
 #[test]

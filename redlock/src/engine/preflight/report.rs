@@ -3,8 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::{Finding, FindingKind, NodeReply, Severity};
+use super::{Finding, FindingKind, NodeReply, RestartCost, Severity};
 use crate::engine::readiness::{Obstacle, Outlook, Readiness};
+use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 use crate::telemetry::events;
 
@@ -22,12 +23,46 @@ pub struct Report {
     outlook: Option<Arc<Outlook>>,
     /// Why a new client would refuse to start.
     start_error: Option<String>,
+    restart_costs: Vec<RestartCost>,
+    absent_members: Vec<NodeError>,
 }
 
 impl Report {
     pub(super) fn new(quorum: Quorum, looked: &[NodeReply], findings: Vec<Finding>) -> Self {
         let nodes = looked.iter().map(|looked| Arc::clone(&looked.address)).collect();
-        Self { quorum, nodes, findings, obstacles: Vec::new(), outlook: None, start_error: None }
+        let mut absent_members = Vec::new();
+        for NodeReply { address, reply } in looked {
+            let reasons = reply.iter().flat_map(|(_, examination)| &examination.absent_members);
+            absent_members.extend(
+                reasons.map(|why| NodeError::without_effect(address, NodeErrorKind::NotReady, why.clone())),
+            );
+        }
+        Self {
+            quorum,
+            nodes,
+            findings,
+            obstacles: Vec::new(),
+            outlook: None,
+            start_error: None,
+            restart_costs: Vec::new(),
+            absent_members,
+        }
+    }
+
+    pub(super) fn with_restart_costs(self, restart_costs: Vec<RestartCost>) -> Self {
+        Self { restart_costs, ..self }
+    }
+
+    /// The cost of a restart of each node, in the order of the nodes.
+    pub fn restart_costs(&self) -> &[RestartCost] {
+        &self.restart_costs
+    }
+
+    /// An error for each configured member of an etcd or ZooKeeper ensemble that does not serve, although the
+    /// ensemble does. ZooKeeper's members are only checked without TLS, and on the nodes of
+    /// [`LocksBuilder::look`](crate::LocksBuilder::look).
+    pub fn absent_members(&self) -> &[NodeError] {
+        &self.absent_members
     }
 
     /// Adds a finding from elsewhere, about one of these nodes or all of them together.

@@ -17,6 +17,11 @@ impl Unread {
     pub(super) fn new(reason: impl Into<String>) -> Self {
         Self(reason.into())
     }
+
+    /// Whether the user lacks a permission, or may lack it. Otherwise the server has refused for another reason.
+    pub(super) fn is_about_permissions(&self) -> bool {
+        self.0.contains("NOPERM") || self.0.contains("permission")
+    }
 }
 
 /// The reason without the arguments that a server repeats, so that equal reasons are reported once.

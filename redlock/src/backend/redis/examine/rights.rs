@@ -93,7 +93,9 @@ pub(super) fn may_ask(
             let user = config.access.login.username.as_deref().unwrap_or("default");
             Err(Unread::new(format!("user {user} lacks the permission ({right})")))
         }
-        None if acl::is_expected(right, config) => Ok(()),
+        None if acl::is_expected(right, config) || (right == CONFIG_GET && config.expects_config_get) => {
+            Ok(())
+        }
         None => Err(cannot_tell()),
     }
 }

@@ -8,6 +8,8 @@ fn measure(nodes: usize) -> Criteria {
     Criteria {
         allow_eviction: false,
         restart_guard: true,
+        trust_aof: false,
+        max_ttl: Ttl::new(Duration::from_secs(30)).unwrap(),
         quorum: Quorum::majority(nodes).unwrap(),
         ttl: Ttl::new(Duration::from_secs(10)).unwrap(),
         node_timeout: Duration::from_millis(400),

@@ -39,6 +39,7 @@ fn readings(info: String) -> Readings {
         missing: Ok(Vec::new()),
         must_poll: false,
         open: None,
+        may_replay: None,
     }
 }
 
@@ -79,6 +80,7 @@ fn an_empty_info_is_unknown_and_nothing_else_is_made_of_it() {
         missing: Err(Unread::new("ERR unknown subcommand")),
         must_poll: false,
         open: None,
+        may_replay: None,
     };
     let kinds = judge(&readings, &HERE);
     assert!(kinds.iter().all(|kind| kind.severity() == Severity::Unknown), "{kinds:?}");
@@ -240,7 +242,7 @@ proptest! {
         let info = lines.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect();
         let read: Vec<_> = settings.iter().map(|value| value.clone().ok_or_else(denied)).collect();
         let may = missing.clone().ok_or_else(denied);
-        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_log: false, refusal: None, missing: may, must_poll: false, open: None };
+        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_log: false, refusal: None, missing: may, must_poll: false, open: None, may_replay: None };
         let kinds = judge(&readings, &HERE);
         let has = |wanted: fn(&FindingKind) -> bool| kinds.iter().any(wanted);
         let is_always = settings[0].as_deref() == Some("always");

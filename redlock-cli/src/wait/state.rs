@@ -1,0 +1,146 @@
+//! The result of one check: for each node, whether it can grant, and why not.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock::node::{MemoryStatus, Node, NodeErrorKind, Stage};
+use redlock::preflight::{Report, RestartEffect};
+use redlock::{Obstacle, ObstacleKind};
+
+pub(super) struct FleetState {
+    pub(super) nodes: Vec<NodeState>,
+    /// Why no client can lock until somebody changes a setting.
+    pub(super) refusal: Option<String>,
+    /// Risks of a restart that waiting does not remove.
+    pub(super) warnings: Vec<String>,
+}
+
+pub(super) struct NodeState {
+    pub(super) address: Arc<str>,
+    pub(super) phase: Phase,
+    pub(super) quarantined_for: Option<Duration>,
+    /// The reason why it is not ready, as a sentence that begins with its address.
+    pub(super) why: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    Ready,
+    Unreached,
+    /// The node replies, but refuses this client or its writes, or its vote does not count.
+    Unusable,
+    /// The node is loading, or its marker is being read again.
+    Starting,
+    /// The node has no marker, so its quarantine has not begun.
+    New,
+    Quarantined,
+    /// The node grants, but the others cannot rely on its fencing counters yet.
+    Provisional,
+    /// The ensemble grants, but one of its members does not serve.
+    Degraded,
+}
+
+impl Phase {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Ready => "ready",
+            Self::Unreached => "unreached",
+            Self::Unusable => "unusable",
+            Self::Starting => "starting",
+            Self::New => "new",
+            Self::Quarantined => "quarantined",
+            Self::Provisional => "provisional",
+            Self::Degraded => "degraded",
+        }
+    }
+}
+
+impl FleetState {
+    pub(super) fn new(nodes: &[Arc<dyn Node>], report: &Report) -> Self {
+        let readiness = report.readiness();
+        let is_changing = nodes
+            .iter()
+            .any(|node| matches!(node.standing(), MemoryStatus::Marked(marker) if marker.charter.stage != Stage::Settled));
+        let state = |node: &Arc<dyn Node>| {
+            let address: Arc<str> = node.address().into();
+            let obstacle = readiness.obstacles.iter().find(|obstacle| obstacle.node == address);
+            let absent = report.absent_members().iter().find(|error| error.node == address);
+            let (phase, why) = match (obstacle, absent, node.standing()) {
+                (Some(obstacle), ..) => describe(obstacle),
+                (_, Some(error), _) => (Phase::Degraded, format!("{address}: {}", error.detail)),
+                // Only the end of a change makes a floor final.
+                (.., MemoryStatus::Marked(marker)) if marker.provisional && !is_changing => {
+                    (Phase::Provisional, format!("{address} needs the fencing counters of more nodes"))
+                }
+                (.., MemoryStatus::Marked(marker)) if marker.floor.is_some() => (Phase::Ready, String::new()),
+                (.., MemoryStatus::Unguarded) => (Phase::Ready, String::new()),
+                _ => (Phase::Starting, format!("{address} has changed during the check")),
+            };
+            let quarantined_for = obstacle.and_then(|obstacle| match obstacle.kind {
+                ObstacleKind::Quarantined { left, .. } => Some(left),
+                _ => None,
+            });
+            NodeState { address, phase, quarantined_for, why: (phase != Phase::Ready).then_some(why) }
+        };
+        let warnings = [
+            (
+                is_changing,
+                "a change of the node set is open (`redlock nodes status`); only the nodes of this list are checked",
+            ),
+            (
+                report.restart_costs().iter().any(|cost| cost.effect == RestartEffect::LostLocks),
+                "without a restart guard, a restarted node grants at once, even locks that are still held (`redlock doctor`)",
+            ),
+        ];
+        Self {
+            nodes: nodes.iter().map(state).collect(),
+            refusal: readiness.needs_people().then(|| readiness.to_string()),
+            warnings: warnings
+                .into_iter()
+                .filter(|(applies, _)| *applies)
+                .map(|(_, text)| text.to_owned())
+                .collect(),
+        }
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.refusal.is_none() && self.nodes.iter().all(NodeState::is_ready)
+    }
+
+    /// The share of nodes that are ready, such as `2 of 3`.
+    pub(super) fn count(&self) -> String {
+        format!("{} of {}", self.nodes.iter().filter(|node| node.is_ready()).count(), self.nodes.len())
+    }
+}
+
+impl NodeState {
+    pub(super) fn is_ready(&self) -> bool {
+        self.phase == Phase::Ready
+    }
+}
+
+fn describe(obstacle: &Obstacle) -> (Phase, String) {
+    let phase = match &obstacle.kind {
+        ObstacleKind::Failed(error) => match error.kind {
+            NodeErrorKind::Unreachable | NodeErrorKind::Timeout | NodeErrorKind::Disconnected => {
+                Phase::Unreached
+            }
+            NodeErrorKind::NotReady => Phase::Starting,
+            _ => Phase::Unusable,
+        },
+        ObstacleKind::Quarantined { left: Duration::ZERO, .. } => {
+            let why =
+                "is at the end of its quarantine; its admission needs enough other nodes and a trusted clock";
+            return (Phase::Quarantined, format!("{} {why}", obstacle.node));
+        }
+        ObstacleKind::Quarantined { .. } => Phase::Quarantined,
+        ObstacleKind::Unmarked { .. } => {
+            return (
+                Phase::New,
+                format!("{} is new or has lost its data, and its quarantine has not begun", obstacle.node),
+            );
+        }
+        _ => Phase::Unusable,
+    };
+    (phase, obstacle.to_string())
+}

@@ -1,0 +1,87 @@
+//! Runs a client beside the nodes, and checks them.
+//!
+//! The client's monitor starts and ends quarantines, as in any program. This module writes nothing itself.
+
+use std::time::Duration;
+
+use redlock::node::MemoryStatus;
+use redlock::{Locks, LocksBuilder};
+
+use super::state::FleetState;
+use crate::exit::CliError;
+use crate::source;
+
+pub(super) struct Watcher {
+    builder: LocksBuilder,
+    /// Whether the client reads the longest TTL from the nodes.
+    reads_max_ttl: bool,
+    client: Option<Locks>,
+    max_ttl: Duration,
+}
+
+impl Watcher {
+    pub(super) fn new(builder: LocksBuilder, reads_max_ttl: bool) -> Self {
+        Self { builder, reads_max_ttl, client: None, max_ttl: Duration::ZERO }
+    }
+
+    /// The longest TTL of the latest client. Zero if none has started.
+    pub(super) fn max_ttl(&self) -> Duration {
+        self.max_ttl
+    }
+
+    /// Asks every node. The result is only ready if both the running client and new connections find it so: the
+    /// client has watched the clocks, but may still have the marker of a process that has ended.
+    pub(super) async fn check(&mut self) -> Result<FleetState, CliError> {
+        // Nodes that were down at the start may have come back with another value.
+        let current = self.client.take().filter(|client| source::with_other_max_ttl(client) == 0);
+        let mut warnings = Vec::new();
+        let client = match current {
+            Some(client) => client,
+            None => {
+                let is_guessed = self.reads_max_ttl && self.have_no_markers().await?;
+                match self.builder.clone().start_without_quorum().build().await.map_err(CliError::from) {
+                    Ok(client) => {
+                        warnings.extend(is_guessed.then(|| guessed(client.max_ttl())));
+                        client
+                    }
+                    Err(CliError::Misconfigured(refusal)) => {
+                        return Ok(FleetState { refusal: Some(refusal), ..self.check_anew().await? });
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        };
+        self.max_ttl = client.max_ttl();
+        let client = self.client.insert(client);
+        let mut fleet = FleetState::new(client.nodes(), &client.preflight().await);
+        if fleet.is_ready() {
+            fleet = self.check_anew().await?;
+        }
+        fleet.warnings.extend(warnings);
+        Ok(fleet)
+    }
+
+    /// Checks the nodes as a new client would, and changes nothing.
+    async fn check_anew(&self) -> Result<FleetState, CliError> {
+        let nodes = self.builder.look().await?;
+        Ok(FleetState::new(&nodes, &self.builder.preflight(&nodes).await?))
+    }
+
+    /// Whether every node is new or has restarted empty.
+    async fn have_no_markers(&self) -> Result<bool, CliError> {
+        let nodes = self.builder.look().await?;
+        Ok(nodes.iter().all(|node| node.standing() == MemoryStatus::Unmarked(None)))
+    }
+
+    pub(super) async fn close(self) {
+        if let Some(client) = self.client {
+            client.shutdown(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+fn guessed(max_ttl: Duration) -> String {
+    format!(
+        "no node stores a maxExpiration, so they get the default of {max_ttl:?}; clients with another value will refuse them (see --max-ttl)"
+    )
+}

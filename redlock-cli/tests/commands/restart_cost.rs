@@ -1,0 +1,193 @@
+//! The cost of a restart by `redlock doctor`, its advice, and the ways to set `trustAof`.
+
+use std::fs;
+use std::path::PathBuf;
+
+use redlock::testing::servers::{RedisFleet, RedisServer};
+use serde_json::Value;
+
+use crate::support::{Finished, Sandbox, finish, fleet, on, redlock};
+
+const DURABLE: &str = "appendonly yes\nappendfsync always\n";
+const ALLOWED: &str = "user ops on >secret ~* +@all\n";
+const RESTRICTED: &str = "user ops on >secret ~* +@all -config -acl\n";
+
+/// A server whose configuration file a test can edit, and the options of its clients.
+struct Setup {
+    server: RedisServer,
+    file: PathBuf,
+    options: Vec<String>,
+    sandbox: Sandbox,
+}
+
+impl Setup {
+    fn new(settings: &str, options: &[&str]) -> Self {
+        let sandbox = Sandbox::new();
+        let file = sandbox.write("redis.conf", settings);
+        let server = RedisServer::options().args(["--include", file.to_str().unwrap()]).start().unwrap();
+        let setup = Self {
+            server,
+            file,
+            options: options.iter().map(|&option| option.to_owned()).collect(),
+            sandbox,
+        };
+        finish(redlock(["init", "--yes", "--max-ttl", "60", "--nodes", &setup.url()])).exits(0);
+        setup
+    }
+
+    fn url(&self) -> String {
+        format!("redis://ops:secret@{}", self.server.address())
+    }
+
+    fn run(&self, arguments: &[&str]) -> Finished {
+        finish(redlock(arguments).args(&self.options).args(["--max-ttl", "60", "--nodes", &self.url()]))
+    }
+
+    fn cost(&self) -> Value {
+        self.run(&["doctor", "--json"]).json()["restart"]["nodes"][0].clone()
+    }
+
+    /// Applies each part of the advice that stands in backticks.
+    fn follow(&mut self, advice: &str) {
+        let mut settings = fs::read_to_string(&self.file).unwrap();
+        for part in advice.split('`').skip(1).step_by(2) {
+            match part {
+                "--trust-aof" => self.options.push(part.to_owned()),
+                "+config|get" => settings = settings.replace("-acl", &format!("-acl {part}")),
+                "~* +@all" => settings = settings.replace("default off", &format!("default off {part}")),
+                line => settings += &format!("{line}\n"),
+            }
+        }
+        fs::write(&self.file, settings).unwrap();
+        self.server.restart().unwrap();
+        // Nobody holds a lock, so the test skips the last quarantine.
+        self.run(&["init", "--yes"]).exits(0);
+    }
+
+    /// Whether the node grants after a restart, long before a quarantine could end.
+    fn survives_restart(&self) -> bool {
+        self.run(&["wait"]).exits(0);
+        self.server.restart().unwrap();
+        let state = || self.run(&["wait", "--timeout", "0", "--json"]).json()["nodes"][0]["state"].clone();
+        let settled =
+            std::iter::repeat_with(state).take(100).find(|state| state == "ready" || state == "quarantined");
+        settled.unwrap() == "ready"
+    }
+}
+
+#[test]
+fn following_the_advice_avoids_the_quarantine() {
+    let trusting = &["--trust-aof"][..];
+    for (settings, options, why) in [
+        (RESTRICTED.to_owned(), &[][..], "appendonly no"),
+        (ALLOWED.to_owned(), trusting, "keeps nothing on disk"),
+        (format!("{ALLOWED}appendonly yes\n"), &[], "appendfsync everysec"),
+        (format!("{ALLOWED}{DURABLE}"), &[], "trustAof is off"),
+        (
+            format!("{ALLOWED}{DURABLE}no-appendfsync-on-rewrite yes\n"),
+            trusting,
+            "no-appendfsync-on-rewrite yes",
+        ),
+        (format!("{ALLOWED}{DURABLE}user default off\n"), trusting, "its default user"),
+    ] {
+        let mut setup = Setup::new(&settings, options);
+        let cost = setup.cost();
+        assert!(cost["effect"] == "quarantine" && cost["quarantine_ms"] == 60_602, "{cost}");
+        assert!(cost["why"].as_str().unwrap().contains(why), "{cost}");
+        assert!(!setup.survives_restart(), "{cost}");
+        setup.follow(cost["advice"].as_str().unwrap());
+        let after = setup.cost();
+        assert!(after["effect"] == "nothing" && after["advice"].is_null(), "{cost} {after}");
+        assert!(setup.survives_restart(), "{cost}");
+    }
+}
+
+#[test]
+fn missing_permission_for_trust_is_named() {
+    let mut setup = Setup::new(&format!("{RESTRICTED}{DURABLE}"), &["--trust-aof"]);
+    setup.run(&["doctor"]).prints("Clients with trustAof cannot use every node");
+    setup.run(&["wait"]).exits(78).reports("CONFIG GET");
+    let cost = setup.cost();
+    assert_eq!(cost["effect"], "unusable");
+    setup.follow(cost["advice"].as_str().unwrap());
+    assert!(setup.survives_restart());
+}
+
+#[test]
+fn hidden_settings_rule_out_trust() {
+    let setup = Setup::new(&format!("{ALLOWED}{DURABLE}rename-command CONFIG \"\"\n"), &[]);
+    let cost = setup.cost();
+    assert!(cost["effect"] == "quarantine" && cost["why"].as_str().unwrap().contains("CONFIG GET"), "{cost}");
+}
+
+#[test]
+fn fleet_gets_its_own_figures() {
+    let fleet = fleet(3);
+    let ran = finish(on(&fleet, &["doctor", "--fail-on", "error"])).exits(0);
+    let ran =
+        ran.prints("restart  each of the 3 nodes\n         grants no new locks for 30.3 s after a restart");
+    ran.prints("2 restarts in a row stop all new locks for up to 30.3 s").prints("at least 1 min 30 s");
+    let restart = finish(on(&fleet, &["doctor", "--json"])).json()["restart"].clone();
+    assert!(restart["outage_ms"] == 30_302 && restart["paced_ms"] == 90_906, "{restart}");
+    fleet.server(0).kill();
+    let restart = finish(on(&fleet, &["doctor", "--json"])).json()["restart"].clone();
+    assert!(restart["nodes"][0]["effect"] == "unknown" && restart["outage_ms"].is_null(), "{restart}");
+}
+
+#[test]
+fn other_stores_and_a_missing_guard_have_their_own_cost() {
+    let setup = Setup::new(ALLOWED, &[]);
+    let effect = |table: &str| {
+        let file = setup.sandbox.write("etc.toml", table);
+        let ran = finish(redlock(["doctor", "--json", "--config", file.to_str().unwrap()]));
+        ran.json()["restart"]["nodes"][0]["effect"].clone()
+    };
+    let redis = format!("[lock.redlock]\nnodes = [{:?}]\nmaxExpiration = '60s'\n", setup.url());
+    assert_eq!(effect(&format!("{redis}restartGuard = false")), "lost_locks");
+    assert_eq!(effect(&format!("{redis}restartGuard = true")), "quarantine");
+    assert_eq!(effect("[lock.file]\ndirectory = '.'"), "nothing");
+    assert_eq!(effect("[lock.memory]"), "nothing");
+    #[cfg(feature = "memcached")]
+    {
+        let server = redlock::testing::servers::MemcachedServer::start().unwrap();
+        assert_eq!(effect(&format!("[lock.redlock]\nnodes = [{:?}]", server.url())), "quarantine");
+    }
+}
+
+#[test]
+fn flag_beats_variable_beats_file() {
+    let fleet = RedisFleet::start_with(1, &RedisServer::options().persistent()).unwrap();
+    let (sandbox, url) = (Sandbox::new(), fleet.server(0).admin_url());
+    let file = |name, on| sandbox.write(name, &format!("[lock.redlock]\nnodes = [{url:?}]\ntrustAof = {on}"));
+    let (off, on) = (file("off.toml", false), file("on.toml", true));
+    let (off, on) = (off.to_str().unwrap(), on.to_str().unwrap());
+    for (source, value, by_default) in [
+        ("--nodes", &*url, false),
+        ("REDLOCK_NODES", &*url, false),
+        ("--config", off, false),
+        ("--config", on, true),
+        ("REDLOCK_CONFIG", off, false),
+        ("REDLOCK_CONFIG", on, true),
+    ] {
+        let doctor = |flags: &[&str], variable: Option<&str>| {
+            let mut command = redlock(["doctor", "--json"]);
+            command.args(flags).envs(variable.map(|value| ("REDLOCK_TRUST_AOF", value)));
+            finish(if source.starts_with('-') {
+                command.args([source, value])
+            } else {
+                command.env(source, value)
+            })
+        };
+        let trusts =
+            |flags, variable| doctor(flags, variable).json()["restart"]["nodes"][0]["effect"] == "nothing";
+        let found = [
+            trusts(&[], None),
+            trusts(&[], Some("true")),
+            trusts(&[], Some("0")),
+            trusts(&["--trust-aof"], Some("false")),
+        ];
+        assert_eq!(found, [by_default, true, false, true], "{source} {value}");
+        doctor(&[], Some("")).exits(78).reports("REDLOCK_TRUST_AOF: expected true, false, 1 or 0");
+    }
+    assert!(fleet.server(0).keys().unwrap().is_empty(), "doctor writes nothing");
+}
