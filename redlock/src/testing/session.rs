@@ -151,3 +151,37 @@ impl From<Asked> for RoundRequest {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn asked(at: u64) -> Asked {
+        Asked { deadline: at + 2, keeps_for: 10, valid_until: at + 9 }
+    }
+
+    fn grant(session: &mut Session, round: usize, node: usize, counter: u64) {
+        session.left(node, Some(1), 2);
+        session.granted(round, node, counter);
+    }
+
+    #[test]
+    fn session_acquires_raises_extends_and_releases() {
+        let mut session =
+            Session::acquire(Quorum::majority(3).unwrap(), Protections::default(), asked(0), true);
+        grant(&mut session, 0, 0, 7);
+        assert_eq!((session.grants(), session.conclude(1)), (1, None));
+        grant(&mut session, 0, 1, 3);
+        assert_eq!(session.next_requests(1), [Request::Raise { node: 1, to: 7 }]);
+        session.raised(1, 7);
+        assert_eq!((session.conclude(1), session.valid_until()), (Some(7), 9));
+
+        assert_eq!(session.extend(asked(4), &[1, 1, 1]).len(), 3);
+        (0..2).for_each(|node| grant(&mut session, 1, node, 7));
+        assert!(session.conclude(5).is_some());
+        assert_eq!((session.rounds(), session.valid_until()), (2, 13));
+
+        session.close();
+        assert_eq!(session.next_requests(6), [0, 1, 2].map(|node| Request::Release { node }));
+    }
+}
