@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use fred::clients::Client as FredClient;
-use fred::interfaces::{ClientLike, Resp3Frame};
+use fred::interfaces::{AuthInterface, ClientLike, Resp3Frame};
 #[cfg(feature = "_tls")]
 use fred::types::config::TlsConnector;
 use fred::types::config::{Config, ConnectionConfig, PerformanceConfig, ServerConfig, TcpConfig};
@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 use super::config::RedisConfig;
 use super::connection::{MAX_PENDING, Outcome, Peer};
 use super::{failure, login, reply};
+use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{Control, ControlRequest};
@@ -50,15 +51,30 @@ impl Running {
         peer: &Peer,
         version: RespVersion,
     ) -> Result<Self, Failure> {
-        let credentials = login::credentials(dialer, config).await?;
+        Self::connect_as(config, dialer, peer, version, login::credentials(dialer, config).await?).await
+    }
+
+    /// Connects to `peer` and logs in with `credentials`. fred logs the reply to a refused login, which may repeat
+    /// the password. So the server should have accepted a login on our own connection before.
+    pub(super) async fn connect_as(
+        config: &RedisConfig,
+        dialer: &Dialer,
+        peer: &Peer,
+        version: RespVersion,
+        credentials: Option<Credentials>,
+    ) -> Result<Self, Failure> {
         #[cfg(feature = "_tls")]
         let tls = dialer.current_tls().await.map(|tls| TlsConnector::from((*tls.config).clone()).into());
+        let username = credentials.as_ref().and_then(|credentials| credentials.username.clone());
         let settings = Config {
             fail_fast: true,
-            username: credentials.as_ref().and_then(|credentials| credentials.username.clone()),
+            // A server without a password refuses AUTH only if that has no user.
+            username: username.or_else(|| (version == RespVersion::RESP3).then(|| "default".to_owned())),
             password: credentials.as_ref().map(|credentials| credentials.password.clone()),
             server: server(config, peer),
-            version,
+            // With RESP3 fred logs in by HELLO, which it sends inline and without quotes. A blank or a line end in
+            // the password would split that command.
+            version: RespVersion::RESP2,
             #[cfg(feature = "_tls")]
             tls,
             ..Config::default()
@@ -81,8 +97,15 @@ impl Running {
                 Some(result) => result,
                 None => connected.await,
             };
-            result
-                .map_err(|error| failure::of_attempt(&error, config.has_tls()).of_login(credentials.as_ref()))
+            result.map_err(|error| match &credentials {
+                Some(credentials) => failure::of_login(&error, config.has_tls()).of_login(Some(credentials)),
+                None => failure::of_attempt(&error, config.has_tls()),
+            })?;
+            if version == RespVersion::RESP3 {
+                let switched = client.fred.hello(RespVersion::RESP3, None, None).await;
+                switched.map_err(|error| failure::of_attempt(&error, config.has_tls()))?;
+            }
+            Ok::<(), Failure>(())
         };
         // fred does not report its progress, so these steps share a timeout.
         let (factor, steps) = match config.has_tls() {

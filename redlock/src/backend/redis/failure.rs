@@ -33,6 +33,30 @@ pub(super) fn of_attempt(error: &Error, tls: bool) -> Failure {
     }
 }
 
+/// As [`of_attempt`], for an attempt that has sent a password.
+pub(super) fn of_login(error: &Error, tls: bool) -> Failure {
+    match error.kind() {
+        ErrorKind::Timeout | ErrorKind::IO | ErrorKind::Canceled => of_attempt(error, tls),
+        #[cfg(feature = "_tls")]
+        ErrorKind::Tls => of_attempt(error, tls),
+        kind => of_attempt(&Error::new(kind.clone(), without_echo(error.details())), tls),
+    }
+}
+
+/// The part of an error reply to AUTH that is safe to show. Servers and proxies repeat the arguments of a command
+/// that they refuse, whole or in part. So the result consists of our own constants.
+fn without_echo(text: &str) -> &'static str {
+    match reason(text) {
+        Some(("WRONGPASS", _)) => "WRONGPASS invalid username-password pair or user is disabled",
+        Some(("DENIED", _)) => "DENIED the server runs in protected mode",
+        Some(("max number of clients", _)) => "max number of clients reached",
+        Some((lead, _)) => lead,
+        None => {
+            "an unknown error, which is not shown because it may repeat the password; see the server's log"
+        }
+    }
+}
+
 const HINT: &str = "is it Redis or Valkey, and do both sides agree on TLS?";
 
 /// A server that is up and does not behave like Redis.
@@ -196,6 +220,7 @@ fn remedy(text: &str) -> &'static str {
 
 /// An error reply to a command whose effect does not matter.
 pub(super) fn refused_command(name: &str, text: &str) -> Failure {
+    let text = if name == "AUTH" { without_echo(text) } else { text };
     let kind = server_error(text).unwrap_or(NodeErrorKind::Protocol);
     Failure::new(kind, format!("the server refused {name}: {text}{}", remedy(text)))
 }
@@ -356,6 +381,20 @@ mod tests {
         ] {
             assert_eq!(server_error(text), Some(kind), "{text}");
             assert!(["READONLY", "OOM", "NOSCRIPT"].iter().all(|word| !is_for(text, word)), "{text}");
+        }
+    }
+
+    #[test]
+    fn refused_login_hides_the_echo() {
+        for text in [
+            "ERR unknown command 'AUTH', with args beginning with: 'locker' 'zebra'",
+            "WRONGPASS zebra is not the password",
+            "ERR proxy: cannot route AUTH zebra",
+        ] {
+            let by_fred = of_login(&Error::new(ErrorKind::Unknown, text), false);
+            let own = refused_command("AUTH", text);
+            assert!(!own.detail.contains("zebra") && !by_fred.detail.contains("zebra"), "{own}; {by_fred}");
+            assert_eq!(own.kind, server_error(text).unwrap_or(NodeErrorKind::Protocol));
         }
     }
 

@@ -1,6 +1,7 @@
 //! Owner tokens and passwords never get out: not by Debug, not by Display, not by what this library or those below it log.
 
 mod captured;
+mod passwords;
 mod scenario;
 mod secret;
 
