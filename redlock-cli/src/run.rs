@@ -1,5 +1,7 @@
 //! `redlock run`: runs a command while holding a lock.
 
+mod retry;
+
 use std::env;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
@@ -14,7 +16,7 @@ use tokio::time::sleep;
 use crate::duration;
 use crate::exit::{self, CliError};
 use crate::source::LockSource;
-use crate::supervise::{self, EndReason, Job, Keeper, Margins};
+use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome};
 use crate::telemetry::TelemetryArgs;
 
 /// Run a command while holding a lock
@@ -47,7 +49,7 @@ Examples:
   redlock run -n --local cleanup -- find /tmp/scratch -delete
   redlock run -w 30 -E 0 report -c 'make report > report.txt'
   redlock run --at-least 30s nightly -- /usr/local/bin/send-report
-  redlock run --once-per 23h -E 0 nightly -- /usr/local/bin/send-report
+  redlock run --once-per 20h --retry-failed -E 0 nightly -- /usr/local/bin/send-report
   redlock run -s catalog -- ./export-catalog
   redlock run --slots 3 import -c './import --shard $REDLOCK_SLOT'
 
@@ -73,14 +75,16 @@ pub(crate) struct Args {
     /// With -s, only writers are kept out. For hours or days, use --once-per.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     at_least: Option<Duration>,
-    /// Start the command at most once in this time, on all machines together: 23h, 7d, up to 365d
+    /// Start the command at most once in this time, on all machines together: 20h, 7d, up to 365d
     ///
-    /// The period counts from the start, so choose it shorter than the schedule: 23h for a daily job. A skipped
+    /// The period counts from the start, so choose it shorter than the schedule: 20h for a daily job. A skipped
     /// run ends as with -n, and -v says who ran the job and when it is due. Only --wait waits for the lock, and
-    /// nothing waits for the period. A command that fails has used its period, until `redlock reset`. With
-    /// --local, a reboot usually ends the period.
+    /// nothing waits for the period. A command that fails has used its period, until `redlock reset`, unless
+    /// you give --retry-failed. With --local, a reboot usually ends the period.
     #[arg(long, value_name = "DURATION", value_parser = crate::periods::parse, conflicts_with_all = ["slots", "shared"])]
     once_per: Option<Duration>,
+    #[command(flatten)]
+    retry: retry::RetryArgs,
     /// Let so many commands run at the same time, instead of one: 1 to 64
     ///
     /// The command finds its slot in REDLOCK_SLOT: a number from 0 that no other running command has. All callers must give the same number. A
@@ -321,19 +325,9 @@ impl Args {
         margins: Margins,
         keeper: &mut Keeper,
     ) -> Result<ExitCode, CliError> {
-        if !margins.allow_start(guard.remaining()) {
-            // The nodes took long to reply.
-            guard.extend().await.map_err(|error| CliError::Unavailable(error.to_string()))?;
-        }
-        if self.verbose {
-            let token =
-                guard.fencing_token().map(|token| format!(", fencing token {token}")).unwrap_or_default();
-            let slot = guard.name().permit().map(|(_, slot)| format!(", slot {slot}")).unwrap_or_default();
-            let mode = if self.shared { " as a reader" } else { "" };
-            keeper.say(format!("{} is held{mode}{slot}{token}", self.name.to_string_lossy()));
-        }
-        let job = Job::new(guard.name(), self.command_line()).leaving_services(self.close);
-        let outcome = job.run(&guard.held(), margins, keeper).await?;
+        let outcome = self.run_job(&guard, margins, keeper).await;
+        self.retry.give_back_if_failed(&guard, &outcome, keeper, self.verbose).await;
+        let outcome = outcome?;
         let released = guard.release().await;
         if self.verbose {
             let whom = if self.shared { "writers" } else { "others" };
@@ -351,6 +345,27 @@ impl Args {
             (EndReason::LockLost(_), _) => exit::TRY_LATER.into(),
             (EndReason::Normal | EndReason::FrontDied, _) => outcome.exit_code.into(),
         })
+    }
+
+    async fn run_job(
+        &self,
+        guard: &LockGuard,
+        margins: Margins,
+        keeper: &mut Keeper,
+    ) -> Result<Outcome, CliError> {
+        if !margins.allow_start(guard.remaining()) {
+            // The nodes took long to reply.
+            guard.extend().await.map_err(|error| CliError::Unavailable(error.to_string()))?;
+        }
+        if self.verbose {
+            let token =
+                guard.fencing_token().map(|token| format!(", fencing token {token}")).unwrap_or_default();
+            let slot = guard.name().permit().map(|(_, slot)| format!(", slot {slot}")).unwrap_or_default();
+            let mode = if self.shared { " as a reader" } else { "" };
+            keeper.say(format!("{} is held{mode}{slot}{token}", self.name.to_string_lossy()));
+        }
+        let job = Job::new(guard.name(), self.command_line()).leaving_services(self.close);
+        Ok(job.run(&guard.held(), margins, keeper).await?)
     }
 }
 

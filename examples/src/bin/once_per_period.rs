@@ -1,4 +1,4 @@
-//! Sends a daily report once, although three hosts try it. A failed run is reset, so the next host takes over.
+//! Sends a daily report once, although three hosts try it. A failed run gives its period back, so the next host takes over.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin once_per_period
@@ -9,8 +9,8 @@ use std::time::Duration;
 use redlock::{AcquireError, Locks};
 use redlock_examples::Nodes;
 
-/// Shorter than a day, so that tomorrow's run is due even if it starts a little earlier.
-const PERIOD: Duration = Duration::from_secs(23 * 3600);
+/// Shorter than the shortest day, so that tomorrow's run is due even if today's starts late.
+const PERIOD: Duration = Duration::from_secs(20 * 3600);
 
 fn send_report(host: &str) -> anyhow::Result<()> {
     anyhow::ensure!(host != "web-1", "the mail server is down");
@@ -26,12 +26,11 @@ async fn main() -> anyhow::Result<()> {
         let report = locks.lock("daily-report").once_per(PERIOD).description(host);
         match report.acquire().await {
             Ok(guard) => {
-                let sent = send_report(host);
-                guard.finish().await;
-                if let Err(error) = sent {
+                if let Err(error) = send_report(host) {
                     println!("{host} has failed: {error}");
-                    report.reset_period().await?;
+                    guard.give_back_period().await?;
                 }
+                guard.finish().await;
             }
             Err(AcquireError::NotDue(period)) => println!("{host} skips the report: {period}"),
             Err(error) => return Err(error.into()),

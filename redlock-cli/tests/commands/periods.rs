@@ -17,6 +17,10 @@ fn runs_again_only_after_a_reset(call: impl Fn(&[&str]) -> Finished) {
     call(&["status", "a/b {c}"]).exits(0).prints("its job is due in ").prints("DUE IN");
     call(&["reset", "-w", "30", "a/b {c}"]).exits(0).prints("is due now");
     call(&["reset", "-w", "30", "a/b {c}"]).exits(0).prints("was already due");
+    let retried = |code| ["run", "--once-per", "40d", "--retry-failed", "-w", "30", "b", "sh", "-c", code];
+    call(&retried("exit 7")).exits(7);
+    call(&retried("exit 0")).exits(0);
+    call(&retried("exit 7")).exits(1);
     call(&job).exits(7);
 }
 

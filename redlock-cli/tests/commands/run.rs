@@ -8,6 +8,7 @@ mod outages;
 mod priority;
 mod probes;
 mod readers;
+mod retry;
 mod sharing;
 mod signals;
 mod telemetry;

@@ -274,6 +274,14 @@ impl LockGuard {
         block_on(self.inner.describe(text))
     }
 
+    /// As [`Held::give_back_period`]; blocks until a majority has confirmed.
+    ///
+    /// # Errors
+    /// As [`Held::give_back_period`].
+    pub fn give_back_period(&self) -> Result<(), crate::PeriodError> {
+        block_on(self.inner.give_back_period())
+    }
+
     /// As [`Held::lost`]; blocks until the lock is lost or released.
     pub fn wait_lost(&self) -> Option<LostReason> {
         block_on(self.inner.lost())

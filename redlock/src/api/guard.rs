@@ -12,6 +12,7 @@ use crate::api::error::AcquireError;
 use crate::engine::error::{ExtendError, ReleaseError};
 use crate::engine::lease::{Hold, LockState};
 use crate::engine::lease_guard::LeaseGuard;
+use crate::engine::period::{self, PeriodError, Start};
 use crate::id::{FencingToken, Instant, LockName, Ttl};
 use crate::node::LockMode;
 use crate::protocol::LostReason;
@@ -25,6 +26,8 @@ pub struct Held {
     /// One hold, or one in each of two groups of nodes while [groups change](crate::LockGroups::changing). The
     /// lock is held only as long as all of them last.
     pub(crate) holds: SmallVec<[Hold; 1]>,
+    /// The start of its period in each group, if it has one.
+    starts: Option<Arc<[Start]>>,
 }
 
 impl Held {
@@ -170,6 +173,22 @@ impl Held {
         let text = text.into();
         join_all(self.holds.iter().map(|hold| hold.describe(Arc::clone(&text)))).await.into_iter().collect()
     }
+
+    /// Ends the period that this holder has started with [`once_per`](crate::Lock::once_per), so that a failed job is
+    /// due again. Call it when the work has stopped, and before the release: otherwise the next caller may skip the
+    /// job. It does nothing for a lock without a period. Of several locks, each guard gives back its own.
+    ///
+    /// It never ends the period of a later holder, however late the request arrives. So it is safe after the lock was
+    /// lost, and can be repeated. It usually takes one round to the nodes.
+    ///
+    /// Cancel safe: after a dropped future the period may have ended or not.
+    ///
+    /// # Errors
+    /// [`PeriodError::Unconfirmed`] if too few nodes replied. The period may have ended or not. Call this again, or
+    /// [`reset_period`](crate::Lock::reset_period) after the release.
+    pub async fn give_back_period(&self) -> Result<(), PeriodError> {
+        period::give_back(self.starts.as_deref().unwrap_or_default()).await
+    }
 }
 
 impl fmt::Debug for Held {
@@ -244,7 +263,10 @@ impl Ownership {
 
 impl LockGuard {
     pub(crate) fn new(lease: Box<LeaseGuard>, hold: Hold) -> Self {
-        Self { held: Held { holds: smallvec![hold] }, leases: smallvec![Ownership::Owned(lease)] }
+        Self {
+            held: Held { holds: smallvec![hold], starts: None },
+            leases: smallvec![Ownership::Owned(lease)],
+        }
     }
 
     /// The last step of every acquisition. Before it, a drop or a shutdown releases the lock whatever its minimum
@@ -271,6 +293,11 @@ impl LockGuard {
     /// The hold in each group of nodes.
     pub(crate) fn holds(&self) -> impl Iterator<Item = &Hold> {
         self.held.holds.iter()
+    }
+
+    /// Records the start of its period. Call it before the guard is shared.
+    pub(crate) fn set_starts(&mut self, starts: Arc<[Start]>) {
+        self.held.starts = Some(starts);
     }
 
     /// Combines two guards that hold the same name in two groups of nodes.

@@ -1,4 +1,4 @@
-//! Starts and resets periods under a lock, by the rules of `protocol::safety::period`.
+//! Starts, gives back and resets periods, by the rules of `protocol::safety::period`.
 
 mod copy;
 mod query;
@@ -14,7 +14,7 @@ use crate::engine::lease::{Hold, LockState};
 use crate::id::{LockName, PeriodRecord};
 use crate::protections::Protections;
 use crate::protocol::LostReason;
-use crate::protocol::safety::period::{cancellation, validate_lock};
+use crate::protocol::safety::period::validate_lock;
 
 pub(crate) use copy::copy_all;
 pub use query::{Period, PeriodError};
@@ -56,18 +56,19 @@ pub(crate) fn ensure_held(hold: &Hold, on: &Protections) -> Result<(), PeriodFai
 }
 
 /// Starts all periods or none. `deliver` is the last step, and must [ensure](ensure_held) that all locks are held.
+/// Returns the guards, and a start for each period.
 ///
 /// Cancel safe: records are cancelled in the background, and `guards` is dropped after that.
 pub(crate) async fn start<G: Default + Send + 'static>(
     periods: Vec<(LockedRegister, Duration)>,
     guards: G,
     deliver: impl FnOnce(&mut G) -> Result<(), PeriodFailure>,
-) -> Result<G, PeriodFailure> {
+) -> Result<(G, Vec<Start>), PeriodFailure> {
     let mut rollback = Rollback { guards, written: Vec::new() };
     match write_starts(&periods, &mut rollback.written).await.and_then(|()| deliver(&mut rollback.guards)) {
         Ok(()) => {
-            rollback.written.clear();
-            Ok(std::mem::take(&mut rollback.guards))
+            let starts = rollback.written.drain(..).map(|pending| pending.0.clone()).collect();
+            Ok((std::mem::take(&mut rollback.guards), starts))
         }
         Err(failure) => {
             // The caller may exit as soon as it has the error.
@@ -94,7 +95,11 @@ async fn write_starts(
         starts.push((register, reading.lacking(&record), record));
     }
     for (register, responsive, record) in starts {
-        written.push(PendingStart::new(register.clone(), record.clone(), responsive.clone()));
+        written.push(PendingStart::new(Start {
+            register: register.clone(),
+            record: record.clone(),
+            responsive: responsive.clone(),
+        }));
         register.write(&record, &responsive).await?;
     }
     Ok(())
@@ -113,28 +118,40 @@ pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>,
     Ok(ended)
 }
 
-/// A record that may be on nodes, while its caller has no guard yet. A shutdown waits for it, as for a release.
-struct PendingStart {
+/// Ends the periods of one lock's own starts, one in each group. Tries all, and returns the first failure.
+pub(crate) async fn give_back(starts: &[Start]) -> Result<(), PeriodError> {
+    let result: Result<(), NoQuorum> = join_all(starts.iter().map(Start::cancel)).await.into_iter().collect();
+    result.map_err(|NoQuorum { name, nodes, .. }| PeriodError::Unconfirmed { name, nodes })
+}
+
+/// The record that a holder has sent to one group of nodes.
+#[derive(Debug, Clone)]
+pub(crate) struct Start {
     register: Register,
     record: PeriodRecord,
+    /// The nodes that replied to the read before it.
     responsive: Vec<usize>,
 }
 
-impl PendingStart {
-    fn new(register: Register, record: PeriodRecord, responsive: Vec<usize>) -> Self {
-        register.driver.note_release();
-        Self { register, record, responsive }
+impl Start {
+    async fn cancel(&self) -> Result<(), NoQuorum> {
+        self.register.cancel(&self.record, &self.responsive).await
     }
+}
 
-    async fn cancel(&self) {
-        // If this fails, the period may be used up, as after a crash.
-        let _ = self.register.write(&cancellation(&self.record), &self.responsive).await;
+/// A start whose caller has no guard yet. A shutdown waits for it, as for a release.
+struct PendingStart(Start);
+
+impl PendingStart {
+    fn new(start: Start) -> Self {
+        start.register.driver.note_release();
+        Self(start)
     }
 }
 
 impl Drop for PendingStart {
     fn drop(&mut self) {
-        self.register.driver.note_settled();
+        self.0.register.driver.note_settled();
     }
 }
 
@@ -150,12 +167,13 @@ impl<G: Default + Send + 'static> Rollback<G> {
     fn spawn(&mut self) -> oneshot::Receiver<()> {
         let (done, ended) = oneshot::channel();
         let (written, guards) = (std::mem::take(&mut self.written), std::mem::take(&mut self.guards));
-        let driver = written.first().map(|start| Arc::clone(&start.register.driver));
+        let driver = written.first().map(|start| Arc::clone(&start.0.register.driver));
         if let Some(driver) =
             driver.filter(|driver| !driver.was_left_by_fork() && driver.protections.period_rollback())
         {
             driver.env.spawn(Box::pin(async move {
-                join_all(written.iter().map(PendingStart::cancel)).await;
+                // If this fails, the period may be used up, as after a crash.
+                join_all(written.iter().map(|start| start.0.cancel())).await;
                 drop((written, guards, done));
             }));
         }

@@ -164,7 +164,7 @@ async fn a_job_runs_once_per_period() -> Result<()> {
         anyhow::Ok(())
     };
     for _ in 0..3 {
-        let nightly = locks.lock("nightly").once_per(Duration::from_secs(23 * 3600));
+        let nightly = locks.lock("nightly").once_per(Duration::from_secs(20 * 3600));
         if let Some(guard) = nightly.try_acquire().await? {
             send_report().await?;
             guard.finish().await;

@@ -59,6 +59,23 @@ fn periods_of_all_prefixes_are_copied() {
 }
 
 #[test]
+fn period_is_given_back_during_a_change() {
+    let fleet = start(1, 1);
+    fleet.iter().for_each(allow_scan);
+    let old = client(&fleet, 0..1, 0).build_blocking().unwrap();
+    let [early, late] =
+        ["early", "late"].map(|name| old.lock(name).once_per(Duration::from_secs(3_600)).acquire().unwrap());
+    let add = ["add", &fleet.server(1).url(), "--yes"];
+    run(&fleet, &[0], 0, &add).exits(75).prints("the records of 2 jobs");
+    early.give_back_period().unwrap();
+    early.finish();
+    run(&fleet, &[0], 0, &add).exits(0);
+    assert!(runs(client(&fleet, 0..2, 1), "redlock", "early"));
+    // The quorum of a list that is no longer in force proves nothing.
+    assert!(late.give_back_period().unwrap_err().to_string().contains("unknown"));
+}
+
+#[test]
 fn unlisted_old_node_is_named() {
     let fleet = start(1, 1);
     allow_scan(fleet.server(1));

@@ -25,7 +25,7 @@ impl Lock {
     /// # use std::time::Duration;
     /// # let locks = redlock::Locks::builder().memory().build().await?;
     /// # async fn send_report() {}
-    /// let nightly = locks.lock("nightly").once_per(Duration::from_secs(23 * 3600));
+    /// let nightly = locks.lock("nightly").once_per(Duration::from_secs(20 * 3600));
     /// if let Some(guard) = nightly.try_acquire().await? {
     ///     send_report().await;
     ///     guard.finish().await;
@@ -42,9 +42,10 @@ impl Lock {
     /// lock but not for the period: they fail with [`AcquireError::NotDue`]. Callers without `once_per` ignore
     /// the period.
     ///
-    /// The period counts from the start, so choose it shorter than the schedule: 23 hours for a daily job. A job
-    /// that fails or is killed has used its period, until [`reset_period`](Lock::reset_period). An acquisition
-    /// that fails or is cancelled takes its start back, if it can still reach the nodes.
+    /// The period counts from the start, so choose it shorter than the schedule: 20 hours for a daily job. A job
+    /// that fails or is killed has used its period, unless it [gives it back](crate::Held::give_back_period) or somebody
+    /// calls [`reset_period`](Lock::reset_period). An acquisition that fails or is cancelled takes its start back, if
+    /// it can still reach the nodes.
     ///
     /// The promise is weaker than that of the lock: the job can start again if every node that replies has lost
     /// its data, or if most of their clocks are set forward. Two runs still do not overlap.
@@ -57,7 +58,8 @@ impl Lock {
     /// Ends the period of [`once_per`](Lock::once_per), so that a failed job can run again. Returns the period,
     /// or `None` if the job was due anyway. A quorum of nodes is enough.
     ///
-    /// Takes the lock, and waits for it as [`acquire`](Lock::acquire) does. So release your own guard first.
+    /// Takes the lock, and waits for it as [`acquire`](Lock::acquire) does. So release your own guard first, or
+    /// use [`give_back_period`](crate::Held::give_back_period).
     ///
     /// # Errors
     /// As [`acquire`](Lock::acquire). After [`AcquireError::Unavailable`] or a dropped future, the reset may
@@ -99,20 +101,27 @@ impl Lock {
     ) -> Result<Vec<LockGuard>, AcquireError> {
         let driver = &locks[0].core.as_ref().ok_or(AcquireError::NoDefault)?.driver;
         let started = driver.env.now();
-        let periods = locks.iter().zip(&guards).filter_map(|(lock, guard)| {
-            let length = lock.once_per?;
-            Some(lock.registers(guard).into_iter().map(move |register| (register, length)))
-        });
-        let periods: Vec<_> = periods.flatten().collect();
+        let (mut periods, mut ranges) = (Vec::new(), Vec::new());
+        for (lock, guard) in locks.iter().zip(&guards) {
+            let first = periods.len();
+            if let Some(length) = lock.once_per {
+                periods.extend(lock.registers(guard).into_iter().map(|register| (register, length)));
+            }
+            ranges.push(first..periods.len());
+        }
         let deliver = |guards: &mut Vec<LockGuard>| {
             for hold in guards.iter().flat_map(LockGuard::holds) {
                 period::ensure_held(hold, &driver.protections)?;
             }
             LockGuard::deliver(guards).map_err(|_| PeriodFailure::ShutDown)
         };
-        period::start(periods, guards, deliver)
+        let (mut guards, starts) = period::start(periods, guards, deliver)
             .await
-            .map_err(|failure| locks[0].period_error(failure, started))
+            .map_err(|failure| locks[0].period_error(failure, started))?;
+        for (guard, range) in guards.iter_mut().zip(ranges) {
+            guard.set_starts(starts[range].into());
+        }
+        Ok(guards)
     }
 
     /// The register of each group in which `guard` holds this lock.
@@ -146,7 +155,7 @@ impl Lock {
 }
 
 impl fmt::Display for Period {
-    /// For example `started 2 h 0 min ago by web-3 pid 812 (backup), due in 21 h 0 min`.
+    /// For example `started 2 h 0 min ago by web-3 pid 812 (backup), due in 18 h 0 min`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "started {} ago", Seconds(self.elapsed))?;
         if let Some(holder) = &self.started_by {

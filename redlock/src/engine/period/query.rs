@@ -13,7 +13,7 @@ use crate::engine::deadline::before;
 use crate::engine::driver::Driver;
 use crate::engine::holder::Holder;
 use crate::engine::look::in_one_line;
-use crate::engine::report::NodeVote;
+use crate::engine::report::{NodeReport, NodeVote, Nodes};
 use crate::id::{InvalidName, LockName};
 use crate::node::{Description, NodeError};
 use crate::protocol::safety::admit::Purpose;
@@ -40,7 +40,7 @@ pub struct Period {
     pub remaining: Duration,
 }
 
-/// A query for periods has failed.
+/// A query for periods has failed, or a period may not have been given back.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum PeriodError {
@@ -52,6 +52,17 @@ pub enum PeriodError {
     Unavailable {
         /// The nodes that failed, with the reasons.
         nodes: Vec<NodeError>,
+    },
+    /// Too few nodes confirmed [`give_back_period`](crate::Held::give_back_period). The period may have ended or not.
+    #[error(
+        "it is unknown whether the period of {name} was given back: no quorum has confirmed it ({})",
+        Nodes(nodes)
+    )]
+    Unconfirmed {
+        /// The lock.
+        name: LockName,
+        /// The reply of each node. "Granted" means "confirmed" here.
+        nodes: Vec<NodeReport>,
     },
 }
 

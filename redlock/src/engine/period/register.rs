@@ -8,7 +8,7 @@ use crate::engine::report::{NodeReport, NodeVote};
 use crate::id::{LockName, PeriodRecord};
 use crate::node::{NodeError, NodeErrorKind, PeriodRequest, PeriodWrite};
 use crate::protocol::safety::admit::Purpose;
-use crate::protocol::safety::period::{Reading, awaited_nodes, is_quorum};
+use crate::protocol::safety::period::{Reading, awaited_nodes, cancellation, is_outranked, is_quorum};
 
 /// The pauses before a round without a quorum is repeated.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
@@ -70,11 +70,34 @@ impl Register {
 
     /// Sends a record to all nodes. Waits for a quorum, and for the `responsive` ones.
     pub(super) async fn write(&self, record: &PeriodRecord, responsive: &[usize]) -> Result<(), NoQuorum> {
-        let mut replies = self.ask_quorum(Some(record), responsive).await;
+        let replies = self.ask_quorum(Some(record), responsive).await;
+        self.confirm(
+            replies,
+            |stored| stored == record,
+            "a later holder of the lock has written the period record",
+        )
+    }
+
+    /// Sends the cancellation of a start to all nodes. Waits as [`write`](Self::write) does.
+    pub(super) async fn cancel(&self, start: &PeriodRecord, responsive: &[usize]) -> Result<(), NoQuorum> {
+        let replies = self.ask_quorum(Some(&cancellation(start)), responsive).await;
+        self.confirm(
+            replies,
+            |stored| is_outranked(start, stored),
+            "the node has not stored the period record",
+        )
+    }
+
+    /// Requires a quorum of nodes that store an expected record. The others fail with `detail`.
+    fn confirm(
+        &self,
+        mut replies: Replies,
+        is_expected: impl Fn(&PeriodRecord) -> bool,
+        detail: &'static str,
+    ) -> Result<(), NoQuorum> {
         for (node, reply) in &mut replies {
-            if reply.as_ref().is_ok_and(|stored| stored.as_ref() != Some(record)) {
+            if reply.as_ref().is_ok_and(|stored| !stored.as_ref().is_some_and(&is_expected)) {
                 let address = self.driver.nodes()[*node].address().into();
-                let detail = "a later holder of the lock has written the period record";
                 *reply = Err(NodeError::without_effect(&address, NodeErrorKind::NotReady, detail));
             }
         }

@@ -102,9 +102,16 @@ impl Reading {
     }
 }
 
-/// The record that outranks this start, and no later one.
+/// The record that outranks this start, and no later one. It rolls a start back, or gives its period back.
+///
+/// It follows from the holder's own record alone, never from a read. So it needs no lock, and may arrive at any time.
 pub(crate) fn cancellation(start: &PeriodRecord) -> PeriodRecord {
     PeriodRecord { version: start.version | 1, due: 0, ..start.clone() }
+}
+
+/// Whether a node confirms the end of `start`: it stores the cancellation, or the record of a later holder.
+pub(crate) fn is_outranked(start: &PeriodRecord, stored: &PeriodRecord) -> bool {
+    stored.version > start.version
 }
 
 #[cfg(test)]
@@ -120,6 +127,16 @@ mod tests {
     #[test]
     fn later_token_outranks_unseen_cancellation() {
         assert!(start(None, 8, 90, 10).version > cancellation(&start(None, 7, 100, 10)).version);
+    }
+
+    #[test]
+    fn cancellation_ends_only_its_own_start() {
+        let own = start(None, 7, 100, 10);
+        assert!(is_outranked(&own, &cancellation(&own)) && !is_outranked(&own, &own));
+        // The next holder has the next token, or has read the record after the nodes lost their counters.
+        for next in [start(None, 8, 200, 10), start(Some(&own), 1, 200, 10)] {
+            assert!(is_outranked(&own, &next) && !is_outranked(&next, &cancellation(&own)));
+        }
     }
 
     #[test]

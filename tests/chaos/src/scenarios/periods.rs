@@ -50,7 +50,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
 ];
 
 fn job(locks: &Locks) -> Lock {
-    locks.lock(NAME).once_per(Duration::from_secs(23 * 3600)).wait_at_most(LIMIT)
+    locks.lock(NAME).once_per(Duration::from_secs(20 * 3600)).wait_at_most(LIMIT)
 }
 
 /// Returns `None` if the job is not due.

@@ -30,6 +30,10 @@ impl Call {
         }
     }
 
+    pub(crate) fn priority(&self) -> u64 {
+        self.request().map_or(0, |request| request.priority)
+    }
+
     /// Whether the call was in progress at `time` or later.
     pub(crate) fn lasted_until(&self, time: Instant) -> bool {
         self.ended.is_none_or(|ended| ended >= time)
@@ -53,6 +57,8 @@ pub(crate) enum Action {
     Look(LockName),
     /// `period`, or `periods` in search of this name.
     Period(LockName),
+    /// `give_back_period` of this hold.
+    GiveBack(usize),
     List,
     Leader(LockName),
     /// The next item of an observer, with the latest epoch that it has reported.
@@ -77,6 +83,7 @@ pub(crate) struct Request {
     pub(crate) at_least: Duration,
     pub(crate) once_per: Option<Duration>,
     pub(crate) takeover_delay: Duration,
+    pub(crate) priority: u64,
 }
 
 impl Request {
@@ -92,6 +99,7 @@ impl Request {
             at_least: Duration::ZERO,
             once_per: None,
             takeover_delay: Duration::ZERO,
+            priority: 0,
         }
     }
 
@@ -213,6 +221,9 @@ impl fmt::Display for Action {
         ];
         for (option, time) in times.into_iter().filter(|(_, time)| !time.is_zero()) {
             write!(f, ", {option} {time:.0?}")?;
+        }
+        if request.priority > 0 {
+            write!(f, ", priority {}", request.priority)?;
         }
         request.retries.map_or(Ok(()), |retries| write!(f, ", {retries} retries"))
     }

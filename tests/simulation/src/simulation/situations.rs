@@ -6,10 +6,10 @@ use redlock::node::{LockMode, Mark, RefusalReason, Reply, Stage};
 use redlock::testing::faulty::Op;
 use redlock::{LockState, LostReason, NodeSetError};
 
-use super::call::{Action, CallResult, Claim, Method};
+use super::call::{Action, Call, CallResult, Claim, Method};
 use super::event::{Event, Ran};
 use super::operators::{Chore, Step};
-use super::scene::{Role, Scene};
+use super::scene::{Hold, Role, Scene};
 use super::sets::Change;
 
 const ALL: &[&str] = &[
@@ -41,6 +41,7 @@ const ALL: &[&str] = &[
     "a reader revoked",
     "span used up",
     "elected",
+    "elected by priority",
     "a leader seen",
     "shut out with an old node set",
     "a permit of another slot",
@@ -53,6 +54,9 @@ const ALL: &[&str] = &[
     "an acquire ended by shutdown",
     "a job skipped",
     "a period reset",
+    "a period given back",
+    "a period given back after a loss",
+    "a job retried",
     "a holder seen",
     "a query without a result",
     "a revocation completed",
@@ -130,6 +134,8 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
             {
                 "readers side by side"
             }
+            new if has_passed_by_priority(scene, new) => "elected by priority",
+            new if is_retry(scene, new) => "a job retried",
             new if is_in_change(scene, new.process) => "acquired during a change",
             _ if scene.setting.wrong_clocks.iter().any(|&node| !scene.has_right_clock(node)) => {
                 "acquired beside a wrong clock"
@@ -177,6 +183,10 @@ fn of_result(scene: &Scene, call: usize, result: &CallResult) -> Option<&'static
         (Action::Acquire(request), CallResult::Ok) if request.method == Method::Reset => {
             Some("a period reset")
         }
+        (Action::GiveBack(hold), CallResult::Ok) => match scene.holds[*hold].held.state() {
+            LockState::Lost(_) => Some("a period given back after a loss"),
+            _ => Some("a period given back"),
+        },
         (Action::Acquire(_), CallResult::Cancelled) => Some("an acquire cancelled"),
         (Action::Acquire(_), CallResult::Closed) => Some("an acquire ended by shutdown"),
         (Action::List | Action::Look(_), CallResult::Unavailable(_)) => Some("a query without a result"),
@@ -225,6 +235,37 @@ fn is_split(scene: &Scene, ran: &Ran) -> bool {
     let of = |one| owners.iter().filter(|other| *other == one).count();
     let quorum = scene.sets.latest().quorum();
     owners.len() >= quorum && owners.iter().all(|one| of(one) < quorum)
+}
+
+/// Whether an earlier call with a lower priority still waits in the queue of the nodes.
+fn has_passed_by_priority(scene: &Scene, new: &Hold) -> bool {
+    let is_queued = |call: &Call| {
+        scene.setting.clients[call.client].wait_queue
+            && call
+                .request()
+                .is_some_and(|request| request.method != Method::Try && request.retries.is_none())
+    };
+    let winner = &scene.calls[new.call];
+    is_queued(winner)
+        && scene.open_calls().any(|(number, call)| {
+            number < new.call
+                && call.priority() < winner.priority()
+                && call.wants(&new.name)
+                && is_queued(call)
+        })
+}
+
+/// Whether a job starts within a period that was given back.
+fn is_retry(scene: &Scene, new: &Hold) -> bool {
+    let would_last = |old: &Hold| {
+        old.name == new.name
+            && scene.request_of(old).once_per.is_some_and(|period| scene.now < old.acquired + period)
+    };
+    scene.request_of(new).once_per.is_some()
+        && scene
+            .calls
+            .iter()
+            .any(|call| matches!(call.action, Action::GiveBack(old) if would_last(&scene.holds[old])))
 }
 
 /// Whether a node of the process is open to two sets.

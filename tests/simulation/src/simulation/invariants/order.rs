@@ -1,5 +1,6 @@
 //! The order in which waiters are served, and the limits of a hand-over within a process.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use super::holds::begun;
@@ -22,8 +23,8 @@ pub(super) fn local_order(scene: &Scene, event: &Event<'_>) -> Verdict {
     }
 }
 
-/// Processes in the wait queue of the nodes are served in the order of their calls. Calls within a few round
-/// trips count as simultaneous. Only readers may pass each other.
+/// Processes in the wait queue of the nodes are served by priority, and equals in the order of their calls. Calls
+/// within a few round trips count as simultaneous. Only readers may pass each other.
 pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
     let winner = &scene.calls[hold.call];
@@ -34,12 +35,18 @@ pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
         return Ok(());
     };
     let was_passed = |(number, call): &(usize, &Call)| {
-        call.began + 3 * MAX_ROUND_TRIP < winner.began
+        let latest = match call.priority().cmp(&winner.priority()) {
+            Ordering::Less => return false,
+            Ordering::Equal => winner.began,
+            Ordering::Greater => scene.leases[&hold.owner].sent,
+        };
+        call.began + 3 * MAX_ROUND_TRIP < latest
             && queued_for(scene, call)
                 .is_some_and(|other| other.keys == target.keys && !(other.is_shared() && target.is_shared()))
             && has_time(scene, call)
-            && queued_for(scene, call)
-                .is_some_and(|own| own.is_shared() || is_first_of_its_process(scene, *number, own))
+            && queued_for(scene, call).is_some_and(|own| {
+                own.is_shared() || call.priority() > 0 || is_first_of_its_process(scene, *number, own)
+            })
     };
     match scene.open_calls().find(was_passed) {
         Some((earlier, _)) => Err(format!("call {} got {:?} before call {earlier}", hold.call, hold.name)),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use redlock::LockName;
 
 use super::{Rule, Verdict, forbid};
-use crate::simulation::call::{Call, CallResult, Kind, Method};
+use crate::simulation::call::{Action, Call, CallResult, Kind, Method};
 use crate::simulation::event::Event;
 use crate::simulation::health::MAX_ROUND_TRIP;
 use crate::simulation::scene::{Hold, Phase, Scene};
@@ -28,6 +28,11 @@ fn is_reset(call: &Call, name: &LockName) -> bool {
     call.wants(name) && call.request().is_some_and(|request| request.method == Method::Reset)
 }
 
+/// Whether the call gives back the period of this name that `starter` has begun.
+fn gives_back(scene: &Scene, call: &Call, starter: usize, name: &LockName) -> bool {
+    matches!(call.action, Action::GiveBack(hold) if scene.holds[hold].call == starter && scene.holds[hold].name == *name)
+}
+
 /// Whether the call uses the period record of the old group too.
 fn has_two_records(scene: &Scene, call: &Call) -> bool {
     scene.processes[call.process].has_old_group
@@ -36,7 +41,8 @@ fn has_two_records(scene: &Scene, call: &Call) -> bool {
             .is_some_and(|request| request.targets.iter().any(|target| target.kind == Kind::Grouped))
 }
 
-/// No job starts, and no query says "due", within the period of an earlier start.
+/// No job starts, and no query says "due", within the period of an earlier start. Only the holder that began a period
+/// can give it back.
 pub(super) fn once_per_period(scene: &Scene, event: &Event<'_>) -> Verdict {
     let (number, name) = match event {
         Event::Acquired { hold } if scene.request_of(&scene.holds[*hold]).once_per.is_some() => {
@@ -58,6 +64,7 @@ pub(super) fn once_per_period(scene: &Scene, event: &Event<'_>) -> Verdict {
             && (call.request().is_some() || start.acquired < call.began)
             && scene.now + tolerance(scene, [call, starter]) < since + period
             && !scene.calls.iter().any(|other| is_reset(other, name) && other.lasted_until(start.acquired))
+            && !scene.calls.iter().any(|other| gives_back(scene, other, start.call, name))
             // Every quorum includes a node that has kept the record.
             && (lost == 0 || (is_same_list && lost + list.addresses.len() < list.quorum() + start.good_links))
             && is_passed_on(scene, [call, starter])
@@ -68,8 +75,8 @@ pub(super) fn once_per_period(scene: &Scene, event: &Event<'_>) -> Verdict {
     }
 }
 
-/// "Not due" needs a start whose period has neither ended nor been reset. A call that failed or was cancelled
-/// counts as a start only if a fault may have prevented its rollback.
+/// "Not due" needs a start whose period has not ended, been reset or been given back. A call that failed or was
+/// cancelled counts as a start only if a fault may have prevented its rollback.
 pub(super) fn no_false_skip() -> Rule {
     let mut successes = Vec::new();
     Box::new(move |scene, event| {
@@ -82,14 +89,15 @@ pub(super) fn no_false_skip() -> Rule {
             _ => return Ok(()),
         };
         let call = &scene.calls[number];
-        let was_reset = |starter: &Call| {
-            successes.iter().map(|&reset| &scene.calls[reset]).any(|reset| {
-                is_reset(reset, name)
-                    && !starter.lasted_until(reset.began)
-                    && !reset.lasted_until(call.began)
-                    && (has_two_records(scene, reset) || !has_two_records(scene, call))
+        let was_ended = |other: usize, starter: &Call| {
+            successes.iter().map(|&end| &scene.calls[end]).any(|end| {
+                let resets = is_reset(end, name)
+                    && !starter.lasted_until(end.began)
+                    && (has_two_records(scene, end) || !has_two_records(scene, call));
+                (resets || gives_back(scene, end, other, name))
+                    && !end.lasted_until(call.began)
                     && scene.emptied.iter().all(|&emptied| emptied < Some(starter.began))
-                    && is_passed_on(scene, [call, reset])
+                    && is_passed_on(scene, [call, end])
             })
         };
         let explains = |(other, starter): (usize, &Call)| {
@@ -104,7 +112,7 @@ pub(super) fn no_false_skip() -> Rule {
                 && (starter.holds > 0
                     || !scene.is_undisturbed(starter)
                     || may_see_rollback(scene, call, starter))
-                && !was_reset(starter)
+                && !was_ended(other, starter)
         };
         forbid(!scene.calls.iter().enumerate().any(explains), || {
             format!("{name:?} is not due for call {number}, and no start explains that")

@@ -119,7 +119,7 @@ impl Drop for Caller<'_> {
 /// A caller that works under a lock. Drop it in the same poll in which the release begins.
 pub(crate) struct Holder {
     ledger: Arc<Ledger>,
-    hold: usize,
+    pub(super) hold: usize,
     held: Held,
 }
 

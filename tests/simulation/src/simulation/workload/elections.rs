@@ -8,8 +8,8 @@ use futures::future::{Either, select};
 use redlock::testing::held_of;
 use redlock::{CampaignError, Election, Term};
 
-use super::Process;
 use super::caller::Caller;
+use super::{Feature, Process};
 use crate::simulation::call::{Action, CallResult, Kind, Method, Request, Target};
 
 impl Process {
@@ -21,9 +21,12 @@ impl Process {
         let method = dice.one_of(&[Method::Acquire, Method::Try, Method::Run, Method::Run]);
         let Request { ttl, wait, takeover_delay, .. } = self.draw_request(method);
         let target = Target::new(self.draw_name(), Kind::Election);
+        let has_priority = self.world.setting.has(Feature::Priorities);
+        let priority = if has_priority { dice.one_of(&[0, 1, 1, 2, u64::MAX]) } else { 0 };
         let mut election = self
             .locks
             .election(&target.name)
+            .priority(priority)
             .ttl(ttl)
             .wait_at_most(wait)
             .takeover_delay(takeover_delay)
@@ -31,7 +34,7 @@ impl Process {
         if dice.coin() {
             election = election.grace(self.world.millis(500));
         }
-        let request = Request { method, takeover_delay, ..Request::new(target.clone(), ttl, wait) };
+        let request = Request { method, takeover_delay, priority, ..Request::new(target.clone(), ttl, wait) };
         let caller = self.begin(Action::Acquire(request));
         let result = match method {
             Method::Run => Box::pin(self.run_election(&caller, &target, &election)).await,

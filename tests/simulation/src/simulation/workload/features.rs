@@ -67,7 +67,10 @@ pub(crate) enum Feature {
     /// Readers on the names of the locks.
     Shared,
     HoldAtLeast,
+    /// Jobs have periods, and some give them back.
     OncePer,
+    /// Candidates have priorities.
+    Priorities,
     TakeoverDelay,
     /// Callers drop their futures.
     Cancel,
@@ -87,9 +90,10 @@ pub(crate) enum Feature {
 
 impl Feature {
     /// All features, with the percentage of seeds that have them.
-    pub(crate) const ALL: [(u64, Self); 14] = [
+    pub(crate) const ALL: [(u64, Self); 15] = [
         (30, Self::OncePer),
         (70, Self::WaitQueue),
+        (70, Self::Priorities),
         (50, Self::Semaphores),
         (50, Self::Shared),
         (20, Self::Groups),

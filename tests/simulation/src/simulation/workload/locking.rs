@@ -197,6 +197,9 @@ impl Process {
             3..6 if is_lost => self.rest(world.millis(500)).await,
             _ => {}
         }
+        for holder in holders {
+            self.sometimes_give_back(holder).await;
+        }
     }
 
     async fn release(&self, guard: LockGuard) {

@@ -1,9 +1,10 @@
-//! Draws, resets and queries periods.
+//! Draws, gives back, resets and queries periods.
 
 use std::time::Duration;
 
-use super::{Feature, Process};
+use super::{Feature, Holder, Process};
 use crate::simulation::call::{Action, CallResult, Kind, Method, Request, Target};
+use crate::simulation::scene::Phase;
 
 impl Process {
     /// Sometimes adds a period to a request for exclusive locks. The longest one outlasts the run.
@@ -15,6 +16,29 @@ impl Process {
         let once_per = (is_exclusive && self.world.sometimes(Feature::OncePer, 2))
             .then(|| Duration::from_millis(self.world.dice().one_of(&[200, 700, 700, 2_000, 86_400_000])));
         Request { once_per, ..request }
+    }
+
+    /// Lets some jobs fail. After a loss they are slow, so that a later holder may have started.
+    pub(super) async fn sometimes_give_back(&self, holder: &Holder) {
+        let world = &self.world;
+        let has_period = {
+            let scene = &world.ledger.now().scene;
+            scene.request_of(&scene.holds[holder.hold]).once_per.is_some()
+        };
+        if !has_period || world.dice().coin() {
+            return;
+        }
+        if !holder.held().is_valid() {
+            self.rest(world.millis(1_500)).await;
+        }
+        let caller = self.begin(Action::GiveBack(holder.hold));
+        let is_running = || world.ledger.now().scene.processes[self.id].phase == Phase::Running;
+        match caller.drive(Box::pin(holder.held().give_back_period())).await {
+            Some(Ok(())) => caller.end(&CallResult::Ok),
+            Some(Err(error)) if is_running() => caller.end(&CallResult::Unavailable(error.to_string())),
+            Some(Err(_)) => caller.end(&CallResult::Closed),
+            None => {}
+        }
     }
 
     pub(super) async fn reset_period(&self) {

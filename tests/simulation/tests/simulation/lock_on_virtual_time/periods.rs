@@ -2,12 +2,12 @@
 
 use futures::future::join_all;
 use redlock::testing::faulty::{Fault, Op};
-use redlock::{AcquireError, Lock};
+use redlock::{AcquireError, Lock, PeriodError};
 
 use crate::lock_on_virtual_time::world::{Client, HOUR, MS, SECOND, World};
 
 fn job(client: &Client) -> Lock {
-    client.locks.lock("a").once_per(23 * HOUR)
+    client.locks.lock("a").once_per(20 * HOUR)
 }
 
 /// Tries the job in a new process that cannot reach the nodes `down`.
@@ -56,7 +56,7 @@ fn copies_carry_a_period_through_a_rolling_restart_without_prolonging_it() {
         node.crash_losing_memory();
         assert!(!runs(&world, &[]));
     }
-    world.sim.advance(23 * HOUR - world.since(started) - 10 * MS);
+    world.sim.advance(20 * HOUR - world.since(started) - 10 * MS);
     assert!(!runs(&world, &[]));
     assert!(runs(&world, &[]));
 }
@@ -67,7 +67,7 @@ fn a_node_that_missed_a_reset_does_not_bring_the_period_back() {
     assert!(runs(&world, &[]));
     let client = world.client();
     client.ways[0].set(Fault::refuse());
-    assert_eq!(world.within(SECOND, job(&client).reset_period()).unwrap().unwrap().length, 23 * HOUR);
+    assert_eq!(world.within(SECOND, job(&client).reset_period()).unwrap().unwrap().length, 20 * HOUR);
     assert!(runs(&world, &[1]));
 }
 
@@ -104,7 +104,7 @@ fn several_locks_start_no_period_if_one_is_not_due() {
     let client = world.client();
     let all = [client.locks.lock("0").once_per(HOUR), client.locks.lock("a"), job(&client)];
     let error = world.within(SECOND, Lock::acquire_all(all)).unwrap_err();
-    assert!(error.is_busy() && error.retry_after() > Some(22 * HOUR), "{error}");
+    assert!(error.is_busy() && error.retry_after() > Some(19 * HOUR), "{error}");
     assert_eq!(world.within(SECOND, client.locks.period("0")).unwrap(), None);
 }
 
@@ -118,4 +118,56 @@ fn a_reader_and_an_empty_period_are_refused() {
         refusal(job(&client).once_per(std::time::Duration::ZERO)),
         AcquireError::InvalidPeriod { .. }
     ));
+}
+
+#[test]
+fn late_give_back_spares_the_next_holder() {
+    let world = World::new(3);
+    let client = world.client();
+    let guard = world.within(SECOND, job(&client).acquire()).unwrap();
+    client.ways.iter().for_each(|way| way.next(Op::Release, Fault::duplicate(10 * SECOND)));
+    world.within(SECOND, guard.give_back_period()).unwrap();
+    world.within(SECOND, guard.release()).unwrap();
+    assert!(runs(&world, &[0]));
+    world.sim.advance(20 * SECOND);
+    assert!(!runs(&world, &[1]));
+}
+
+#[test]
+fn give_back_after_a_loss_spares_the_next_holder() {
+    let world = World::new(3);
+    let client = world.client();
+    let guard = world.within(SECOND, job(&client).once_per(SECOND).acquire()).unwrap();
+    client.meets_for(Op::Extend, &Fault::refuse());
+    world.sim.advance(60 * SECOND);
+    assert!(!guard.is_valid() && runs(&world, &[0]));
+    world.within(SECOND, guard.give_back_period()).unwrap();
+    assert!(!runs(&world, &[1]));
+}
+
+#[test]
+fn give_back_on_a_minority_is_unknown_and_can_be_repeated() {
+    let world = World::new(3);
+    let client = world.client();
+    let guard = world.within(SECOND, job(&client).acquire()).unwrap();
+    client.ways[1..].iter().for_each(|way| way.set(Fault::drop_request()));
+    let error = world.within(HOUR, guard.give_back_period()).unwrap_err();
+    assert!(matches!(error, PeriodError::Unconfirmed { .. }), "{error}");
+    client.meets(&Fault::delay(MS, MS));
+    world.within(SECOND, guard.give_back_period()).unwrap();
+    world.within(SECOND, guard.finish());
+    assert!(runs(&world, &[0]));
+}
+
+#[test]
+fn each_of_several_guards_gives_back_its_own_period() {
+    let world = World::new(3);
+    let locks = world.client().locks;
+    let all = [locks.lock("c").once_per(HOUR), locks.lock("b"), locks.lock("a").once_per(HOUR)];
+    let guards = world.within(SECOND, Lock::acquire_each(all)).unwrap();
+    for (guard, left) in guards.iter().zip([&["a"][..], &["a"], &[]]) {
+        world.within(SECOND, guard.give_back_period()).unwrap();
+        let periods = world.within(SECOND, locks.periods()).unwrap();
+        assert_eq!(periods.iter().map(|period| period.name.to_string()).collect::<Vec<_>>(), left);
+    }
 }

@@ -1,0 +1,44 @@
+//! `redlock run --retry-failed`.
+
+use redlock::Held;
+
+use crate::exit::CliError;
+use crate::supervise::{EndReason, Keeper, Outcome};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct RetryArgs {
+    /// Give the period of --once-per back if the command fails, so that the next call runs it again
+    ///
+    /// A failure is any exit code but 0, a signal, --max-time, a lost lock, or a command that cannot be started. redlock
+    /// gives the period back before it releases the lock, and does not repeat the command itself. If too few nodes
+    /// reply, it warns that the result is unknown. The exit code stays the same.
+    #[arg(long, requires = "once_per")]
+    retry_failed: bool,
+}
+
+impl RetryArgs {
+    /// Call it before the release. An error as the `outcome` means that the command was not started.
+    pub(super) async fn give_back_if_failed(
+        &self,
+        held: &Held,
+        outcome: &Result<Outcome, CliError>,
+        keeper: &mut Keeper,
+        verbose: bool,
+    ) {
+        if !self.retry_failed || outcome.as_ref().is_ok_and(has_succeeded) {
+            return;
+        }
+        match held.give_back_period().await {
+            Ok(()) if verbose => keeper.say(format!("the period of {} was given back", held.name())),
+            Ok(()) => {}
+            Err(error) => keeper.warn(format!(
+                "{error}; check with `redlock status`, and use `redlock reset` if the job is not due"
+            )),
+        }
+    }
+}
+
+/// Many commands exit with 0 when they are stopped because the lock is lost. Their work is not done.
+fn has_succeeded(outcome: &Outcome) -> bool {
+    outcome.exit_code == 0 && !matches!(outcome.reason, EndReason::LockLost(_))
+}

@@ -1,0 +1,81 @@
+//! `redlock run --retry-failed`. The tests of periods try it on every store.
+
+use std::process::{Command, Stdio};
+
+use redlock::testing::servers::RedisFleet;
+use rustix::process::Signal;
+
+use crate::processes::start;
+use crate::support::{Sandbox, finish, fleet, on, until};
+
+const RETRY: &[&str] = &["--once-per", "1h", "--retry-failed", "-w", "30"];
+
+fn job(fleet: &RedisFleet, words: &[&str]) -> Command {
+    on(fleet, &[&["run"], RETRY, words].concat())
+}
+
+#[test]
+fn each_failure_gives_the_period_back() {
+    let sandbox = Sandbox::new();
+    let job = |words: &[&str]| sandbox.run(&[RETRY, words].concat());
+    sandbox.write("text", "");
+    finish(job(&["-v", "a", "sh", "-c", "exit 7"])).exits(7).reports("was given back\nredlock: released");
+    finish(job(&["a", "sh", "-c", "kill -9 $$"])).exits(137);
+    finish(job(&["a", "./missing"])).exits(127);
+    finish(job(&["a", "./text"])).exits(126);
+    for (signal, code) in [(Signal::TERM, Some(143)), (Signal::KILL, None)] {
+        let mut running = start(job(&["a", "sh", "-c", "echo started; exec sleep 1000"]));
+        assert_eq!(running.line(), "started");
+        running.signal(signal);
+        assert_eq!(running.finish().code, code);
+    }
+    finish(job(&["a", "echo", "done"])).exits(0).prints("done");
+    finish(job(&["a", "true"])).exits(1);
+}
+
+#[test]
+fn waiting_caller_runs_the_failed_job() {
+    let fleet = fleet(3);
+    let mut first =
+        start(job(&fleet, &["a", "sh", "-c", "echo started; read go; exit 7"]).stdin(Stdio::piped()));
+    first.line();
+    let second = start(job(&fleet, &["a", "echo", "retried"]));
+    until("the second one waits", || {
+        finish(on(&fleet, &["status", "--json", "a"])).json()["locks"][0]["waiters"] == 1
+    });
+    first.close_stdin();
+    first.finish().exits(7);
+    second.finish().exits(0).prints("retried");
+}
+
+#[test]
+fn lost_lock_is_a_failure() {
+    let fleet = fleet(1);
+    let script = "trap 'exit 0' TERM; echo started; sleep 1000 & wait";
+    let mut first = start(job(&fleet, &["--ttl", "3", "a", "sh", "-c", script]));
+    first.line();
+    finish(on(&fleet, &["revoke", "a"])).exits(0);
+    first.finish().exits(75);
+    finish(job(&fleet, &["a", "echo", "retried"])).exits(0).prints("retried");
+}
+
+#[test]
+fn outage_leaves_the_result_unknown() {
+    let fleet = fleet(3);
+    let mut first =
+        start(job(&fleet, &["a", "sh", "-c", "echo started; read go; exit 7"]).stdin(Stdio::piped()));
+    first.line();
+    fleet.iter().take(2).for_each(|server| server.kill());
+    first.close_stdin();
+    first
+        .finish()
+        .exits(7)
+        .reports("it is unknown whether the period of a was given back")
+        .reports(&fleet.server(0).address())
+        .reports("`redlock reset`");
+}
+
+#[test]
+fn retry_needs_a_period() {
+    finish(Sandbox::new().run(&["--retry-failed", "a", "true"])).exits(64).reports("--once-per");
+}
