@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use crate::duration;
 use crate::exit::{self, CliError};
 use crate::source::LockSource;
-use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome};
+use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::TelemetryArgs;
 use health::State;
 pub(crate) use health::probe_leading;
@@ -42,7 +42,8 @@ const MAX_REFUSALS: u32 = 4;
 /// If the command ends by itself, this process ends with its exit code, and another leader takes over at once. A supervisor such as systemd can
 /// restart it. With --restart, this process resigns, waits for a second, and stands for election again.
 ///
-/// Signals are passed on to the command. When it ends after SIGTERM or Ctrl-C, this process resigns and ends.
+/// Signals are passed on to the command. TERM, INT and QUIT ask it to stop, also behind `sh -c`. When it has ended, this process resigns and
+/// ends. That has no time limit, unless you give --stop-timeout. HUP, USR1 and USR2 are reload signals, which a standby ignores.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. While too few of them can be \
@@ -62,9 +63,11 @@ pub(crate) struct Args {
     /// Stand for election again after the command has ended by itself
     #[arg(long)]
     restart: bool,
-    /// The time between SIGTERM and SIGKILL when the command must stop [default: a quarter of the TTL]
+    /// The time between SIGTERM and SIGKILL when the leadership cannot be renewed [default: a quarter of the TTL]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
+    #[command(flatten)]
+    signals: SignalArgs,
     /// How much longer than the TTL others must wait if this leader dies or is cut off [default: that of the configuration, or 0]
     ///
     /// Requests that the command has already sent can finish in this time. A leader that resigns is replaced at once. The TTL
@@ -107,7 +110,7 @@ pub(crate) fn run(args: &Args) -> ExitCode {
             CliError::Usage(format!("--value: the text has more than {most} bytes; shorten it")).report()
         }
         Ok(_) => {
-            let code = supervise::front("elect-keeper");
+            let code = supervise::front(&args.signals, Workload::Service);
             args.health_file.iter().for_each(|file| health::withdraw(file));
             code
         }
@@ -118,7 +121,7 @@ pub(crate) fn run(args: &Args) -> ExitCode {
 /// Stands for election, and runs the command while it leads.
 pub(crate) fn run_keeper(args: &Args) -> ExitCode {
     exit::block_on(async {
-        let mut keeper = Keeper::connect()?;
+        let mut keeper = Keeper::connect(&args.signals, Workload::Service)?;
         let name = args.election_name()?;
         args.telemetry.observe(&name, args.verbose, args.elect(&name, &mut keeper)).await
     })
@@ -132,7 +135,7 @@ impl Args {
 
     async fn elect(&self, name: &LockName, keeper: &mut Keeper) -> Result<ExitCode, CliError> {
         // To give up without a quorum would bring back no node, and a service manager would only start the candidate again.
-        let builder = self.source.builder()?.start_without_quorum();
+        let builder = self.source.builder()?.start_without_quorum().holder_pid(keeper.front_pid());
         let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
         let margins = self.source.margins(&locks, self.grace)?;
         let election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
@@ -160,6 +163,7 @@ impl Args {
     ) -> Result<ExitCode, CliError> {
         loop {
             reporter.set(State::Standby);
+            keeper.report_standby();
             if self.verbose {
                 keeper.say(format!("candidate {} waits to lead", election.candidate()));
             }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::future::Future;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use redlock::node::NodeError;
 use redlock::{AcquireError, BuildError};
@@ -22,6 +23,8 @@ pub(crate) const UNAVAILABLE: u8 = 69;
 pub(crate) const TRY_LATER: u8 = 75;
 /// The configuration is wrong, or there is none.
 pub(crate) const CONFIGURATION: u8 = 78;
+/// The command has run for too long. The code is that of timeout(1).
+pub(crate) const TIMED_OUT: u8 = 124;
 
 /// The exit codes that all subcommands share, for `--help`.
 pub(crate) const HELP: &str = "Exit codes: 0 success, 1 failure, 64 usage, 69 nodes unreachable, 75 lock lost, 78 configuration, 128 + N ended by signal N";
@@ -54,8 +57,7 @@ pub(crate) fn warn(text: impl fmt::Display) {
 fn tell(level: Level, text: impl fmt::Display) {
     let text = terminal::escape(&text.to_string());
     match level {
-        // A failure of stderr cannot be reported, and must not cause a panic.
-        _ if !log::is_on() => drop(writeln!(io::stderr(), "redlock: {text}")),
+        _ if !log::is_on() => log::write(format!("redlock: {text}\n").as_bytes()),
         Level::ERROR => tracing::error!(target: "redlock::command", "{text}"),
         Level::WARN => tracing::warn!(target: "redlock::command", "{text}"),
         _ => tracing::info!(target: "redlock::command", "{text}"),
@@ -163,7 +165,12 @@ impl CliError {
 /// Runs a subcommand on this thread, and reports its error.
 pub(crate) fn block_on(work: impl Future<Output = Result<ExitCode, CliError>>) -> ExitCode {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(work).unwrap_or_else(CliError::report),
+        Ok(runtime) => {
+            let code = runtime.block_on(work).unwrap_or_else(CliError::report);
+            // A write to a disk that hangs must not keep this process alive.
+            runtime.shutdown_timeout(Duration::from_millis(500));
+            code
+        }
         Err(error) => failure(error),
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use crate::duration;
 use crate::exit::{self, CliError};
 use crate::source::LockSource;
-use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome};
+use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::TelemetryArgs;
 
 /// Run a command while holding a lock
@@ -32,7 +32,10 @@ use crate::telemetry::TelemetryArgs;
 /// With --close they go on, and the lock is released at once. If redlock itself is killed, so are the command and all that it has started (on
 /// macOS, its process group).
 ///
-/// Signals are passed on to the command. Ctrl-C on a terminal reaches its whole process group. A command that is stopped with Ctrl-Z keeps its
+/// Signals are passed on to the command. TERM, INT and QUIT ask it to stop, also behind `sh -c`. It has no time limit for that, unless you
+/// give --stop-timeout. These signals end the wait for the lock, and so do HUP, USR1, USR2 and ALRM.
+///
+/// Ctrl-C on a terminal reaches its whole process group. A command that is stopped with Ctrl-Z keeps its
 /// lock. redlock cannot end a process of another user, so write `sudo redlock run NAME COMMAND`, not `redlock run NAME sudo COMMAND`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -50,12 +53,13 @@ Examples:
   redlock run -w 30 -E 0 report -c 'make report > report.txt'
   redlock run --at-least 30s nightly -- /usr/local/bin/send-report
   redlock run --once-per 20h --retry-failed -E 0 nightly -- /usr/local/bin/send-report
+  redlock run --max-time 1h --stop-timeout 30s backup -- /usr/bin/backup --all
   redlock run -s catalog -- ./export-catalog
   redlock run --slots 3 import -c './import --shard $REDLOCK_SLOT'
 
 Exit codes: that of the command, 128 + N if signal N has ended it, 1 (or -E) the lock is held by somebody else or the job is not due, 64 usage, \
 69 too few nodes can be reached (with -w, at the end of the wait), 75 the lock was lost while the command ran, whatever its own \
-exit code was, 78 the configuration is wrong or missing, or the key is not a lock, 126 the command cannot be executed, \
+exit code was, 78 the configuration is wrong or missing, or the key is not a lock, 124 the command has run for --max-time, 126 the command cannot be executed, \
 127 the command does not exist")]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -97,6 +101,14 @@ pub(crate) struct Args {
     /// The time between SIGTERM and SIGKILL when the lock cannot be renewed [default: a quarter of the TTL]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
+    /// Stop the command if it still runs after this time, and exit with 124: 90s, 1h; 0 is no limit
+    ///
+    /// The time counts from the start of the command. It gets SIGTERM, and SIGKILL after --stop-timeout, or else
+    /// after --grace. The lock is released when all its processes have ended, even with --close.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    max_time: Option<Duration>,
+    #[command(flatten)]
+    signals: SignalArgs,
     /// Release the lock as soon as the command has ended, and let the processes that it has started go on
     #[arg(short = 'o', long)]
     close: bool,
@@ -132,7 +144,7 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> ExitCode {
     args.telemetry.start_log(args.verbose);
     match args.lock_name() {
-        Ok(_) => supervise::front("run-keeper"),
+        Ok(_) => supervise::front(&args.signals, Workload::Job),
         Err(error) => error.report(),
     }
 }
@@ -140,7 +152,7 @@ pub(crate) fn run(args: &Args) -> ExitCode {
 /// Takes the lock and runs the command.
 pub(crate) fn run_keeper(args: &Args) -> ExitCode {
     exit::block_on(async {
-        let mut keeper = Keeper::connect()?;
+        let mut keeper = Keeper::connect(&args.signals, Workload::Job)?;
         let name = args.lock_name()?;
         args.telemetry.observe(&name, args.verbose, args.run_locked(&name, &mut keeper)).await
     })
@@ -153,7 +165,7 @@ impl Args {
 
     async fn run_locked(&self, name: &LockName, keeper: &mut Keeper) -> Result<ExitCode, CliError> {
         let started = Instant::now();
-        let mut builder = self.source.builder()?;
+        let mut builder = self.source.builder()?.holder_pid(keeper.front_pid());
         if self.wait_limit().is_some() {
             // The wait for the lock includes the wait for nodes.
             builder = builder.start_without_quorum();
@@ -173,7 +185,7 @@ impl Args {
                     () = self.source.max_ttl_outdated(&locks) => None,
                 }
             };
-            if let Some(acquired) = keeper.unless_interrupted(acquire).await.transpose() {
+            if let Some(acquired) = keeper.standing_by(self.standby_after(), acquire).await.transpose() {
                 break (locks, margins, acquired);
             }
             locks.shutdown(Duration::from_secs(1)).await;
@@ -193,6 +205,12 @@ impl Args {
     /// How long to wait, if the wait has a limit and is allowed at all.
     fn wait_limit(&self) -> Option<Duration> {
         self.wait.filter(|limit| !limit.is_zero() && !self.no_wait)
+    }
+
+    /// How long a wait must last until the service manager learns that this process is a standby. A command that
+    /// starts at once reports its readiness itself.
+    fn standby_after(&self) -> Duration {
+        if self.waits_forever() { Duration::from_secs(1) } else { Duration::MAX }
     }
 
     fn waits_forever(&self) -> bool {
@@ -364,7 +382,8 @@ impl Args {
             let mode = if self.shared { " as a reader" } else { "" };
             keeper.say(format!("{} is held{mode}{slot}{token}", self.name.to_string_lossy()));
         }
-        let job = Job::new(guard.name(), self.command_line()).leaving_services(self.close);
+        let job =
+            Job::new(guard.name(), self.command_line()).leaving_services(self.close).max_time(self.max_time);
         Ok(job.run(&guard.held(), margins, keeper).await?)
     }
 }

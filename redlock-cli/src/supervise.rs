@@ -16,14 +16,14 @@
 //!
 //! Processes of another user (`sudo`) cannot be killed. The keeper holds the lock until they end, as long as renewal works.
 //!
-//! The command gets SIGTERM before the processes that it has started, because a server shuts down its workers in its own order. They
-//! get it when the command has ended, or after half of the grace period.
+//! [`rule`] says what each signal means, and [`recipients`] which processes get it. When the lock cannot be renewed, the command
+//! gets SIGTERM before the processes that it has started, because a server shuts down its workers in its own order. They get it when
+//! the command has ended, or after half of the grace period.
 //!
 //! The front also watches the keeper, which reports until when the lock is valid. If that time comes near and no later one was
 //! reported, the front kills everything.
 
 mod channel;
-#[cfg(target_os = "linux")]
 mod descendants;
 mod exec;
 mod foreground;
@@ -33,24 +33,13 @@ mod keeper;
 mod lease;
 mod margins;
 mod messages;
+mod notify;
+mod options;
+mod process;
+mod recipients;
+mod rule;
 mod signals;
 mod supervisor;
-
-/// Only Linux keeps orphans below the process that started them.
-#[cfg(not(target_os = "linux"))]
-mod descendants {
-    pub(super) fn signal_all(_: rustix::process::Signal, _: Option<rustix::process::Pid>) -> super::Delivery {
-        super::Delivery::default()
-    }
-
-    pub(crate) fn is_ancestor(_: u32) -> bool {
-        false
-    }
-
-    pub(super) fn is_orphaned_group() -> bool {
-        false
-    }
-}
 
 use std::ffi::OsString;
 use std::process::Command;
@@ -61,6 +50,8 @@ pub(crate) use front::front;
 pub(crate) use job::{Job, LOCK_NAME, program_name};
 pub(crate) use keeper::Keeper;
 pub(crate) use margins::Margins;
+pub(crate) use options::SignalArgs;
+pub(crate) use rule::Workload;
 #[cfg(feature = "demo")]
 pub(crate) use signals::Signals;
 pub(crate) use signals::without_signals;
@@ -75,13 +66,6 @@ fn this_program() -> std::io::Result<Command> {
     let mut program = Command::new(path);
     program.arg0("redlock");
     Ok(program)
-}
-
-/// The processes that a signal was sent to, and those that may not be signalled. Each is named by program and process id.
-#[derive(Debug, Default)]
-struct Delivery {
-    signalled: Vec<String>,
-    refused: Vec<String>,
 }
 
 /// Makes this process the parent of orphans below it.

@@ -11,14 +11,16 @@ use std::time::Duration;
 
 use redlock::LockName;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use crate::exit::CliError;
+use crate::exit::{self, CliError};
 #[cfg(feature = "metrics")]
 use metrics_file::MetricsFile;
 
 /// Shorter than the interval at which node_exporter's files are usually collected.
 const WRITE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the first and the last write may delay the start and the exit.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The options that `redlock run` and `redlock elect` share.
 #[derive(Debug, clap::Args)]
@@ -36,6 +38,7 @@ pub(crate) struct TelemetryArgs {
 
 impl TelemetryArgs {
     pub(crate) fn start_log(&self, verbose: bool) {
+        log::start_writer();
         if let Some(format) = self.log {
             log::start(format, verbose);
         }
@@ -49,20 +52,30 @@ impl TelemetryArgs {
         work: impl Future<Output = Result<ExitCode, CliError>>,
     ) -> Result<ExitCode, CliError> {
         self.start_log(verbose);
-        let metrics = self.start_metrics(name)?;
+        let metrics = self.start_metrics(name).await?;
         let result = work.await;
         if let Some(file) = metrics {
             let written = spawn_blocking(move || write(&file, MetricsFile::write_last));
-            let _ = tokio::time::timeout(WRITE_INTERVAL, written).await;
+            let _ = timeout(WRITE_TIMEOUT, written).await;
         }
         result
     }
 
     /// Writes the metrics now, and regularly from a task of this runtime.
-    fn start_metrics(&self, name: &LockName) -> Result<Option<Arc<Mutex<MetricsFile>>>, CliError> {
+    async fn start_metrics(&self, name: &LockName) -> Result<Option<Arc<Mutex<MetricsFile>>>, CliError> {
         let Some(path) = &self.metrics_file else { return Ok(None) };
         let refused = |why| CliError::Misconfigured(format!("--metrics-file: {}: {why}", path.display()));
         let file = Arc::new(Mutex::new(MetricsFile::create(path, name).map_err(refused)?));
+        let shared = Arc::clone(&file);
+        let first = spawn_blocking(move || shared.lock().unwrap_or_else(PoisonError::into_inner).write());
+        match timeout(WRITE_TIMEOUT, first).await {
+            Ok(Ok(written)) => written.map_err(refused)?,
+            _ => exit::warn(format_args!(
+                "--metrics-file: {}: not written within {WRITE_TIMEOUT:?}; going on. Check that it is a regular file, \
+                 and that no other process locks its directory",
+                path.display()
+            )),
+        }
         let shared = Arc::clone(&file);
         tokio::spawn(async move {
             // The first write comes early, so that the file soon shows that the lock is held.

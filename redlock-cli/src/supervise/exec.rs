@@ -5,10 +5,11 @@ use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
-use rustix::process::{Pid, getpgrp, getppid};
+use rustix::process::{Pid, getppid};
 
 use super::foreground;
 use crate::exit;
+use crate::telemetry::log;
 
 const CANNOT_EXECUTE: u8 = 126;
 const NOT_FOUND: u8 = 127;
@@ -30,6 +31,7 @@ pub(crate) fn exec(args: Args) -> ExitCode {
         Ok(()) => Command::new(program).args(arguments).exec(),
         Err(error) => error,
     };
+    log::start_writer();
     exit::say(format_args!("{}: {error}", program.display()));
     ExitCode::from(if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { CANNOT_EXECUTE })
 }
@@ -40,8 +42,6 @@ fn prepare(args: &Args) -> io::Result<()> {
     if getppid() != Pid::from_raw(args.keeper) {
         return Err(io::Error::other("the process that holds the lock has exited"));
     }
-    if let Some(front) = Pid::from_raw(args.front_group) {
-        foreground::pass_if_stdin_is_terminal(front, getpgrp());
-    }
+    foreground::pass_if_stdin_is_terminal(Pid::from_raw(args.front_group), foreground::own_group());
     foreground::unblock_sigttou()
 }

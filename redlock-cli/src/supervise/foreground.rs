@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io;
 
 use nix::sys::signal::{SigSet, Signal};
-use rustix::process::{Pid, getpgrp};
+use nix::unistd::{getpgid, getpgrp, getppid};
+use rustix::process::Pid;
 use rustix::termios::{isatty, tcgetpgrp, tcsetpgrp};
 
 /// Lets this thread change the foreground group from the background, where SIGTTOU would stop it. Threads and processes that it starts
@@ -22,25 +23,39 @@ fn sigttou() -> SigSet {
     SigSet::from(Signal::SIGTTOU)
 }
 
+/// The group of this process. `None` if it lies outside of the PID namespace, where rustix would return an invalid id.
+pub(super) fn own_group() -> Option<Pid> {
+    Pid::from_raw(getpgrp().as_raw())
+}
+
+/// The group of the parent, in the same way.
+pub(super) fn parent_group() -> io::Result<Option<Pid>> {
+    Ok(Pid::from_raw(getpgid(Some(getppid()))?.as_raw()))
+}
+
 /// The terminal of this session, if it has one. Stdin may be something else.
 fn controlling_terminal() -> Option<File> {
     File::options().read(true).write(true).open("/dev/tty").ok()
 }
 
-/// Whether this process's group is in the foreground.
-pub(super) fn is_ours() -> bool {
-    controlling_terminal().is_some_and(|terminal| tcgetpgrp(&terminal).is_ok_and(|group| group == getpgrp()))
+/// Whether this session has a terminal. It loses it in a hang-up.
+pub(super) fn has_terminal() -> bool {
+    controlling_terminal().is_some()
+}
+
+/// Whether this group is in the foreground.
+pub(super) fn is(group: Option<Pid>) -> bool {
+    controlling_terminal()
+        .is_some_and(|terminal| tcgetpgrp(&terminal).is_ok_and(|found| Some(found) == group))
 }
 
 /// Puts the group `to` into the foreground if `from` is there now. Returns whether it did.
-pub(super) fn pass(from: Pid, to: Pid) -> bool {
-    controlling_terminal().is_some_and(|terminal| {
-        tcgetpgrp(&terminal).is_ok_and(|group| group == from) && tcsetpgrp(&terminal, to).is_ok()
-    })
+pub(super) fn pass(from: Option<Pid>, to: Option<Pid>) -> bool {
+    is(from) && controlling_terminal().zip(to).is_some_and(|(terminal, to)| tcsetpgrp(&terminal, to).is_ok())
 }
 
 /// Does the same only if stdin is the terminal. A command that reads something else may never need the terminal, and others might.
-pub(super) fn pass_if_stdin_is_terminal(from: Pid, to: Pid) {
+pub(super) fn pass_if_stdin_is_terminal(from: Option<Pid>, to: Option<Pid>) {
     if isatty(io::stdin()) {
         pass(from, to);
     }

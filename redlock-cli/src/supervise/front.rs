@@ -16,8 +16,12 @@ use tokio::time::sleep;
 
 use super::channel::{self, Channel};
 use super::messages::{ToFront, ToKeeper};
-use super::signals::{self, Signals};
-use super::{adopt_orphans, descendants, foreground, this_program};
+use super::notify::Notifier;
+use super::options::SignalArgs;
+use super::process::Process;
+use super::rule::{self, Workload};
+use super::signals::Signals;
+use super::{adopt_orphans, descendants, this_program};
 use crate::exit::{self, CliError};
 
 /// The shortest pause between two checks of the keeper.
@@ -27,14 +31,34 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// How long the keeper has to send what it could not send while this process was stopped.
 const CATCH_UP: Duration = Duration::from_secs(1);
 
-/// Starts the keeper, which is the hidden subcommand `keeper` with the same arguments, and exits as it does.
-pub(crate) fn front(keeper: &str) -> ExitCode {
-    exit::block_on(run(keeper))
+/// Starts the keeper, which is a hidden subcommand with the same arguments, and exits as it does.
+pub(crate) fn front(options: &SignalArgs, workload: Workload) -> ExitCode {
+    exit::block_on(async {
+        options.rule(workload)?;
+        require_proc()?;
+        run(match workload {
+            Workload::Job => "run-keeper",
+            Workload::Service => "elect-keeper",
+        })
+        .await
+    })
+}
+
+/// Refuses to run a command whose processes could not be found, and so could outlive the lock.
+fn require_proc() -> Result<(), CliError> {
+    if cfg!(target_os = "linux") && Process::own().is_none() {
+        return Err(CliError::Misconfigured(
+            "cannot read /proc/self/stat; redlock needs /proc to end the command's processes before the lock ends. \
+             Mount it: mount -t proc proc /proc"
+                .to_owned(),
+        ));
+    }
+    Ok(())
 }
 
 async fn run(keeper: &str) -> Result<ExitCode, CliError> {
     adopt_orphans();
-    let mut signals = Signals::catch(signals::FORWARDED)?;
+    let mut signals = Signals::catch_handled()?;
     let mut children = signal(SignalKind::child())?;
     let mut front = Front::start(keeper)?;
     // The keeper and the command inherit what is ignored, so this comes after the start.
@@ -46,11 +70,12 @@ async fn run(keeper: &str) -> Result<ExitCode, CliError> {
             return Ok(front.finish(status));
         }
         front.notice_a_stop();
+        front.ping_watchdog();
         let pause = front.pause();
         tokio::select! {
             biased;
             () = front.channel.wait(), if !front.channel.is_closed() => {}
-            signal = signals.next() => front.forward(signal),
+            signal = signals.next() => front.send(signal),
             _ = children.recv() => {}
             () = sleep(pause) => front.check_keeper(),
         }
@@ -71,17 +96,22 @@ struct Front {
     /// Until then `until` may be out of date, because this process was stopped.
     catching_up_until: Instant,
     is_lost: bool,
+    notifier: Option<Notifier>,
 }
 
 impl Front {
     fn start(keeper: &str) -> io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
-        let child = this_program()?
+        let mut program = this_program()?;
+        let notifier = Notifier::start(&mut program);
+        let child = program
             .arg(keeper)
             .args(env::args_os().skip(2))
             .stdin(Stdio::from(OwnedFd::from(theirs)))
             .process_group(0)
             .spawn()?;
+        // The keeper's end of the socket must close when the keeper ends.
+        drop(program);
         match channel::send_file(&ours, io::stdin()) {
             // The keeper has ended already. Its status says why.
             Err(error) if error.kind() == ErrorKind::BrokenPipe => {}
@@ -97,13 +127,20 @@ impl Front {
             ran_at: Instant::now(),
             catching_up_until: Instant::from_nanos(0),
             is_lost: false,
+            notifier,
         })
     }
 
     fn handle_messages(&mut self) {
         while let Some(line) = self.channel.next_line() {
             match ToFront::parse(&line) {
-                Some(ToFront::Until(until)) => self.until = Some(until),
+                Some(ToFront::Until(until)) => {
+                    if self.until.is_none() {
+                        self.notifier.iter().for_each(Notifier::active);
+                    }
+                    self.until = Some(until);
+                }
+                Some(ToFront::Standby) => self.notifier.iter().for_each(Notifier::standby),
                 Some(ToFront::Free) => self.until = None,
                 Some(ToFront::Say(text)) => exit::say(text),
                 Some(ToFront::Warn(text)) => exit::warn(text),
@@ -115,10 +152,11 @@ impl Front {
 
     /// Stops like the command, so that the caller notices.
     fn stop(&mut self, number: i32) {
-        if descendants::is_orphaned_group() {
+        // The first process of a PID namespace cannot stop itself.
+        if std::process::id() == 1 || descendants::is_orphaned_group() {
             // No shell could continue this process. The kernel ignores Ctrl-Z in such a group, so the command goes on too.
             if number == Signal::TSTP.as_raw() {
-                self.send(ToKeeper::Continue);
+                self.send(Signal::CONT);
             }
             return;
         }
@@ -126,18 +164,14 @@ impl Front {
         let _ = kill_current_process_group(Signal::STOP);
     }
 
-    fn forward(&mut self, signal: Signal) {
-        let number = signal.as_raw();
-        self.send(match signal {
-            Signal::CONT => ToKeeper::Continue,
-            Signal::TSTP | Signal::WINCH => ToKeeper::SignalGroup(number),
-            Signal::INT | Signal::QUIT if foreground::is_ours() => ToKeeper::SignalGroup(number),
-            _ => ToKeeper::Signal(number),
-        });
+    fn send(&mut self, signal: Signal) {
+        self.channel.send(&ToKeeper(signal).to_string());
     }
 
-    fn send(&mut self, message: ToKeeper) {
-        self.channel.send(&message.to_string());
+    fn ping_watchdog(&mut self) {
+        if let (Some(notifier), None) = (&mut self.notifier, self.until) {
+            notifier.ping();
+        }
     }
 
     fn reap(&mut self) {
@@ -160,10 +194,11 @@ impl Front {
     }
 
     fn pause(&self) -> Duration {
-        match self.until.map(|until| until.saturating_since(Instant::now())) {
-            None => MAX_PAUSE,
-            Some(left) => left.clamp(MIN_PAUSE, MAX_PAUSE),
-        }
+        let pause = match self.until {
+            None => self.notifier.as_ref().and_then(Notifier::ping_interval).unwrap_or(MAX_PAUSE),
+            Some(until) => until.saturating_since(Instant::now()),
+        };
+        pause.clamp(MIN_PAUSE, MAX_PAUSE)
     }
 
     /// Kills everything if the keeper has not reported in time that the lock is valid for longer: it is stopped or hangs.
@@ -194,7 +229,9 @@ impl Front {
             return exit::TRY_LATER.into();
         }
         // Ctrl-C reaches the whole group, and so the keeper until it has a group of its own.
-        let signal = keeper.terminating_signal().filter(|&number| signals::is_fatal(number));
+        let signal = keeper
+            .terminating_signal()
+            .filter(|&number| Signal::from_named_raw(number).is_some_and(rule::is_fatal));
         match code.or_else(|| signal.map(exit::signal_code)) {
             Some(code) => code.into(),
             None => exit::failure("the process that waited for the lock was killed"),

@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use std::time::Duration;
 
 use redlock::{FencingToken, LockName};
 use rustix::process::Pid;
@@ -32,6 +33,7 @@ pub(crate) struct Job {
     /// If the lock is a permit of a semaphore.
     slot: Option<u32>,
     pub(super) leaves_services: bool,
+    pub(super) max_time: Option<Duration>,
 }
 
 impl Job {
@@ -40,7 +42,7 @@ impl Job {
         let permit = lock.permit();
         let (name, slot) = permit.map_or((lock.clone(), None), |(semaphore, slot)| (semaphore, Some(slot)));
         let lock_name = OsStr::from_bytes(name.as_bytes()).to_owned();
-        Self { command_line, lock_name, slot, leaves_services: false }
+        Self { command_line, lock_name, slot, leaves_services: false, max_time: None }
     }
 
     /// Whether processes that the command leaves behind run on without the lock, which is released at once.
@@ -48,13 +50,18 @@ impl Job {
         Self { leaves_services, ..self }
     }
 
+    /// Stops the command after this time. Zero is no limit, as for timeout(1).
+    pub(crate) fn max_time(self, limit: Option<Duration>) -> Self {
+        Self { max_time: limit.filter(|limit| !limit.is_zero()), ..self }
+    }
+
     /// Starts the command in a new process group and returns the group's id.
-    pub(super) fn start(&self, token: Option<FencingToken>, front_group: Pid) -> io::Result<Pid> {
+    pub(super) fn start(&self, token: Option<FencingToken>, front_group: Option<Pid>) -> io::Result<Pid> {
         let mut program = this_program()?;
         program
             .arg("exec-command")
             .arg(std::process::id().to_string())
-            .arg(front_group.as_raw_pid().to_string())
+            .arg(Pid::as_raw(front_group).to_string())
             .arg("--")
             .args(&self.command_line)
             .env(LOCK_NAME, &self.lock_name)

@@ -1,23 +1,32 @@
 //! The keeper's connection to the front.
 
-use std::io;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
+use std::pin::pin;
 use std::process::ExitCode;
+use std::time::Duration;
+use std::{env, io};
 
 use redlock::Instant;
-use rustix::process::{Pid, Signal, getpgid, getppid};
+use rustix::process::{Pid, Signal};
 use rustix::stdio::dup2_stdin;
+use tokio::time::sleep;
 
 use super::channel::{self, Channel};
 use super::messages::{ToFront, ToKeeper};
-use super::signals::{self, Signals};
-use super::{adopt_orphans, foreground};
+use super::options::SignalArgs;
+use super::rule::{Context, Meaning, Rule, Workload};
+use super::signals::Signals;
+use super::{adopt_orphans, descendants, foreground, notify};
 use crate::exit::{self, CliError};
 
 pub(crate) struct Keeper {
     channel: Channel,
-    front_group: Pid,
+    front_pid: u32,
+    front_group: Option<Pid>,
+    rule: Rule,
+    stop_timeout: Option<Duration>,
+    had_terminal: bool,
     /// Until when the command may run.
     until: Option<Instant>,
     /// The value of `until` that the front was last told.
@@ -28,69 +37,120 @@ pub(crate) struct Keeper {
 
 impl Keeper {
     /// Connects to the front that has started this process. Needs a runtime, and must come before any other thread is started.
-    pub(crate) fn connect() -> io::Result<Self> {
+    pub(crate) fn connect(options: &SignalArgs, workload: Workload) -> Result<Self, CliError> {
         adopt_orphans();
         foreground::block_sigttou()?;
         let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         // The command reads the front's stdin, and the configuration may come from there.
-        dup2_stdin(channel::receive_file(&socket)?)?;
+        dup2_stdin(channel::receive_file(&socket)?).map_err(io::Error::from)?;
         Ok(Self {
             channel: Channel::new(socket)?,
-            front_group: getpgid(getppid())?,
+            front_pid: std::os::unix::process::parent_id(),
+            front_group: foreground::parent_group()?,
+            rule: options.rule(workload)?,
+            stop_timeout: options.stop_timeout,
+            had_terminal: foreground::has_terminal(),
             until: None,
             reported: None,
-            signals: Signals::catch(signals::FORWARDED)?,
+            signals: Signals::catch_handled()?,
         })
     }
 
     /// Returns what `work` returns, unless the front dies or a signal ends the wait. While the front is stopped, the work is
     /// dropped, and it begins again afterwards.
-    pub(crate) async fn unless_interrupted<T, W>(
+    pub(crate) async fn unless_interrupted<T, W>(&mut self, work: impl FnMut() -> W) -> Result<T, CliError>
+    where
+        W: Future<Output = T>,
+    {
+        self.standing_by(Duration::MAX, work).await
+    }
+
+    /// Does the same, and reports a standby if the work takes longer than `delay`.
+    pub(crate) async fn standing_by<T, W>(
         &mut self,
+        delay: Duration,
         mut work: impl FnMut() -> W,
     ) -> Result<T, CliError>
     where
         W: Future<Output = T>,
     {
-        const SUSPEND: ToKeeper = ToKeeper::SignalGroup(Signal::TSTP.as_raw());
+        let (mut report, mut is_reported) = (pin!(sleep(delay)), false);
         loop {
-            tokio::select! {
-                biased;
-                message = self.next_unless_fatal() => if message? == SUSPEND {
-                    self.send(&ToFront::Stopped(Signal::TSTP.as_raw()));
-                    while self.next_unless_fatal().await? != ToKeeper::Continue {}
-                },
-                value = work() => return Ok(value),
-            }
-        }
-    }
-
-    /// The next message of the front. An error if the front is dead, or if the message is a signal that ends the wait.
-    async fn next_unless_fatal(&mut self) -> Result<ToKeeper, CliError> {
-        match self.next().await {
-            Some(ToKeeper::Signal(number) | ToKeeper::SignalGroup(number))
-                if self.signals.is_fatal(number) =>
             {
-                Err(CliError::Interrupted(exit::signal_code(number).into()))
+                let mut attempt = pin!(work());
+                loop {
+                    tokio::select! {
+                        biased;
+                        suspended = self.wait_as_standby(Meaning::Suspend) => break suspended?,
+                        value = &mut attempt => return Ok(value),
+                        () = &mut report, if !is_reported => {
+                            is_reported = true;
+                            self.report_standby();
+                        }
+                    }
+                }
             }
-            Some(message) => Ok(message),
-            None => Err(CliError::Interrupted(ExitCode::FAILURE)),
+            self.send(&ToFront::Stopped(Signal::TSTP.as_raw()));
+            self.wait_as_standby(Meaning::Resume).await?;
         }
     }
 
-    /// The next message of the front; `None` once it is dead. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<ToKeeper> {
+    /// Waits for a signal with this meaning. An error if the front is dead, or if a signal ends the wait. Other
+    /// signals are ignored here, so that a standby keeps its place in the queue.
+    async fn wait_as_standby(&mut self, wanted: Meaning) -> Result<(), CliError> {
+        loop {
+            let signal = self.next().await.ok_or(CliError::Interrupted(ExitCode::FAILURE))?;
+            match self.meaning(signal, None) {
+                Meaning::Stop | Meaning::Fatal => {
+                    return Err(CliError::Interrupted(exit::signal_code(signal.as_raw()).into()));
+                }
+                meaning if meaning == wanted => return Ok(()),
+                _ => {}
+            }
+        }
+    }
+
+    /// The meaning of a signal at this moment, with the id of the command if it runs.
+    pub(super) fn meaning(&self, signal: Signal, command: Option<Pid>) -> Meaning {
+        let is_ignored = self.signals.was_ignored(signal)
+            && command.and_then(descendants::find).is_none_or(|command| command.ignored.contains(signal));
+        let has_hung_up = self.had_terminal && !foreground::has_terminal();
+        self.rule.meaning(signal, Context { is_ignored, has_hung_up })
+    }
+
+    /// The next signal that the front has received; `None` once it is dead. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<Signal> {
         loop {
             while let Some(line) = self.channel.next_line() {
-                if let Some(message) = ToKeeper::parse(&line) {
-                    return Some(message);
+                if let Some(ToKeeper(signal)) = ToKeeper::parse(&line) {
+                    return Some(signal);
                 }
             }
             if self.channel.is_closed() {
                 return None;
             }
-            self.channel.wait().await;
-            self.report_until();
+            tokio::select! {
+                biased;
+                signal = self.signals.next() => self.warn_of_kill_mode(signal),
+                () = self.channel.wait() => self.report_until(),
+            }
+        }
+    }
+
+    /// Explains a SIGTERM that systemd has sent to every process of the unit. The front must still forward it: the
+    /// sender may be `killall redlock`, which does not reach the command.
+    fn warn_of_kill_mode(&mut self, signal: Signal) {
+        let is_unit = env::var_os("INVOCATION_ID").is_some() && notify::is_main_process(self.front_pid);
+        if signal == Signal::TERM && self.until.is_some() && is_unit {
+            self.warn("several processes of this unit got SIGTERM, so the command may get it twice; set KillMode=mixed");
+        }
+    }
+
+    /// Tells the service manager that this process has started, and waits for the lock. A script that calls
+    /// `redlock run` decides itself when its unit has started.
+    pub(crate) fn report_standby(&mut self) {
+        if self.rule.workload == Workload::Service || notify::is_main_process(self.front_pid) {
+            self.send(&ToFront::Standby);
         }
     }
 
@@ -131,7 +191,16 @@ impl Keeper {
         self.channel.send(&message.to_string());
     }
 
-    pub(super) fn front_group(&self) -> Pid {
+    /// The id of the process that the user has started. Only that process obeys signals.
+    pub(crate) fn front_pid(&self) -> u32 {
+        self.front_pid
+    }
+
+    pub(super) fn front_group(&self) -> Option<Pid> {
         self.front_group
+    }
+
+    pub(super) fn stop_timeout(&self) -> Option<Duration> {
+        self.stop_timeout
     }
 }

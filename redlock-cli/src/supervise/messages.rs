@@ -3,17 +3,11 @@
 use std::fmt;
 
 use redlock::Instant;
+use rustix::process::Signal;
 
-/// From the front to the keeper.
+/// From the front to the keeper: a signal that the front has received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ToKeeper {
-    /// Pass this signal on to the command.
-    Signal(i32),
-    /// Pass this signal on to the command's process group, as the terminal does for the foreground group.
-    SignalGroup(i32),
-    /// The front was stopped and has been continued.
-    Continue,
-}
+pub(super) struct ToKeeper(pub(super) Signal);
 
 /// From the keeper to the front.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,9 +16,11 @@ pub(super) enum ToFront {
     Until(Instant),
     /// Nothing runs under the lock any more.
     Free,
+    /// The keeper waits for the lock, and its settings are valid.
+    Standby,
     /// This signal has stopped the command.
     Stopped(i32),
-    /// Print this. The keeper does not print it itself, since a pipe that nobody reads would block it.
+    /// Print this. The keeper does not print it itself, so that the messages keep their order.
     Say(String),
     /// As `Say`, for a problem.
     Warn(String),
@@ -32,11 +28,7 @@ pub(super) enum ToFront {
 
 impl fmt::Display for ToKeeper {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Signal(number) => write!(f, "signal {number}"),
-            Self::SignalGroup(number) => write!(f, "signal-group {number}"),
-            Self::Continue => f.write_str("continue"),
-        }
+        write!(f, "signal {}", self.0.as_raw())
     }
 }
 
@@ -45,6 +37,7 @@ impl fmt::Display for ToFront {
         match self {
             Self::Until(at) => write!(f, "until {}", at.as_nanos()),
             Self::Free => f.write_str("free"),
+            Self::Standby => f.write_str("standby"),
             Self::Stopped(number) => write!(f, "stopped {number}"),
             Self::Warn(text) => write!(f, "warn {}", text.replace('\n', " ")),
             Self::Say(text) => write!(f, "say {}", text.replace('\n', " ")),
@@ -54,12 +47,7 @@ impl fmt::Display for ToFront {
 
 impl ToKeeper {
     pub(super) fn parse(line: &str) -> Option<Self> {
-        match line.split_once(' ') {
-            Some(("signal", number)) => number.parse().ok().map(Self::Signal),
-            Some(("signal-group", number)) => number.parse().ok().map(Self::SignalGroup),
-            None if line == "continue" => Some(Self::Continue),
-            _ => None,
-        }
+        Signal::from_named_raw(line.strip_prefix("signal ")?.parse().ok()?).map(Self)
     }
 }
 
@@ -70,6 +58,7 @@ impl ToFront {
             Some(("stopped", number)) => number.parse().ok().map(Self::Stopped),
             Some(("warn", text)) => Some(Self::Warn(text.to_owned())),
             Some(("say", text)) => Some(Self::Say(text.to_owned())),
+            None if line == "standby" => Some(Self::Standby),
             None if line == "free" => Some(Self::Free),
             _ => None,
         }
@@ -82,12 +71,13 @@ mod tests {
 
     #[test]
     fn every_message_survives_being_written_and_read() {
-        for message in [ToKeeper::Signal(15), ToKeeper::SignalGroup(2), ToKeeper::Continue] {
+        for message in [Signal::TERM, Signal::CONT].map(ToKeeper) {
             assert_eq!(ToKeeper::parse(&message.to_string()), Some(message));
         }
         for message in [
             ToFront::Until(Instant::from_nanos(u64::MAX)),
             ToFront::Free,
+            ToFront::Standby,
             ToFront::Stopped(20),
             ToFront::Warn("lost".to_owned()),
             ToFront::Say("two words".to_owned()),

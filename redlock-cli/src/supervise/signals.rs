@@ -5,37 +5,15 @@ use std::io;
 use std::task::Poll;
 
 use nix::sys::signal::{SigSet, SigmaskHow};
-use rustix::process::{Pid, Signal};
+use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The signals that a command may want to receive. SIGTTIN and SIGTTOU are not among them: they concern the foreground group, which is
-/// the command's.
-pub(super) const FORWARDED: &[Signal] = &[
-    Signal::HUP,
-    Signal::INT,
-    Signal::QUIT,
-    Signal::TERM,
-    Signal::USR1,
-    Signal::USR2,
-    Signal::ALARM,
-    Signal::WINCH,
-    Signal::URG,
-    Signal::IO,
-    Signal::TSTP,
-    Signal::CONT,
-];
-
-/// The forwarded signals that end a process by default.
-const FATAL: &[Signal] =
-    &[Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2, Signal::ALARM];
-
-pub(super) fn is_fatal(number: i32) -> bool {
-    FATAL.iter().any(|signal| signal.as_raw() == number)
-}
+use super::process::Process;
+use super::rule::HANDLED;
 
 /// Signals that are caught as long as the process lives.
 pub(crate) struct Signals {
-    wanted: &'static [Signal],
+    wanted: Vec<Signal>,
     streams: Vec<(Signal, tokio::signal::unix::Signal)>,
     /// The signals that this process ignored at its start.
     ignored: SignalSet,
@@ -44,10 +22,17 @@ pub(crate) struct Signals {
 impl Signals {
     /// Catches these signals, but for those that are ignored. `nohup` and shells have background commands ignore signals, and processes
     /// that are started from here must inherit that.
-    pub(crate) fn catch(wanted: &'static [Signal]) -> io::Result<Self> {
-        let mut signals = Self { wanted, streams: Vec::new(), ignored: ignored_by("self") };
+    pub(crate) fn catch(wanted: &[Signal]) -> io::Result<Self> {
+        // Nothing is known on other systems than Linux.
+        let ignored = Process::own().map(|own| own.ignored).unwrap_or_default();
+        let mut signals = Self { wanted: wanted.to_vec(), streams: Vec::new(), ignored };
         signals.add(false)?;
         Ok(signals)
+    }
+
+    /// Catches the signals of the rule, in the same way.
+    pub(super) fn catch_handled() -> io::Result<Self> {
+        Self::catch(&HANDLED.map(|(_, signal)| signal))
     }
 
     /// Catches the ignored ones too: the command may handle them all the same. Call it once everything that inherits them has started.
@@ -65,9 +50,9 @@ impl Signals {
         })
     }
 
-    /// Whether this signal would have ended the process, had it not been caught.
-    pub(super) fn is_fatal(&self, number: i32) -> bool {
-        is_fatal(number) && Signal::from_named_raw(number).is_none_or(|signal| !self.ignored.contains(signal))
+    /// Whether this process ignored the signal at its start.
+    pub(super) fn was_ignored(&self, signal: Signal) -> bool {
+        self.ignored.contains(signal)
     }
 
     /// The next signal. Cancel safe.
@@ -94,43 +79,25 @@ pub(crate) fn without_signals<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// A set of signals, as the kernel prints it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct SignalSet(u64);
+/// A set of signals.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct SignalSet(u64);
 
 impl SignalSet {
-    fn contains(self, signal: Signal) -> bool {
-        let bit = u32::try_from(signal.as_raw() - 1).unwrap_or(u32::MAX);
-        self.0.checked_shr(bit).is_some_and(|rest| rest & 1 == 1)
+    /// The set that the kernel prints as this number.
+    pub(super) fn from_mask(mask: u64) -> Self {
+        Self(mask)
+    }
+
+    pub(super) fn with(self, signal: Signal) -> Self {
+        Self(self.0 | bit(signal))
+    }
+
+    pub(super) fn contains(self, signal: Signal) -> bool {
+        self.0 & bit(signal) != 0
     }
 }
 
-/// Whether a process ignores a signal at the moment.
-pub(super) fn is_ignored(process: Pid, number: i32) -> bool {
-    let ignored = ignored_by(&process.as_raw_pid().to_string());
-    Signal::from_named_raw(number).is_some_and(|signal| ignored.contains(signal))
-}
-
-/// The signals that a process ignores, by its name in `/proc`. Nothing is known on other systems than Linux.
-fn ignored_by(process: &str) -> SignalSet {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    parse_ignored(&status).unwrap_or(SignalSet(0))
-}
-
-fn parse_ignored(status: &str) -> Option<SignalSet> {
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
-    u64::from_str_radix(mask.trim(), 16).ok().map(SignalSet)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_ignored_is_read_from_the_mask() {
-        let set = parse_ignored("Name:\ta\nSigIgn:\t0000000000001001\nSigCgt:\t0\n").unwrap();
-        assert!(set.contains(Signal::HUP) && set.contains(Signal::PIPE));
-        assert!(!set.contains(Signal::INT) && !set.contains(Signal::TERM));
-        assert_eq!(parse_ignored("Name:\ta\n"), None);
-    }
+fn bit(signal: Signal) -> u64 {
+    u32::try_from(signal.as_raw() - 1).ok().and_then(|shift| 1_u64.checked_shl(shift)).unwrap_or(0)
 }

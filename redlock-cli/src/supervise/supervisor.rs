@@ -3,30 +3,36 @@
 //! A lost lock is reported even if the command exits with 0. Many commands do so on SIGTERM, and their last
 //! step may have overlapped with the next holder.
 
+mod forwarding;
+
 use std::io;
 use std::time::Duration;
 
 use redlock::{Instant, LostReason};
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process, kill_process_group, wait};
+use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, wait};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
+use super::descendants::{self, Delivery};
+use super::foreground;
 use super::job::Job;
 use super::keeper::Keeper;
 use super::lease::Lease;
 use super::margins::Margins;
-use super::messages::{ToFront, ToKeeper};
-use super::{Delivery, descendants, foreground, signals};
+use super::messages::ToFront;
+use super::process::Process;
+use super::signals::SignalSet;
 use crate::exit;
+use forwarding::Limit;
 
 /// How a command has ended. Nothing that it has started runs any more.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    /// The command's own exit code; 128 + N if signal N has ended it.
+    /// The command's own exit code; 128 + N if signal N has ended it, and 124 if it has run for too long.
     pub(crate) exit_code: u8,
     pub(crate) reason: EndReason,
-    /// Whether a signal was forwarded that ends processes.
+    /// Whether a signal has asked redlock to stop.
     pub(crate) was_told_to_end: bool,
 }
 
@@ -68,6 +74,11 @@ impl Job {
             unkillable: Vec::new(),
             is_given_up: false,
             was_told_to_end: false,
+            fatal_signals: SignalSet::default(),
+            service: Vec::new(),
+            stop_limit: None,
+            max_time: self.max_time.map(|length| Limit::start("--max-time", length)),
+            has_timed_out: false,
         };
         let (mut is_lost, mut is_late) = (false, false);
         while supervisor.reap() && !supervisor.is_given_up {
@@ -91,9 +102,10 @@ impl Job {
                 () = lease.at_risk(margins.terminate()), if supervisor.may_be_terminated() => {
                     supervisor.terminate_command();
                 }
-                message = supervisor.keeper.next(), if supervisor.reason != EndReason::FrontDied => {
-                    supervisor.handle(message);
-                }
+                signal = supervisor.keeper.next(), if supervisor.reason != EndReason::FrontDied => match signal {
+                    Some(signal) => supervisor.forward(signal),
+                    None => drop(supervisor.kill_all(EndReason::FrontDied)),
+                },
                 _ = children.recv() => {}
                 () = sleep(pause) => {}
             }
@@ -106,6 +118,10 @@ impl Job {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Running,
+    /// The command was asked to stop. Other processes get SIGTERM when it and the service have ended.
+    Stopping {
+        signal: Signal,
+    },
     /// The command has ended by itself. Processes that it left have until then to do the same.
     Leftovers {
         until: Instant,
@@ -138,6 +154,14 @@ struct Supervisor<'a, L> {
     /// Only such processes are left, and the lock is lost anyway.
     is_given_up: bool,
     was_told_to_end: bool,
+    /// The forwarded signals that count as a request to stop if the command dies of them.
+    fatal_signals: SignalSet,
+    /// The processes behind the command that got a request to stop.
+    service: Vec<Process>,
+    /// Everything is killed at its end.
+    stop_limit: Option<Limit>,
+    max_time: Option<Limit>,
+    has_timed_out: bool,
 }
 
 impl<L: Lease> Supervisor<'_, L> {
@@ -146,6 +170,10 @@ impl<L: Lease> Supervisor<'_, L> {
         loop {
             match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
                 Ok(Some((pid, status))) if pid == self.group => self.command_changed(status),
+                // The service has outlived its wrapper.
+                Ok(Some((_, status))) if self.exit_code.is_some() && status.stopped() => {
+                    self.command_changed(status);
+                }
                 // An orphan.
                 Ok(Some(_)) | Err(Errno::INTR) => {}
                 Ok(None) => {
@@ -162,14 +190,19 @@ impl<L: Lease> Supervisor<'_, L> {
             self.exit_code = Some(u8::try_from(code).unwrap_or(u8::MAX));
         } else if let Some(number) = status.terminating_signal() {
             self.exit_code = Some(exit::signal_code(number));
+            if let Some(signal) = Signal::from_named_raw(number) {
+                self.command_died_of(signal);
+            }
         } else if let Some(number) = status.stopping_signal() {
             match self.phase {
                 // The command wants to use the terminal, which the front's group has.
-                Phase::Running if wants_terminal(number) && self.pass_terminal() => {
-                    self.signal_group(Signal::CONT);
+                Phase::Running | Phase::Stopping { .. } if wants_terminal(number) && self.pass_terminal() => {
+                    self.signal_job(Signal::CONT);
                 }
                 // The front stops as well, so that its caller notices. The lock is still renewed.
-                Phase::Running => self.keeper.send(&ToFront::Stopped(number)),
+                Phase::Running | Phase::Stopping { .. } => self.keeper.send(&ToFront::Stopped(number)),
+                // Leftovers that keep asking for the terminal would be continued in a loop.
+                _ if self.exit_code.is_some() => {}
                 // A stopped process cannot react to SIGTERM.
                 _ => self.signal_group(Signal::CONT),
             }
@@ -177,7 +210,7 @@ impl<L: Lease> Supervisor<'_, L> {
     }
 
     fn pass_terminal(&self) -> bool {
-        foreground::pass(self.keeper.front_group(), self.group)
+        foreground::pass(self.keeper.front_group(), Some(self.group))
     }
 
     /// Does what is due by now.
@@ -188,7 +221,9 @@ impl<L: Lease> Supervisor<'_, L> {
         let now = Instant::now();
         let has_ended = self.exit_code.is_some();
         match self.phase {
-            Phase::Running if has_ended && self.was_told_to_end => drop(self.terminate_all()),
+            Phase::Stopping { .. } if has_ended && !self.service.iter().any(Process::is_alive) => {
+                drop(self.terminate_all());
+            }
             Phase::Running if has_ended => {
                 self.phase = Phase::Leftovers { until: now.saturating_add(self.margins.grace) };
             }
@@ -206,21 +241,32 @@ impl<L: Lease> Supervisor<'_, L> {
             Phase::CommandTerminated { terminate_at, .. } if now >= terminate_at || has_ended => {
                 drop(self.terminate_all());
             }
-            Phase::AllTerminated { kill_at } if now >= kill_at => self.kill_all(EndReason::Normal),
-            Phase::Killed => self.kill_all(EndReason::Normal),
+            Phase::AllTerminated { kill_at } if now >= kill_at => {
+                let killed = self.kill_all(EndReason::Normal).join(", ");
+                if !killed.is_empty() {
+                    self.keeper
+                        .warn(format!("still running after SIGTERM and --grace, and killed: {killed}"));
+                }
+            }
+            Phase::Killed => drop(self.kill_all(EndReason::Normal)),
             _ => {}
         }
+        self.enforce_limits();
     }
 
     fn pause(&self) -> Duration {
-        match self.phase {
-            Phase::Running => self.margins.check_interval(),
+        let interval = match self.phase {
+            Phase::Running | Phase::Stopping { .. } if self.exit_code.is_none() => {
+                self.margins.check_interval()
+            }
             _ => POLL_INTERVAL,
-        }
+        };
+        let limits = self.stop_limit.into_iter().chain(self.max_time);
+        limits.map(|limit| limit.end.saturating_since(Instant::now())).fold(interval, Duration::min)
     }
 
     fn may_be_terminated(&self) -> bool {
-        matches!(self.phase, Phase::Running | Phase::Leftovers { .. })
+        matches!(self.phase, Phase::Running | Phase::Stopping { .. } | Phase::Leftovers { .. })
     }
 
     /// Ends the command while the lock is still valid, because it cannot be renewed.
@@ -260,6 +306,8 @@ impl<L: Lease> Supervisor<'_, L> {
     fn terminate_all(&mut self) -> Delivery {
         let (terminated, kill_at) = match self.phase {
             Phase::CommandTerminated { kill_at, .. } => (Some(self.group), kill_at),
+            // The limit of the request to stop replaces the grace period.
+            Phase::Stopping { .. } if self.stop_limit.is_some() => (None, Instant::from_nanos(u64::MAX)),
             _ => (None, Instant::now().saturating_add(self.margins.grace)),
         };
         self.phase = Phase::AllTerminated { kill_at };
@@ -272,14 +320,14 @@ impl<L: Lease> Supervisor<'_, L> {
         delivery
     }
 
-    /// Kills everything. Repeated until nothing is left, since processes may start others meanwhile.
-    fn kill_all(&mut self, reason: EndReason) {
+    /// Kills everything, and returns the names. Repeated until nothing is left, since processes may start others meanwhile.
+    fn kill_all(&mut self, reason: EndReason) -> Vec<String> {
         let is_new_loss = self.reason == EndReason::Normal && matches!(reason, EndReason::LockLost(_));
         self.set_reason(reason);
         self.signal_group(Signal::KILL);
         let Delivery { signalled, refused } = descendants::signal_all(Signal::KILL, None);
         if self.phase != Phase::Killed {
-            self.phase = Phase::Killed;
+            (self.phase, self.stop_limit) = (Phase::Killed, None);
             if let EndReason::LockLost(Some(reason)) = reason {
                 self.keeper.warn(format!("the lock was lost: {reason}; the command was killed"));
             }
@@ -293,6 +341,7 @@ impl<L: Lease> Supervisor<'_, L> {
         }
         self.unkillable = refused;
         self.is_given_up = !self.unkillable.is_empty() && signalled.is_empty() && !self.lease.is_valid();
+        signalled
     }
 
     /// Keeps the first reason, but a loss without a cause may still get one.
@@ -303,42 +352,8 @@ impl<L: Lease> Supervisor<'_, L> {
         }
     }
 
-    fn handle(&mut self, message: Option<ToKeeper>) {
-        match message {
-            None => self.kill_all(EndReason::FrontDied),
-            Some(ToKeeper::Signal(number)) => self.forward(number, Self::signal_command),
-            Some(ToKeeper::SignalGroup(number)) => self.forward(number, Self::signal_group),
-            Some(ToKeeper::Continue) => {
-                foreground::pass_if_stdin_is_terminal(self.keeper.front_group(), self.group);
-                self.signal_group(Signal::CONT);
-            }
-        }
-    }
-
-    fn forward(&mut self, number: i32, send: fn(&Self, Signal)) {
-        // A command that handles the signal may run on all the same. That cannot be known.
-        self.was_told_to_end |= signals::is_fatal(number) && !signals::is_ignored(self.group, number);
-        if let Some(signal) = Signal::from_named_raw(number) {
-            send(self, signal);
-        }
-    }
-
-    fn signal_command(&self, signal: Signal) {
-        // Once the command was waited for, its process id may be used again.
-        if self.exit_code.is_none() {
-            let _ = kill_process(self.group, signal);
-        }
-    }
-
-    fn signal_group(&self, signal: Signal) {
-        // The same holds for the group. But where descendants cannot be found, it is the only way to reach them.
-        if self.exit_code.is_none() || !cfg!(target_os = "linux") {
-            let _ = kill_process_group(self.group, signal);
-        }
-    }
-
     fn finish(mut self) -> Outcome {
-        foreground::pass(self.group, self.keeper.front_group());
+        foreground::pass(Some(self.group), self.keeper.front_group());
         if let (Some(reason), EndReason::Normal) = (self.lease.loss(), self.reason) {
             self.reason = EndReason::LockLost(Some(reason));
         }
@@ -351,7 +366,10 @@ impl<L: Lease> Supervisor<'_, L> {
             ));
         }
         self.keeper.set_free();
-        let exit_code = self.exit_code.unwrap_or_else(|| exit::signal_code(Signal::KILL.as_raw()));
+        let exit_code = match self.exit_code {
+            _ if self.has_timed_out => exit::TIMED_OUT,
+            code => code.unwrap_or_else(|| exit::signal_code(Signal::KILL.as_raw())),
+        };
         Outcome { exit_code, reason: self.reason, was_told_to_end: self.was_told_to_end }
     }
 }

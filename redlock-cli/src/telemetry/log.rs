@@ -1,5 +1,5 @@
-//! The log on stderr. A thread of its own writes it, because a slow reader must not delay renewals. Lines are dropped if too many
-//! wait to be written.
+//! Messages and the log on stderr. A thread of its own writes them, because a slow reader must not delay renewals or signals. Lines
+//! are dropped if too many wait to be written.
 
 use std::io::{self, Write};
 use std::sync::OnceLock;
@@ -22,6 +22,8 @@ pub(crate) enum Format {
 const QUEUE_LENGTH: usize = 1_000;
 
 static QUEUE: OnceLock<SyncSender<Entry>> = OnceLock::new();
+/// The format of the log, once it is on.
+static FORMAT: OnceLock<Format> = OnceLock::new();
 
 enum Entry {
     Line(Vec<u8>),
@@ -29,8 +31,8 @@ enum Entry {
     Flush(#[allow(dead_code, reason = "its drop is the signal")] SyncSender<()>),
 }
 
-/// Starts to log the events of the library and the messages of the command.
-pub(super) fn start(format: Format, verbose: bool) {
+/// Starts the thread that writes to stderr. No message blocks from now on.
+pub(crate) fn start_writer() {
     let (queue, entries) = sync_channel(QUEUE_LENGTH);
     let write = move || {
         for entry in entries {
@@ -41,7 +43,14 @@ pub(super) fn start(format: Format, verbose: bool) {
     };
     // Signals are for the thread that forwards them.
     let writer = without_signals(|| thread::Builder::new().name("log".into()).spawn(write));
-    if writer.is_err() || QUEUE.set(queue).is_err() {
+    if writer.is_ok() {
+        let _ = QUEUE.set(queue);
+    }
+}
+
+/// Starts to log the events of the library and the messages of the command.
+pub(super) fn start(format: Format, verbose: bool) {
+    if QUEUE.get().is_none() || FORMAT.set(format).is_err() {
         return;
     }
     let level = if verbose { LevelFilter::DEBUG } else { LevelFilter::INFO };
@@ -54,7 +63,16 @@ pub(super) fn start(format: Format, verbose: bool) {
 }
 
 pub(crate) fn is_on() -> bool {
-    QUEUE.get().is_some()
+    FORMAT.get().is_some()
+}
+
+/// Writes a line to stderr, through the thread if there is one.
+pub(crate) fn write(line: &[u8]) {
+    match QUEUE.get() {
+        Some(queue) => drop(queue.try_send(Entry::Line(line.to_vec()))),
+        // A failure of stderr cannot be reported, and must not cause a panic.
+        None => drop(io::stderr().write_all(line)),
+    }
 }
 
 /// Waits until everything is written, but not longer than a second.
@@ -71,9 +89,7 @@ struct QueueWriter;
 
 impl Write for QueueWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if let Some(queue) = QUEUE.get() {
-            let _ = queue.try_send(Entry::Line(line.to_vec()));
-        }
+        write(line);
         Ok(line.len())
     }
 

@@ -24,7 +24,7 @@ pub(super) struct MetricsFile {
 }
 
 impl MetricsFile {
-    /// Installs the recorder and writes the file. Counters that are new to it start at zero.
+    /// Installs the recorder. Counters that are new to the file start at zero.
     pub(super) fn create(path: &Path, name: &LockName) -> Result<Self, String> {
         let seconds = Matcher::Suffix("_seconds".to_owned());
         let builder = PrometheusBuilder::new()
@@ -32,9 +32,7 @@ impl MetricsFile {
             .map_err(|error| error.to_string())?
             .add_global_label("lock", name.to_string());
         let handle = builder.install_recorder().map_err(|error| error.to_string())?;
-        let mut file = Self { path: path.to_owned(), handle, written: Families::default() };
-        file.write()?;
-        Ok(file)
+        Ok(Self { path: path.to_owned(), handle, written: Families::default() })
     }
 
     pub(super) fn write(&mut self) -> Result<(), String> {

@@ -41,6 +41,15 @@ impl Running {
         line.trim_end().to_owned()
     }
 
+    /// The next line of stderr.
+    pub(crate) fn error_line(&mut self) -> String {
+        // A larger buffer would take the following lines with it.
+        let mut stderr = BufReader::with_capacity(1, self.child.stderr.as_mut().unwrap());
+        let mut line = String::new();
+        stderr.read_line(&mut line).unwrap();
+        line
+    }
+
     /// The next line of stdout, which is a number.
     #[track_caller]
     pub(crate) fn number(&mut self) -> i32 {
@@ -89,6 +98,10 @@ fn stat(pid: i32) -> Option<Vec<String>> {
 /// Whether a process runs. A zombie does not.
 pub(crate) fn is_alive(pid: i32) -> bool {
     stat(pid).is_some_and(|fields| !["Z", "X"].contains(&&*fields[0]))
+}
+
+pub(crate) fn is_suspended(pid: i32) -> bool {
+    stat(pid).is_some_and(|fields| fields[0] == "T")
 }
 
 pub(crate) fn children(pid: i32) -> Vec<i32> {

@@ -356,6 +356,13 @@ impl LocksBuilder {
         self
     }
 
+    /// The process id that holders and election candidates show: that of this process by default. A helper
+    /// process gives the id of the process that people should signal. It is for information only.
+    pub fn holder_pid(mut self, pid: u32) -> Self {
+        self.settings.holder_pid = Some(pid);
+        self
+    }
+
     /// The number of the node set (`nodeSet`) that this client's list of nodes belongs to: 0 by default.
     /// Clients with the same number must have the same list.
     ///

@@ -77,6 +77,10 @@ impl Locks {
         &self.core.driver.env
     }
 
+    pub(crate) fn holder_pid(&self) -> u32 {
+        self.core.settings.holder_pid()
+    }
+
     pub(crate) fn protections(&self) -> &Protections {
         &self.core.driver.protections
     }

@@ -45,7 +45,7 @@ impl Core {
         if !settings.only_looks {
             NodeMonitor::start(&driver, Arc::clone(&renewal));
         }
-        let by = settings.describe_holder.then(HolderInfo::of_this_process);
+        let by = settings.describe_holder.then(|| HolderInfo::of_process(settings.holder_pid()));
         Arc::new(Self {
             has_wait_queue: settings.wait_queue && driver.has_queue(),
             surveys: Surveys::new(&driver),

@@ -80,7 +80,7 @@ impl HolderInfo {
     }
 
     /// Host and process id, in the stored format.
-    pub(crate) fn of_this_process() -> Arc<str> {
+    pub(crate) fn of_process(pid: u32) -> Arc<str> {
         let name = rustix::system::uname();
         let host = String::from_utf8_lossy(name.nodename().to_bytes());
         // The format separates fields by spaces, so the host name must not contain any.
@@ -89,7 +89,7 @@ impl HolderInfo {
             "" => "localhost",
             host => host,
         };
-        format!("{host} {}", std::process::id()).into()
+        format!("{host} {pid}").into()
     }
 
     /// The description of a hold that begins now.
@@ -140,7 +140,7 @@ mod tests {
         assert_eq!((holder.host.as_str(), holder.text.as_str()), ("", "two  words "));
         assert_eq!(holder.to_string(), "\"two  words \"");
         assert!(said.says("".into()).description().is_none());
-        assert!(!HolderInfo::of_this_process().starts_with(' '));
+        assert!(!HolderInfo::of_process(1).starts_with(' '));
     }
 
     #[test]

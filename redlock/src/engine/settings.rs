@@ -49,6 +49,8 @@ pub(crate) struct Settings {
     pub(crate) cluster: bool,
     /// Whether a holder stores its host and process id on the nodes.
     pub(crate) describe_holder: bool,
+    /// The process id to show; `None` for that of this process.
+    pub(crate) holder_pid: Option<u32>,
     /// The number of the node set that this client's list of nodes belongs to.
     pub(crate) node_set: u64,
     /// How long the last drop waits for releases.
@@ -58,6 +60,11 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
+    /// The process id that holders and candidates show.
+    pub(crate) fn holder_pid(&self) -> u32 {
+        self.holder_pid.unwrap_or_else(std::process::id)
+    }
+
     pub(crate) fn new(ttl: Ttl) -> Self {
         Self {
             ttl,
@@ -79,6 +86,7 @@ impl Settings {
             allow_eviction: false,
             cluster: false,
             describe_holder: true,
+            holder_pid: None,
             node_set: 0,
             linger: Duration::ZERO,
             only_looks: false,

@@ -24,7 +24,7 @@ impl Candidate {
         }
         let random = u64::from_ne_bytes(random);
         let started = env.wall_micros() / 1_000;
-        Self(format!("{}:{}:{started}:{random:016x}", host(), std::process::id()).into())
+        Self(format!("{}:{}:{started}:{random:016x}", host(), locks.holder_pid()).into())
     }
 
     /// A candidate that others have reported.

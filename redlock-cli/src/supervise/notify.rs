@@ -1,0 +1,117 @@
+//! The notifications of systemd's `Type=notify`; see sd_notify(3).
+//!
+//! systemd accepts them only from the main process, which is the front. So the command gets a socket of the
+//! front, and the front relays its messages. The front speaks for a standby, which has no command. Threads do
+//! the I/O, because a manager that does not read must not block supervision.
+
+#[cfg(target_os = "linux")]
+mod relay;
+
+#[cfg(target_os = "linux")]
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::process::Command;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::time::Duration;
+use std::{env, io, thread};
+
+use redlock::Instant;
+
+use super::signals::without_signals;
+use crate::exit;
+
+const SOCKET: &str = "NOTIFY_SOCKET";
+const WATCHDOG_PID: &str = "WATCHDOG_PID";
+/// How many messages can wait to be sent.
+const QUEUE_LENGTH: usize = 64;
+
+/// The connection to the service manager.
+pub(super) struct Notifier {
+    queue: SyncSender<String>,
+    /// The time between two pings, if the unit has `WatchdogSec`.
+    ping_interval: Option<Duration>,
+    pinged_at: Instant,
+}
+
+impl Notifier {
+    /// Connects if a service manager listens, and gives the keeper the variables that the command inherits.
+    pub(super) fn start(keeper: &mut Command) -> Option<Self> {
+        let name = env::var_os(SOCKET).filter(|name| !name.is_empty())?;
+        let started = Self::connect(name.as_bytes(), keeper);
+        let warn = |error: &io::Error| {
+            exit::warn(format_args!(
+                "cannot notify the service manager at {SOCKET}={}: {error}",
+                name.display()
+            ));
+        };
+        started.inspect_err(warn).ok()
+    }
+
+    fn connect(name: &[u8], keeper: &mut Command) -> io::Result<Self> {
+        let (manager, socket) = (address(name)?, UnixDatagram::unbound()?);
+        let (queue, messages) = sync_channel::<String>(QUEUE_LENGTH);
+        spawn("notify", move || {
+            for message in messages {
+                // The manager notices a missing message by its own timeouts.
+                let _ = socket.send_to_addr(message.as_bytes(), &manager);
+            }
+        })?;
+        #[cfg(target_os = "linux")]
+        keeper.env(SOCKET, relay::start(queue.clone())?);
+        let is_watched = env::var(WATCHDOG_PID).ok().is_none_or(|pid| pid.parse() == Ok(std::process::id()));
+        let micros = env::var("WATCHDOG_USEC").ok().and_then(|micros| micros.parse::<u64>().ok());
+        let ping_interval =
+            micros.filter(|&micros| micros > 0 && is_watched).map(|all| Duration::from_micros(all / 3));
+        if is_watched {
+            // The command would not ping for another process id.
+            keeper.env_remove(WATCHDOG_PID);
+        }
+        Ok(Self { queue, ping_interval, pinged_at: Instant::now() })
+    }
+
+    /// Reports a standby. Its start is complete, or a unit on a machine that never leads would time out.
+    pub(super) fn standby(&self) {
+        self.send("READY=1\nSTATUS=Standby");
+    }
+
+    /// Reports the start of the command, which then has the whole time of the watchdog for its first ping.
+    pub(super) fn active(&self) {
+        self.send(if self.ping_interval.is_some() { "STATUS=Active\nWATCHDOG=1" } else { "STATUS=Active" });
+    }
+
+    /// Pings the watchdog if that is due. Call it only while no command runs, or a command that hangs goes unnoticed.
+    pub(super) fn ping(&mut self) {
+        let now = Instant::now();
+        if self.ping_interval.is_some_and(|interval| now.saturating_since(self.pinged_at) >= interval / 2) {
+            self.pinged_at = now;
+            self.send("WATCHDOG=1");
+        }
+    }
+
+    pub(super) fn ping_interval(&self) -> Option<Duration> {
+        self.ping_interval
+    }
+
+    fn send(&self, message: &str) {
+        let _ = self.queue.try_send(message.to_owned());
+    }
+}
+
+/// Whether the service manager has started this process itself, as far as it says so.
+pub(super) fn is_main_process(pid: u32) -> bool {
+    env::var("SYSTEMD_EXEC_PID").ok().is_none_or(|main| main.parse() == Ok(pid))
+}
+
+fn address(name: &[u8]) -> io::Result<SocketAddr> {
+    match name {
+        #[cfg(target_os = "linux")]
+        [b'@', name @ ..] => SocketAddr::from_abstract_name(name),
+        [b'/', ..] => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(name)),
+        _ => Err(io::Error::other("expected a path, or a name that begins with @")),
+    }
+}
+
+fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    without_signals(|| thread::Builder::new().name(name.to_owned()).spawn(work)).map(drop)
+}

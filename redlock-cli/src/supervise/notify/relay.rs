@@ -1,0 +1,59 @@
+//! The socket on which the front receives the command's notifications.
+
+use std::io::{self, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::os::unix::net::UnixDatagram;
+use std::sync::mpsc::SyncSender;
+
+use redlock::Instant;
+use rustix::io::Errno;
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, UCred, recvmsg, sockopt};
+use rustix::process::geteuid;
+
+use super::super::descendants;
+
+/// The assignments that are not relayed. The front stays the main process, and goes on when its command stops
+/// after a lost leadership. The others come with file descriptors, which are closed on receipt.
+const DROPPED: [&str; 4] = ["MAINPID", "STOPPING=", "BARRIER=", "FD"];
+
+/// Relays messages to this queue from now on. Returns the socket's name.
+pub(super) fn start(queue: SyncSender<String>) -> io::Result<String> {
+    // An abstract socket needs no writable directory, and leaves no file behind.
+    let name = format!("@redlock/{}/{}", std::process::id(), Instant::now().as_nanos());
+    let socket = UnixDatagram::bind_addr(&super::address(name.as_bytes())?)?;
+    sockopt::set_socket_passcred(&socket, true)?;
+    super::spawn("relay", move || {
+        loop {
+            match receive(&socket) {
+                Ok(Some(message)) if !message.is_empty() => drop(queue.send(message)),
+                Ok(_) | Err(Errno::INTR) => {}
+                Err(_) => return,
+            }
+        }
+    })?;
+    Ok(name)
+}
+
+/// Waits for a message, and returns the part to relay. `None` if a stranger has sent it.
+fn receive(socket: &UnixDatagram) -> Result<Option<String>, Errno> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmCredentials(1))];
+    let mut ancillary = RecvAncillaryBuffer::new(&mut space);
+    // systemd accepts no longer message.
+    let mut bytes = [0; 4_096];
+    let received =
+        recvmsg(socket, &mut [IoSliceMut::new(&mut bytes)], &mut ancillary, RecvFlags::CMSG_CLOEXEC)?;
+    let is_ours = ancillary
+        .drain()
+        .any(|part| matches!(part, RecvAncillaryMessage::ScmCredentials(sender) if is_trusted(sender)));
+    Ok(is_ours.then(|| relayed(&String::from_utf8_lossy(bytes.get(..received.bytes).unwrap_or_default()))))
+}
+
+/// Every user can write to an abstract socket. A sender of another user counts only as a process of the command.
+fn is_trusted(sender: UCred) -> bool {
+    sender.uid == geteuid() || descendants::find(sender.pid).is_some()
+}
+
+fn relayed(message: &str) -> String {
+    let lines = message.lines().filter(|line| !DROPPED.iter().any(|start| line.starts_with(start)));
+    lines.collect::<Vec<_>>().join("\n")
+}

@@ -1,0 +1,83 @@
+//! The options for signals, which `redlock run` and `redlock elect` share.
+
+use std::time::Duration;
+
+use rustix::process::Signal;
+
+use super::rule::{self, HANDLED, Rule, Workload};
+use crate::duration;
+use crate::exit::CliError;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct SignalArgs {
+    /// Kill the command and all its processes if they have not ended this long after a request to stop [default: no limit]
+    ///
+    /// The lock is renewed meanwhile, and released afterwards. Choose a shorter time than that of systemd or
+    /// Kubernetes. If the lock cannot be renewed, the command may be killed earlier: see --grace.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    pub(super) stop_timeout: Option<Duration>,
+    /// Treat this signal as a request to stop, like TERM, INT and QUIT: WINCH, SIGUSR1, 10
+    ///
+    /// The command gets that same signal, and a process that waits for the lock exits. Repeat the option for
+    /// several signals, or separate them by commas.
+    #[arg(long, value_name = "SIGNAL", value_parser = parse, value_delimiter = ',')]
+    stop_signal: Vec<Signal>,
+    /// Treat this signal as a reload: the command gets it, and a process that waits for the lock ignores it
+    ///
+    /// For `redlock elect`, HUP, USR1 and USR2 are reload signals too, unless --stop-signal names them. Repeat
+    /// the option for several signals, or separate them by commas.
+    #[arg(long, value_name = "SIGNAL", value_parser = parse_reload, value_delimiter = ',')]
+    reload_signal: Vec<Signal>,
+}
+
+impl SignalArgs {
+    pub(super) fn rule(&self, workload: Workload) -> Result<Rule, CliError> {
+        match self.stop_signal.iter().find(|signal| self.reload_signal.contains(signal)) {
+            Some(&both) => Err(CliError::Usage(format!(
+                "--stop-signal and --reload-signal both name {}; remove it from one of them",
+                rule::name(both)
+            ))),
+            None => Ok(Rule { workload, stop: self.stop_signal.clone(), reload: self.reload_signal.clone() }),
+        }
+    }
+}
+
+/// Parses a name in any case, with or without `SIG`, or a number. The signals of job control keep their meaning.
+fn parse(text: &str) -> Result<Signal, String> {
+    let upper = text.to_ascii_uppercase();
+    let wanted = upper.strip_prefix("SIG").unwrap_or(&upper);
+    let allowed = || HANDLED.into_iter().filter(|(_, signal)| ![Signal::TSTP, Signal::CONT].contains(signal));
+    let found = allowed().find(|(name, signal)| *name == wanted || text.parse() == Ok(signal.as_raw()));
+    found.map(|(_, signal)| signal).ok_or_else(|| {
+        let names: Vec<&str> = allowed().map(|(name, _)| name).collect();
+        format!("expected one of {}, or its number", names.join(", "))
+    })
+}
+
+fn parse_reload(text: &str) -> Result<Signal, String> {
+    match parse(text)? {
+        Signal::TERM => Err("TERM is always a request to stop; name another signal".to_owned()),
+        signal => Ok(signal),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_and_numbers_are_accepted() {
+        for text in ["HUP", "SIGHUP", "hup", "SigHup", "1"] {
+            assert_eq!(parse(text), Ok(Signal::HUP), "{text}");
+        }
+    }
+
+    #[test]
+    fn impossible_signals_are_refused() {
+        for text in ["", "SIG", "SIG1", "0", "-1", "9", "KILL", "STOP", "CHLD", "TSTP", "CONT", "99999999999"]
+        {
+            assert!(parse(text).is_err(), "{text}");
+        }
+        assert!(parse("term").is_ok() && parse_reload("term").is_err());
+    }
+}

@@ -1,0 +1,131 @@
+//! A process as `/proc` shows it. Other systems than Linux show none.
+//!
+//! `/proc` may belong to an outer PID namespace, as after `unshare --pid` without a new mount. Its ids then
+//! differ from those that system calls take. All fields have the ids of `/proc`; [`Process::local_pid`] translates.
+
+use std::{fmt, fs};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::signals::SignalSet;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Process {
+    pub(super) pid: i32,
+    pub(super) program: String,
+    pub(super) parent: i32,
+    pub(super) group: i32,
+    pub(super) session: i32,
+    pub(super) is_zombie: bool,
+    /// Tells two processes with the same id apart.
+    pub(super) start_time: u64,
+    pub(super) ignored: SignalSet,
+    /// The signals for which it has a handler.
+    pub(super) caught: SignalSet,
+}
+
+impl fmt::Display for Process {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} (pid {})", self.program, self.pid)
+    }
+}
+
+impl Process {
+    pub(super) fn own() -> Option<Self> {
+        read("self")
+    }
+
+    pub(super) fn all() -> Vec<Self> {
+        let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
+        entries.flatten().filter_map(|entry| read(entry.file_name().to_str()?.parse::<i32>().ok()?)).collect()
+    }
+
+    /// Whether it still runs.
+    pub(super) fn is_alive(&self) -> bool {
+        read(self.pid).is_some_and(|now| now.start_time == self.start_time && !now.is_zombie)
+    }
+
+    pub(super) fn is_shell(&self) -> bool {
+        const SHELLS: [&str; 8] = ["sh", "dash", "bash", "ash", "busybox", "ksh", "mksh", "zsh"];
+        // The field `program` has the name of the script.
+        let file = fs::read_link(format!("/proc/{}/exe", self.pid)).unwrap_or_default();
+        file.file_name().is_some_and(|name| SHELLS.iter().any(|shell| name == *shell))
+    }
+
+    /// Its id in the PID namespace of this process.
+    pub(super) fn local_pid(&self) -> Option<Pid> {
+        let pid = match namespace_ids("self").len() {
+            0 | 1 => self.pid,
+            levels => *namespace_ids(self.pid).get(levels - 1)?,
+        };
+        Pid::from_raw(pid)
+    }
+
+    /// Sends a signal, but never to a later process with the same id.
+    pub(super) fn send(&self, signal: Signal) -> rustix::io::Result<()> {
+        let pid = self.local_pid().ok_or(rustix::io::Errno::SRCH)?;
+        #[cfg(target_os = "linux")]
+        match rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty()) {
+            Ok(file) if self.is_alive() => return rustix::process::pidfd_send_signal(file, signal),
+            Ok(_) => return Err(rustix::io::Errno::SRCH),
+            // Linux before 5.3, or a sandbox that forbids the call.
+            Err(rustix::io::Errno::NOSYS | rustix::io::Errno::PERM) => {}
+            Err(error) => return Err(error),
+        }
+        kill_process(pid, signal)
+    }
+}
+
+/// The ids of a process, from the namespace of `/proc` down to its own.
+fn namespace_ids(entry: impl fmt::Display) -> Vec<i32> {
+    let status = fs::read(format!("/proc/{entry}/status")).unwrap_or_default();
+    let status = String::from_utf8_lossy(&status);
+    let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:")).unwrap_or_default();
+    ids.split_whitespace().filter_map(|id| id.parse().ok()).collect()
+}
+
+fn read(entry: impl fmt::Display) -> Option<Process> {
+    parse(&String::from_utf8_lossy(&fs::read(format!("/proc/{entry}/stat")).ok()?))
+}
+
+/// Parses a line in the format of proc(5). The program's name is in brackets, and may contain brackets itself.
+fn parse(line: &str) -> Option<Process> {
+    let (start, rest) = line.rsplit_once(')')?;
+    let (pid, program) = start.split_once(" (")?;
+    let fields: Vec<&str> = rest.split_whitespace().collect();
+    Some(Process {
+        pid: pid.parse().ok()?,
+        program: program.to_owned(),
+        is_zombie: matches!(*fields.first()?, "Z" | "X"),
+        parent: fields.get(1)?.parse().ok()?,
+        group: fields.get(2)?.parse().ok()?,
+        session: fields.get(3)?.parse().ok()?,
+        start_time: fields.get(19)?.parse().ok()?,
+        ignored: SignalSet::from_mask(fields.get(30)?.parse().ok()?),
+        caught: SignalSet::from_mask(fields.get(31)?.parse().ok()?),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_parsed_whatever_the_program_is_called() {
+        let line =
+            "7 (a) b) (c) S 1 5 3 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 4242 9 9 9 9 9 9 9 9 9 9 4097 2 9";
+        let process = Process {
+            pid: 7,
+            program: "a) b) (c".to_owned(),
+            parent: 1,
+            group: 5,
+            session: 3,
+            is_zombie: false,
+            start_time: 4_242,
+            ignored: SignalSet::default().with(Signal::HUP).with(Signal::PIPE),
+            caught: SignalSet::default().with(Signal::INT),
+        };
+        assert_eq!(parse(line), Some(process));
+        assert_eq!(parse("7 (a) S 1"), None);
+    }
+}

@@ -1,0 +1,131 @@
+//! Decides which processes get a stop or reload signal. No I/O.
+//!
+//! A wrapper such as `sh -c` passes no signal on. The service is therefore the first process on each branch
+//! that handles the signal. Its workers get nothing, because a server stops them in its own order.
+
+use rustix::process::Signal;
+
+use super::process::Process;
+use super::rule::Meaning;
+
+/// The processes that a signal is meant for.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Recipients<'a> {
+    /// The wrappers above the service, from the top. They get a stop signal, or they would start their next step.
+    pub(super) wrappers: Vec<&'a Process>,
+    pub(super) service: Vec<&'a Process>,
+}
+
+/// A search in a tree of processes.
+pub(super) struct Search<'a> {
+    pub(super) tree: &'a [Process],
+    pub(super) signal: Signal,
+    pub(super) meaning: Meaning,
+    pub(super) is_shell: fn(&Process) -> bool,
+}
+
+impl<'a> Search<'a> {
+    /// The recipients among these processes and below them. None, if no process would react to the signal.
+    pub(super) fn under(&self, roots: impl IntoIterator<Item = &'a Process>) -> Recipients<'a> {
+        let mut all = Recipients::default();
+        for found in roots.into_iter().map(|root| self.visit(root)) {
+            all.wrappers.extend(found.wrappers);
+            all.service.extend(found.service);
+        }
+        all
+    }
+
+    fn visit(&self, process: &'a Process) -> Recipients<'a> {
+        let children = || self.tree.iter().filter(|child| child.parent == process.pid);
+        let mut found = if self.is_wrapper(process) { self.under(children()) } else { Recipients::default() };
+        if found.service.is_empty() && self.meaning == Meaning::Stop && self.defers(process) {
+            // Only the end of its children ends this shell.
+            found.service = children().filter(|child| !child.ignored.contains(self.signal)).collect();
+        }
+        if !found.service.is_empty() {
+            found.wrappers.insert(0, process);
+        } else if self.reacts(process) {
+            found.service.push(process);
+        }
+        found
+    }
+
+    fn is_wrapper(&self, process: &Process) -> bool {
+        match (process.caught.contains(self.signal), process.ignored.contains(self.signal)) {
+            (false, false) => true,
+            _ if self.defers(process) => true,
+            // A shell under `nohup` ignores the signal, and its service may still handle it.
+            (_, is_ignored) => is_ignored && self.meaning == Meaning::Reload && (self.is_shell)(process),
+        }
+    }
+
+    /// Whether it is a shell that only waits for its command. Shells catch SIGINT by themselves, and bash ignores
+    /// SIGQUIT. A script that passes signals on has a trap for SIGTERM too.
+    fn defers(&self, process: &Process) -> bool {
+        let is_built_in = match self.signal {
+            Signal::INT => process.caught.contains(Signal::INT),
+            Signal::QUIT => process.ignored.contains(Signal::QUIT),
+            _ => false,
+        };
+        is_built_in && !process.caught.contains(Signal::TERM) && (self.is_shell)(process)
+    }
+
+    fn reacts(&self, process: &Process) -> bool {
+        // Shells and `nohup` make background processes ignore other stop signals. Waiting for these would never end.
+        let chose_to_ignore = self.meaning == Meaning::Reload || self.signal == Signal::TERM;
+        (process.caught.contains(self.signal) && !self.defers(process))
+            || (process.ignored.contains(self.signal) && chose_to_ignore)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::signals::SignalSet;
+    use super::*;
+
+    fn process(pid: i32, parent: i32, program: &str, caught: &[Signal]) -> Process {
+        let caught = caught.iter().copied().fold(SignalSet::default(), SignalSet::with);
+        Process { pid, parent, program: program.to_owned(), caught, ..Process::default() }
+    }
+
+    /// The ids of the wrappers and of the service, under the first process.
+    fn found(tree: &[Process], signal: Signal, meaning: Meaning) -> [Vec<i32>; 2] {
+        let search = Search { tree, signal, meaning, is_shell: |process| process.program == "sh" };
+        let Recipients { wrappers, service } = search.under(tree.first());
+        [wrappers, service].map(|list| list.iter().map(|process| process.pid).collect())
+    }
+
+    #[test]
+    fn service_is_found_behind_wrappers() {
+        let both = [Signal::TERM, Signal::INT];
+        let tree = [
+            process(1, 0, "sh", &[Signal::INT]),
+            process(2, 1, "time", &[]),
+            process(3, 2, "server", &both),
+            process(4, 3, "worker", &both),
+            process(5, 1, "tee", &[]),
+        ];
+        for signal in both {
+            assert_eq!(found(&tree, signal, Meaning::Stop), [vec![1, 2], vec![3]]);
+        }
+        assert_eq!(found(&tree, Signal::HUP, Meaning::Reload), [[], []]);
+    }
+
+    #[test]
+    fn script_with_traps_is_the_service() {
+        let both = [Signal::TERM, Signal::INT];
+        let tree = [process(1, 0, "sh", &both), process(2, 1, "server", &both)];
+        assert_eq!(found(&tree, Signal::INT, Meaning::Stop), [vec![], vec![1]]);
+    }
+
+    #[test]
+    fn interrupt_reaches_the_step_of_a_shell() {
+        let background = SignalSet::default().with(Signal::INT);
+        let tree = [
+            process(1, 0, "sh", &[Signal::INT]),
+            process(2, 1, "sleep", &[]),
+            Process { ignored: background, ..process(3, 1, "sleep", &[]) },
+        ];
+        assert_eq!(found(&tree, Signal::INT, Meaning::Stop), [[1], [2]]);
+    }
+}

@@ -1,0 +1,240 @@
+//! The table of signals in the manual, cell by cell.
+
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+
+use rustix::process::Signal;
+
+use crate::processes::{Running, children, hold, is_suspended, send, start};
+use crate::support::{Sandbox, finish, until, wrapped};
+
+/// A service that prints each signal, and exits with 7 when its stdin is closed.
+const SERVICE: &str = "
+import os, select, signal
+for name in 'HUP INT QUIT TERM USR1 USR2 ALRM WINCH URG IO CONT'.split():
+    signal.signal(getattr(signal, 'SIG' + name), lambda *_, name=name: os.write(1, name.encode() + b'\\n'))
+os.write(1, b'ready\\n')
+while not select.select([0], [], [], 0.02)[0]: pass
+os._exit(7)";
+
+/// The interpreter itself. `python3` may be a version manager's script, which starts slowly.
+static PYTHON: LazyLock<String> = LazyLock::new(|| {
+    finish(Command::new("python3").args(["-c", "import sys; print(end=sys.executable)"])).exits(0).stdout
+});
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Setting {
+    Direct,
+    BehindShell,
+    Pid1,
+}
+
+/// One signal of a row, for one subcommand.
+#[derive(Debug)]
+struct Case<'a> {
+    setting: Setting,
+    subcommand: &'a str,
+    options: Vec<&'a str>,
+    name: &'a str,
+}
+
+/// A running redlock, with the id of the process that gets the signals.
+struct Started {
+    running: Running,
+    front: i32,
+}
+
+fn signal(name: &str) -> Signal {
+    let named: nix::sys::signal::Signal = format!("SIG{name}").parse().unwrap();
+    Signal::from_named_raw(named as i32).unwrap()
+}
+
+impl Case<'_> {
+    fn start(&self, sandbox: &Sandbox, options: &[&str]) -> Started {
+        let mut command = sandbox.redlock(self.subcommand, &[&self.options[..], options, &["a"]].concat());
+        if self.setting == Setting::BehindShell {
+            // The last step keeps the shell from replacing itself with the service.
+            command.args(["sh", "-c", "\"$@\"; exit", "sh"]);
+        }
+        command.args([PYTHON.as_str(), "-SIc", SERVICE]);
+        if self.setting == Setting::Pid1 {
+            command = wrapped(&[PID_NAMESPACE, &["--mount-proc"]].concat(), &command);
+        }
+        let running = start(command.stdin(Stdio::piped()).process_group(0));
+        let child = |pid| {
+            until("a child has started", || !children(pid).is_empty());
+            children(pid)[0]
+        };
+        let front = if self.setting == Setting::Pid1 { child(running.pid()) } else { running.pid() };
+        // Signals are caught before the keeper is started.
+        child(front);
+        Started { running, front }
+    }
+
+    fn lead(&self, sandbox: &Sandbox, options: &[&str]) -> Started {
+        let mut leader = self.start(sandbox, options);
+        assert_eq!(leader.running.line(), "ready");
+        leader
+    }
+
+    fn standby(&self, held: &Sandbox, cell: &str) {
+        let Started { running, front } = self.start(held, &[]);
+        match cell {
+            "exits" => {
+                send(front, signal(self.name));
+                running.finish().exits(128 + signal(self.name).as_raw());
+                return;
+            }
+            "dies" => {
+                send(front, signal(self.name));
+                return assert_eq!(running.finish().stdout, "");
+            }
+            "ignores it" => send(front, signal(self.name)),
+            "is suspended" | "resumes" => self.suspend_and_resume(front),
+            _ => panic!("unknown cell: {cell}"),
+        }
+        // The exit code tells which of the two signals has ended it.
+        send(front, Signal::ALARM);
+        running.finish().exits(142);
+    }
+
+    fn suspend_and_resume(&self, front: i32) {
+        send(front, Signal::TSTP);
+        if self.setting != Setting::Pid1 {
+            until("it is suspended", || is_suspended(front));
+            send(front, Signal::CONT);
+        }
+    }
+
+    fn leader(&self, cell: &str) {
+        // This limit makes every request to stop visible at once.
+        const NO_TIME: &[&str] = &["--stop-timeout", "0"];
+        let sandbox = Sandbox::new();
+        let Started { running, front } = self.lead(&sandbox, NO_TIME);
+        match cell {
+            "passes it on, and stops" => {
+                send(front, signal(self.name));
+                running.finish().reports("(--stop-timeout); killing it");
+                self.check(&sandbox, self.lead(&sandbox, &[]), "passes it on");
+            }
+            "passes it on, and stops if the command dies of it" if self.setting == Setting::BehindShell => {
+                send(front, signal(self.name));
+                running.finish().exits(128 + signal(self.name).as_raw()).reports("(--stop-timeout)");
+            }
+            "passes it on, and stops if the command dies of it" => {
+                self.check(&sandbox, Started { running, front }, "passes it on");
+            }
+            _ => self.check(&sandbox, Started { running, front }, cell),
+        }
+    }
+
+    fn stopping_leader(&self, cell: &str) {
+        let sandbox = Sandbox::new();
+        let mut leader = self.lead(&sandbox, &["--stop-timeout", "1h"]);
+        send(leader.front, Signal::TERM);
+        assert_eq!(leader.running.line(), "TERM");
+        if self.setting == Setting::BehindShell {
+            let keeper = children(leader.front)[0];
+            until("the shell has ended", || children(keeper).into_iter().all(|pid| children(pid).is_empty()));
+            until("the shell was waited for", || children(keeper).len() == 1);
+        }
+        self.check(&sandbox, leader, cell);
+    }
+
+    /// Checks a cell in which the service goes on, or is killed with redlock.
+    fn check(&self, sandbox: &Sandbox, Started { mut running, front }: Started, cell: &str) {
+        match cell {
+            "passes it on" | "passes it to the process group" => {
+                send(front, signal(self.name));
+                assert_eq!(running.line(), self.name);
+            }
+            "is suspended with the command" | "resumes with the command" => {
+                self.suspend_and_resume(front);
+                assert_eq!(running.line(), "CONT");
+            }
+            "dies with the command" => {
+                send(front, signal(self.name));
+                // The output ends only when the service has ended.
+                return assert_eq!(running.line(), "");
+            }
+            _ => panic!("unknown cell: {cell}"),
+        }
+        running.close_stdin();
+        let ended = running.finish();
+        assert_eq!((&*ended.stdout, &*ended.stderr), ("", ""), "the service gets each signal once");
+        assert!(ended.code == Some(7) || self.setting == Setting::BehindShell, "{ended}");
+        assert!(sandbox.is_free("a"));
+    }
+}
+
+fn check_table(setting: Setting) {
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/commands.md")).unwrap();
+    let (_, table) = page.split_once("| signal | sent to | standby | leader | stopping leader |\n").unwrap();
+    let rows: Vec<&str> = table.lines().skip(1).take_while(|line| line.starts_with('|')).collect();
+    assert!(rows.len() >= 7, "{rows:?}");
+    let held = Sandbox::new();
+    let _holder = hold(&held);
+    for row in rows {
+        let cells: Vec<&str> = row.trim_matches(['|', ' ']).split(" | ").collect();
+        let [signals, subcommands, standby, leader, stopping] = cells[..] else { panic!("{row}") };
+        let code = |cell| str::split(cell, '`').skip(1).step_by(2);
+        for (word, subcommand) in code(signals).flat_map(|word| code(subcommands).map(move |sub| (word, sub)))
+        {
+            // The named signals have another meaning by default.
+            let (name, options) = match word {
+                "--stop-signal" => ("WINCH", vec![word, "sigwinch"]),
+                "--reload-signal" => ("QUIT", vec![word, "3"]),
+                name => (name, Vec::new()),
+            };
+            let case = Case { setting, subcommand, options, name };
+            println!("{case:?}");
+            if setting != Setting::BehindShell {
+                case.standby(&held, standby);
+            }
+            case.leader(leader);
+            case.stopping_leader(stopping);
+        }
+    }
+}
+
+/// Makes a program the first process of a PID namespace.
+const PID_NAMESPACE: &[&str] = &["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child"];
+
+#[test]
+fn holds_for_a_plain_command() {
+    check_table(Setting::Direct);
+}
+
+#[test]
+fn holds_behind_a_shell() {
+    check_table(Setting::BehindShell);
+}
+
+#[test]
+fn holds_as_pid_1_in_pid_namespace() {
+    check_table(Setting::Pid1);
+}
+
+#[test]
+fn outer_proc_works_in_pid_namespace() {
+    let sandbox = Sandbox::new();
+    let script =
+        "setsid sh -c 'trap \"echo told; exit\" TERM; echo ready; while :; do sleep 0.05; done'; exit";
+    let mut command = start(wrapped(PID_NAMESPACE, &sandbox.run(&["a", "sh", "-c", script])));
+    assert_eq!(command.line(), "ready");
+    send(children(command.pid())[0], Signal::TERM);
+    command.finish().exits(143).prints("told");
+    assert!(sandbox.is_free("a"));
+}
+
+#[test]
+fn missing_proc_is_78_in_pid_namespace() {
+    let hide = ["--mount", "sh", "-c", "mount -t tmpfs none /proc && exec \"$@\"", "sh"];
+    let sandbox = Sandbox::new();
+    for subcommand in ["run", "elect"] {
+        let redlock = sandbox.redlock(subcommand, &["a", "true"]);
+        let command = wrapped(&[PID_NAMESPACE, &hide].concat(), &redlock);
+        finish(command).exits(78).reports("mount -t proc proc /proc");
+    }
+}
