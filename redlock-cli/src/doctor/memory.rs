@@ -47,9 +47,10 @@ fn judge(memory: MemoryStatus, fleet: Fleet) -> Option<(Severity, Option<&'stati
             let advice = "run `redlock init`, or the first client waits for maxExpiration (30 s by default)";
             (Severity::Note, Some(advice))
         }
-        MemoryStatus::Unmarked(None) if matches!(fleet, Fleet::Unmarked) => {
-            (Severity::Note, Some("the first client waits for maxExpiration (30 s by default)"))
-        }
+        MemoryStatus::Unmarked(None) if matches!(fleet, Fleet::Unmarked) => (
+            Severity::Note,
+            Some("run `redlock wait`, or the first client waits for maxExpiration (30 s by default)"),
+        ),
         MemoryStatus::Marked(_) | MemoryStatus::Unmarked(_) => (Severity::Warning, Some(WAIT)),
         // The node keeps no marker, or another finding says what is wrong with it.
         _ => return None,

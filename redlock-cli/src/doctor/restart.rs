@@ -112,7 +112,7 @@ impl Quarantines {
             ),
             _ if self.outage(report).is_zero() => format!("The other nodes are a quorum meanwhile. {pace}"),
             spare => format!(
-                "{} restarts in a row stop all new locks for up to {each}, or {} while a node is down. {pace}",
+                "{} restarts without a pause stop all new locks for up to {each}, or {} while a node is down. {pace}",
                 spare + 1,
                 readable(self.at_most)
             ),

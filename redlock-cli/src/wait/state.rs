@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use redlock::node::{MemoryStatus, Node, NodeErrorKind, Stage};
-use redlock::preflight::{Report, RestartEffect};
+use redlock::preflight::{Finding, FindingKind, Report, RestartEffect, Severity};
 use redlock::{Obstacle, ObstacleKind};
 
 pub(super) struct FleetState {
@@ -65,9 +65,10 @@ impl FleetState {
             let address: Arc<str> = node.address().into();
             let obstacle = readiness.obstacles.iter().find(|obstacle| obstacle.node == address);
             let absent = report.absent_members().iter().find(|error| error.node == address);
-            let (phase, why) = match (obstacle, absent, node.standing()) {
-                (Some(obstacle), ..) => describe(obstacle),
-                (_, Some(error), _) => (Phase::Degraded, format!("{address}: {}", error.detail)),
+            let (phase, why) = match (wrong_setting(report, &address), obstacle, absent, node.standing()) {
+                (Some(finding), ..) => (Phase::Unusable, finding.to_string()),
+                (_, Some(obstacle), ..) => describe(obstacle),
+                (.., Some(error), _) => (Phase::Degraded, format!("{address}: {}", error.detail)),
                 // Only the end of a change makes a floor final.
                 (.., MemoryStatus::Marked(marker)) if marker.provisional && !is_changing => {
                     (Phase::Provisional, format!("{address} needs the fencing counters of more nodes"))
@@ -117,6 +118,22 @@ impl NodeState {
     pub(super) fn is_ready(&self) -> bool {
         self.phase == Phase::Ready
     }
+}
+
+/// The error of a node that replies, and would grant if clients accepted its settings.
+pub(super) fn wrong_setting<'a>(report: &'a Report, address: &str) -> Option<&'a Finding> {
+    // These are obstacles.
+    let cannot_grant = |kind: &FindingKind| {
+        matches!(
+            kind,
+            FindingKind::Unusable { .. }
+                | FindingKind::RefusesWrites { .. }
+                | FindingKind::NotPermitted { .. }
+        )
+    };
+    report
+        .of(Severity::Error)
+        .find(|found| found.node.as_deref() == Some(address) && !cannot_grant(&found.kind))
 }
 
 fn describe(obstacle: &Obstacle) -> (Phase, String) {

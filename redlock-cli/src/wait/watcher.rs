@@ -7,7 +7,7 @@ use std::time::Duration;
 use redlock::node::MemoryStatus;
 use redlock::{Locks, LocksBuilder};
 
-use super::state::FleetState;
+use super::state::{self, FleetState};
 use crate::exit::CliError;
 use crate::source;
 
@@ -53,9 +53,13 @@ impl Watcher {
         };
         self.max_ttl = client.max_ttl();
         let client = self.client.insert(client);
-        let mut fleet = FleetState::new(client.nodes(), &client.preflight().await);
+        let report = client.preflight().await;
+        let mut fleet = FleetState::new(client.nodes(), &report);
         if fleet.is_ready() {
             fleet = self.check_anew().await?;
+        } else if client.nodes().iter().any(|node| state::wrong_setting(&report, node.address()).is_some()) {
+            // A server has come back with other settings. Only a new client shows whether they prevent a start.
+            fleet.refusal = self.check_anew().await?.refusal;
         }
         fleet.warnings.extend(warnings);
         Ok(fleet)
@@ -67,10 +71,16 @@ impl Watcher {
         Ok(FleetState::new(&nodes, &self.builder.preflight(&nodes).await?))
     }
 
-    /// Whether every node is new or has restarted empty.
+    /// Whether a majority replies, and each of them is new or has restarted empty.
     async fn have_no_markers(&self) -> Result<bool, CliError> {
         let nodes = self.builder.look().await?;
-        Ok(nodes.iter().all(|node| node.standing() == MemoryStatus::Unmarked(None)))
+        let known: Vec<_> = nodes
+            .iter()
+            .map(|node| node.standing())
+            .filter(|memory| *memory != MemoryStatus::Unknown)
+            .collect();
+        Ok(known.len() > nodes.len() / 2
+            && known.iter().all(|memory| *memory == MemoryStatus::Unmarked(None)))
     }
 
     pub(super) async fn close(self) {

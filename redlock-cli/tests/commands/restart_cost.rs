@@ -80,7 +80,7 @@ fn following_the_advice_avoids_the_quarantine() {
     let trusting = &["--trust-aof"][..];
     for (settings, options, why) in [
         (RESTRICTED.to_owned(), &[][..], "appendonly no"),
-        (ALLOWED.to_owned(), trusting, "keeps nothing on disk"),
+        (format!("{ALLOWED}user default off\n"), trusting, "keeps nothing on disk"),
         (format!("{ALLOWED}appendonly yes\n"), &[], "appendfsync everysec"),
         (format!("{ALLOWED}{DURABLE}"), &[], "trustAof is off"),
         (
@@ -126,7 +126,8 @@ fn fleet_gets_its_own_figures() {
     let ran = finish(on(&fleet, &["doctor", "--fail-on", "error"])).exits(0);
     let ran =
         ran.prints("restart  each of the 3 nodes\n         grants no new locks for 30.3 s after a restart");
-    ran.prints("2 restarts in a row stop all new locks for up to 30.3 s").prints("at least 1 min 30 s");
+    ran.prints("2 restarts without a pause stop all new locks for up to 30.3 s")
+        .prints("at least 1 min 30 s");
     let restart = finish(on(&fleet, &["doctor", "--json"])).json()["restart"].clone();
     assert!(restart["outage_ms"] == 30_302 && restart["paced_ms"] == 90_906, "{restart}");
     fleet.server(0).kill();

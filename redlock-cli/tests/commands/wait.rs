@@ -139,6 +139,23 @@ fn wrong_settings_end_it_at_once() {
 }
 
 #[test]
+fn eviction_on_a_returning_node_ends_it() {
+    let sandbox = Sandbox::new();
+    let settings = sandbox.write("redis.conf", "");
+    let fleet =
+        RedisFleet::start_with(3, &RedisServer::options().args(["--include", settings.to_str().unwrap()]))
+            .unwrap();
+    finish(on(&fleet, &["init", "--yes"])).exits(0);
+    fleet.server(0).kill();
+    fleet.server(1).restart().unwrap();
+    let waiting = start(on(&fleet, &["wait", "--timeout", "2m"]));
+    until("the command runs", || has_marker(fleet.server(1)));
+    std::fs::write(settings, "maxmemory 100mb\nmaxmemory-policy allkeys-lru").unwrap();
+    fleet.server(0).restart().unwrap();
+    waiting.finish().exits(78).reports("maxmemory-policy allkeys-lru");
+}
+
+#[test]
 fn edited_address_never_becomes_ready() {
     let (fleet, stranger) = (quick_fleet(3), RedisServer::start().unwrap());
     let nodes = [fleet.server(0).url(), fleet.server(1).url(), stranger.url()].join(",");

@@ -209,7 +209,7 @@ fn with(addresses: &[String]) -> String {
 
 fn list(nodes: &[NodeError]) -> String {
     match nodes {
-        [] => "the others have lost their data, or are in quarantine until a client of their set admits them"
+        [] => "the others have lost their data, or are in quarantine until a client of their set admits them (`redlock wait`)"
             .to_owned(),
         nodes => {
             let errors: Vec<_> = nodes.iter().map(ToString::to_string).collect();

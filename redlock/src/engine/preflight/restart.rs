@@ -68,8 +68,8 @@ fn without_guard(seen: &Examination, criteria: Criteria) -> Prediction {
     if seen.aof.as_ref().is_some_and(|aof| *aof == AofSetup::default()) {
         return (RestartEffect::Nothing, "it writes every change to disk before it replies".to_owned(), None);
     }
-    // A Cluster, and memcached servers that divide the keys, have no guard even if it is on.
-    let (reason, advice) = match criteria.restart_guard {
+    // A node of several servers has no guard: a Cluster, or memcached servers that divide the keys.
+    let (reason, advice) = match criteria.restart_guard || seen.host.is_none() {
         true => ("the restart guard does not cover it", "use independent servers, each as a node of its own"),
         false => ("the restart guard is off", "set `restartGuard = true` in every client"),
     };
@@ -123,7 +123,12 @@ fn way_to_trust(aof: &AofSetup, is_on: bool) -> String {
     let mut steps = Vec::new();
     if !aof.missing_settings.is_empty() {
         let lines: Vec<_> = aof.missing_settings.iter().map(|line| format!("`{line}`")).collect();
-        steps.push(format!("start the server with {}", lines.join(" and ")));
+        let verb = if aof.access == SettingsAccess::Readable {
+            "start the server"
+        } else {
+            "check that the server starts"
+        };
+        steps.push(format!("{verb} with {}", lines.join(", ")));
     }
     if aof.drops_locks {
         steps.push("add `~* +@all` to its default user, which can stay off".to_owned());
@@ -134,5 +139,5 @@ fn way_to_trust(aof: &AofSetup, is_on: bool) -> String {
     if !is_on {
         steps.push("set trustAof in every client (`--trust-aof`, REDLOCK_TRUST_AOF=true)".to_owned());
     }
-    steps.join(", then ")
+    steps.join("; then ")
 }

@@ -15,13 +15,16 @@ pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
             fsync.as_ref().is_ok_and(|fsync| fsync.ends_with("no-appendfsync-on-rewrite yes")),
         ),
     ];
+    let mut missing_settings: Vec<_> =
+        needs.into_iter().filter_map(|(line, is_missing)| is_missing.then_some(line)).collect();
+    // Trust works without this line, but is safer with it. A server that needs no other line gets a note instead.
+    if !missing_settings.is_empty() && (readings.loads_truncated_log || fsync.is_err()) {
+        missing_settings.push("aof-load-truncated no");
+    }
     // The count of the last replay stays after the permissions were corrected.
     let has_dropped = dropped_commands(&readings.info).is_some_and(|count| count > 0);
     AofSetup {
-        missing_settings: needs
-            .into_iter()
-            .filter_map(|(line, is_missing)| is_missing.then_some(line))
-            .collect(),
+        missing_settings,
         drops_locks: readings.may_replay.map_or(has_dropped, |may| !may),
         access: match fsync {
             Ok(_) => SettingsAccess::Readable,
