@@ -88,7 +88,6 @@ fn following_the_advice_avoids_the_quarantine() {
             trusting,
             "no-appendfsync-on-rewrite yes",
         ),
-        (format!("{ALLOWED}{DURABLE}user default off\n"), trusting, "its default user"),
     ] {
         let mut setup = Setup::new(&settings, options);
         let cost = setup.cost();
@@ -100,6 +99,16 @@ fn following_the_advice_avoids_the_quarantine() {
         assert!(after["effect"] == "nothing" && after["advice"].is_null(), "{cost} {after}");
         assert!(setup.survives_restart(), "{cost}");
     }
+}
+
+#[test]
+fn default_user_without_permissions_is_predicted() {
+    let mut setup = Setup::new(&format!("{ALLOWED}{DURABLE}user default off\n"), &["--trust-aof"]);
+    // Whether the replay needs them depends on the version of the server.
+    let cost = setup.cost();
+    assert_eq!(setup.survives_restart(), cost["effect"] == "nothing", "{cost}");
+    setup.follow(cost["advice"].as_str().unwrap_or_default());
+    assert!(setup.survives_restart(), "{cost}");
 }
 
 #[test]

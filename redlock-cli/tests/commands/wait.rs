@@ -211,15 +211,12 @@ fn memcached_is_admitted_after_a_quarantine() {
 }
 
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
-fn assert_waits_for_member(url: &str, address: &str, restart: impl FnOnce()) {
-    let wait = |timeout| finish(redlock(["wait", "--json", "--timeout", timeout, "--nodes", url]));
+fn assert_waits_for_member(url: &str, address: &str) {
     until("the other members serve", || {
-        let ran = wait("0").exits(69);
+        let ran = finish(redlock(["wait", "--json", "--timeout", "0", "--nodes", url])).exits(69);
         ran.json()["nodes"][0]["state"] == "degraded"
             && ran.stderr.contains(&format!("its member {address} "))
     });
-    restart();
-    wait("2m").exits(0);
 }
 
 #[test]
@@ -228,14 +225,21 @@ fn waits_for_every_etcd_member() {
     let ensemble = redlock::testing::servers::EtcdEnsemble::start(3).unwrap();
     let member = ensemble.member((ensemble.leader().unwrap() + 1) % 3);
     member.kill();
-    assert_waits_for_member(&ensemble.url(), &member.address(), || member.restart().unwrap());
+    assert_waits_for_member(&ensemble.url(), &member.address());
+    member.restart().unwrap();
+    finish(redlock(["wait", "--nodes", &ensemble.url()])).exits(0);
 }
 
 #[test]
 #[cfg(feature = "zookeeper")]
 fn waits_for_every_zookeeper_member() {
-    let ensemble = redlock::testing::servers::ZooKeeperEnsemble::start(3).unwrap();
-    let member = ensemble.member((ensemble.leader().unwrap() + 1) % 3);
-    member.kill();
-    assert_waits_for_member(&ensemble.url(), &member.address(), || member.restart().unwrap());
+    // The port of a dead server stands for a second member, because Java starts slowly.
+    let (ensemble, dead) =
+        (redlock::testing::servers::ZooKeeperEnsemble::start(1).unwrap(), RedisServer::start().unwrap());
+    dead.kill();
+    assert_waits_for_member(
+        &format!("zookeeper://{},{}", ensemble.member(0).address(), dead.address()),
+        &dead.address(),
+    );
+    finish(redlock(["wait", "--nodes", &ensemble.url()])).exits(0);
 }

@@ -394,7 +394,7 @@ impl FindingKind {
             }
             Self::MemoryNearlyFull { .. } => "raise maxmemory, or move other data elsewhere",
             Self::ForgetsOnRestart { .. } => {
-                "safe while the restart guard is on, at the cost of a quarantine; without it, set appendfsync always, \
+                "safe with the restart guard, but costs a quarantine; without it, set appendfsync always, \
                  or start the server again only after maxExpiration"
             }
             Self::DiskFails { .. } => "make room on its disk; its log has the reason",

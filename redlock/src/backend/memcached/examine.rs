@@ -48,7 +48,7 @@ fn judge(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &s
         FindingKind::Version { version: version.to_owned() },
         warning(
             "a restart loses all locks",
-            "safe while the restart guard is on, at the cost of a quarantine; without it, start the server again only after maxExpiration",
+            "safe with the restart guard, but costs a quarantine; without it, start the server again only after maxExpiration",
         ),
     ];
     let (used, limit) = (number(stats, "bytes"), number(settings, "maxbytes"));

@@ -15,7 +15,7 @@ use futures::future::{join, join_all, join4};
 
 use super::connection::Connection;
 use super::failure::not_redis;
-use super::identity::Server;
+use super::identity::{Server, field};
 use super::link::{Core, Session};
 use super::reply;
 use crate::backend::common::failure::Failure;
@@ -127,8 +127,8 @@ async fn read(core: &Core, session: &Session) -> Result<Readings, Failure> {
         core.config.access.login.username.as_deref(),
         core.config.access.login.password.is_some(),
     );
-    // Redis 6.2 cannot test permissions, and replays its log without them.
-    let replays_as_default = checked.may().is_some();
+    // Only Redis 7 and Valkey, which reports this version too, check permissions when they replay their log.
+    let replays_as_default = field(&info, "redis_version").is_some_and(|version| version.starts_with("7."));
     let user = async {
         match asks_for_default || replays_as_default {
             true => Some(default_user(connection, may_look_up).await),
