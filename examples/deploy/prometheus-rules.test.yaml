@@ -30,6 +30,7 @@ tests:
       - {series: 'redlock_election_ends_total{job="a", instance="1", election="e", end="resigned"}', values: '0x40 1x40'}
       - {series: 'redlock_election_ends_total{job="a", instance="1", election="e", end="expired"}', values: '0x80'}
       - {series: 'redlock_election_overruns_total{job="a", instance="1", election="e"}', values: '0x80'}
+      - {series: 'redlock_election_stalls_total{job="a", instance="1", election="e"}', values: '0x80'}
       - {series: 'redlock_election_failures_total{job="a", instance="1", election="e", reason="busy"}', values: '0+1x80'}
       - {series: 'redlock_election_failures_total{job="a", instance="1", election="e", reason="unavailable"}', values: '0x80'}
     promql_expr_test:
@@ -62,6 +63,7 @@ tests:
       - {series: 'redlock_election_wins_total{job="a", instance="1", election="flaps"}', values: '0+1x80'}
       - {series: 'redlock_election_ends_total{job="a", instance="1", election="e", end="expired"}', values: '0x60 1x20'}
       - {series: 'redlock_election_overruns_total{job="a", instance="1", election="e"}', values: '0x60 1x20'}
+      - {series: 'redlock_election_stalls_total{job="a", instance="1", election="e"}', values: '0x60 1x20'}
       - {series: 'redlock_election_failures_total{job="a", instance="1", election="e", reason="late"}', values: '0x50 0+1x30'}
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -86,6 +88,7 @@ tests:
           - {labels: '{alertname="RedlockSeveralLeaders"}', value: 1}
           - {labels: '{alertname="RedlockLeadershipLost"}', value: 1}
           - {labels: '{alertname="RedlockLeaderOverran"}', value: 1}
+          - {labels: '{alertname="RedlockLeaderStalled"}', value: 1}
           - {labels: '{alertname="RedlockLeaderFlaps"}', value: 1}
           - {labels: '{alertname="RedlockCampaignsFail"}', value: 1}
       - {expr: 'count(ALERTS{alertname="RedlockNodeDown", node="n1"})', eval_time: 19m, exp_samples: [{labels: '{}', value: 1}]}

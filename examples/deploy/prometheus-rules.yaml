@@ -125,6 +125,11 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The work of {{ $labels.election }} on {{ $labels.instance }} went on after its leadership had ended"
+      - alert: RedlockLeaderStalled
+        expr: sum by (job, instance, election) (increase(redlock_election_stalls_total[5m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "The work of {{ $labels.election }} on {{ $labels.instance }} missed a heartbeat or failed its check"
       - alert: RedlockLeaderFlaps
         expr: sum by (job, election) (increase(redlock_election_wins_total[15m])) > 5
         labels: {severity: ticket}

@@ -1,9 +1,11 @@
 //! Leader election, built only on the public lock API. Of all candidates for a name, one leads at a time.
 
+mod activity;
 mod candidate;
 mod eligibility;
 mod error;
 mod health;
+mod heartbeat;
 mod leadership;
 mod observe;
 mod office;
@@ -32,6 +34,7 @@ pub use view::{Disconnected, Leader};
 pub(crate) use record::describe_candidate;
 
 use eligibility::{Candidacy, Eligibility};
+use heartbeat::Heartbeat;
 use office::{ElectionState, OnOverrun};
 use record::CandidateText;
 
@@ -77,7 +80,7 @@ enum Announcement {
 /// | dropped | what remains |
 /// |---|---|
 /// | [`campaign`](Election::campaign), [`try_campaign`](Election::try_campaign) | Nothing. A leadership that was won is resigned in the background. |
-/// | [`run`](Election::run) | The work is dropped first; then the leadership is resigned in the background. |
+/// | [`run`](Election::run) | The work is dropped first; then the leadership is resigned in the background. [`health`](Election::health) reports that nobody campaigns. |
 /// | [`Leadership`] | The leadership has ended. It is resigned in the background, without blocking. |
 /// | [`resign`](Leadership::resign) | The leadership has ended. The resignation goes on in the background, and can be requested again. |
 /// | [`proclaim`](Term::proclaim) | Some nodes may show the new value; all of them do after the next renewal. |
@@ -116,6 +119,7 @@ pub struct Election {
     ttl: Option<Duration>,
     stop_margin: Option<Duration>,
     grace: Option<Duration>,
+    heartbeat_timeout: Option<Duration>,
     poll_interval: Duration,
     on_overrun: Option<OnOverrun>,
     candidate: Candidate,
@@ -137,6 +141,7 @@ impl Election {
             ttl: None,
             stop_margin: None,
             grace: None,
+            heartbeat_timeout: None,
             poll_interval: POLL_INTERVAL,
             on_overrun: None,
             candidate,
@@ -172,8 +177,8 @@ impl Election {
     }
 
     /// The longest time that [`campaign`](Election::campaign) waits for the leadership. No limit by default.
-    /// Time in which the candidate is not eligible does not count. [`run`](Election::run) starts a new
-    /// campaign after the limit.
+    /// Time in which the candidate is not eligible or is stuck does not count. [`run`](Election::run) starts a
+    /// new campaign after the limit.
     pub fn wait_at_most(mut self, limit: Duration) -> Self {
         self.lock = self.lock.wait_at_most(limit);
         self
@@ -191,6 +196,22 @@ impl Election {
     /// renewals fail.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = Some(grace);
+        self
+    }
+
+    /// The longest time between two calls of [`Term::heartbeat`], counted from the start of the term. No limit
+    /// by default. Choose a multiple of the work's longest step.
+    ///
+    /// A leader that misses it has stalled, and makes way:
+    ///
+    /// * [`Term::stop_requested`] completes with [`StopReason::Stalled`].
+    /// * The leadership is never renewed again, even if the caller's runtime is deadlocked. The next leader
+    ///   begins when this one resigns, or else after its validity has ended.
+    /// * While the work is stuck, [`health`](Election::health) is [`Health::Stalled`], and this candidate does
+    ///   not campaign. The work is stuck until it has dropped every clone of its [`Term`], or sends another
+    ///   heartbeat.
+    pub fn heartbeat_timeout(mut self, timeout: Duration) -> Self {
+        self.heartbeat_timeout = Some(timeout.max(Duration::from_millis(1)));
         self
     }
 
@@ -248,24 +269,8 @@ impl Election {
         crate::api::blocking::Election::new(self)
     }
 
-    /// Whether this process is healthy, for a liveness probe. Reads the clock, and contacts no node.
-    ///
-    /// Nodes that are down do not make it unhealthy, because restarting this program does not bring them
-    /// back. See [`Health`].
-    pub fn health(&self) -> Health {
-        match self.office.health(self.locks.env().now()) {
-            Health::Standby if self.why_cannot_win().is_some() => Health::CannotWin,
-            health => health,
-        }
-    }
-
-    /// Why this candidate cannot win until somebody acts: too many nodes refuse its login or have other settings, or
-    /// its own settings are invalid. Contacts no node.
-    ///
-    /// [`run`](Election::run) continues to campaign while nodes refuse it. This becomes `None` when they accept it again.
-    pub fn why_cannot_win(&self) -> Option<String> {
-        let refusal = self.office.refusal().clone();
-        refusal.or_else(|| self.locks.settings_conflict().map(|readiness| readiness.to_string()))
+    fn is_shut_down(&self) -> bool {
+        *self.locks.watch_shutdown().borrow()
     }
 
     /// Acquires the lock. A refused campaign fails at once, so one that waits shows that an earlier refusal is over.
@@ -300,6 +305,7 @@ impl Election {
 
     /// As [`campaign`](Election::campaign), with a choice of when the win is announced.
     async fn win(&self, announcement: Announcement) -> Result<Leadership, CampaignError> {
+        let _campaigning = self.office.activity.begin(None);
         loop {
             tokio::select! {
                 biased;
@@ -309,6 +315,14 @@ impl Election {
                     }
                 }
                 () = self.locks.closed() => return Err(self.failed(AcquireError::ShutDown)),
+            }
+            if let Some(heartbeat) = self.office.stuck() {
+                tokio::select! {
+                    biased;
+                    _ = self.eligibility.until_not_eligible() => continue,
+                    () = self.locks.closed() => return Err(self.failed(AcquireError::ShutDown)),
+                    () = heartbeat.not_stuck() => {}
+                }
             }
             let guard = tokio::select! {
                 biased;
@@ -323,7 +337,7 @@ impl Election {
     }
 
     /// Tries once, without waiting for another leader. `None` if somebody else leads, or if this candidate is
-    /// not eligible.
+    /// not eligible or is [stuck](Election::heartbeat_timeout).
     ///
     /// Cancel safe, as [`campaign`](Election::campaign).
     ///
@@ -337,9 +351,11 @@ impl Election {
     }
 
     async fn try_to_win(&self) -> Result<Option<Leadership>, CampaignError> {
+        let _campaigning = self.office.activity.begin(None);
         match self.eligibility.get() {
             Candidacy::Retired => return Err(CampaignError::Retired),
             Candidacy::Ineligible => return Ok(None),
+            Candidacy::Eligible if self.office.stuck().is_some() => return Ok(None),
             Candidacy::Eligible => {}
         }
         match self.lock.try_acquire().await.map_err(|error| self.failed(error))? {
@@ -364,7 +380,7 @@ impl Election {
         };
         *self.office.refusal() = None;
         let ttl = guard.ttl().get();
-        let term = Term {
+        let mut term = Term {
             held,
             epoch,
             candidate: self.candidate.clone(),
@@ -374,6 +390,8 @@ impl Election {
             stop_margin: self.stop_margin.unwrap_or(ttl / 4),
             office: Arc::clone(&self.office),
             revision: Arc::default(),
+            heartbeat: None,
+            in_use: None,
         };
         if announcement == Announcement::First {
             term.announce_win().await;
@@ -387,14 +405,16 @@ impl Election {
             events::won_too_late(guard.name(), epoch);
             return Ok(None);
         }
-        if !self.is_eligible() {
+        if !self.is_eligible() || self.office.stuck().is_some() {
             return Ok(None);
         }
+        term.heartbeat = self.heartbeat_timeout.map(|timeout| Heartbeat::start(timeout, self.locks.env()));
         self.office.began(&term, self.locks.env(), self.on_overrun.clone());
         if announcement == Announcement::Meanwhile {
             let winner = term.clone();
             self.locks.env().spawn(Box::pin(async move { winner.announce_win().await }));
         }
+        term.in_use = term.heartbeat.as_ref().map(|heartbeat| heartbeat.in_use());
         Ok(Some(Leadership::new(term, guard)))
     }
 
@@ -409,7 +429,10 @@ impl Election {
 
     /// Keeps a lasting error for [`health`](Election::health).
     fn note_refusal(&self, error: CampaignError) -> CampaignError {
-        *self.office.refusal() = error.needs_people().then(|| format!("{error:#}"));
+        // Locks also close without a request, when a default is replaced.
+        let is_requested =
+            matches!(error, CampaignError::Acquire(AcquireError::ShutDown)) && self.is_shut_down();
+        *self.office.refusal() = (error.needs_people() && !is_requested).then(|| format!("{error:#}"));
         error
     }
 }

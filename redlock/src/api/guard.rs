@@ -146,6 +146,13 @@ impl Held {
         self.first_of(|hold| hold.at_risk(margin)).await;
     }
 
+    /// Ends the renewal for good, because the holder's work has stalled. The validity stays as it is.
+    pub(crate) fn stall(&self) {
+        for hold in &self.holds {
+            hold.lease.step(Event::Stall);
+        }
+    }
+
     /// Extends the lock now, by one round to the nodes, and returns the new end of its validity. Renewal
     /// happens automatically; call this before a step that needs most of the TTL.
     ///

@@ -36,4 +36,8 @@ pub enum LostReason {
          all clients the same value"
     )]
     MaxTtlLowered,
+    /// Renewal ended because a leader sent no heartbeat within
+    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout).
+    #[error("its work sent no heartbeat in time")]
+    Stalled,
 }

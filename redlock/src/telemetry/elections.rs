@@ -32,6 +32,7 @@ pub(crate) struct ElectionMeters {
     ends: Vec<Counter>,
     failures: Vec<Counter>,
     overruns: Counter,
+    stalls: Counter,
 }
 
 impl ElectionMeters {
@@ -49,6 +50,7 @@ impl ElectionMeters {
                 .map(|reason| names::ELECTION_FAILURES.counter([label, ("reason", reason)]))
                 .collect(),
             overruns: names::ELECTION_OVERRUNS.counter([label]),
+            stalls: names::ELECTION_STALLS.counter([label]),
         }
     }
 
@@ -71,6 +73,10 @@ impl ElectionMeters {
         if let Some(failures) = self.failures.get(why as usize) {
             failures.increment(1);
         }
+    }
+
+    pub(crate) fn stalled(&self) {
+        self.stalls.increment(1);
     }
 
     pub(crate) fn overran(&self) {

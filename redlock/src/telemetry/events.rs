@@ -152,6 +152,14 @@ pub(crate) fn won_too_late(election: &LockName, epoch: FencingToken) {
     warn!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), "election was won too late; campaigning again");
 }
 
+pub(crate) fn work_stalled(election: &LockName, epoch: FencingToken, timeout: Duration) {
+    error!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), ?timeout, "work of leader has stalled; leadership is not renewed any more");
+}
+
+pub(crate) fn work_panicked(election: &LockName, epoch: FencingToken) {
+    error!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), "work of leader has panicked");
+}
+
 pub(crate) fn work_overruns(election: &LockName, epoch: FencingToken) {
     error!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), "work of leader has not ended with its leadership");
 }

@@ -65,6 +65,7 @@ labels! {
         ClockMoved "clock_moved",
         RenewLimit "renew_limit",
         Revoked "revoked",
+        Stalled "stalled",
     }
 }
 
@@ -257,6 +258,7 @@ impl EndLabel {
             Some(LostReason::ClockMoved) => Self::ClockMoved,
             Some(LostReason::RenewLimit) => Self::RenewLimit,
             Some(LostReason::Revoked) => Self::Revoked,
+            Some(LostReason::Stalled) => Self::Stalled,
         }
     }
 }

@@ -64,4 +64,6 @@ metrics! {
         "Campaigns that failed, by election and reason";
     ELECTION_OVERRUNS = Counter Count "redlock_election_overruns_total"
         "Leaderships whose work had not ended when their validity had, by election";
+    ELECTION_STALLS = Counter Count "redlock_election_stalls_total"
+        "Leaderships whose work has missed a heartbeat or failed its check, by election";
 }

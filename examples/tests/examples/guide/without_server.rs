@@ -1,10 +1,12 @@
 //! The recipes of the guide that need no server.
 
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use anyhow::Result;
-use redlock::{Locks, LostReason};
+use redlock::{Health, Locks, LostReason};
 use redlock_examples::own_store::Table;
+use tokio::sync::Notify;
 
 #[tokio::test]
 async fn a_memory_lock_can_be_busy() -> Result<()> {
@@ -41,5 +43,35 @@ fn an_own_store_conforms() -> Result<()> {
     conformance::assert_conforms(&conformance::Subject::new(real_env()?, move |prefix| table.client(prefix)));
     let first = locks.lock("report").acquire()?.fencing_token().unwrap();
     assert!(locks.lock("report").acquire()?.fencing_token().unwrap() > first);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_leader_sends_heartbeats_until_the_shutdown() -> Result<()> {
+    let locks = Locks::builder().memory().build().await?;
+    let ran = &Notify::new();
+    let run_due_jobs = |_| async move {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        ran.notify_one();
+    };
+    let lead = async {
+        let election = locks.election("scheduler").heartbeat_timeout(Duration::from_secs(30));
+        let leading = election.run(|term| async move {
+            loop {
+                tokio::select! {
+                    _ = term.stop_requested() => return ControlFlow::<()>::Continue(()),
+                    () = run_due_jobs(term.epoch()) => term.heartbeat(),
+                }
+            }
+        });
+        leading.await?;
+        anyhow::Ok(election.health())
+    };
+    let stop = async {
+        ran.notified().await;
+        Ok(locks.shutdown(Duration::from_secs(5)).await)
+    };
+    let (health, report) = tokio::try_join!(lead, stop)?;
+    assert_eq!((health, report.open_guards), (Health::Standby, 0));
     Ok(())
 }

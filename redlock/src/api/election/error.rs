@@ -77,7 +77,7 @@ impl CampaignError {
     /// Whether no campaign can succeed until somebody changes a password or a setting.
     pub(super) fn needs_people(&self) -> bool {
         match self {
-            Self::Retired | Self::Acquire(AcquireError::ShutDown) => false,
+            Self::Retired => false,
             Self::Acquire(error) if self.is_passing() => {
                 error.readiness().is_some_and(|readiness| readiness.needs_people())
             }

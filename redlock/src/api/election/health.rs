@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::Election;
+use super::activity::Interruption;
 use crate::{Held, Instant, LockState};
 
 /// The health of a candidate, from [`Election::health`](crate::Election::health).
@@ -36,6 +38,19 @@ pub enum Health {
     /// Unhealthy: the candidate cannot win until somebody changes a password or a setting.
     /// [`Election::why_cannot_win`](crate::Election::why_cannot_win) has the reason.
     CannotWin,
+    /// Unhealthy: the work has sent no heartbeat within
+    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout), and still leads or is still stuck.
+    Stalled {
+        /// How long ago the heartbeat was due.
+        since: Duration,
+    },
+    /// Unhealthy: the work of the leader has panicked, and the candidate has not campaigned since.
+    /// [`Election::why_cannot_win`](crate::Election::why_cannot_win) has the message.
+    Panicked,
+    /// Unhealthy: the future of [`Election::run`](crate::Election::run) was dropped, for example with its task
+    /// or runtime, and the candidate has not campaigned since. A candidate that has retired, is not eligible
+    /// or was shut down is a standby instead.
+    Cancelled,
 }
 
 impl Health {
@@ -55,6 +70,51 @@ impl Health {
                 // suspect.
                 let is_wedged = remaining < held.ttl().get() / 4;
                 if is_wedged { Self::RenewalWedged { remaining } } else { Self::Leading { remaining } }
+            }
+        }
+    }
+}
+
+impl Election {
+    /// Whether this process is healthy, for a liveness probe. Reads the clock, and contacts no node.
+    ///
+    /// Nodes that are down do not make it unhealthy, because restarting this program does not bring them
+    /// back. See [`Health`].
+    pub fn health(&self) -> Health {
+        match self.office.health(self.locks.env().now()) {
+            Health::Standby => self.obstacle().map_or(Health::Standby, |(health, _)| health),
+            health => health,
+        }
+    }
+
+    /// Why this candidate cannot win until somebody acts. Contacts no node.
+    ///
+    /// * Too many nodes refuse its login or have other settings, or its own settings are invalid.
+    ///   [`run`](Election::run) continues to campaign while nodes refuse it. This becomes `None` when they
+    ///   accept it again.
+    /// * Its work has panicked, or the future of `run` was dropped. This becomes `None` with the next campaign.
+    /// * Its work is [stuck](Election::heartbeat_timeout).
+    pub fn why_cannot_win(&self) -> Option<String> {
+        match self.office.stuck() {
+            Some(heartbeat) => {
+                Some(format!("the work of the leader has sent no heartbeat within {:?}", heartbeat.timeout))
+            }
+            None => self.obstacle().map(|(_, why)| why),
+        }
+    }
+
+    /// The fault of a candidate that does not lead, and its description.
+    fn obstacle(&self) -> Option<(Health, String)> {
+        match self.office.activity.interruption() {
+            Some(panic @ Interruption::Panicked(_)) => Some((Health::Panicked, panic.to_string())),
+            Some(cancelled) if self.is_eligible() && !self.is_shut_down() => {
+                Some((Health::Cancelled, cancelled.to_string()))
+            }
+            _ => {
+                let refusal = self.office.refusal().clone();
+                let why =
+                    refusal.or_else(|| self.locks.settings_conflict().map(|conflict| conflict.to_string()));
+                why.map(|why| (Health::CannotWin, why))
             }
         }
     }

@@ -3,7 +3,9 @@
 use std::fmt;
 use std::ops::Deref;
 
-use super::term::Term;
+use super::activity::Interruption;
+use super::term::{LeadershipState, Term};
+use crate::telemetry::events;
 use crate::{LockGuard, ReleaseError};
 
 /// A leadership that is renewed until it is resigned or dropped. Its state is available through the methods
@@ -12,6 +14,8 @@ use crate::{LockGuard, ReleaseError};
 /// Dropping it resigns in the background. That does not block or fail, and works even after the runtime that
 /// campaigned has ended. Drop it only when the leader's work has ended, because the next leader begins at
 /// once. A leadership that is leaked ([`std::mem::forget`]) is renewed until the process ends.
+///
+/// If a panic drops it, [`Election::health`](crate::Election::health) reports that until the next campaign.
 #[must_use = "a leadership ends as soon as it is dropped"]
 pub struct Leadership {
     term: Term,
@@ -42,6 +46,7 @@ impl Leadership {
     /// [`ReleaseError::NotHeld`]: the leadership was lost earlier, so the leader's latest actions may have
     /// overlapped with the next leader. [`ReleaseError::Unconfirmed`]: too few nodes replied.
     pub async fn resign(&mut self) -> Result<(), ReleaseError> {
+        self.term.end_work();
         self.guard.try_release().await
     }
 }
@@ -56,6 +61,11 @@ impl Deref for Leadership {
 
 impl Drop for Leadership {
     fn drop(&mut self) {
+        if std::thread::panicking() && self.term.state() != LeadershipState::Resigned {
+            events::work_panicked(self.term.name(), self.term.epoch);
+            self.term.office.activity.interrupt(Interruption::Panicked(None));
+        }
+        self.term.end_work();
         self.term.office.ended(&self.term);
     }
 }

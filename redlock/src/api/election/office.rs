@@ -1,11 +1,13 @@
-//! Follows the leaderships of a candidate: reports their beginning and end, and detects work that outlives
-//! them.
+//! Follows the leaderships of a candidate: reports their beginning and end, and detects work that stalls
+//! or outlives them.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use super::activity::Activity;
 use super::health::Health;
+use super::heartbeat::Heartbeat;
 use super::term::Term;
 use crate::env::Env;
 use crate::telemetry::{ElectionMeters, events};
@@ -40,6 +42,9 @@ impl OnOverrun {
 /// State that all clones of an election share with their leaderships.
 pub(crate) struct ElectionState {
     pub(super) meters: ElectionMeters,
+    pub(super) activity: Activity,
+    /// The heartbeats of the latest leadership, if it expects any.
+    heartbeat: Mutex<Option<Arc<Heartbeat>>>,
     /// The leadership whose [`Leadership`](crate::Leadership) exists.
     current: Mutex<Option<Held>>,
     /// The error of the latest campaign, if it lasts until somebody changes a setting.
@@ -48,7 +53,13 @@ pub(crate) struct ElectionState {
 
 impl ElectionState {
     pub(super) fn new(meters: ElectionMeters) -> Arc<Self> {
-        Arc::new(Self { meters, current: Mutex::new(None), refusal: Mutex::new(None) })
+        Arc::new(Self {
+            meters,
+            activity: Activity::new(),
+            heartbeat: Mutex::new(None),
+            current: Mutex::new(None),
+            refusal: Mutex::new(None),
+        })
     }
 
     pub(super) fn refusal(&self) -> MutexGuard<'_, Option<String>> {
@@ -59,18 +70,42 @@ impl ElectionState {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn heartbeat(&self) -> MutexGuard<'_, Option<Arc<Heartbeat>>> {
+        self.heartbeat.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The heartbeats of the latest leadership, if its work is stuck.
+    pub(super) fn stuck(&self) -> Option<Arc<Heartbeat>> {
+        let heartbeat = self.heartbeat().clone();
+        heartbeat.filter(|heartbeat| heartbeat.is_stuck())
+    }
+
     pub(super) fn health(&self, now: Instant) -> Health {
         let held = self.current().clone();
+        let heartbeat = self.heartbeat().clone();
+        if let Some(heartbeat) = heartbeat
+            && let Some(due) = heartbeat.stalled_at()
+            && (heartbeat.is_stuck() || held.as_ref().is_some_and(Held::is_valid))
+        {
+            return Health::Stalled { since: now.saturating_since(due) };
+        }
         held.map_or(Health::Standby, |held| Health::of(&held, now))
     }
 
     /// Reports a new leadership, and watches it until its end.
     pub(super) fn began(self: &Arc<Self>, term: &Term, env: &Arc<dyn Env>, on_overrun: Option<OnOverrun>) {
         *self.current() = Some(term.held.clone());
+        self.heartbeat().clone_from(&term.heartbeat);
         self.meters.won(term.epoch);
         events::leads(term.name(), term.epoch, &term.candidate);
         let (office, held, epoch, watch) = (Arc::clone(self), term.held.clone(), term.epoch, Arc::clone(env));
-        env.spawn(Box::pin(async move { office.watch(held, epoch, watch, on_overrun).await }));
+        let heartbeat = term.heartbeat.clone();
+        env.spawn(Box::pin(async move {
+            if let Some(heartbeat) = heartbeat {
+                office.watch_heartbeats(&heartbeat, &held, epoch).await;
+            }
+            office.watch(held, epoch, watch, on_overrun).await;
+        }));
     }
 
     /// The [`Leadership`](crate::Leadership) was dropped.
@@ -80,6 +115,20 @@ impl ElectionState {
 
     fn is_in_hand(&self, epoch: FencingToken) -> bool {
         self.current().as_ref().is_some_and(|held| held.fencing_token() == Some(epoch))
+    }
+
+    /// Ends the renewal after a stall. Nothing is released: the work may rely on the validity that it has read.
+    async fn watch_heartbeats(&self, heartbeat: &Heartbeat, held: &Held, epoch: FencingToken) {
+        tokio::select! {
+            biased;
+            () = heartbeat.stalled() => {}
+            _ = held.lost() => heartbeat.end(),
+        }
+        if heartbeat.stalled_at().is_some() {
+            held.stall();
+            self.meters.stalled();
+            events::work_stalled(held.name(), epoch, heartbeat.timeout);
+        }
     }
 
     async fn watch(

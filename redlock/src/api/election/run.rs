@@ -1,10 +1,13 @@
 //! Campaigns, works and resigns in a loop.
 
 use std::ops::ControlFlow;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::Either;
 
+use super::activity::Interruption;
 use super::term::{StopReason, Term};
 use super::{Announcement, CampaignError, Election, Leadership};
 use crate::AcquireError;
@@ -27,6 +30,8 @@ impl Election {
     /// * **Renewals fail**, and less than [`stop_margin`](Election::stop_margin) is left: the work has until
     ///   a quarter of this margin is left. Then its future is dropped, so that it ends before the validity
     ///   does.
+    /// * **A [heartbeat](Election::heartbeat_timeout) is overdue**: the leadership is not renewed. The work has
+    ///   as long as when renewals fail, and at most the [`grace`](Election::grace).
     /// * **The leadership is lost**: the future of the work is dropped at once.
     ///
     /// Dropping the future cancels the work at its current `await`. It does not stop tasks that the work has
@@ -36,7 +41,10 @@ impl Election {
     ///
     /// Returns the value of `Break`, or `None` after [`retire`](Election::retire) or a shutdown. While no
     /// quorum of nodes replies, it continues to campaign. It also does while the nodes refuse this
-    /// candidate, but [`health`](Election::health) then reports that. If the work panics, the leadership is resigned.
+    /// candidate, but [`health`](Election::health) then reports that.
+    ///
+    /// If the work panics, the leadership is resigned, and the panic goes on to the caller.
+    /// [`health`](Election::health) is unhealthy after a panic or an error, until the election runs again.
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -60,7 +68,9 @@ impl Election {
     /// # fn main() {}
     /// ```
     ///
-    /// Cancel safe: a dropped future drops the work first, and then resigns in the background.
+    /// Cancel safe: a dropped future drops the work first, and then resigns in the background. Nobody
+    /// campaigns after that, so [`health`](Election::health) is unhealthy unless the candidate
+    /// [retires](Election::retire) or is not eligible.
     ///
     /// # Errors
     /// [`CampaignError`] if another campaign cannot succeed either: an invalid name or TTL, no fencing, or a
@@ -74,7 +84,13 @@ impl Election {
         W: Future<Output = ControlFlow<T>>,
     {
         let election = self.clone();
-        async move { election.lead_each_term(&mut work).await }
+        async move {
+            let campaigning = election.office.activity.begin(Some(Interruption::Cancelled));
+            // Nothing uses the work after its panic.
+            let result = AssertUnwindSafe(election.lead_each_term(&mut work)).catch_unwind().await;
+            campaigning.end(result.as_ref().err().map(|panic| Interruption::of_panic(&**panic)));
+            result.unwrap_or_else(|panic| resume_unwind(panic))
+        }
     }
 
     async fn lead_each_term<T, F, W>(&self, mut work: F) -> Result<Option<T>, CampaignError>
@@ -140,7 +156,10 @@ impl Election {
             return None;
         }
         let env = self.locks.env();
-        let is_ours = matches!(reason, StopReason::Ineligible | StopReason::Retired | StopReason::ShutDown);
+        let is_ours = matches!(
+            reason,
+            StopReason::Ineligible | StopReason::Retired | StopReason::ShutDown | StopReason::Stalled
+        );
         let patience = self.grace.filter(|_| is_ours).map(|grace| env.now().saturating_add(grace));
         // If the leadership was resigned already, there is no deadline to meet.
         let ends_in_time = protections.stop_in_time() && protections.await_work();

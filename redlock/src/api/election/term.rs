@@ -9,6 +9,7 @@ use tokio::sync::{Mutex, watch};
 use super::candidate::Candidate;
 use super::eligibility::{Candidacy, Eligibility};
 use super::error::{MAX_VALUE_BYTES, ProclaimError};
+use super::heartbeat::{Heartbeat, InUse};
 use super::record::{CandidateText, Record};
 use crate::{ExtendError, FencingToken, Held, Instant, LockName, LockState, LostReason};
 
@@ -68,6 +69,9 @@ pub enum StopReason {
     Lost(LostReason),
     /// The leadership was resigned.
     Resigned,
+    /// No heartbeat came within [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout). The
+    /// leadership is not renewed any more.
+    Stalled,
 }
 
 impl fmt::Display for StopReason {
@@ -79,6 +83,7 @@ impl fmt::Display for StopReason {
             Self::AtRisk => f.write_str("renewals are failing"),
             Self::Lost(reason) => write!(f, "the leadership is lost: {reason}"),
             Self::Resigned => f.write_str("the leader has resigned"),
+            Self::Stalled => f.write_str("the work has sent no heartbeat in time"),
         }
     }
 }
@@ -107,6 +112,9 @@ pub struct Term {
     pub(super) office: Arc<super::ElectionState>,
     /// How many values were proclaimed. Locked during each announcement, so that they are stored in order.
     pub(super) revision: Arc<Mutex<u64>>,
+    /// `None` without a heartbeat timeout.
+    pub(super) heartbeat: Option<Arc<Heartbeat>>,
+    pub(super) in_use: Option<InUse>,
 }
 
 impl Term {
@@ -183,11 +191,46 @@ impl Term {
         self.held.at_risk(margin).await;
     }
 
+    /// Reports that the work makes progress; see
+    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout). It does nothing without that
+    /// setting. It only reads the clock, so any thread can call it, as often as it likes.
+    ///
+    /// Call it from the loop that does the work, also while that is idle. A separate timer would go on when
+    /// the work hangs. A late heartbeat does not save the term, but lets the candidate campaign again.
+    pub fn heartbeat(&self) {
+        if let Some(heartbeat) = &self.heartbeat {
+            heartbeat.beat();
+        }
+    }
+
+    /// Completes when a heartbeat is overdue.
+    pub(super) async fn stalled(&self) {
+        match &self.heartbeat {
+            Some(heartbeat) => heartbeat.stalled().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Expects no more heartbeats. This value no longer counts as work that may be stuck.
+    pub(super) fn end_work(&mut self) {
+        self.in_use = None;
+        if let Some(heartbeat) = &self.heartbeat {
+            heartbeat.end();
+        }
+    }
+
+    /// Refuses a round to the nodes after a stall, because it would extend the term.
+    fn refuse_if_stalled(&self) -> Result<(), ExtendError> {
+        let is_stalled = self.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.stalled_at().is_some());
+        if is_stalled && self.is_valid() { Err(ExtendError::Lost(LostReason::Stalled)) } else { Ok(()) }
+    }
+
     /// Completes with the reason when the leader must stop working:
     ///
     /// * The leadership was lost or resigned.
     /// * Renewals are failing, and less validity is left than
     ///   [`Election::stop_margin`](crate::Election::stop_margin).
+    /// * A [heartbeat](Term::heartbeat) is overdue.
     /// * The candidate is [no longer eligible](crate::Election::set_eligible).
     /// * Its locks are [shut down](crate::Locks::shutdown).
     ///
@@ -218,6 +261,7 @@ impl Term {
         tokio::select! {
             biased;
             reason = lost => reason,
+            () = self.stalled() => StopReason::Stalled,
             candidacy = self.eligibility.until_not_eligible() => match candidacy {
                 Candidacy::Retired => StopReason::Retired,
                 _ => StopReason::Ineligible,
@@ -258,6 +302,7 @@ impl Term {
 
     /// Stores the announcement on the nodes.
     pub(super) async fn announce(&self, revision: u64, value: &str) -> Result<(), ExtendError> {
+        self.refuse_if_stalled()?;
         let (candidate, epoch, description) = (self.candidate.clone(), self.epoch, self.description.clone());
         let record = Record { candidate, epoch, revision, description, value: value.to_owned() };
         self.held.describe(record.to_string()).await
@@ -270,9 +315,10 @@ impl Term {
     /// Cancel safe, as [`Held::extend`].
     ///
     /// # Errors
-    /// [`ExtendError::Lost`] and [`ExtendError::Released`]: it no longer leads. [`ExtendError::Failed`]: no
-    /// quorum has confirmed in time; it still leads until [`Term::valid_until`].
+    /// [`ExtendError::Lost`] and [`ExtendError::Released`]: it no longer leads, or has stalled.
+    /// [`ExtendError::Failed`]: no quorum has confirmed in time; it still leads until [`Term::valid_until`].
     pub async fn verify(&self) -> Result<Instant, ExtendError> {
+        self.refuse_if_stalled()?;
         self.held.extend().await
     }
 }

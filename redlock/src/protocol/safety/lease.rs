@@ -64,6 +64,16 @@ pub(crate) enum End {
     Released,
 }
 
+/// How long a lease is renewed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Renewal {
+    Unlimited,
+    /// No renewal starts after this time.
+    Until(Instant),
+    /// No renewal starts, because the work of the holder has stalled.
+    Stalled,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LeaseMachine {
     session: LockSession,
@@ -77,8 +87,7 @@ pub(crate) struct LeaseMachine {
     held_since: Instant,
     /// The end of the minimum hold time.
     kept_until: Instant,
-    /// No renewal starts after this time.
-    renew_until: Option<Instant>,
+    renewal: Renewal,
     /// The token of the current hold.
     token: Option<FencingToken>,
     /// The last token of the span. A quorum stores it.
@@ -125,6 +134,7 @@ impl LeaseMachine {
             Event::Lose(reason) => self.lose(reason, now),
             Event::Deliver => return self.deliver(now),
             Event::RestartTimes => return self.restart_times(now),
+            Event::Stall => self.renewal = Renewal::Stalled,
             Event::RaiseToken(token) => return self.raise_token(token),
             Event::Offer { hold } => return self.offer(hold, now),
             Event::Begin(terms) => return self.begin(terms, now),
@@ -205,7 +215,8 @@ impl LeaseMachine {
     }
 
     fn restart_renew_limit(&mut self, now: Instant) {
-        self.renew_until = self.terms.renew_limit.map(|limit| now.saturating_add(limit));
+        let limit = self.terms.renew_limit;
+        self.renewal = limit.map_or(Renewal::Unlimited, |limit| Renewal::Until(now.saturating_add(limit)));
     }
 
     /// Whether the nodes have granted the lease, and no event has ended it.
@@ -226,7 +237,11 @@ impl LeaseMachine {
     }
 
     fn expiry_reason(&self, now: Instant) -> LostReason {
-        if self.may_renew(now) { LostReason::Expired } else { LostReason::RenewLimit }
+        match self.renewal {
+            Renewal::Stalled => LostReason::Stalled,
+            _ if self.may_renew(now) => LostReason::Expired,
+            _ => LostReason::RenewLimit,
+        }
     }
 
     /// The end of a hold; `None` while its holder may act. The result needs no earlier [`Event::Tick`].
@@ -252,7 +267,11 @@ impl LeaseMachine {
     }
 
     pub(crate) fn may_renew(&self, now: Instant) -> bool {
-        self.renew_until.is_none_or(|limit| now < limit)
+        match self.renewal {
+            Renewal::Unlimited => true,
+            Renewal::Until(limit) => now < limit,
+            Renewal::Stalled => false,
+        }
     }
 
     pub(crate) fn state(&self) -> State {

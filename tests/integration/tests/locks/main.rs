@@ -9,4 +9,5 @@ mod interop;
 mod lock_api;
 mod queries;
 mod shared;
+mod stalled_leaders;
 mod wakeups;

@@ -76,6 +76,18 @@ fn a_default_that_is_replaced_acquires_nothing_any_more_and_keeps_what_is_held()
 }
 
 #[test]
+fn a_candidate_on_a_replaced_default_is_unhealthy() {
+    isolated(|| {
+        let locks = in_memory();
+        redlock::set_default(locks.clone());
+        let election = locks.election("chief");
+        redlock::set_default(in_memory());
+        assert!(block_on(election.run(|_| async { std::ops::ControlFlow::Break(()) })).is_err());
+        assert_eq!(election.health(), redlock::Health::CannotWin);
+    });
+}
+
+#[test]
 fn setting_the_same_locks_again_closes_nothing() {
     isolated(|| {
         let locks = in_memory();

@@ -76,6 +76,11 @@ pub(crate) enum Event<'a> {
     LetGo {
         hold: usize,
     },
+    /// A leader begins its term, or sends a heartbeat. The next one is due within the timeout.
+    Heartbeat {
+        hold: usize,
+        timeout: Duration,
+    },
     /// A client was told that its list of nodes is an old one.
     ShutOut,
     /// A holder that waited for it was told of its loss.
@@ -192,6 +197,7 @@ impl Event<'_> {
             | Self::Marking { .. }
             | Self::Fault(_)
             | Self::Tick
+            | Self::Heartbeat { .. }
             | Self::Promised { .. }
             | Self::ClockSet { .. }
             | Self::Commanded { .. }

@@ -47,6 +47,7 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("nodes", Box::new(nodes::promises)),
         ("stored tokens", Box::new(nodes::stored_tokens)),
         ("work", leaders::work()),
+        ("heartbeats", leaders::heartbeats()),
         ("takeover", Box::new(holds::takeover)),
         ("one wins", progress::one_wins()),
         ("no idle waiter", progress::no_idle_waiter()),

@@ -33,6 +33,9 @@ pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
             let hold = &scene.holds[*number];
             format!("{} lets go of {:?} ({:?})", holder(*number), hold.name, hold.held.state())
         }
+        Event::Heartbeat { hold, .. } if scene.holds[*hold].is_stalled() => {
+            format!("{} sends a late heartbeat", holder(*hold))
+        }
         Event::Told { hold, reason } => format!("{} is notified of a loss: {reason:?}", holder(*hold)),
         Event::Heard(asked, Err(error)) => format!("client {}  {:?} fails: {error}", asked.client, asked.op),
         Event::Ran(ran) => {

@@ -144,6 +144,8 @@ pub(crate) struct Hold {
     pub(crate) let_go: Option<Instant>,
     pub(crate) held: Held,
     pub(crate) term: Option<Term>,
+    /// When the leader's next heartbeat is due, by its own clock. A late heartbeat does not move it.
+    pub(crate) heartbeat_due: Option<Instant>,
     /// The holder's clock.
     pub(crate) env: Arc<ClientEnv>,
 }
@@ -152,6 +154,11 @@ impl Hold {
     /// Whether the two must not overlap.
     pub(crate) fn conflicts_with(&self, other: &Self) -> bool {
         self.name == other.name && !(self.is_shared && other.is_shared)
+    }
+
+    /// Whether it has missed a heartbeat.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.heartbeat_due.is_some_and(|due| self.env.now() >= due)
     }
 
     /// Whether its validity has ended by its own clock.
@@ -381,6 +388,7 @@ impl Scene {
             acquired: self.now,
             validity: held.remaining(),
             let_go: None,
+            heartbeat_due: None,
             held,
             term,
             env: Arc::clone(&self.envs[client]),
@@ -447,6 +455,10 @@ impl Scene {
             Event::Crashed { client } => self.crashed[*client] = true,
             Event::LetGo { hold } if !self.crashed[self.holds[*hold].client] => {
                 self.holds[*hold].let_go = Some(self.now);
+            }
+            Event::Heartbeat { hold, timeout } if !self.holds[*hold].is_stalled() => {
+                let hold = &mut self.holds[*hold];
+                hold.heartbeat_due = Some(hold.env.now() + *timeout);
             }
             Event::Tick => {
                 let holds = &self.holds;

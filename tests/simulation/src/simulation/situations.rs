@@ -43,6 +43,8 @@ const ALL: &[&str] = &[
     "elected",
     "elected by priority",
     "a leader seen",
+    "a late heartbeat",
+    "lost after a stall",
     "shut out with an old node set",
     "a permit of another slot",
     "lost since it was revoked",
@@ -149,6 +151,7 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
         },
         Event::LetGo { hold } => match scene.holds[*hold].held.state() {
             LockState::Lost(LostReason::ClockMoved) => "lost by its own clock",
+            LockState::Lost(LostReason::Stalled) => "lost after a stall",
             LockState::Lost(LostReason::Expired) => "lost by expiry",
             LockState::Lost(LostReason::Revoked) if scene.holds[*hold].is_shared => "a reader revoked",
             LockState::Lost(LostReason::Revoked) => "lost since it was revoked",
@@ -158,6 +161,11 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
         Event::Operated { change, step, result } => return of_command(scene, change, *step, *result),
         Event::Began { call } if !scene.sets.is_issued(scene.list_of(scene.calls[*call].process)) => {
             "a call with an edited list"
+        }
+        Event::Heartbeat { hold, .. }
+            if scene.holds[*hold].is_stalled() && scene.holds[*hold].held.is_valid() =>
+        {
+            "a late heartbeat"
         }
         Event::Abandoned => "a plan abandoned",
         Event::Copied { records, .. } if !records.is_empty() => "periods copied",

@@ -37,6 +37,8 @@ pub(crate) enum Event {
     Deliver,
     /// The renewal limit and the minimum hold time count from now.
     RestartTimes,
+    /// The work of the holder has stalled. The lease keeps its validity, and is not renewed again.
+    Stall,
     /// The current hold needs at least this token.
     RaiseToken(FencingToken),
     /// A holder ends its hold, for a waiter in this process.

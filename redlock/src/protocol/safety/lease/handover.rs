@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{LeaseMachine, Outcome, State, Terms};
+use super::{LeaseMachine, Outcome, Renewal, State, Terms};
 use crate::id::{FencingToken, Instant};
 
 /// Hand-overs end this long after the grant. By then a round trip matters little, and other processes have waited
@@ -58,7 +58,7 @@ impl LeaseMachine {
     pub(super) fn await_holder(&mut self, now: Instant) {
         self.state = State::Offered;
         self.held_since = now;
-        self.renew_until = Some(now.saturating_add(self.terms.ttl.get()));
+        self.renewal = Renewal::Until(now.saturating_add(self.terms.ttl.get()));
     }
 
     /// Begins the next hold on its own terms, with at least half of its TTL left.

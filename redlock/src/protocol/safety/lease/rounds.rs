@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{LeaseMachine, Outcome, State, Terms};
+use super::{LeaseMachine, Outcome, Renewal, State, Terms};
 use crate::id::{FencingToken, Incarnation, Instant, Ttl};
 use crate::protections::Protections;
 use crate::protocol::safety::admit::{Evidence, Objection};
@@ -62,7 +62,7 @@ impl LeaseMachine {
             granted_at: now,
             held_since: now,
             kept_until: now,
-            renew_until: None,
+            renewal: Renewal::Unlimited,
             token: None,
             top: None,
             handovers: terms.handovers().map(|most| if on.handoff_bound() { most } else { 1 << 20 }),

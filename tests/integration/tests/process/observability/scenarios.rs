@@ -59,6 +59,7 @@ pub(crate) const ALL: &[Scenario] = &[
     a_cluster_is_not_there,
     nodes_are_not_set_up_well,
     leaders_come_and_go,
+    a_leader_stalls_and_panics,
     an_election_is_won_too_late,
     a_blocking_call_is_made_in_an_async_task,
 ];
@@ -89,6 +90,24 @@ fn a_lock_is_used(stage: &Stage) {
     assert!(lock.acquire().now_or_never().is_none(), "it waits, and is dropped");
     block_on(guard.extend()).unwrap();
     block_on(guard.release()).unwrap();
+}
+
+fn a_leader_stalls_and_panics(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.build(support::builder(&fleet));
+    let name = stage.name("chief-stuck");
+    let election = stage.election(&locks, "chief-stuck").ttl(MAX_TTL).heartbeat_timeout(Duration::ZERO);
+    let leadership = block_on(election.campaign()).unwrap();
+    assert_eq!(block_on(leadership.lost()), Some(LostReason::Stalled));
+    eventually("the loss is logged", || stage.said("leadership is lost", "election", &name) == 1);
+    stage.only("work of leader has stalled; leadership is not renewed any more", "election", &name);
+    assert_eq!(stage.recorder.value("redlock_election_stalls_total", &[("election", name.as_str())]), 1.0);
+    let panics = std::panic::AssertUnwindSafe(move || {
+        let _leadership = leadership;
+        panic!("a fault in the work");
+    });
+    assert!(std::panic::catch_unwind(panics).is_err());
+    stage.only("work of leader has panicked", "election", &name);
 }
 
 /// Won, refused to another, resigned, lost, held on to; and campaigns that come to nothing.

@@ -223,8 +223,10 @@ pub(super) fn least_time(scene: &Scene, event: &Event<'_>) -> Verdict {
 /// Others are kept out for the takeover delay of a holder that has not let go.
 pub(super) fn takeover(scene: &Scene, event: &Event<'_>) -> Verdict {
     successions(scene, event).try_for_each(|(old, new)| {
-        let has_expired =
-            matches!(old.held.state(), LockState::Lost(LostReason::Expired | LostReason::RenewLimit));
+        let has_expired = matches!(
+            old.held.state(),
+            LockState::Lost(LostReason::Expired | LostReason::RenewLimit | LostReason::Stalled)
+        );
         let has_kept = old.let_go.is_none() && (scene.crashed[old.client] || has_expired);
         // By the holder's clock. Those of the nodes may be faster, by less than the allowance for drift.
         let waited = old.env.now().saturating_since(old.held.valid_until());

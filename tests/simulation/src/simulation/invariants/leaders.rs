@@ -1,11 +1,14 @@
 //! Promises to leaders, beyond those to every holder.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use redlock::LeadershipState;
+use redlock::env::Env;
 
 use super::holds::begun;
 use super::{Rule, forbid};
+use crate::simulation::call::Method;
+use crate::simulation::event::Event;
 
 /// The work of a leader ends before its leadership does, and before the next holder begins.
 pub(super) fn work() -> Rule {
@@ -16,6 +19,10 @@ pub(super) fn work() -> Rule {
             // A paused process does not work, and drops its work when it continues.
             let has_cpu = scene.now > scene.paused[hold.client] && !scene.crashed[hold.client];
             let Some(term) = hold.term.as_ref().filter(|_| has_cpu) else { continue };
+            // Only `run` can end work that has stalled.
+            if hold.is_stalled() && scene.request_of(hold).method != Method::Run {
+                continue;
+            }
             let works =
                 |is_wrong, when: &str| forbid(is_wrong, || format!("call {} works {when}", hold.call));
             match term.state() {
@@ -28,6 +35,37 @@ pub(super) fn work() -> Rule {
             }
             let next = begun(scene, event).filter(|(next, new)| *next != number && new.name == hold.name);
             works(next.is_some() && !scene.is_excused(hold), "beside the next holder")?;
+        }
+        Ok(())
+    })
+}
+
+/// A stalled term is never extended, and its candidate does not win while it is stuck.
+pub(super) fn heartbeats() -> Rule {
+    // The latest possible end of each term that was seen stalled.
+    let (mut ends, mut resumed) = (BTreeMap::new(), BTreeSet::new());
+    Box::new(move |scene, event| {
+        for (number, hold) in scene.open_holds().filter(|(_, hold)| hold.is_stalled() && hold.held.is_valid())
+        {
+            // A renewal may start at the instant at which a paused process continues.
+            if scene.now > scene.paused[hold.client] && !scene.crashed[hold.client] {
+                let end = *ends.entry(number).or_insert(hold.env.now() + hold.held.ttl().get());
+                forbid(hold.held.valid_until() > end, || {
+                    format!("call {} was renewed after a stall", hold.call)
+                })?;
+            }
+        }
+        if let Event::Heartbeat { hold, .. } = event
+            && scene.holds[*hold].is_stalled()
+        {
+            resumed.insert(*hold);
+        }
+        let Some((_, new)) = begun(scene, event) else { return Ok(()) };
+        for (number, old) in ends.keys().map(|number| (number, &scene.holds[*number])) {
+            // The scene keeps a clone of each term, so only a heartbeat shows that the work has moved on.
+            forbid(old.call == new.call && !resumed.contains(number), || {
+                format!("call {} won again while it was stuck", old.call)
+            })?;
         }
         Ok(())
     })

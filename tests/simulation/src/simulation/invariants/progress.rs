@@ -164,6 +164,7 @@ pub(super) fn no_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
     let LockState::Lost(reason) = hold.held.state() else { return Ok(()) };
     let leases = || hold.owners.iter().map(|owner| &scene.leases[owner]);
     let is_intended = (reason == LostReason::RenewLimit && scene.request_of(hold).renew_limit.is_some())
+        || (reason == LostReason::Stalled && hold.is_stalled())
         || leases().any(|lease| !lease.revoked_by.is_empty())
         || scene.processes[hold.process].phase == Phase::Closed;
     // A caller that stalled until the very end of the validity has left no time for a renewal.

@@ -131,6 +131,11 @@ impl Holder {
         }
     }
 
+    /// The number of the hold in the scene.
+    pub(super) fn number(&self) -> usize {
+        self.hold
+    }
+
     pub(super) fn held(&self) -> &Held {
         &self.held
     }

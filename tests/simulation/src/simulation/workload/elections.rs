@@ -2,15 +2,25 @@
 
 use std::ops::ControlFlow;
 use std::pin::pin;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use futures::future::{Either, select};
 use redlock::testing::held_of;
-use redlock::{CampaignError, Election, Term};
+use redlock::{CampaignError, Election, StopReason, Term};
 
-use super::caller::Caller;
+use super::caller::{Caller, Holder};
 use super::{Feature, Process};
 use crate::simulation::call::{Action, CallResult, Kind, Method, Request, Target};
+use crate::simulation::event::Event;
+
+/// A term, and what the ledger must know of its heartbeats.
+#[derive(Clone)]
+struct Work {
+    term: Term,
+    hold: usize,
+    timeout: Option<Duration>,
+}
 
 impl Process {
     pub(super) async fn elect(&self) {
@@ -34,11 +44,16 @@ impl Process {
         if dice.coin() {
             election = election.grace(self.world.millis(500));
         }
+        let timeout = self
+            .world
+            .sometimes(Feature::Heartbeats, 2)
+            .then(|| Duration::from_millis(dice.one_of(&[5, 30, 200])));
+        election = timeout.into_iter().fold(election, Election::heartbeat_timeout);
         let request = Request { method, takeover_delay, priority, ..Request::new(target.clone(), ttl, wait) };
         let caller = self.begin(Action::Acquire(request));
         let result = match method {
-            Method::Run => Box::pin(self.run_election(&caller, &target, &election)).await,
-            _ => Box::pin(self.campaign(&caller, &target, &election, method)).await,
+            Method::Run => Box::pin(self.run_election(&caller, &target, &election, timeout)).await,
+            _ => Box::pin(self.campaign(&caller, &target, &election, method, timeout)).await,
         };
         match result {
             Ok(()) => {}
@@ -54,6 +69,7 @@ impl Process {
         target: &Target,
         election: &Election,
         method: Method,
+        timeout: Option<Duration>,
     ) -> Result<(), CampaignError> {
         let campaign = async {
             match method {
@@ -68,7 +84,17 @@ impl Process {
         };
         let holder = caller.got(target, 0, held_of(&leadership), Some(leadership.term()));
         caller.end(&CallResult::Ok);
-        select(pin!(leadership.stop_requested()), pin!(self.lead(&leadership))).await;
+        let work = self.begin_work(leadership.term(), &holder, timeout);
+        if let Either::Left((StopReason::Stalled, _)) =
+            select(pin!(leadership.stop_requested()), pin!(self.lead(&work))).await
+        {
+            // The work stays stuck, perhaps beyond its validity. In between it tries to save its term.
+            for _ in 0..self.world.below(4) {
+                self.rest(self.world.millis(600)).await;
+                self.heartbeat(&work);
+                drop(leadership.verify().await);
+            }
+        }
         drop(holder);
         match self.world.below(3) {
             0 => drop(leadership),
@@ -84,15 +110,19 @@ impl Process {
         caller: &Caller<'_>,
         target: &Target,
         election: &Election,
+        timeout: Option<Duration>,
     ) -> Result<(), CampaignError> {
         let world = &self.world;
+        let latest = Mutex::new(None);
         let work = |term: Term| {
             let holder = caller.got(target, 0, held_of(&term), Some(term.clone()));
+            let work = self.begin_work(term.clone(), &holder, timeout);
+            *latest.lock().unwrap() = Some(work.clone());
             async move {
                 if world.below(3) == 0 {
-                    self.lead(&term).await;
+                    self.lead(&work).await;
                 } else if let Either::Left(_) =
-                    select(pin!(term.stop_requested()), pin!(self.lead(&term))).await
+                    select(pin!(term.stop_requested()), pin!(self.lead(&work))).await
                 {
                     self.rest(world.millis(world.dice().one_of(&[1, 20, 200, 1_000]))).await;
                 }
@@ -104,6 +134,7 @@ impl Process {
             for is_eligible in [world.dice().coin(), true] {
                 self.rest(world.millis(600)).await;
                 election.set_eligible(is_eligible);
+                latest.lock().unwrap().iter().for_each(|work| self.heartbeat(work));
             }
             self.rest(world.millis(600)).await;
             election.retire();
@@ -119,8 +150,36 @@ impl Process {
         Ok(())
     }
 
-    /// The work of a leader.
-    async fn lead(&self, term: &Term) {
+    fn begin_work(&self, term: Term, holder: &Holder, timeout: Option<Duration>) -> Work {
+        let work = Work { term, hold: holder.number(), timeout };
+        self.report_heartbeat(&work);
+        work
+    }
+
+    fn report_heartbeat(&self, work: &Work) {
+        if let Some(timeout) = work.timeout {
+            self.world.ledger.tell(&Event::Heartbeat { hold: work.hold, timeout });
+        }
+    }
+
+    fn heartbeat(&self, work: &Work) {
+        self.report_heartbeat(work);
+        work.term.heartbeat();
+    }
+
+    /// The work of a leader, with heartbeats that sometimes come too late.
+    async fn lead(&self, work: &Work) {
+        let Some(timeout) = work.timeout else { return self.serve(&work.term).await };
+        let heartbeats = async {
+            loop {
+                self.rest(if self.world.below(8) == 0 { 2 * timeout } else { timeout / 2 }).await;
+                self.heartbeat(work);
+            }
+        };
+        select(pin!(self.serve(&work.term)), pin!(heartbeats)).await;
+    }
+
+    async fn serve(&self, term: &Term) {
         let time = self.draw_hold_time();
         if self.world.below(3) == 0 {
             drop(term.proclaim(format!("at {}", self.world.below(1_000))).await);

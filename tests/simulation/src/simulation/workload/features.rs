@@ -72,6 +72,8 @@ pub(crate) enum Feature {
     /// Candidates have priorities.
     Priorities,
     TakeoverDelay,
+    /// Leaders must send heartbeats, and sometimes stall.
+    Heartbeats,
     /// Callers drop their futures.
     Cancel,
     /// Callers do not poll their futures for a while. The library's own tasks keep running.
@@ -90,7 +92,7 @@ pub(crate) enum Feature {
 
 impl Feature {
     /// All features, with the percentage of seeds that have them.
-    pub(crate) const ALL: [(u64, Self); 15] = [
+    pub(crate) const ALL: [(u64, Self); 16] = [
         (30, Self::OncePer),
         (70, Self::WaitQueue),
         (70, Self::Priorities),
@@ -106,5 +108,6 @@ impl Feature {
         (50, Self::Distances),
         (50, Self::OtherSettings),
         (15, Self::LongTtl),
+        (50, Self::Heartbeats),
     ];
 }

@@ -1,0 +1,98 @@
+//! Counts the campaigns of a candidate, and remembers an end that nobody asked for.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Why a candidate has stopped campaigning.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Interruption {
+    /// With the message of the panic, if that is known.
+    Panicked(Option<String>),
+    Cancelled,
+}
+
+impl Interruption {
+    pub(super) fn of_panic(payload: &(dyn Any + Send)) -> Self {
+        let text = payload.downcast_ref::<&str>().copied();
+        Self::Panicked(text.or_else(|| payload.downcast_ref().map(String::as_str)).map(str::to_owned))
+    }
+}
+
+impl fmt::Display for Interruption {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Panicked(Some(message)) => write!(f, "the work of the leader has panicked: {message}"),
+            Self::Panicked(None) => f.write_str("the work of the leader has panicked"),
+            Self::Cancelled => f.write_str(
+                "the future of `run` was dropped; run the election again, or call `retire` to leave it",
+            ),
+        }
+    }
+}
+
+#[derive(Debug)]
+enum State {
+    Idle(Option<Interruption>),
+    /// The number of running campaigns; at least one.
+    Campaigning(usize),
+}
+
+#[derive(Debug)]
+pub(super) struct Activity(Mutex<State>);
+
+impl Activity {
+    pub(super) fn new() -> Self {
+        Self(Mutex::new(State::Idle(None)))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts a campaign until the result is dropped, and forgets an earlier interruption.
+    pub(super) fn begin(&self, on_drop: Option<Interruption>) -> Campaigning<'_> {
+        let mut state = self.state();
+        *state = match *state {
+            State::Idle(_) => State::Campaigning(1),
+            State::Campaigning(count) => State::Campaigning(count + 1),
+        };
+        Campaigning { activity: self, outcome: on_drop }
+    }
+
+    /// Remembers an interruption, unless the candidate still campaigns.
+    pub(super) fn interrupt(&self, interruption: Interruption) {
+        if let State::Idle(latest) = &mut *self.state() {
+            *latest = Some(interruption);
+        }
+    }
+
+    pub(super) fn interruption(&self) -> Option<Interruption> {
+        match &*self.state() {
+            State::Idle(latest) => latest.clone(),
+            State::Campaigning(_) => None,
+        }
+    }
+}
+
+/// A running campaign, or loop of campaigns.
+pub(super) struct Campaigning<'a> {
+    activity: &'a Activity,
+    outcome: Option<Interruption>,
+}
+
+impl Campaigning<'_> {
+    pub(super) fn end(mut self, outcome: Option<Interruption>) {
+        self.outcome = outcome;
+    }
+}
+
+impl Drop for Campaigning<'_> {
+    fn drop(&mut self) {
+        let mut state = self.activity.state();
+        *state = match *state {
+            State::Campaigning(count @ 2..) => State::Campaigning(count - 1),
+            _ => State::Idle(self.outcome.take()),
+        };
+    }
+}

@@ -1,0 +1,153 @@
+//! The heartbeats of one term, and the rule that decides whether its work has stalled.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::Instant;
+use crate::env::Env;
+
+/// The progress of a term's work. Pure: the time is an argument.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// The next heartbeat must come before this time.
+    Due(Instant),
+    /// No heartbeat came by this time.
+    Stalled(Instant),
+    /// A heartbeat came after a stall. The work moves again, but the term stays stalled.
+    Resumed(Instant),
+    /// The term has ended without a stall.
+    Ended,
+}
+
+impl Progress {
+    fn at(self, now: Instant) -> Self {
+        match self {
+            Self::Due(due) if now >= due => Self::Stalled(due),
+            other => other,
+        }
+    }
+
+    fn beat(self, now: Instant, timeout: Duration) -> Self {
+        match self.at(now) {
+            Self::Due(_) => Self::Due(now.saturating_add(timeout)),
+            Self::Stalled(since) => Self::Resumed(since),
+            other => other,
+        }
+    }
+
+    fn end(self, now: Instant) -> Self {
+        match self.at(now) {
+            Self::Due(_) => Self::Ended,
+            other => other,
+        }
+    }
+}
+
+/// A part of each clone of a [`Term`](super::Term). Work that still has one has not ended.
+pub(super) type InUse = watch::Receiver<()>;
+
+pub(super) struct Heartbeat {
+    pub(super) timeout: Duration,
+    env: Arc<dyn Env>,
+    /// The clock is read under this lock, so no heartbeat undoes a stall that somebody has seen.
+    progress: watch::Sender<Progress>,
+    users: watch::Sender<()>,
+}
+
+impl Heartbeat {
+    /// The start of the term counts as the first heartbeat.
+    pub(super) fn start(timeout: Duration, env: &Arc<dyn Env>) -> Arc<Self> {
+        let progress = watch::Sender::new(Progress::Due(env.now().saturating_add(timeout)));
+        Arc::new(Self { timeout, env: Arc::clone(env), progress, users: watch::Sender::new(()) })
+    }
+
+    pub(super) fn in_use(&self) -> InUse {
+        self.users.subscribe()
+    }
+
+    fn progress(&self) -> Progress {
+        let progress = self.progress.borrow();
+        progress.at(self.env.now())
+    }
+
+    pub(super) fn beat(&self) {
+        self.progress.send_if_modified(|progress| {
+            *progress = progress.beat(self.env.now(), self.timeout);
+            // A heartbeat in time wakes nobody.
+            matches!(progress, Progress::Resumed(_))
+        });
+    }
+
+    /// No heartbeat is due any more.
+    pub(super) fn end(&self) {
+        self.progress.send_modify(|progress| *progress = progress.end(self.env.now()));
+    }
+
+    /// When the term has stalled, if it has.
+    pub(super) fn stalled_at(&self) -> Option<Instant> {
+        match self.progress() {
+            Progress::Stalled(since) | Progress::Resumed(since) => Some(since),
+            Progress::Due(_) | Progress::Ended => None,
+        }
+    }
+
+    /// Completes when the term has stalled. Cancel safe and level-triggered.
+    pub(super) async fn stalled(&self) {
+        loop {
+            match self.progress() {
+                Progress::Due(due) => self.env.sleep_until(due).await,
+                Progress::Stalled(_) | Progress::Resumed(_) => return,
+                Progress::Ended => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Whether the work has stalled, and has neither ended nor moved since.
+    pub(super) fn is_stuck(&self) -> bool {
+        matches!(self.progress(), Progress::Stalled(_)) && !self.users.is_closed()
+    }
+
+    /// Completes when the work is not stuck. Cancel safe and level-triggered.
+    pub(super) async fn not_stuck(&self) {
+        let mut changes = self.progress.subscribe();
+        while self.is_stuck() {
+            tokio::select! {
+                biased;
+                () = self.users.closed() => {}
+                _ = changes.changed() => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Progress::{Due, Ended, Resumed, Stalled};
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_nanos(10);
+
+    const fn at(nanos: u64) -> Instant {
+        Instant::from_nanos(nanos)
+    }
+
+    #[test]
+    fn a_heartbeat_in_time_moves_the_deadline() {
+        assert_eq!(Due(at(10)).beat(at(9), TIMEOUT), Due(at(19)));
+        assert_eq!(Due(at(10)).beat(at(9), Duration::MAX), Due(at(u64::MAX)));
+    }
+
+    #[test]
+    fn a_stall_is_final() {
+        assert_eq!(Due(at(10)).at(at(10)), Stalled(at(10)));
+        assert_eq!(Due(at(10)).end(at(10)), Stalled(at(10)));
+        assert_eq!(Due(at(10)).beat(at(10), TIMEOUT).beat(at(11), TIMEOUT), Resumed(at(10)));
+    }
+
+    #[test]
+    fn an_ended_term_never_stalls() {
+        assert_eq!(Due(at(10)).end(at(9)).beat(at(11), TIMEOUT).at(at(99)), Ended);
+    }
+}

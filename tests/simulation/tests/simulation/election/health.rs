@@ -1,0 +1,100 @@
+//! A candidate that no longer campaigns is unhealthy, unless its caller wants that.
+
+use std::future::{Ready, pending, ready};
+use std::ops::ControlFlow;
+use std::panic::AssertUnwindSafe;
+
+use futures::FutureExt as _;
+use futures::future::select;
+use redlock::{Health, Term};
+
+use crate::election::world::{MS, Process, SECOND, World};
+
+fn run_and_drop(world: &World, process: &Process) {
+    let running = process.election.run(|_| pending::<ControlFlow<()>>());
+    drop(world.sim.block_on(select(Box::pin(running), world.sim.sleep(SECOND))));
+}
+
+fn assert_panics(world: &World, future: impl Future) {
+    assert!(world.sim.block_on(AssertUnwindSafe(future).catch_unwind()).is_err());
+    world.sim.advance(10 * MS);
+    assert_eq!(world.holders(), 0);
+}
+
+/// Checks the health and its reason, and that the next run ends it.
+#[track_caller]
+fn assert_unhealthy(world: &World, process: &Process, health: Health, why: &str) {
+    assert_eq!((process.election.health(), health.is_ok()), (health, false));
+    assert!(process.election.why_cannot_win().unwrap().contains(why));
+    world.sim.block_on(process.election.run(|_| ready(ControlFlow::Break(())))).unwrap();
+    assert_eq!((process.election.health(), process.election.why_cannot_win()), (Health::Standby, None));
+}
+
+#[test]
+fn a_panic_of_the_work_is_unhealthy() {
+    let world = World::new();
+    let process = world.process();
+    assert_panics(
+        &world,
+        process.election.run::<(), _, _>(|term| async move { panic!("in {}", term.name()) }),
+    );
+    assert_unhealthy(&world, &process, Health::Panicked, "panicked: in chief");
+}
+
+#[test]
+fn a_panic_of_the_closure_is_unhealthy() {
+    let world = World::new();
+    let process = world.process();
+    assert_panics(&world, process.election.run(|_: Term| -> Ready<ControlFlow<()>> { panic!("no work") }));
+    assert_unhealthy(&world, &process, Health::Panicked, "panicked: no work");
+}
+
+#[test]
+fn a_panic_that_drops_a_leadership_is_unhealthy() {
+    let world = World::new();
+    let process = world.process();
+    assert_panics(&world, async {
+        let _leadership = process.election.campaign().await.unwrap();
+        panic!("at work");
+    });
+    assert_unhealthy(&world, &process, Health::Panicked, "panicked");
+}
+
+#[test]
+fn an_error_of_run_is_unhealthy() {
+    let world = World::new();
+    let process = world.process();
+    let wrong = process.election.clone().ttl(3600 * SECOND);
+    world.sim.block_on(wrong.run(|_| ready(ControlFlow::Break(())))).unwrap_err();
+    assert_unhealthy(&world, &process, Health::CannotWin, "3600s");
+}
+
+#[test]
+fn a_dropped_run_is_unhealthy() {
+    let world = World::new();
+    let process = world.process();
+    run_and_drop(&world, &process);
+    assert_unhealthy(&world, &process, Health::Cancelled, "was dropped");
+}
+
+#[test]
+fn a_dropped_run_is_healthy_if_the_candidate_has_left_or_still_runs() {
+    let reasons: [fn(&World, &Process); 4] = [
+        |_, process| process.election.retire(),
+        |_, process| process.election.set_eligible(false),
+        |world, process| assert_eq!(world.sim.block_on(process.locks.shutdown(SECOND)).open_guards, 0),
+        |world, process| {
+            let running = process.election.run(|_| pending::<ControlFlow<()>>());
+            world.sim.env().spawn(Box::pin(async { drop(running.await) }));
+            run_and_drop(world, process);
+        },
+    ];
+    for reason in reasons {
+        let world = World::new();
+        let leader = world.process();
+        let (_leadership, process) = (world.campaign(&leader), world.process());
+        run_and_drop(&world, &process);
+        reason(&world, &process);
+        assert_eq!(process.election.health(), Health::Standby);
+    }
+}
