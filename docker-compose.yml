@@ -2,13 +2,26 @@
 #
 # Five independent Redis masters on ports 7001 to 7005, memcached on 11211, etcd on 2379, ZooKeeper on 2181.
 # For trying things out: nothing here asks for a password, and no data survives `docker compose down`.
+#
+# The Redis servers write to disk, so with `trustAof` they grant at once after a restart:
+#   docker compose up --wait redis-1 redis-2 redis-3
+#   export REDLOCK_NODES=127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 REDLOCK_TRUST_AOF=true
+#   redlock init --yes
+#   redlock run nightly -- echo "one at a time"
+#   docker compose restart redis-1 redis-2 redis-3
+#   redlock wait
+#   redlock run nightly -- echo "after the restart"
+#   docker compose down --volumes
+# A server that had no client for 30 s still gets a quarantine, which `redlock wait` sits out. Never repair or restore the data.
+# docs/operations.md has all duties, under "Persistence".
 
 name: redlock
 
-# What a Redis that holds locks needs: every grant is on disk before it is answered, and no lock is ever evicted.
+# What a Redis that holds locks needs: every grant is on disk before it is answered, a damaged log stops the start, and no lock
+# is ever evicted.
 x-redis: &redis
   image: redis:7-alpine
-  command: ["redis-server", "--appendonly", "yes", "--appendfsync", "always", "--maxmemory-policy", "noeviction"]
+  command: redis-server --protected-mode no --appendonly yes --appendfsync always --aof-load-truncated no --maxmemory-policy noeviction
   restart: unless-stopped
   healthcheck:
     test: ["CMD", "redis-cli", "ping"]

@@ -101,3 +101,24 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="RedlockNoQuorum", alertstate="firing"})', eval_time: 5m, exp_samples: [{labels: '{}', value: 1}]}
       - {expr: 'count(ALERTS{alertname="RedlockNoNodeToSpare"})', eval_time: 5m, exp_samples: []}
+  - name: nobody leads when all candidates are down
+    interval: 15s
+    input_series:
+      - {series: 'redlock_election_leading{job="a", instance="1", election="e"}', values: '1x20 stale'}
+      - {series: 'redlock_election_leading{job="a", instance="2", election="e"}', values: '0x20 stale'}
+      - {series: 'redlock_election_leading{job="a", instance="1", election="other"}', values: '1x80'}
+    alert_rule_test:
+      - {alertname: RedlockNoLeader, eval_time: 5m, exp_alerts: []}
+      - alertname: RedlockNoLeader
+        eval_time: 7m
+        exp_alerts: &nobody
+          - exp_labels: {job: a, election: e, severity: page}
+            exp_annotations: {summary: Nobody leads e}
+      - {alertname: RedlockNoLeader, eval_time: 20m, exp_alerts: *nobody}
+  - name: a rollout replaces all candidates and raises nothing
+    interval: 15s
+    input_series:
+      - {series: 'redlock_election_leading{job="a", instance="old", election="e"}', values: '1x20 stale'}
+      - {series: 'redlock_election_leading{job="a", instance="new", election="e"}', values: '_x22 1x60'}
+    promql_expr_test:
+      - {expr: 'max_over_time(ALERTS{alertstate="firing"}[15m])', eval_time: 15m, exp_samples: []}

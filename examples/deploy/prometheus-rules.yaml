@@ -102,7 +102,11 @@ groups:
   - name: redlock-elections
     rules:
       - alert: RedlockNoLeader
-        expr: sum by (job, election) (redlock_election_leading) == 0
+        # Candidates that are down report nothing, so an election counts for a day after its last report. Silence the alarm for an
+        # election that you retire.
+        expr: >-
+          max by (job, election) (max_over_time(redlock_election_leading[1d]))
+          unless sum by (job, election) (redlock_election_leading) > 0
         for: 1m
         labels: {severity: page}
         annotations:

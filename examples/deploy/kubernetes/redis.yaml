@@ -1,10 +1,16 @@
 # Five independent Redis masters as lock nodes, of which two may fail. They have no replicas and no failover, evict nothing, and write
-# to disk before they answer.
+# to disk before they reply. So they forget nothing in a restart, and clients with `trustAof` need no quarantine.
 #
-# First change both passwords, here and in secret.yaml. Then run this once, while no client holds a lock:
+# First change the passwords, here and in secret.yaml, and the image in reports.yaml and kubectl-redlock. Then run this once:
 #   kubectl apply -f secret.yaml -f redis.yaml
-#   kubectl run redlock-init --rm -it --restart=Never --image=registry.example.com/redlock:VERSION ... -- init
-# Without the second command the first client waits for maxExpiration.
+#   kubectl rollout status statefulset/redlock-redis
+#   ./kubectl-redlock init --yes
+#   ./kubectl-redlock doctor --fail-on error
+#   kubectl apply -f reports.yaml
+# `init` saves the first client a wait of maxExpiration. Never run it while a client holds a lock.
+#
+# Clients trust the volumes. Never repair, copy or restore one, and never switch the append only file off: a lock could get two
+# holders. Delete a damaged volume instead. docs/operations.md has all duties, under "Persistence".
 ---
 apiVersion: v1
 kind: Secret
@@ -13,11 +19,13 @@ metadata:
   labels: {app.kubernetes.io/name: redlock-redis, app.kubernetes.io/part-of: redlock}
 type: Opaque
 stringData:
-  # These are the least rights that a lock client needs, and those that `redlock doctor` needs to read the configuration.
-  # Nobody can log in as the default user. Redis replays its append only file with that user's permissions, and drops locks without them.
+  # default: Nobody can log in as it. Redis replays its append only file with these permissions, and drops locks without them.
+  # locker: Clients and the command. `trustAof` needs +config|get. `redlock list`, `init` and `nodes` need +scan.
+  # admin: People who follow the runbook with redis-cli.
   users.acl: |
     user default off ~* +@all
-    user locker reset on >CHANGE-ME ~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top +info +script|load +evalsha +time +get +set +del +pttl +pexpire +client|tracking +client|id +config|get
+    user locker reset on >CHANGE-ME ~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top +info +script|load +evalsha +time +get +set +del +pttl +pexpire +client|tracking +client|id +config|get +scan
+    user admin reset on >CHANGE-ME-TOO ~* &* +@all
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -30,9 +38,11 @@ data:
     protected-mode no
     aclfile /etc/redis/users/users.acl
     dir /data
-    # Granted locks survive a restart. Without this, the restart guard excludes a restarted node for maxExpiration.
+    # Every grant is on disk before the reply, and a server with a damaged log does not start. `trustAof` relies on both.
     appendonly yes
     appendfsync always
+    no-appendfsync-on-rewrite no
+    aof-load-truncated no
     save ""
     # A full node refuses new locks, but never drops one.
     maxmemory 256mb
@@ -97,8 +107,8 @@ spec:
           command: ["redis-server", "/etc/redis/redis.conf"]
           ports:
             - {name: redis, containerPort: 6379}
-          # After a restart a node is in quarantine for maxExpiration (30 s). It is ready only after that, so that a rolling update or a
-          # drain does not stop the next node earlier.
+          # A restarted node normally grants at once. But its new address takes time to pass DNS caches, and after a long absence or on an
+          # empty volume it has a quarantine of maxExpiration (30 s). The delay keeps a rollout or a drain from stopping the next node earlier.
           readinessProbe:
             tcpSocket: {port: redis}
             initialDelaySeconds: 45

@@ -19,7 +19,7 @@ spec:
         redlock-client: "true"
     spec:
       automountServiceAccountToken: false
-      # This is longer than --grace. The service ends first, then redlock resigns, and the next replica leads at once.
+      # This is longer than --stop-timeout. The service ends or is killed first, then redlock resigns, and the next replica leads at once.
       terminationGracePeriodSeconds: 15
       securityContext:
         runAsNonRoot: true
@@ -37,7 +37,9 @@ spec:
       containers:
         - name: reports
           image: registry.example.com/reports:1.0.0
-          command: ["redlock", "elect", "--grace", "5s", "--health-file", "/run/redlock/health", "reports", "--", "/usr/local/bin/reports"]
+          # After SIGTERM the service has --stop-timeout to end. When the leadership is lost, it has --grace.
+          command: ["redlock", "elect", "--grace", "5s", "--stop-timeout", "5s", "--health-file", "/run/redlock/health"]
+          args: ["reports", "--", "/usr/local/bin/reports"]
           env:
             - {name: REDLOCK_CONFIG, value: /etc/redlock/etc.toml}
           # A standby is healthy, and so is a leader. A process is unhealthy if it hangs, or still works after it has lost the leadership.
@@ -48,6 +50,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
+          # Uncomment the next probe only if a Service must route to the leader alone. Standbys are then never ready. So set both
+          # `maxUnavailable` in this file to "100%", or rollouts and drains stall. `kubectl rollout status` will never report success.
+          # readinessProbe: {exec: {command: ["redlock", "leading", "/run/redlock/health"]}, periodSeconds: 2, failureThreshold: 1}
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 256Mi}

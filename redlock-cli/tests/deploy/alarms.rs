@@ -1,12 +1,15 @@
-//! The Prometheus rules and the Grafana dashboard use the metrics of the table in `docs/monitoring.md`.
+//! The Prometheus rules and the Grafana dashboard run under promtool, and use the metrics of `docs/monitoring.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
+use std::fs;
 
 use saphyr::{LoadableYamlNode as _, Yaml};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::{deploy, page, read};
+use crate::manifests::{items, text};
+use crate::page;
+use crate::servers::Nodes;
+use crate::support::{Running, command, deploy, eventually, finish, read};
 
 /// The metrics of the table. Each has its labels with their values.
 fn metrics() -> BTreeMap<String, BTreeMap<String, BTreeSet<String>>> {
@@ -105,14 +108,76 @@ fn every_rule_has_a_test() {
 
 #[test]
 #[ignore = "needs promtool"]
-fn the_rules_pass_their_tests_with_promtool() {
+pub(crate) fn rules_pass_their_tests_with_promtool() {
     for arguments in
         [["check", "rules", "prometheus-rules.yaml"], ["test", "rules", "prometheus-rules.test.yaml"]]
     {
-        let ran = Command::new("promtool").args(arguments).current_dir(deploy("")).output().unwrap();
-        let said = [ran.stdout, ran.stderr].concat();
-        assert!(ran.status.success(), "{}", String::from_utf8_lossy(&said));
+        finish(command("promtool").args(arguments).current_dir(deploy(""))).exits(0);
     }
+}
+
+/// The series that a real leader reports, with their values.
+fn real_series() -> Vec<(String, f64)> {
+    let nodes = Nodes::start();
+    let file = nodes.folder().join("reports.prom");
+    let mut elect = nodes.redlock("elect --metrics-file");
+    let _leader = Running::start(elect.arg(&file).args(["reports", "sleep", "100"]));
+    let mut text = String::new();
+    eventually("the leader writes its metrics", || {
+        text = fs::read_to_string(&file).unwrap_or_default();
+        text.lines().any(|line| line.starts_with("redlock_election_leading") && line.ends_with(" 1"))
+    });
+    let samples =
+        text.lines().filter(|line| line.starts_with("redlock_")).filter_map(|line| line.rsplit_once(' '));
+    let scraped = |series: &str| series.replacen('{', r#"{job="reports",instance="web-1","#, 1);
+    samples.map(|(series, value)| (scraped(series), value.parse().unwrap())).collect()
+}
+
+/// Checks whether each expression has a result on the series of a real leader. These keep their values for ten minutes.
+fn assert_results(expressions: impl Iterator<Item = (String, bool)>) {
+    let series = real_series().into_iter();
+    let series = series.map(|(series, value)| json!({"series": series, "values": format!("{value}x40")}));
+    let checks = expressions.map(|(expression, has_result)| {
+        let samples = if has_result { json!([{"labels": "{}", "value": 1}]) } else { json!([]) };
+        json!({"expr": format!("group({expression})"), "eval_time": "10m", "exp_samples": samples})
+    });
+    let test = json!({
+        "interval": "15s",
+        "input_series": series.collect::<Value>(),
+        "promql_expr_test": checks.collect::<Value>(),
+    });
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let tests = json!({"rule_files": [deploy("prometheus-rules.yaml")], "tests": [test]});
+    fs::write(&file, tests.to_string()).unwrap();
+    finish(command("promtool").args(["test", "rules"]).arg(file.path())).exits(0);
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn real_leader_feeds_every_alarm_and_raises_none_with_promtool() {
+    let inputs = rules().into_iter().flat_map(|[_, expression, _]| named(&expression));
+    let inputs = inputs.map(|(name, labels)| (format!("{name}{{{labels}}}"), true));
+    assert_results(inputs.chain([("ALERTS".to_owned(), false)]));
+}
+
+#[test]
+#[ignore = "needs promtool"]
+pub(crate) fn dashboard_queries_find_data_with_promtool() {
+    let dashboard: Value = serde_json::from_str(&read(&deploy("grafana-dashboard.json"))).unwrap();
+    let targets = items(&dashboard["panels"]).flat_map(|panel| items(&panel["targets"]));
+    let panels = targets.map(|target| {
+        let query = text(&target["expr"]).replace("$job", "reports");
+        query.replace("$__rate_interval", "1m").replace("$__range", "5m")
+    });
+    let variables = items(&dashboard["templating"]["list"]).filter(|variable| variable["type"] == "query");
+    let variables = variables.map(|variable| {
+        let call = text(&variable["query"]["query"]).strip_prefix("label_values(").unwrap();
+        let (metric, label) = call.trim_end_matches(')').split_once(", ").unwrap();
+        format!("{metric}{{{label}!=''}}")
+    });
+    let queries: Vec<String> = panels.chain(variables).collect();
+    assert!(queries.len() > 1);
+    assert_results(queries.into_iter().map(|query| (query, true)));
 }
 
 #[test]

@@ -1,6 +1,11 @@
-//! The Dockerfile.
+//! The Dockerfile. `.ci/image` builds it, and runs these tests on the result.
 
-use crate::{deploy, read, root};
+use std::time::Duration;
+
+use crate::docker::{Sandbox, docker};
+use crate::support::{
+    self, PATIENCE, WORKS, deploy, eventually, finish, read, root, stop_timeout, tokens, words,
+};
 
 fn instructions() -> Vec<(String, String)> {
     let text = read(&deploy("Dockerfile"));
@@ -35,10 +40,37 @@ fn its_compiler_is_the_one_that_the_sources_ask_for() {
 }
 
 #[test]
-fn every_member_of_the_workspace_goes_into_it() {
-    let ignored = read(&deploy("Dockerfile.dockerignore"));
-    for member in ["redlock", "redlock-cli", "examples", "tests"] {
-        let is_in = |line: &str| line == format!("!{member}") || line.starts_with(&format!("!{member}/"));
-        assert!(ignored.lines().any(is_in), "cargo needs {member}");
+#[ignore = "needs a Docker engine"]
+pub(crate) fn proposed_command_leads_in_containers() {
+    let sandbox = Sandbox::new();
+    let (redis, redlock) = (sandbox.redis_image(), sandbox.redlock_image());
+    let service = sandbox.service_image(&redlock);
+    let dockerfile = read(&deploy("Dockerfile"));
+    let comment = support::instructions(&dockerfile);
+    let line = comment.iter().find_map(|line| line.strip_prefix("docker run ")).unwrap();
+    let (options, example) = line.split_once(" redlock ").unwrap();
+    let (_, nodes) = options.split_once("REDLOCK_NODES=").unwrap();
+    for node in nodes.split([',', ' ']).take(3) {
+        let (mut run, _) = sandbox.run();
+        run.args(["--detach", "--network-alias", node, &redis]);
+        finish(run.args(words("redis-server --protected-mode no"))).exits(0);
     }
+    let run = |more: &str| finish(sandbox.run().0.args(words(options)).args(words(more)));
+    run(&format!("{redlock} init --yes")).exits(0);
+    run(&format!("{redlock} {example}")).exits(0);
+    run(&redlock).exits(0).prints("Usage");
+
+    let leader = run(&format!("--detach --rm=false {service}")).exits(0).stdout;
+    let log = || docker(&["logs", leader.trim()]).exits(0).stdout;
+    eventually("the service works", || log().contains(WORKS));
+    assert!(tokens(&log())[0] > 0);
+    run(&format!("{redlock} run -w 1 reports -- redlock --version")).exits(1);
+    docker(&["stop", leader.trim()]).exits(0);
+    assert!(log().contains("got SIGTERM"));
+    assert_eq!(docker(&["wait", leader.trim()]).stdout.trim(), "0");
+    run(&format!("{redlock} run -w {PATIENCE} reports -- redlock --version")).exits(0);
+
+    let proposed = comment.iter().find_map(|line| line.strip_prefix("CMD ")).unwrap();
+    let proposed: Vec<String> = serde_json::from_str(proposed).unwrap();
+    assert!(stop_timeout(&proposed) < Duration::from_secs(10), "`docker stop` kills after 10 s");
 }

@@ -1,38 +1,42 @@
-//! Tests that `examples/deploy` works with Redis, Prometheus and systemd, and agrees with `docs/operations.md` and `docs/monitoring.md`.
+//! Runs the files of `examples/deploy`, the compose file and the commands of `docs/operations.md`.
 //!
-//! `src/documented.rs` tests the command lines in it.
+//! `src/documented.rs` also parses their command lines, without any server.
 #![allow(clippy::unwrap_used, clippy::panic)] // Clippy's allowance for tests does not reach their helpers.
 
 mod alarms;
+mod cluster;
+mod compose;
+mod docker;
 mod image;
+mod kubernetes;
 mod manifests;
 mod page;
+mod policy;
 mod servers;
+mod support;
 mod unit;
 
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::collections::BTreeSet;
 
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
+use support::{deploy, files_in};
 
-fn deploy(file: &str) -> PathBuf {
-    root().join("examples/deploy").join(file)
-}
+/// The test that runs each file.
+const TESTS: [(&str, fn()); 10] = [
+    // `.ci/image` builds the whole Dockerfile, from the context of the ignore file, and then runs this test.
+    ("Dockerfile", image::proposed_command_leads_in_containers),
+    ("Dockerfile.dockerignore", image::proposed_command_leads_in_containers),
+    ("grafana-dashboard.json", alarms::dashboard_queries_find_data_with_promtool),
+    ("kubernetes/kubectl-redlock", kubernetes::runbook_works_in_containers),
+    ("kubernetes/redis.yaml", kubernetes::restarts_keep_the_leader_in_containers),
+    ("kubernetes/reports.yaml", kubernetes::restarts_keep_the_leader_in_containers),
+    ("kubernetes/secret.yaml", kubernetes::restarts_keep_the_leader_in_containers),
+    ("prometheus-rules.test.yaml", alarms::rules_pass_their_tests_with_promtool),
+    ("prometheus-rules.yaml", alarms::rules_pass_their_tests_with_promtool),
+    ("reports.service", unit::stubborn_service_is_stopped_in_time),
+];
 
-fn read(path: &Path) -> String {
-    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
-
-/// Parses `20s` or `20`.
-fn seconds(text: &str) -> Duration {
-    Duration::from_secs(text.trim_end_matches('s').parse().unwrap())
-}
-
-/// The value of `--grace` in a command line.
-fn grace(words: &[String]) -> Duration {
-    let index = words.iter().position(|word| word == "--grace").unwrap();
-    seconds(&words[index + 1])
+#[test]
+fn every_file_has_a_test_that_runs_it() {
+    let tested: BTreeSet<String> = TESTS.iter().map(|(file, _)| (*file).to_owned()).collect();
+    assert_eq!(files_in(&deploy("")), tested, "the files (left), and those that a test runs (right)");
 }

@@ -1,102 +1,157 @@
-//! The Kubernetes manifests.
+//! Reads the Kubernetes manifests, and checks the settings that only a scheduler would carry out.
 
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use saphyr::{LoadableYamlNode as _, YamlOwned};
+use serde_json::{Value, json};
 
-use crate::{deploy, grace, read};
+use crate::support::{deploy, files_in, finish, read, seconds, shell, stop_timeout};
 
-const FILES: [&str; 3] = ["kubernetes/redis.yaml", "kubernetes/secret.yaml", "kubernetes/reports.yaml"];
-
-/// Fails if an object of any file lacks its version, kind or name.
-pub(crate) fn object(kind: &str, name: &str) -> YamlOwned {
-    let all = FILES.iter().flat_map(|file| YamlOwned::load_from_str(&read(&deploy(file))).unwrap());
-    let found = all.filter(|object| {
-        let [_, kind_found, name_found] =
-            [&object["apiVersion"], &object["kind"], &object["metadata"]["name"]].map(text);
-        kind_found == kind && name_found == name
-    });
-    found.collect::<Vec<_>>().pop().unwrap_or_else(|| panic!("there is no {kind} {name}"))
-}
-
-pub(crate) fn text(node: &YamlOwned) -> &str {
-    node.as_str().unwrap_or_else(|| panic!("{node:?} is not text"))
-}
-
-fn number(node: &YamlOwned) -> u64 {
-    node.as_integer().unwrap_or_else(|| panic!("{node:?} is not a number")).try_into().unwrap()
-}
-
-fn container(object: &YamlOwned) -> &YamlOwned {
-    &object["spec"]["template"]["spec"]["containers"][0]
-}
-
-#[test]
-fn five_nodes_stand_apart_and_one_at_a_time_is_taken_down() {
-    let redis = object("StatefulSet", "redlock-redis");
-    let spec = &redis["spec"]["template"]["spec"];
-    assert_eq!(number(&redis["spec"]["replicas"]), 5);
-    let apart = &spec["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"][0];
-    assert_eq!(text(&apart["topologyKey"]), "kubernetes.io/hostname");
-    let budget = object("PodDisruptionBudget", "redlock-redis");
-    assert_eq!(number(&budget["spec"]["maxUnavailable"]), 1);
-    for (name, value) in redis["spec"]["selector"]["matchLabels"].as_mapping().unwrap() {
-        let name = text(name);
-        assert_eq!(&budget["spec"]["selector"]["matchLabels"][name], value);
-        assert_eq!(&redis["spec"]["template"]["metadata"]["labels"][name], value);
-        assert_eq!(&apart["labelSelector"]["matchLabels"][name], value);
+fn to_json(node: &YamlOwned) -> Value {
+    if let Some(map) = node.as_mapping() {
+        map.iter().map(|(key, value)| (key.as_str().unwrap(), to_json(value))).collect()
+    } else if let Some(list) = node.as_sequence() {
+        list.iter().map(to_json).collect()
+    } else {
+        let scalar = node.as_str().map(Value::from).or(node.as_integer().map(Value::from));
+        scalar.or(node.as_bool().map(Value::from)).unwrap_or_else(|| panic!("unexpected value {node:?}"))
     }
 }
 
-#[test]
-fn a_node_counts_as_ready_when_its_quarantine_is_over() {
-    let file = text(&object("Secret", "redlock-client")["stringData"]["etc.toml"]).to_owned();
-    let longest = file.lines().find_map(|line| line.trim().strip_prefix("maxExpiration = ")).unwrap();
-    let longest = crate::seconds(longest.trim_matches('"'));
-    let redis = object("StatefulSet", "redlock-redis");
-    let ready = number(&container(&redis)["readinessProbe"]["initialDelaySeconds"]);
-    // Clocks may drift, and clients need some time to notice.
-    assert!(Duration::from_secs(ready) >= longest + longest / 3);
-    // Clients must find the node before it is ready.
-    assert_eq!(object("Service", "redlock-redis")["spec"]["publishNotReadyAddresses"].as_bool(), Some(true));
+pub(crate) fn parse(yaml: &str) -> Vec<Value> {
+    YamlOwned::load_from_str(yaml).unwrap().iter().map(to_json).collect()
+}
+
+pub(crate) fn objects_in(file: &str) -> Vec<Value> {
+    let objects = parse(&read(&deploy("kubernetes").join(file)));
+    assert!(objects.iter().all(|object| object["apiVersion"].is_string()), "{file}");
+    objects
+}
+
+pub(crate) fn all_objects() -> Vec<Value> {
+    let files = files_in(&deploy("kubernetes"));
+    files.iter().filter(|file| file.ends_with(".yaml")).flat_map(|file| objects_in(file)).collect()
+}
+
+pub(crate) fn object(kind: &str, name: &str) -> Value {
+    let is_wanted = |object: &Value| object["kind"] == kind && object["metadata"]["name"] == name;
+    all_objects().into_iter().find(is_wanted).unwrap_or_else(|| panic!("there is no {kind} {name}"))
+}
+
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_else(|| panic!("{value} is not text"))
+}
+
+/// The items of a list that may be absent.
+pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// The entries of a map that may be absent.
+pub(crate) fn entries(map: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    map.as_object().into_iter().flatten()
+}
+
+pub(crate) fn texts(list: &Value) -> Vec<String> {
+    items(list).map(|item| text(item).to_owned()).collect()
+}
+
+pub(crate) fn container(pod: &Value) -> &Value {
+    assert_eq!(items(&pod["spec"]["containers"]).count(), 1, "no test runs several containers in a pod");
+    &pod["spec"]["containers"][0]
+}
+
+pub(crate) fn command_line(pod: &Value) -> Vec<String> {
+    [texts(&container(pod)["command"]), texts(&container(pod)["args"])].concat()
+}
+
+/// The password and the permissions of a user in `users.acl`.
+pub(crate) fn user(name: &str) -> (Option<String>, String) {
+    let secret = object("Secret", "redlock-redis-users");
+    let mut lines = text(&secret["stringData"]["users.acl"]).lines();
+    let rule = lines.find_map(|line| line.strip_prefix(&format!("user {name} "))).unwrap();
+    match rule.strip_prefix("reset on >").and_then(|rest| rest.split_once(' ')) {
+        Some((password, permissions)) => (Some(password.to_owned()), permissions.to_owned()),
+        None => (None, rule.to_owned()),
+    }
+}
+
+/// Runs the script `kubectl-redlock` with a kubectl that prints its arguments. Returns the pod that those describe.
+pub(crate) fn one_off_pod(arguments: &[String]) -> Value {
+    let folder = tempfile::tempdir().unwrap();
+    // A child writes the file. It would be busy if another test forked while this process had it open.
+    finish(&mut shell(r#"printf '%s\n' '#!/bin/sh' 'printf "%s\\0" "$@"' >kubectl"#, folder.path())).exits(0);
+    fs::set_permissions(folder.path().join("kubectl"), fs::Permissions::from_mode(0o755)).unwrap();
+    let mut script = shell(r#""$0" "$@""#, folder.path());
+    let printed = finish(script.arg(deploy("kubernetes/kubectl-redlock")).args(arguments)).exits(0).stdout;
+    let words: Vec<&str> = printed.split_terminator('\0').collect();
+    let (options, command) = words.split_at(words.iter().position(|word| *word == "--").unwrap());
+    let option = |name: &str| options.iter().find_map(|word| word.strip_prefix(name)).unwrap();
+    assert_eq!((options[0], option("--override-type="), option("--command")), ("run", "strategic", ""));
+    let mut pod: Value = serde_json::from_str(option("--overrides=")).unwrap();
+    pod["metadata"]["labels"] =
+        option("--labels=").split(',').map(|label| label.split_once('=').unwrap()).collect();
+    // kubectl merges containers by name.
+    let container = &mut pod["spec"]["containers"][0];
+    assert_eq!(container["name"], options[1]);
+    container["image"] = json!(option("--image="));
+    container["command"] = json!(command[1..]);
+    pod
 }
 
 #[test]
-fn clients_name_every_node_by_itself() {
-    let redis = object("StatefulSet", "redlock-redis");
-    let (name, service) = (text(&redis["metadata"]["name"]), text(&redis["spec"]["serviceName"]));
+fn nodes_stand_apart_and_stop_one_at_a_time() {
+    let redis = &object("StatefulSet", "redlock-redis")["spec"];
+    let affinity = &redis["template"]["spec"]["affinity"]["podAntiAffinity"];
+    let apart = &affinity["requiredDuringSchedulingIgnoredDuringExecution"][0];
+    let budget = &object("PodDisruptionBudget", "redlock-redis")["spec"];
+    assert_eq!(redis["replicas"], 5);
+    assert_eq!(apart["topologyKey"], "kubernetes.io/hostname");
+    assert_eq!(budget["maxUnavailable"], 1);
+    assert_eq!([&budget["selector"], &apart["labelSelector"]], [&redis["selector"]; 2]);
+    assert!(crate::policy::has_labels(&redis["template"], &redis["selector"]["matchLabels"]));
+}
+
+#[test]
+fn readiness_outlasts_a_quarantine() {
     let secret = object("Secret", "redlock-client");
-    let file = text(&secret["stringData"]["etc.toml"]);
-    for index in 0..number(&redis["spec"]["replicas"]) {
-        assert!(file.contains(&format!("@{name}-{index}.{service}:6379\"")), "{index}: {file}");
+    let mut lines = text(&secret["stringData"]["etc.toml"]).lines();
+    let longest =
+        seconds(lines.find_map(|line| line.strip_prefix("maxExpiration = ")).unwrap().trim_matches('"'));
+    let redis = object("StatefulSet", "redlock-redis");
+    let delay = &container(&redis["spec"]["template"])["readinessProbe"]["initialDelaySeconds"];
+    // Clocks may drift, and clients need some time to notice.
+    assert!(Duration::from_secs(delay.as_u64().unwrap()) >= longest + longest / 3);
+    // Clients must find the node before it is ready.
+    assert_eq!(object("Service", "redlock-redis")["spec"]["publishNotReadyAddresses"], true);
+}
+
+#[test]
+fn grace_period_leaves_time_to_resign() {
+    let pod = &object("Deployment", "reports")["spec"]["template"];
+    let period = Duration::from_secs(pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap());
+    assert!(period >= stop_timeout(&command_line(pod)) + Duration::from_secs(5));
+}
+
+#[test]
+fn pods_have_no_privileges() {
+    let workloads = all_objects().into_iter().filter_map(|object| object["spec"].get("template").cloned());
+    for pod in workloads.chain([one_off_pod(&[])]) {
+        assert_eq!(pod["spec"]["securityContext"]["runAsNonRoot"], true);
+        assert_eq!(pod["spec"]["automountServiceAccountToken"], false);
+        let rights = &container(&pod)["securityContext"];
+        assert_eq!(rights["allowPrivilegeEscalation"], false);
+        assert_eq!(rights["readOnlyRootFilesystem"], true);
+        assert_eq!(rights["capabilities"]["drop"][0], "ALL");
+        assert!(!text(&container(&pod)["image"]).ends_with(":latest"));
     }
 }
 
 #[test]
-fn replicas_have_longer_to_stop_than_their_work_and_do_so_without_rights() {
-    let reports = object("Deployment", "reports");
-    let words = container(&reports)["command"].as_sequence().unwrap();
-    let words: Vec<String> = words.iter().map(|word| text(word).to_owned()).collect();
-    let patience = number(&reports["spec"]["template"]["spec"]["terminationGracePeriodSeconds"]);
-    assert!(Duration::from_secs(patience) >= 2 * grace(&words));
-    assert!(number(&reports["spec"]["replicas"]) >= 2);
-    for object in [&reports, &object("StatefulSet", "redlock-redis")] {
-        let spec = &object["spec"]["template"]["spec"];
-        assert_eq!(spec["securityContext"]["runAsNonRoot"].as_bool(), Some(true));
-        assert_eq!(spec["automountServiceAccountToken"].as_bool(), Some(false));
-        let rights = &container(object)["securityContext"];
-        assert_eq!(rights["allowPrivilegeEscalation"].as_bool(), Some(false));
-        assert_eq!(rights["readOnlyRootFilesystem"].as_bool(), Some(true));
-        assert_eq!(text(&rights["capabilities"]["drop"][0]), "ALL");
-        assert!(!text(&container(object)["image"]).ends_with(":latest"));
-    }
-}
-
-#[test]
-fn an_unhealthy_replica_is_restarted_and_a_standby_is_healthy() {
-    let reports = object("Deployment", "reports");
-    let probe = &container(&reports)["livenessProbe"];
-    assert!(number(&probe["failureThreshold"]) * number(&probe["periodSeconds"]) >= 10);
-    // A standby would never be ready, so a rollout would never end.
-    assert!(container(&reports).as_mapping_get("readinessProbe").is_none());
+fn standbys_do_not_block_a_rollout() {
+    let reports = &object("Deployment", "reports")["spec"];
+    assert!(reports["replicas"].as_u64().unwrap() >= 2);
+    assert!(container(&reports["template"]).get("readinessProbe").is_none());
 }

@@ -1,8 +1,24 @@
-//! The tables of `docs/operations.md` and `docs/monitoring.md`. Those of losses and errors must be complete.
+//! Reads tables and code from the manual. The tables of losses and errors must be complete.
 
 use std::collections::BTreeSet;
 
-use crate::{read, root};
+use crate::support::{read, root};
+
+/// The code block in `docs/{name}` that begins with `start`.
+pub(crate) fn block(name: &str, start: &str) -> String {
+    let page = read(&root().join("docs").join(name));
+    let blocks = page.split("```").skip(1).step_by(2);
+    let mut blocks = blocks.filter_map(|block| Some(block.split_once('\n')?.1));
+    let block = blocks.find(|block| block.starts_with(start));
+    block.unwrap_or_else(|| panic!("no block of {name} begins with {start}")).trim_end().to_owned()
+}
+
+/// The inline code of `docs/{name}`.
+pub(crate) fn code(name: &str) -> BTreeSet<String> {
+    let page = read(&root().join("docs").join(name));
+    let spans = page.split("```").step_by(2).flat_map(|prose| prose.split('`').skip(1).step_by(2));
+    spans.map(str::to_owned).collect()
+}
 
 /// The cells of the table in `docs/{name}` whose first line begins with `head`, without backticks.
 pub(crate) fn table(name: &str, head: &str) -> Vec<Vec<String>> {

@@ -1,27 +1,108 @@
-//! The systemd unit.
+//! The systemd unit. Tests start and stop its command as systemd would, but without the sandbox.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
-use crate::{deploy, grace, read, seconds};
+use rustix::process::Signal;
+
+use crate::servers::Nodes;
+use crate::support::{
+    PATIENCE, REDLOCK, Running, WORKS, command, compile_service, deploy, finish, read, seconds, stop_timeout,
+    tokens, words,
+};
+
+/// Settings that systemd 247 knows. Look up a new one in systemd.directives(7) of that version before you add it.
+const PORTABLE: &str = "After AmbientCapabilities CapabilityBoundingSet Description Documentation DynamicUser \
+    Environment ExecStart KillMode KillSignal LoadCredential LockPersonality MemoryDenyWriteExecute NoNewPrivileges \
+    PrivateDevices PrivateTmp PrivateUsers ProcSubset ProtectClock ProtectControlGroups ProtectHome ProtectHostname \
+    ProtectKernelLogs ProtectKernelModules ProtectKernelTunables ProtectProc ProtectSystem RemoveIPC Restart RestartSec \
+    RestrictAddressFamilies RestrictNamespaces RestrictRealtime RestrictSUIDSGID StartLimitIntervalSec StateDirectory \
+    SuccessExitStatus SystemCallArchitectures SystemCallErrorNumber SystemCallFilter TimeoutStopSec Type UMask WantedBy Wants";
 
 fn unit() -> String {
     read(&deploy("reports.service"))
 }
 
-fn setting(name: &str) -> String {
-    let unit = unit();
-    let line = unit.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-    line.unwrap_or_else(|| panic!("{name} is not set")).to_owned()
+fn settings() -> Vec<(String, String)> {
+    let unit = unit().replace("\\\n", " ");
+    let lines = unit.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once('='));
+    lines.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+fn values(name: &str) -> Vec<String> {
+    settings().into_iter().filter(|(found, _)| found == name).map(|(_, value)| value).collect()
+}
+
+/// The unit's command, with its environment and a copy of its credentials.
+fn exec_start(nodes: &Nodes, service: &Path) -> Command {
+    let credentials = nodes.folder().join("credentials");
+    if fs::create_dir(&credentials).is_ok() {
+        for credential in values("LoadCredential") {
+            let (name, source) = credential.split_once(':').unwrap();
+            let source = nodes.folder().join(source.strip_prefix("/etc/redlock/").unwrap());
+            fs::copy(source, credentials.join(name)).unwrap();
+        }
+    }
+    let line = words(&values("ExecStart")[0]).into_iter().map(|word| match word.as_str() {
+        "/usr/local/bin/redlock" => REDLOCK.to_owned(),
+        "/usr/local/bin/reports" => service.display().to_string(),
+        _ => word.replace("${CREDENTIALS_DIRECTORY}", credentials.to_str().unwrap()),
+    });
+    let line: Vec<String> = line.collect();
+    let mut start = command(&line[0]);
+    start.args(&line[1..]).current_dir("/").env_clear().env("CREDENTIALS_DIRECTORY", &credentials);
+    start.envs(values("Environment").iter().map(|variable| variable.split_once('=').unwrap()));
+    start
 }
 
 #[test]
-fn stopping_waits_longer_than_the_work_may_take_to_stop() {
-    let words: Vec<String> = setting("ExecStart").split_whitespace().map(str::to_owned).collect();
-    assert!(seconds(&setting("TimeoutStopSec")) >= grace(&words) + grace(&words) / 2);
-    // Only redlock gets SIGTERM. It stops the service first, and then gives up the leadership.
-    assert_eq!(setting("KillMode"), "mixed");
-    assert_eq!(setting("Restart"), "always");
+pub(crate) fn stubborn_service_is_stopped_in_time() {
+    // systemd sends SIGTERM to the main process alone, and kills everything after the timeout.
+    assert_eq!([values("KillMode"), values("KillSignal")], [["mixed"], ["SIGTERM"]]);
+    let needed = stop_timeout(&words(&values("ExecStart")[0])) + Duration::from_secs(5);
+    assert!(seconds(&values("TimeoutStopSec")[0]) >= needed);
+
+    let nodes = Nodes::start();
+    let service = compile_service(nodes.folder());
+    let mut leader = Running::start(exec_start(&nodes, &service).env("REPORTS_IGNORES_TERM", "1"));
+    leader.wait_for(WORKS);
+    let mut standby = Running::start(&mut exec_start(&nodes, &service));
+    nodes.restart_all();
+    finish(&mut nodes.redlock(&format!("run -w {PATIENCE} free true"))).exits(0);
+
+    leader.signal(Signal::TERM);
+    leader.wait_for("got SIGTERM");
+    assert!(!standby.log().contains(WORKS));
+    assert_eq!(leader.wait().code(), Some(137), "{}", leader.log());
+    standby.wait_for(WORKS);
+    assert!(tokens(&standby.log()) > tokens(&leader.log()));
+    standby.signal(Signal::TERM);
+    assert_eq!(standby.wait().code(), Some(0), "{}", standby.log());
+    finish(&mut nodes.redlock("observe --once reports")).exits(1);
+}
+
+#[test]
+fn every_exit_code_of_the_service_restarts_the_unit() {
+    let nodes = Nodes::start();
+    let service = compile_service(nodes.folder());
+    // systemd cannot tell these codes from those of redlock itself.
+    for code in [0, 64, 78] {
+        finish(exec_start(&nodes, &service).env("REPORTS_EXIT_CODE", code.to_string()))
+            .exits(code)
+            .prints(WORKS);
+    }
+    assert_eq!([values("Restart"), values("StartLimitIntervalSec")], [["always"], ["0"]]);
+    assert!(values("RestartPreventExitStatus").is_empty());
+}
+
+#[test]
+fn systemd_247_knows_every_setting() {
+    for (name, value) in settings() {
+        assert!(PORTABLE.split(' ').any(|known| known == name), "{name}");
+        assert!(!value.contains('%'), "specifiers differ between versions, and %d needs 251: {name}={value}");
+    }
 }
 
 #[test]
@@ -30,17 +111,10 @@ fn the_unit_is_valid_and_hardened_with_systemd_analyze() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("reports.service");
     // The command is not installed here, and neither is its manual page.
-    let here = unit()
-        .replace("/usr/local/bin/redlock", env!("CARGO_BIN_EXE_redlock"))
-        .replace("Documentation=", "# ");
-    fs::write(&file, here).unwrap();
-    let verified = Command::new("systemd-analyze").arg("verify").arg(&file).output().unwrap();
-    let said = String::from_utf8_lossy(&verified.stderr);
-    assert!(verified.status.success() && !said.contains("reports.service"), "{said}");
-    let judged = Command::new("systemd-analyze")
-        .args(["security", "--offline=true", "--threshold=20", "--no-pager"])
-        .arg(&file)
-        .output()
+    fs::write(&file, unit().replace("/usr/local/bin/redlock", REDLOCK).replace("Documentation=", "# "))
         .unwrap();
-    assert!(judged.status.success(), "{}", String::from_utf8_lossy(&judged.stdout));
+    let verified = finish(command("systemd-analyze").arg("verify").arg(&file)).exits(0);
+    assert!(!verified.stderr.contains("reports.service"), "{verified}");
+    let security = ["security", "--offline=true", "--threshold=20", "--no-pager"];
+    finish(command("systemd-analyze").args(security).arg(&file)).exits(0);
 }

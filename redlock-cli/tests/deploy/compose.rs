@@ -1,0 +1,85 @@
+//! The local servers of the compose file and the README. Tests give them free ports.
+
+use std::fs;
+use std::net::TcpStream;
+use std::path::PathBuf;
+
+use redlock::testing::servers::free_port;
+
+use crate::docker::{Sandbox, docker};
+use crate::page;
+use crate::support::{PATIENCE, eventually, finish, instructions, read, root, shell};
+
+/// Free ports in place of 7001 to 7003.
+struct Ports([u16; 3]);
+
+impl Ports {
+    fn new() -> Self {
+        Self([(); 3].map(|()| free_port("127.0.0.1").unwrap()))
+    }
+
+    /// Replaces the ports in a text. Markers come first, because a free port may contain the digits of another one.
+    fn insert(&self, text: &str) -> String {
+        let text =
+            (1..=3).fold(text.to_owned(), |text, n| text.replace(&format!("700{n}"), &format!("<{n}>")));
+        (1..=3).fold(text, |text, n| text.replace(&format!("<{n}>"), &self.0[n - 1].to_string()))
+    }
+}
+
+/// Runs a script when it is dropped.
+struct CleanUp(String, PathBuf);
+
+impl Drop for CleanUp {
+    fn drop(&mut self) {
+        finish(&mut shell(&self.0, &self.1));
+    }
+}
+
+#[test]
+#[ignore = "needs a Docker engine and Docker Compose"]
+fn instructions_work_with_compose_in_containers() {
+    let sandbox = Sandbox::new();
+    let file = Ports::new().insert(&read(&root().join("docker-compose.yml")));
+    let file = file.replace("redis:7-alpine", &sandbox.redis_image());
+    let file = file.replace("name: redlock\n", &format!("name: {}\n", sandbox.name));
+    fs::write(sandbox.folder().join("docker-compose.yml"), &file).unwrap();
+    let has_plugin = docker(&["compose", "version"]).code == Some(0);
+    let adapt = |script: &str| {
+        let script = script.replace("redlock wait", &format!("redlock wait --timeout {PATIENCE}"));
+        if has_plugin { script } else { script.replace("docker compose", "docker-compose") }
+    };
+    let _down = CleanUp(adapt("docker compose down --volumes"), sandbox.folder().to_owned());
+    finish(&mut shell(&adapt(&instructions(&file).join("\n")), sandbox.folder()))
+        .exits(0)
+        .prints("one at a time\n")
+        .prints("after the restart\n");
+}
+
+#[test]
+fn servers_of_the_readme_survive_a_restart() {
+    let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::new());
+    let run = |script: &str| finish(&mut shell(&ports.insert(script), folder.path())).exits(0);
+    let servers = page::block("../README.md", "docker compose up");
+    let (with_docker, servers) = servers.split_once("\n# or\n").unwrap();
+    let lines = page::block("../README.md", "cargo install --path redlock-cli");
+    let lines: Vec<&str> = lines.lines().filter(|line| !line.starts_with("cargo ")).collect();
+    let compose = read(&root().join("docker-compose.yml"));
+    assert_eq!([with_docker, lines[0]], instructions(&compose)[..2]);
+
+    let shutdown = "for port in 7001 7002 7003; do redis-cli -p $port shutdown nosave || true; done";
+    let _stop = CleanUp(ports.insert(shutdown), folder.path().to_owned());
+    let start = || {
+        run(servers);
+        for port in ports.0 {
+            eventually("the server starts", || TcpStream::connect(("127.0.0.1", port)).is_ok());
+        }
+    };
+    start();
+    run(&lines.join("\n")).prints("one at a time");
+    run(shutdown);
+    for port in ports.0 {
+        eventually("the server ends", || TcpStream::connect(("127.0.0.1", port)).is_err());
+    }
+    start();
+    run(&format!("{}\nredlock run -w {PATIENCE} nightly -- true", lines[0]));
+}
