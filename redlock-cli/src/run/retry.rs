@@ -28,6 +28,10 @@ impl RetryArgs {
         if !self.retry_failed || outcome.as_ref().is_ok_and(has_succeeded) {
             return;
         }
+        if outcome.as_ref().is_ok_and(|outcome| outcome.has_survivors) {
+            // The lock is lost, so only the period keeps a second run out.
+            return keeper.warn(format!("{} keeps its period, because the command still runs", held.name()));
+        }
         match held.give_back_period().await {
             Ok(()) if verbose => keeper.say(format!("the period of {} was given back", held.name())),
             Ok(()) => {}

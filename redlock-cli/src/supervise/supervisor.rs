@@ -26,7 +26,7 @@ use super::signals::SignalSet;
 use crate::exit;
 use forwarding::Limit;
 
-/// How a command has ended. Nothing that it has started runs any more.
+/// How a command has ended. Nothing that it has started runs any more, except survivors.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     /// The command's own exit code; 128 + N if signal N has ended it, and 124 if it has run for too long.
@@ -34,6 +34,8 @@ pub(crate) struct Outcome {
     pub(crate) reason: EndReason,
     /// Whether a signal has asked redlock to stop.
     pub(crate) was_told_to_end: bool,
+    /// Whether processes of another user run on, because they could not be killed.
+    pub(crate) has_survivors: bool,
 }
 
 /// Why a command has ended.
@@ -370,7 +372,12 @@ impl<L: Lease> Supervisor<'_, L> {
             _ if self.has_timed_out => exit::TIMED_OUT,
             code => code.unwrap_or_else(|| exit::signal_code(Signal::KILL.as_raw())),
         };
-        Outcome { exit_code, reason: self.reason, was_told_to_end: self.was_told_to_end }
+        Outcome {
+            exit_code,
+            reason: self.reason,
+            was_told_to_end: self.was_told_to_end,
+            has_survivors: self.is_given_up,
+        }
     }
 }
 

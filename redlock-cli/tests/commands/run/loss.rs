@@ -118,7 +118,8 @@ fn a_command_that_may_not_be_killed_is_named_as_root() {
     let mut ordinary_user = Command::new("setpriv");
     ordinary_user
         .args(["--reuid", "65534", "--regid", "65534", "--clear-groups", env!("CARGO_BIN_EXE_redlock")])
-        .args(["run", "--ttl", "3", "a", "./sudo", "--reuid", "0", "sh", "-c", script])
+        .args(["run", "--once-per", "1h", "--retry-failed"])
+        .args(["--ttl", "3", "a", "./sudo", "--reuid", "0", "sh", "-c", script])
         .current_dir(sandbox.path(""))
         .env("REDLOCK_NODES", fleet.urls().join(","));
     let mut command = start(ordinary_user);
@@ -128,5 +129,5 @@ fn a_command_that_may_not_be_killed_is_named_as_root() {
     assert!(is_alive(pid));
     send(pid, Signal::KILL);
     let ran = ran.exits(75).reports(&format!("keeps running without the lock: sleep (pid {pid})"));
-    assert!(!ran.reports("sudo redlock run").stderr.contains("was killed"));
+    assert!(!ran.reports("sudo redlock run").reports("a keeps its period").stderr.contains("was killed"));
 }

@@ -23,6 +23,8 @@ fn each_failure_gives_the_period_back() {
     finish(job(&["a", "sh", "-c", "kill -9 $$"])).exits(137);
     finish(job(&["a", "./missing"])).exits(127);
     finish(job(&["a", "./text"])).exits(126);
+    finish(job(&["--max-time", "200ms", "a", "sh", "-c", "trap 'exit 0' TERM; sleep 1000 & wait"]))
+        .exits(124);
     for (signal, code) in [(Signal::TERM, Some(143)), (Signal::KILL, None)] {
         let mut running = start(job(&["a", "sh", "-c", "echo started; exec sleep 1000"]));
         assert_eq!(running.line(), "started");

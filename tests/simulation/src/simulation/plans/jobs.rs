@@ -1,5 +1,5 @@
 //! Clients start one job in turn. Starts are cancelled, writes of the period record are lost or arrive again, and
-//! at the end only one node remembers it.
+//! later only one node remembers it. At the end, a holder gives its period back after the next one has started.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +45,7 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
             world.sim.sleep(world.millis(800)).await;
         }
         outlive_memories(&world, node).await;
+        give_back_late(&world).await;
     })
 }
 
@@ -88,4 +89,25 @@ async fn outlive_memories(world: &Arc<World>, keeper: usize) {
             .ledger
             .violate("once per period", format!("a job starts again, and node {keeper} has its record"));
     }
+}
+
+/// Lets a holder lose its lock, and give its period back within that of the next holder.
+async fn give_back_late(world: &Arc<World>) {
+    let Some(process) = world.first_processes()[0].upgrade() else { return };
+    let (env, starter) = (&world.clients[0].env, Arc::clone(&process));
+    let request =
+        Request { once_per: Some(TTL), ..Request::new(Target::new(&world.names[0], Kind::Lock), TTL, WAIT) };
+    let Some(Ok(held)) = env.run(async move { starter.take(request).await }).await else { return };
+    (0..world.nodes.len()).for_each(|node| world.cut(0, node, Cut::Refused));
+    world.sim.sleep(2 * TTL).await;
+    start(world, 1, 0, DAY, 2 * WAIT).await;
+    world.mend();
+    let give_back = async move {
+        process.give_back_period(&held.0).await;
+        held
+    };
+    if let Some(held) = env.run(give_back).await {
+        world.give_back(0, held).await;
+    }
+    start(world, 1, 0, DAY, 2 * WAIT).await;
 }

@@ -31,6 +31,11 @@ impl Process {
         if !holder.held().is_valid() {
             self.rest(world.millis(1_500)).await;
         }
+        self.give_back_period(holder).await;
+    }
+
+    pub(crate) async fn give_back_period(&self, holder: &Holder) {
+        let world = &self.world;
         let caller = self.begin(Action::GiveBack(holder.hold));
         let is_running = || world.ledger.now().scene.processes[self.id].phase == Phase::Running;
         match caller.drive(Box::pin(holder.held().give_back_period())).await {
