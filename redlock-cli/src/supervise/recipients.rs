@@ -108,7 +108,7 @@ mod tests {
         for signal in both {
             assert_eq!(found(&tree, signal, Meaning::Stop), [vec![1, 2], vec![3]]);
         }
-        assert_eq!(found(&tree, Signal::HUP, Meaning::Reload), [[], []]);
+        assert_eq!(found(&tree, Signal::HUP, Meaning::Reload), [[0; 0]; 2]);
     }
 
     #[test]
