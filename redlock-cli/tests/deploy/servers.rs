@@ -13,7 +13,7 @@ use crate::support::{PATIENCE, REDLOCK, command, finish, words};
 
 /// Three servers after `redlock init`.
 pub(crate) struct Nodes {
-    pub(crate) fleet: RedisFleet,
+    fleet: RedisFleet,
     folder: TempDir,
 }
 

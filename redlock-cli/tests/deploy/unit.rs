@@ -6,11 +6,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use serde_json::Value;
 
 use crate::servers::Nodes;
 use crate::support::{
-    PATIENCE, REDLOCK, Running, WORKS, command, compile_service, deploy, finish, read, seconds, stop_timeout,
-    tokens, words,
+    PATIENCE, REDLOCK, Running, WORKS, command, compile_service, deploy, eventually, finish, read, seconds,
+    stop_timeout, tokens, words,
 };
 
 /// Settings that systemd 247 knows. Look up a new one in systemd.directives(7) of that version before you add it.
@@ -95,6 +96,19 @@ fn every_exit_code_of_the_service_restarts_the_unit() {
     }
     assert_eq!([values("Restart"), values("StartLimitIntervalSec")], [["always"], ["0"]]);
     assert!(values("RestartPreventExitStatus").is_empty());
+}
+
+#[test]
+fn stopped_standby_is_no_failure() {
+    let nodes = Nodes::start();
+    finish(&mut nodes.redlock("run --at-least 30s reports true")).exits(0);
+    let mut standby = Running::start(&mut exec_start(&nodes, Path::new("true")));
+    eventually("the standby waits", || {
+        let status = finish(&mut nodes.redlock("status --json reports")).stdout;
+        serde_json::from_str::<Value>(&status).unwrap()["locks"][0]["waiters"] == 1
+    });
+    standby.signal(Signal::TERM);
+    assert_eq!([standby.wait().code().unwrap().to_string()], *values("SuccessExitStatus"));
 }
 
 #[test]
