@@ -3,6 +3,7 @@
 //! Without `--restart` it exits with its command, and leaves backoff and restart limits to the service
 //! manager.
 
+mod check;
 mod health;
 mod priority;
 mod reporter;
@@ -22,6 +23,8 @@ use crate::exit::{self, CliError};
 use crate::source::LockSource;
 use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::TelemetryArgs;
+use check::CheckArgs;
+pub(crate) use check::{CheckProcessArgs, run_check_process};
 use health::State;
 pub(crate) use health::probe_leading;
 use reporter::Reporter;
@@ -52,10 +55,11 @@ reached, redlock waits.
 Examples:
   redlock elect --config etc/etc.toml --value http://web-3:8080 scheduler -- /usr/bin/scheduler
   redlock elect --health-file /run/scheduler.health scheduler -- /usr/bin/scheduler
+  redlock elect --check 'curl -fsS localhost:8080/health' --stop-timeout 20s scheduler -- /usr/bin/scheduler
   redlock elect --probe /run/scheduler.health       (a liveness probe)
 
 Exit codes: that of the command, 128 + N if signal N has ended it or the wait, 0 (with --probe) healthy, 1 (with --probe) not \
-healthy, 64 usage, 75 the leadership was lost as the command ended, 78 the configuration is wrong or missing, 126 the command \
+healthy, 64 usage, 75 the check has failed or the leadership was lost as the command ended, 78 the configuration is wrong or missing, 126 the command \
 cannot be executed, 127 the command does not exist")]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -85,6 +89,8 @@ pub(crate) struct Args {
     /// Only check the process that writes this health file, as a liveness probe: 0 means healthy, 1 that it should be restarted
     #[arg(long, value_name = "FILE", exclusive = true)]
     probe: Option<PathBuf>,
+    #[command(flatten)]
+    check: CheckArgs,
     #[command(flatten)]
     telemetry: TelemetryArgs,
     /// Say what happens
@@ -208,25 +214,35 @@ impl Args {
             keeper.say(format!("leads {}, epoch {}", leadership.name(), leadership.epoch()));
         }
         let job = Job::new(leadership.name(), self.words.clone());
-        reporter.set(State::Leading);
-        let outcome = job.run(&leadership.term(), margins, keeper).await?;
+        let watch = async {
+            let _leading = reporter.leading();
+            let why = self.check.failure(&leadership).await;
+            reporter.set(State::Stalled(why.clone()));
+            why
+        };
+        let outcome = job.run_watched(&leadership.term(), margins, keeper, watch).await?;
         // The file must not name this leader once the next one can begin.
-        reporter.set_unless_stalled(State::Stopping);
         reporter.flush().await;
         let resigned = leadership.resign().await;
         if self.verbose {
             keeper.say(resigned.as_ref().map_or_else(ToString::to_string, |()| "resigned".to_owned()));
         }
-        Ok(self.after(&outcome, &resigned))
+        Ok(self.after(&outcome, &resigned, reporter.is_stalled()))
     }
 
     /// Whether to stand for election again after the command has ended.
-    fn after(&self, outcome: &Outcome, resigned: &Result<(), ReleaseError>) -> ControlFlow<ExitCode> {
+    fn after(
+        &self,
+        outcome: &Outcome,
+        resigned: &Result<(), ReleaseError>,
+        is_stalled: bool,
+    ) -> ControlFlow<ExitCode> {
         match (outcome.reason, resigned) {
             (EndReason::FrontDied, _) => ControlFlow::Break(outcome.exit_code.into()),
             _ if outcome.was_told_to_end => ControlFlow::Break(outcome.exit_code.into()),
             (EndReason::LockLost(_), _) => ControlFlow::Continue(()),
             (EndReason::Normal, _) if self.restart => ControlFlow::Continue(()),
+            (EndReason::Normal, _) if is_stalled => ControlFlow::Break(exit::TRY_LATER.into()),
             (EndReason::Normal, Err(ReleaseError::NotHeld { .. })) => {
                 ControlFlow::Break(exit::TRY_LATER.into())
             }

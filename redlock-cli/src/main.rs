@@ -54,6 +54,8 @@ enum Command {
     Elect(elect::Args),
     #[command(hide = true)]
     ElectKeeper(elect::Args),
+    #[command(hide = true)]
+    ElectCheck(elect::CheckProcessArgs),
     #[command(name = "exec-command", hide = true)]
     Exec(supervise::ExecArgs),
     Leading(leading::Args),
@@ -84,6 +86,7 @@ fn main() -> ExitCode {
         Command::RunKeeper(args) => run::run_keeper(&args),
         Command::Elect(args) => elect::run(&args),
         Command::ElectKeeper(args) => elect::run_keeper(&args),
+        Command::ElectCheck(args) => elect::run_check_process(&args),
         Command::Exec(args) => supervise::exec(args),
         Command::Leading(args) => leading::run(&args),
         Command::Observe(args) => observe::run(args),

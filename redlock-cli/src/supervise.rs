@@ -46,8 +46,8 @@ use std::process::Command;
 
 pub(crate) use descendants::is_ancestor;
 pub(crate) use exec::{Args as ExecArgs, exec};
-pub(crate) use front::front;
-pub(crate) use job::{Job, LOCK_NAME, program_name};
+pub(crate) use front::{front, kill_orphans};
+pub(crate) use job::{FENCING_TOKEN, Job, LOCK_NAME, program_name};
 pub(crate) use keeper::Keeper;
 pub(crate) use margins::Margins;
 pub(crate) use options::SignalArgs;
@@ -58,7 +58,7 @@ pub(crate) use signals::without_signals;
 pub(crate) use supervisor::{EndReason, Outcome};
 
 /// This very program, even if its file has been replaced since it started.
-fn this_program() -> std::io::Result<Command> {
+pub(crate) fn this_program() -> std::io::Result<Command> {
     use std::os::unix::process::CommandExt as _;
 
     let path: OsString =
@@ -69,7 +69,7 @@ fn this_program() -> std::io::Result<Command> {
 }
 
 /// Makes this process the parent of orphans below it.
-fn adopt_orphans() {
+pub(crate) fn adopt_orphans() {
     #[cfg(target_os = "linux")]
     // Kernels before 3.4 refuse. Then the command's process group is all that is ended.
     let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));

@@ -50,15 +50,33 @@ impl Reporter {
 
     /// Sets the state, unless a failed check is reported: that says more.
     pub(super) fn set_unless_stalled(&self, state: State) {
-        if !matches!(*self.wanted.borrow(), State::Stalled(_)) {
+        if !self.is_stalled() {
             self.set(state);
         }
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        matches!(*self.wanted.borrow(), State::Stalled(_))
+    }
+
+    /// Reports a leader until the result is dropped, and then one that is stopping.
+    pub(super) fn leading(&self) -> Leading<'_> {
+        self.set(State::Leading);
+        Leading(self)
     }
 
     /// Waits until the file has the latest state.
     pub(super) async fn flush(&self) {
         let (wanted, mut written) = (self.wanted.borrow().clone(), self.written.clone());
         let _ = timeout(FLUSH_LIMIT, written.wait_for(|state| *state == wanted)).await;
+    }
+}
+
+pub(super) struct Leading<'a>(&'a Reporter);
+
+impl Drop for Leading<'_> {
+    fn drop(&mut self) {
+        self.0.set_unless_stalled(State::Stopping);
     }
 }
 

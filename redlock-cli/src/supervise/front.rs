@@ -239,7 +239,8 @@ impl Front {
     }
 }
 
-fn kill_orphans() {
+/// Kills and collects every process below this one.
+pub(crate) fn kill_orphans() {
     loop {
         let delivery = descendants::signal_all(Signal::KILL, None);
         match wait(WaitOptions::NOHANG) {

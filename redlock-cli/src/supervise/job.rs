@@ -15,7 +15,7 @@ use crate::source::PASSWORD;
 
 /// The variable that tells a command the name of its lock.
 pub(crate) const LOCK_NAME: &str = "REDLOCK_NAME";
-const FENCING_TOKEN: &str = "REDLOCK_FENCING_TOKEN";
+pub(crate) const FENCING_TOKEN: &str = "REDLOCK_FENCING_TOKEN";
 /// The variable with the slot of a semaphore's permit.
 const SLOT: &str = "REDLOCK_SLOT";
 

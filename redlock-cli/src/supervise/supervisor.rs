@@ -62,6 +62,19 @@ impl Job {
         margins: Margins,
         keeper: &mut Keeper,
     ) -> io::Result<Outcome> {
+        self.run_watched(lease, margins, keeper, std::future::pending()).await
+    }
+
+    /// As [`run`](Self::run), but stops the command when `watch` completes with a reason. `watch` is dropped as soon as the command
+    /// ends or is told to.
+    pub(crate) async fn run_watched<L: Lease>(
+        &self,
+        lease: &L,
+        margins: Margins,
+        keeper: &mut Keeper,
+        watch: impl Future<Output = String>,
+    ) -> io::Result<Outcome> {
+        let mut watch = Some(Box::pin(watch));
         let mut children = signal(SignalKind::child())?;
         let group = self.start(lease.token(), keeper.front_group())?;
         let mut supervisor = Supervisor {
@@ -85,6 +98,7 @@ impl Job {
         let (mut is_lost, mut is_late) = (false, false);
         while supervisor.reap() && !supervisor.is_given_up {
             supervisor.advance();
+            watch = watch.filter(|_| supervisor.phase == Phase::Running);
             let pause = supervisor.pause();
             tokio::select! {
                 biased;
@@ -109,6 +123,9 @@ impl Job {
                     None => drop(supervisor.kill_all(EndReason::FrontDied)),
                 },
                 _ = children.recv() => {}
+                Some(why) = async { Some(watch.as_mut()?.await) } => {
+                    supervisor.stop_with(format!("{why}; stopping the command"));
+                }
                 () = sleep(pause) => {}
             }
         }

@@ -1,5 +1,6 @@
 //! `redlock run`, `elect` and `observe` with real commands.
 
+mod checks;
 mod codes;
 mod elect;
 mod leftovers;

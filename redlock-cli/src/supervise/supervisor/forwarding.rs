@@ -77,12 +77,7 @@ impl<L: Lease> Supervisor<'_, L> {
         let is_at_work = matches!(self.phase, Phase::Running | Phase::Stopping { .. });
         if let Some(Limit { length, .. }) = self.max_time.take_if(Limit::is_over).filter(|_| is_at_work) {
             (self.has_timed_out, self.leaves_services) = (true, false);
-            self.keeper.warn(format!("the command has run for {length:?} (--max-time); stopping it"));
-            let limit = self.stop_timeout().unwrap_or_else(|| Limit::start("--grace", self.margins.grace));
-            self.begin_stop(Signal::TERM, Some(limit));
-            self.signal_service(Signal::TERM, Meaning::Stop);
-            // A suspended process cannot react to SIGTERM.
-            self.signal_job(Signal::CONT);
+            self.stop_with(format!("the command has run for {length:?} (--max-time); stopping it"));
         }
         if let Some(Limit { length, option, .. }) = self.stop_limit.take_if(Limit::is_over) {
             self.leaves_services = false;
@@ -91,6 +86,16 @@ impl<L: Lease> Supervisor<'_, L> {
             ));
             self.kill_all(EndReason::Normal);
         }
+    }
+
+    /// Stops the command although no signal has asked for that. It is killed after `--stop-timeout`, or else after `--grace`.
+    pub(super) fn stop_with(&mut self, warning: String) {
+        self.keeper.warn(warning);
+        let limit = self.stop_timeout().unwrap_or_else(|| Limit::start("--grace", self.margins.grace));
+        self.begin_stop(Signal::TERM, Some(limit));
+        self.signal_service(Signal::TERM, Meaning::Stop);
+        // A suspended process cannot react to SIGTERM.
+        self.signal_job(Signal::CONT);
     }
 
     fn stop_timeout(&self) -> Option<Limit> {

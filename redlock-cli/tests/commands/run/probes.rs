@@ -47,6 +47,19 @@ fn only_the_leader_is_leading() {
 }
 
 #[test]
+fn a_stopping_leader_is_healthy_but_not_leading() {
+    let sandbox = Sandbox::new();
+    let mut leader =
+        leader(&sandbox, &[], "trap 'read go; exit' TERM; echo up; while :; do sleep 0.05; done");
+    leader.signal(Signal::TERM);
+    until("it is stopping", || liveness(&sandbox, "leader").stdout == "stopping\n");
+    leading(&sandbox, "leader").exits(1).reports("stopping");
+    assert!(!sandbox.is_free("a"));
+    leader.close_stdin();
+    leader.finish();
+}
+
+#[test]
 fn both_probes_fail_after_a_crash() {
     for kills_keeper in [true, false] {
         let sandbox = Sandbox::new();
