@@ -96,6 +96,16 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// further attempts are made in the background.
     fn probe(self: Arc<Self>) -> NodeFuture<Identity>;
 
+    /// Shortens the pause before the next attempt to connect, because a caller needs this node. Optional: `None`
+    /// means that the node keeps its pace.
+    ///
+    /// The call requests one early attempt, and the future requests more while it is polled. It completes when
+    /// the node is connected, at once if it is already. It fails if early attempts cannot help. The node must limit
+    /// the rate of attempts, however often this is called.
+    fn reconnect(&self) -> Option<NodeFuture<()>> {
+        None
+    }
+
     /// Grants `name` to `owner` for at least `ttl`, unless somebody else has it.
     ///
     /// Idempotent for one owner: if `owner` already has the name, it is granted again with a fresh TTL, and

@@ -217,6 +217,10 @@ impl Node for MemcachedNode {
         })
     }
 
+    fn reconnect(&self) -> Option<NodeFuture<()>> {
+        Some(self.only()?.state.reconnect(&self.address))
+    }
+
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
         self.run(request.name.clone(), |shard| shard.acquire(request))
     }

@@ -69,8 +69,8 @@ use crate::telemetry;
 /// One Redis master as a node.
 ///
 /// The node connects in the background and stays connected. After a failure it tries again at growing, random
-/// intervals of at most 2 s. Requests fail at once while there is no connection. Dropping the last reference
-/// closes the connection.
+/// intervals of at most 2 s, or 0.4 s while a caller [needs it](Node::reconnect). Requests fail at once while
+/// there is no connection. Dropping the last reference closes the connection.
 ///
 /// # Rights
 /// These are the rights that the ACL user needs. [`RedisConfig::acl_rule`] returns them for a configuration:
@@ -195,6 +195,10 @@ impl Node for RedisNode {
             let session = self.core.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
             self.look(&session).await
         })
+    }
+
+    fn reconnect(&self) -> Option<NodeFuture<()>> {
+        Some(self.core.state.reconnect(&self.address))
     }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {

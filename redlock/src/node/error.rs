@@ -85,7 +85,11 @@ impl NodeError {
 
     /// Whether nothing listens at the address of the node.
     pub(crate) fn is_connection_refused(&self) -> bool {
-        self.detail.to_ascii_lowercase().contains("connection refused")
+        Self::tells_of_refusal(&self.detail)
+    }
+
+    pub(crate) fn tells_of_refusal(detail: &str) -> bool {
+        detail.to_ascii_lowercase().contains("connection refused")
     }
 
     pub(crate) fn new(node: &Arc<str>, kind: NodeErrorKind, effect: Effect, detail: String) -> Self {

@@ -119,6 +119,7 @@ define_wrapper! {
         fn clock() -> Option<ClockReading>;
         fn standing() -> MemoryStatus;
         fn incarnation() -> Option<Incarnation>;
+        fn reconnect() -> Option<NodeFuture<()>>;
     }
     requests {
         fn probe() -> Identity;

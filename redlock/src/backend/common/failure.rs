@@ -38,6 +38,10 @@ impl Failure {
         self
     }
 
+    pub(crate) fn is_connection_refused(&self) -> bool {
+        NodeError::tells_of_refusal(&self.detail)
+    }
+
     pub(crate) fn to_error(&self, node: &Arc<str>) -> NodeError {
         let Self { kind, effect, detail } = self.clone();
         NodeError::new(node, kind, effect, detail)

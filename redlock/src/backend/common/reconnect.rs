@@ -1,4 +1,7 @@
 //! Keeps a connection to a server: opens it, tells its state, and opens it again after growing pauses.
+//!
+//! A caller that needs the server shortens the pause. Otherwise a rolling restart would stop the next server before
+//! clients have noticed that the previous one is back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,15 +10,18 @@ use futures::future::{Either, select};
 use tokio::sync::{Notify, watch};
 
 use super::failure::Failure;
-use super::task::{sleep, within};
+use super::task::within;
 use crate::env::Env;
 use crate::id::Instant;
-use crate::node::NodeErrorKind;
+use crate::node::{NodeErrorKind, NodeFuture};
 use crate::telemetry::Link;
 
 /// The longest pause before the first new attempt. It doubles with each failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// The pause before an early attempt grows by this much with each of them.
+const EARLY_PAUSE_STEP: Duration = Duration::from_millis(20);
+const LONGEST_EARLY_PAUSE: Duration = Duration::from_millis(400);
 /// A connection is given up when requests wait on it and this many checks in a row have seen no reply.
 const SILENT_CHECKS: u32 = 4;
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -47,19 +53,37 @@ impl<S> ConnectionState<S> {
 
 /// The state of a connection, which others can read and wait for.
 #[derive(Debug)]
-pub(crate) struct Connectivity<S>(watch::Sender<ConnectionState<S>>);
+pub(crate) struct Connectivity<S> {
+    state: watch::Sender<ConnectionState<S>>,
+    /// Requests for an early attempt. Several count as one.
+    demand: Arc<Notify>,
+}
 
 impl<S> Connectivity<S> {
     pub(crate) fn new() -> Self {
-        Self(watch::Sender::new(ConnectionState::Connecting))
+        Self { state: watch::Sender::new(ConnectionState::Connecting), demand: Arc::default() }
     }
 
     pub(crate) fn now(&self) -> watch::Ref<'_, ConnectionState<S>> {
-        self.0.borrow()
+        self.state.borrow()
     }
 
     pub(crate) fn set(&self, state: ConnectionState<S>) {
-        self.0.send_replace(state);
+        self.state.send_replace(state);
+    }
+
+    /// Records that the server has accepted a TCP connection. Callers then wait for the set-up, instead of taking
+    /// an earlier refusal for current.
+    pub(crate) fn on_opened(&self) {
+        self.state.send_if_modified(|state| {
+            let is_outdated =
+                matches!(state, ConnectionState::Disconnected(failure) if failure.is_connection_refused());
+            if is_outdated {
+                let detail = "the server has returned, and the connection is being set up";
+                *state = ConnectionState::Disconnected(Failure::new(NodeErrorKind::Unreachable, detail));
+            }
+            is_outdated
+        });
     }
 
     /// Waits for a state for which `is_wanted` holds. It returns the session of that state, or why there is none.
@@ -67,7 +91,7 @@ impl<S> Connectivity<S> {
         &self,
         is_wanted: impl FnMut(&ConnectionState<S>) -> bool,
     ) -> Result<Arc<S>, Failure> {
-        match self.0.subscribe().wait_for(is_wanted).await.as_deref() {
+        match self.state.subscribe().wait_for(is_wanted).await.as_deref() {
             Ok(ConnectionState::Connected(session)) => Ok(Arc::clone(session)),
             Ok(ConnectionState::Disconnected(failure)) => Err(failure.clone()),
             // The sender lives in `self`, so that waiting cannot fail.
@@ -78,6 +102,38 @@ impl<S> Connectivity<S> {
     /// The session, or why there is none. Waits for the first attempt alone.
     pub(crate) async fn first(&self) -> Result<Arc<S>, Failure> {
         self.wait_for(|state| !matches!(state, ConnectionState::Connecting)).await
+    }
+
+    /// [`Node::reconnect`](crate::node::Node::reconnect) for this connection.
+    pub(crate) fn reconnect(&self, node: &Arc<str>) -> NodeFuture<()>
+    where
+        S: Send + Sync + 'static,
+    {
+        let (demand, node) = (Arc::clone(&self.demand), Arc::clone(node));
+        let step = move |state: &ConnectionState<S>| match state {
+            ConnectionState::Connected(_) => Some(Ok(())),
+            ConnectionState::Disconnected(failure) if !may_be_restarting(failure) => {
+                Some(Err(failure.to_error(&node)))
+            }
+            ConnectionState::Disconnected(_) | ConnectionState::Connecting => {
+                demand.notify_one();
+                None
+            }
+        };
+        let mut states = self.state.subscribe();
+        let mut outcome = step(&states.borrow_and_update());
+        Box::pin(async move {
+            loop {
+                if let Some(outcome) = outcome {
+                    return outcome;
+                }
+                if states.changed().await.is_err() {
+                    // The node was dropped.
+                    return std::future::pending().await;
+                }
+                outcome = step(&states.borrow_and_update());
+            }
+        })
     }
 
     /// Waits until `is_changed` holds for a later session than `old`. `refresh` asks for the next one.
@@ -143,20 +199,46 @@ pub(crate) async fn keep_connected<S, F: Future<Output = Failure>>(
     state: &Connectivity<S>,
     mut connection: impl FnMut() -> F,
 ) {
-    let mut failures = 0;
+    let (mut failures, mut early_attempts) = (0_u32, 0_u32);
     loop {
         let started = env.now();
         let failure = connection().await;
+        let ended = env.now();
+        let lasted = ended.saturating_since(started);
         telemetry.failed(&failure.detail);
         let was_connected = state.now().session().is_some();
+        let allows_early_attempt = may_be_restarting(&failure);
         state.set(ConnectionState::Disconnected(failure));
         // A slow attempt that failed must not reset the backoff, because the server may be overloaded.
-        if was_connected && env.now().saturating_since(started) > LONGEST_PAUSE + connect_timeout {
-            failures = 0;
+        if was_connected && lasted > LONGEST_PAUSE + connect_timeout {
+            (failures, early_attempts) = (0, 0);
         }
-        sleep(env, pause(failures, env.jitter())).await;
-        failures = failures.saturating_add(1);
+        let random = env.jitter();
+        let early = async {
+            if !allows_early_attempt {
+                return std::future::pending().await;
+            }
+            state.demand.notified().await;
+            let attempt = if was_connected { Duration::ZERO } else { lasted };
+            env.sleep_until(ended.saturating_add(early_pause(early_attempts, attempt, random))).await;
+        };
+        match within(env, pause(failures, random), early).await {
+            Some(()) => early_attempts = early_attempts.saturating_add(1),
+            None => failures = failures.saturating_add(1),
+        }
     }
+}
+
+/// Whether a restart of the server causes such a failure. An early attempt does not help against a wrong password.
+fn may_be_restarting(failure: &Failure) -> bool {
+    matches!(failure.kind, NodeErrorKind::Unreachable | NodeErrorKind::Disconnected | NodeErrorKind::NotReady)
+}
+
+/// The pause before an early attempt, after so many of them. It is no shorter than the last `attempt`, so clients
+/// slow down with an overloaded server.
+fn early_pause(early_attempts: u32, attempt: Duration, random: u64) -> Duration {
+    let half = EARLY_PAUSE_STEP.saturating_mul(early_attempts.saturating_add(1)).min(LONGEST_EARLY_PAUSE) / 2;
+    (half + below(half, random)).max(attempt)
 }
 
 /// The longest pause after so many earlier failures in a row.
@@ -167,7 +249,11 @@ pub(crate) fn longest_pause(failures: u32) -> Duration {
 /// A pause after this many failures in a row. It is drawn from zero up, so that not all clients come back
 /// together.
 pub(crate) fn pause(failures: u32, random: u64) -> Duration {
-    let nanos = u64::try_from(longest_pause(failures).as_nanos()).unwrap_or(u64::MAX);
+    below(longest_pause(failures), random)
+}
+
+fn below(limit: Duration, random: u64) -> Duration {
+    let nanos = u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX);
     Duration::from_nanos(random % nanos.max(1))
 }
 
@@ -214,15 +300,4 @@ pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pauses_double_up_to_a_limit_and_are_drawn_from_zero_up() {
-        for (failures, longest) in [(0, 50), (1, 100), (5, 1_600), (6, 2_000), (u32::MAX, 2_000)] {
-            let longest = Duration::from_millis(longest);
-            assert_eq!(pause(failures, longest.as_nanos() as u64), Duration::ZERO);
-            assert_eq!(pause(failures, longest.as_nanos() as u64 - 1), longest - Duration::from_nanos(1));
-        }
-    }
-}
+mod tests;

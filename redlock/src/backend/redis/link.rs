@@ -107,6 +107,7 @@ async fn live(core: &Arc<Core>) -> Failure {
     let opened = async {
         let credentials = login::credentials(&core.dialer, &config).await?;
         let (connection, reader) = connection::open(&config, &core.dialer).await?;
+        core.state.on_opened();
         let noted = Arc::clone(core);
         let opened = Opened::start(core, connection, reader, move |micros, sent| noted.sample(micros, sent));
         let session = async {

@@ -4,22 +4,24 @@
 //! Clients sign the log of each process with a key that is written to the log alone. Replicas never get this
 //! key, and it is deleted from memory at once, so no snapshot has it. A restarted server that has the key has
 //! read the log of the process that the key names. The first client that finds the key removes it and signs
-//! again.
+//! again. A rewrite of the log drops the key, so one client [watches for rewrites](rewrite).
 //!
 //! Three cases remain undetected:
 //! * The log was cut, repaired or restored, and its last signature is recent.
 //! * Another process served without the log, for less than the longest TTL.
 //! * A replica copied the data before the removal, and lost its master before the removal reached it.
 
+mod rewrite;
+
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{FutureExt, join3, pending};
+use futures::future::{FutureExt, join, join3, pending};
 
 use super::connection::Connection;
 use super::identity::{Server, field};
-use super::link::{Core, load};
+use super::link::{Core, Session, load};
 use super::{keys, reply};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::Text;
@@ -67,15 +69,24 @@ pub(super) async fn keep_signed(core: &Core) -> Infallible {
     if !core.config.trust_aof {
         return pending().await;
     }
-    let durable_session = || core.state.now().session().filter(|session| session.durable).cloned();
+    join(sign_regularly(core), rewrite::watch(core)).await.0
+}
+
+async fn sign_regularly(core: &Core) -> Infallible {
+    let signed_session = || core.state.now().session().filter(|session| is_signed(session)).cloned();
     loop {
-        let max_ttl = durable_session().and_then(|session| Some(session.marker.marker()?.charter.max_ttl));
+        let max_ttl = signed_session().and_then(|session| Some(session.marker.marker()?.charter.max_ttl));
         let interval = max_ttl.unwrap_or_default() / 4;
         sleep(&*core.env, interval.clamp(MIN_SIGN_INTERVAL, MAX_SIGN_INTERVAL)).await;
-        if let Some(session) = durable_session().filter(|session| session.marker.marker().is_some()) {
+        if let Some(session) = signed_session() {
             sign(&session.connection, &session.server).await;
         }
     }
+}
+
+/// Whether clients sign the log of this session's server.
+fn is_signed(session: &Session) -> bool {
+    session.durable && session.marker.marker().is_some()
 }
 
 /// Whether the server has replayed the whole log of the process that wrote this marker.

@@ -8,7 +8,7 @@ use crate::engine::driver::Watching;
 use crate::engine::lease::RoundError;
 use crate::engine::queue::QueueTicket;
 use crate::id::Instant;
-use crate::protocol::Step;
+use crate::protocol::{RoundFailure, Step};
 
 impl Acquisition<'_> {
     pub(super) async fn back_off(&mut self, until: Instant) -> Step {
@@ -24,7 +24,13 @@ impl Acquisition<'_> {
     }
 
     pub(super) async fn sleep(&mut self, until: Instant) -> Step {
-        before(self.env(), Some(until), released_here(self.head.as_ref())).await;
+        let lacks_nodes =
+            self.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable);
+        tokio::select! {
+            biased;
+            _ = before(self.env(), Some(until), released_here(self.head.as_ref())) => {}
+            () = self.core.driver.until_reconnected(), if lacks_nodes => {}
+        }
         Step::Attempt
     }
 

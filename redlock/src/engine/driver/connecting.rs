@@ -1,11 +1,11 @@
-//! Waits for nodes that are still connecting, if their votes could change a failed round.
+//! Waits for nodes that are connecting, if their votes could change a failed round.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 
 use super::Driver;
 use crate::engine::report::{NodeReport, NodeVote};
@@ -14,6 +14,9 @@ use crate::node::{Identity, NodeError, NodeErrorKind, RefusalReason};
 
 /// A node that is not usable after this time counts as down.
 const MAX_WAIT: Duration = Duration::from_secs(2);
+/// The same for a node whose last connection was refused. Its server may have returned since, which an early
+/// attempt shows within this time.
+const MAX_WAIT_IF_REFUSED: Duration = Duration::from_millis(750);
 const MIN_PAUSE: Duration = Duration::from_millis(2);
 const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// Backends ping idle connections more often than this. A longer silence means that this process was frozen.
@@ -41,7 +44,36 @@ impl Outages {
     }
 }
 
+/// The end of the wait for one node.
+enum Awaited {
+    Usable(usize),
+    /// The node has had its full time.
+    InVain(usize),
+    /// The node is not about to connect, or the caller's time has run out.
+    Abandoned,
+}
+
 impl Driver {
+    /// Asks the disconnected nodes for an early attempt to connect.
+    pub(crate) fn hasten_connections(&self) {
+        self.nodes.iter().for_each(|node| drop(node.reconnect()));
+    }
+
+    /// Asks the disconnected nodes for early attempts, until one has connected and the rest cannot block a quorum.
+    /// Never completes if none is disconnected.
+    pub(crate) async fn until_reconnected(&self) {
+        let attempts = self.nodes.iter().filter_map(|node| node.reconnect());
+        let mut missing: FuturesUnordered<_> = attempts
+            .filter_map(|mut attempt| (&mut attempt).now_or_never().is_none().then_some(attempt))
+            .collect();
+        while let Some(outcome) = missing.next().await {
+            if outcome.is_ok() && !self.quorum.blocked_by(missing.len()) {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+
     /// Waits for the nodes that gave no vote because they are connecting or being checked. Returns whether a
     /// quorum is usable then, so that another round is worthwhile. Returns at once if they cannot make one.
     pub(crate) fn await_connections<'a>(
@@ -50,19 +82,26 @@ impl Driver {
         give_up_at: Option<Instant>,
     ) -> BoxFuture<'a, bool> {
         Box::pin(async move {
-            let limit = self.env.now().saturating_add(MAX_WAIT);
+            let started = self.env.now();
+            self.hasten_connections();
             let candidates =
                 round.iter().enumerate().filter(|(node, report)| self.may_vote(*node, &report.vote));
             let mut waits: FuturesUnordered<_> =
-                candidates.map(|(node, _)| self.await_connection(node, limit, give_up_at)).collect();
-            let mut connected = Vec::new();
+                candidates.map(|(node, _)| self.await_connection(node, started, give_up_at)).collect();
+            let (mut connected, mut absent) = (Vec::new(), Vec::new());
             while connected.len() + waits.len() >= self.quorum.size() {
-                let Some(node) = waits.next().await else { break };
-                connected.extend(node);
+                match waits.next().await {
+                    Some(Awaited::Usable(node)) => connected.push(node),
+                    Some(Awaited::InVain(node)) => absent.push(node),
+                    Some(Awaited::Abandoned) => {}
+                    None => break,
+                }
                 if self.count_granting(&connected) >= self.quorum.size() {
                     return true;
                 }
             }
+            // Only now is it an outage. Otherwise the next caller would not wait for a node that is being restarted.
+            absent.into_iter().for_each(|node| self.outages.begin(node));
             false
         })
     }
@@ -84,33 +123,45 @@ impl Driver {
             NodeErrorKind::Timeout => was_idle(),
             // The first clock that is read after a pause cannot be compared with others yet.
             NodeErrorKind::Clock => true,
-            _ => may_be_connecting(error),
+            _ => self.max_wait_after(node, error).is_some(),
         }
     }
 
-    /// Probes a node until it is usable, and returns it. `None` if it is down, or time has run out.
-    async fn await_connection(
-        &self,
-        node: usize,
-        limit: Instant,
-        give_up_at: Option<Instant>,
-    ) -> Option<usize> {
-        let deadline = give_up_at.map_or(limit, |at| at.min(limit));
-        let mut pause = MIN_PAUSE;
-        while self.env.now() < deadline && !self.latecomers.is_rejected(node) {
-            match self.survey([node], deadline.saturating_since(self.env.now())).await.pop()?.1 {
-                Ok(_) if self.latecomers.contains(node) => self.latecomers.knock(),
-                Ok(identity) if self.is_current(node, &identity) => return Some(node),
-                Err(error) if !may_be_connecting(&error) => break,
-                Ok(_) | Err(_) => {}
+    /// How long to wait for a node that has failed so. `None` if it is not about to connect. Asks it for an early
+    /// attempt.
+    fn max_wait_after(&self, node: usize, error: &NodeError) -> Option<Duration> {
+        use NodeErrorKind::{Disconnected, NotReady, Unreachable};
+        let attempts_early = self.nodes[node].reconnect().is_some();
+        match error.kind {
+            Disconnected | Unreachable if error.is_connection_refused() => {
+                attempts_early.then_some(MAX_WAIT_IF_REFUSED)
             }
-            self.env.sleep_until(self.env.now().saturating_add(pause).min(deadline)).await;
+            Disconnected | Unreachable | NotReady => Some(MAX_WAIT),
+            _ => None,
+        }
+    }
+
+    /// Probes a node until it is usable.
+    async fn await_connection(&self, node: usize, started: Instant, give_up_at: Option<Instant>) -> Awaited {
+        let mut limit = started.saturating_add(MAX_WAIT);
+        let deadline = |limit: Instant| give_up_at.map_or(limit, |at| at.min(limit));
+        let mut pause = MIN_PAUSE;
+        while self.env.now() < deadline(limit) && !self.latecomers.is_rejected(node) {
+            let timeout = deadline(limit).saturating_since(self.env.now());
+            let Some((_, probed)) = self.survey([node], timeout).await.pop() else { break };
+            match probed {
+                Ok(_) if self.latecomers.contains(node) => self.latecomers.knock(),
+                Ok(identity) if self.is_current(node, &identity) => return Awaited::Usable(node),
+                Ok(_) => {}
+                Err(error) => match self.max_wait_after(node, &error) {
+                    Some(wait) => limit = started.saturating_add(wait),
+                    None => break,
+                },
+            }
+            self.env.sleep_until(self.env.now().saturating_add(pause).min(deadline(limit))).await;
             pause = (pause * 2).min(MAX_PAUSE);
         }
-        if self.env.now() >= limit {
-            self.outages.begin(node);
-        }
-        None
+        if self.env.now() >= limit { Awaited::InVain(node) } else { Awaited::Abandoned }
     }
 
     /// Whether the probe has confirmed the known marker of a node. A node with another one reports no ceiling.
@@ -128,10 +179,4 @@ impl Driver {
         let obstacles = health.obstacles(&self.nodes, self.env.now());
         nodes.iter().filter(|&&node| obstacles.iter().all(|one| one.node != self.addresses[node])).count()
     }
-}
-
-fn may_be_connecting(error: &NodeError) -> bool {
-    use NodeErrorKind::{Disconnected, NotReady, Unreachable};
-    error.kind == NotReady
-        || (matches!(error.kind, Disconnected | Unreachable) && !error.is_connection_refused())
 }

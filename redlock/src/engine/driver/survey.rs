@@ -45,7 +45,11 @@ impl Driver {
         is_enough: impl Fn(&[IndexedReply<Inspection>]) -> bool,
     ) -> Vec<IndexedReply<Inspection>> {
         let looks = self.nodes.iter().map(|node| Arc::clone(node).inspect(name.clone())).enumerate();
-        self.ask_until(looks, timeout, is_enough).await
+        let replies = self.ask_until(looks, timeout, is_enough).await;
+        if self.quorum.blocked_by(replies.iter().filter(|(_, reply)| reply.is_err()).count()) {
+            self.hasten_connections();
+        }
+        replies
     }
 
     /// Asks a node for the names that somebody may have there. The timeout applies to each page.

@@ -69,6 +69,7 @@ impl Lease {
                 Err(ExtendError::Lost(reason))
             }
             Conclusion::Failed => {
+                driver.hasten_connections();
                 let nodes = driver.report(replies.votes(driver.nodes().len()));
                 self.failed(&nodes);
                 self.state().held()?;

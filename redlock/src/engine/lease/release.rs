@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::Lease;
 use super::subscription::{Subscriber, Subscription, Topic};
+use crate::engine::deadline::before;
 use crate::engine::error::{ReleaseError, release_end};
 use crate::engine::report::{NodeVote, Nodes};
 use crate::node::{Refusal, RefusalReason};
@@ -74,7 +75,8 @@ impl Lease {
         let mut backoff = Backoff::new(RETRY_INTERVAL);
         while self.inner().machine.session().release_state() != ReleaseState::Settled {
             let pause = backoff.pause(RoundFailure::Unreachable, env.jitter());
-            env.sleep_until(env.now().saturating_add(pause)).await;
+            // A restarted server may still have the key, which keeps others from a quorum.
+            before(env, Some(env.now().saturating_add(pause)), self.driver.until_reconnected()).await;
             self.step(Event::RetryReleases);
         }
     }

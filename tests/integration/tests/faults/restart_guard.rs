@@ -11,6 +11,8 @@ mod plans;
 mod reconnect;
 mod replay;
 mod replicas;
+mod rewrite;
+mod rolling;
 mod roster;
 mod switched;
 mod wrapped;
