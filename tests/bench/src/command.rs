@@ -9,8 +9,8 @@ use crate::peers::Peers;
 use crate::section::Section;
 use crate::yardstick::Effort;
 use crate::{
-    Result, contention, cost, distance, failover, hung, instructions, latency, machine, nodes, one_key,
-    permits, renewal, start, stores, throughput,
+    Result, contention, cost, distance, failover, hung, instructions, latency, machine, maintenance, nodes,
+    one_key, permits, renewal, start, stores, throughput,
 };
 
 /// Measures on servers that it starts itself on loopback; tables go to stdout, progress to stderr
@@ -63,6 +63,8 @@ enum What {
     /// One of the candidates
     #[command(hide = true)]
     FailoverCandidate(failover::candidate::Options),
+    /// Failed requests and time without a leader while nodes restart, beside etcd
+    Maintenance(maintenance::Effort),
     /// What a lock costs a node and the client
     Cost(cost::Effort),
     /// From the start of `redlock run` to that of its command; needs the command
@@ -82,7 +84,7 @@ impl What {
 }
 
 /// Every benchmark in the order of the document, and how little of it is enough to see that it works.
-const ALL: [(&str, &str); 14] = [
+const ALL: [(&str, &str); 15] = [
     ("latency", "--blocks 5 --cycles 10"),
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
     ("nodes", "--blocks 5 --cycles 5 --nodes 1,3 --tasks 1,2"),
@@ -95,6 +97,7 @@ const ALL: [(&str, &str); 14] = [
     ("permits", "--blocks 5 --tasks 3 --permits 2 --turns 2 --work-millis 2"),
     ("hung", "--blocks 5 --cycles 10 --tasks 1 --for 1s"),
     ("failover", "--resignations 2 --faults 1 --ttl 1s"),
+    ("maintenance", "--runs 1 --ttl 1s --down 100ms"),
     ("renewal", "--locks 20:1s --for 1s --bare 10"),
     ("stores", "--blocks 5 --cycles 2 --tasks 1"),
     ("cost", "--locks 1000"),
@@ -168,6 +171,7 @@ fn run(what: &What, peers: &Peers) -> Result<Section> {
         What::Renewal(effort) => renewal::run(effort),
         What::Hung(effort) => hung::run(effort),
         What::Failover(effort) => failover::run(effort),
+        What::Maintenance(effort) => maintenance::run(effort),
         What::Cost(effort) => cost::run(effort),
         What::Instructions(effort) => instructions::run(effort),
         What::Start(effort) => start::run(effort),

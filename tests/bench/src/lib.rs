@@ -20,6 +20,7 @@ pub mod instructions;
 pub mod latency;
 mod lines;
 pub mod machine;
+pub mod maintenance;
 pub mod nodes;
 pub mod one_key;
 pub mod peers;

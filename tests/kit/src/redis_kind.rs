@@ -36,15 +36,19 @@ impl RedisKind {
     /// # Panics
     /// If it has not been installed.
     pub fn options(self) -> RedisOptions {
-        let name = match self {
-            Self::Installed => return RedisServer::options(),
+        let Some(program) = self.pinned_program() else { return RedisServer::options() };
+        assert!(program.exists(), "{} is missing: `.ci/redis-servers` installs it", program.display());
+        RedisServer::options().program(program)
+    }
+
+    /// The path at which `.ci/redis-servers` installs this version. `None` for the machine's own server.
+    pub fn pinned_program(self) -> Option<PathBuf> {
+        Some(folder().join(match self {
+            Self::Installed => return None,
             Self::Redis6_2 => "redis-6.2",
             Self::Redis8_8 => "redis-8.8",
             Self::Valkey9_1 => "valkey-9.1",
-        };
-        let program = folder().join(name);
-        assert!(program.exists(), "{} is missing: `.ci/redis-servers` installs it", program.display());
-        RedisServer::options().program(program)
+        }))
     }
 }
 

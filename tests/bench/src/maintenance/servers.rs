@@ -1,0 +1,76 @@
+//! The operations that an operator has for any kind of server.
+
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use redlock::LocksBuilder;
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::Result;
+use crate::lines::PATIENCE;
+
+/// As many as etcd has members. The fewer nodes, the less a second absence is tolerated.
+pub(super) const NODES: usize = 3;
+
+/// The time from SIGTERM to SIGKILL, as in Docker.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Running servers that can grant.
+pub(super) trait Servers {
+    /// A client's configuration.
+    fn builder(&self) -> LocksBuilder;
+
+    /// The process of a node, while it runs.
+    fn pid(&self, node: usize) -> Option<u32>;
+
+    fn kill(&self, node: usize);
+
+    /// Starts these nodes together, and waits until they answer.
+    fn launch(&self, nodes: &[usize]) -> Result<()>;
+
+    /// Makes later starts use this program.
+    fn install(&self, _program: &Path) -> Result<()> {
+        Err("these servers cannot be upgraded".into())
+    }
+
+    /// Rewrites a node's log, and waits for the end.
+    fn rewrite_log(&self, _node: usize) -> Result<()> {
+        Err("these servers have no log to rewrite".into())
+    }
+
+    /// Runs `redlock wait`.
+    fn wait(&self, _command: &Path) -> Result<()> {
+        Err("these servers have no quarantine to wait for".into())
+    }
+
+    /// Stops a node as a service manager does.
+    fn stop(&self, node: usize) -> Result<()> {
+        let pid = self.pid(node).and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
+        kill_process(pid.ok_or("a server has ended by itself")?, Signal::TERM)?;
+        let signalled = Instant::now();
+        until("the server stops", || Ok(self.pid(node).is_none() || signalled.elapsed() > STOP_TIMEOUT))?;
+        self.kill(node);
+        Ok(())
+    }
+}
+
+/// Applies the TTL of `--ttl`.
+pub(super) fn with_ttl(builder: LocksBuilder, ttl: Option<Duration>) -> LocksBuilder {
+    match ttl {
+        Some(ttl) => builder.ttl(ttl).max_ttl(ttl),
+        None => builder,
+    }
+}
+
+/// Polls until a condition holds.
+pub(super) fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
+    let started = Instant::now();
+    while !holds()? {
+        if started.elapsed() > PATIENCE {
+            return Err(format!("not within {PATIENCE:?}: {what}").into());
+        }
+        thread::sleep(Duration::from_millis(5));
+    }
+    Ok(())
+}
