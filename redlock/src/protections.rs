@@ -106,9 +106,9 @@ protections! {
     late_admission,
     /// A provisional floor is raised when the other nodes are back. Until then no other floor relies on it.
     provisional_floor,
-    /// An extension restores the lock on a node that has lost its memory, or has never voted.
+    /// An extension restores the lock on a node that has lost its memory, or has not voted for a TTL.
     restore,
-    /// An extension does not restore the lock on a node that has lost the key but not its memory.
+    /// An extension does not restore the lock on a node that has lost the key early, but not its memory.
     restore_new_only,
     /// A vote counts only while the clock of its node is trusted.
     clock_guard,

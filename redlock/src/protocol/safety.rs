@@ -18,7 +18,7 @@
 //! | A late quorum grants nothing | `Round::is_late` | `validity_check` | `scenarios::late_replies` |
 //! | An extension never revives a lock | `LockSession::conclude` | `extend_in_time` | `scenarios::late_extension` |
 //! | A lock is lost when no quorum can have it | `Round::conclusion` | `lost_on_majority` | `scenarios::deleted_and_taken` |
-//! | An extension creates a key only in a memory that has not granted it | `NodeAccount::may_restore` | `restore`, `restore_new_only` | `scenarios::deleted_and_held_in_between` |
+//! | An extension creates a key only in a memory that has not granted it, or whose grants have run out | `NodeAccount::may_restore` | `restore`, `restore_new_only` | `scenarios::deleted_and_held_in_between` |
 //! | A release repeats until no request can take effect | `NodeAccount::is_settled` | `release_unknown`, `adopt_stragglers` | `settled_session_leaves_nothing` |
 //! | **lease** | | | |
 //! | A holder learns of a loss before the validity ends | `LeaseMachine::lost_at` | `lost_ahead` | `scenarios::told_late` |

@@ -31,6 +31,8 @@ pub(crate) struct LockSession {
     /// How many rounds were begun.
     begun: u32,
     valid_until: Instant,
+    /// The latest validity that any round has asked for.
+    asked_until: Instant,
     release: ReleaseState,
     /// The replies to releases, once a caller waits for them.
     releases: Option<Box<Releases>>,
@@ -92,6 +94,7 @@ impl LockSession {
             rounds: Vec::new(),
             begun: 0,
             valid_until: Instant::from_nanos(0),
+            asked_until: Instant::from_nanos(0),
             release: ReleaseState::NotStarted,
             releases: None,
         }
@@ -102,6 +105,12 @@ impl LockSession {
         self.nodes.iter_mut().for_each(|node| node.asked(times.deadline, times.keeps_for));
         let fencing = is_fenced.then(|| Fencing::new(self.quorum));
         self.begin(times.valid_until, Kind::Acquire { fencing, raised: NodeMask::default() })
+    }
+
+    /// Lets the next extension restore the key on nodes that have granted nothing for a whole TTL. The validity
+    /// does not rest on them, so they are like nodes that never voted.
+    pub(crate) fn lapse_grants(&mut self, now: Instant) {
+        self.nodes.iter_mut().for_each(|node| node.lapse(self.valid_until, now));
     }
 
     /// Begins to extend: every node is to be asked. `memories` are the current incarnations of the nodes.
@@ -128,6 +137,7 @@ impl LockSession {
 
     fn begin(&mut self, valid_until: Instant, kind: Kind) -> RoundId {
         self.begun = self.begun.wrapping_add(1);
+        self.asked_until = self.asked_until.max(valid_until);
         let id = RoundId(self.begun);
         let votes = VoteTally::new(self.quorum);
         self.rounds.reserve_exact(1);
@@ -148,6 +158,11 @@ impl LockSession {
         if let Some(leftover) = leftover.filter(|_| self.on.adopt_stragglers() || self.round(round).is_some())
         {
             self.record_leftover(node, leftover);
+        }
+        // The round of a late reply is forgotten, so its validity is overestimated.
+        let has_key = vote == Vote::Granted || matches!(leftover, Some(Leftover::Key(_)));
+        if let Some(account) = self.nodes.get_mut(node).filter(|_| has_key) {
+            account.granted(self.asked_until);
         }
         self.on_vote(round, node, vote, counter);
     }

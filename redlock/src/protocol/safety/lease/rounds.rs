@@ -91,6 +91,7 @@ impl LeaseMachine {
             Length::HalfTtl => Ttl::new(full.get() / 2).unwrap_or(full),
         };
         let (ttl, times) = self.times(wanted, self.session.valid_until(), drift, now);
+        self.session.lapse_grants(now);
         let (round, restore) = self.session.extend(&times, memories);
         // All tokens of the span belong to this lease, whoever holds it now.
         let raise_to = if on.fence_top() { self.top } else { self.token }.filter(|_| on.fence_extend());

@@ -84,3 +84,44 @@ fn handover_is_refused_when_unsafe_or_unfair() {
     assert_eq!(offer(Terms { at_least: Some(SECOND), ..PLAIN }, Event::Tick, 0), Outcome::Refused);
     assert_eq!(offer(PLAIN, Event::RaiseToken(FencingToken::new(20).unwrap()), 0), Outcome::Refused);
 }
+
+#[test]
+fn only_a_grant_that_has_run_out_is_restored() {
+    let (quorum, drift) = (Quorum::majority(3).unwrap(), DriftFactor::DEFAULT);
+    let (mut lease, Acquire { round, .. }) =
+        LeaseMachine::acquire(quorum, Protections::default(), drift, PLAIN, None, at(0));
+    let grant = |lease: &mut LeaseMachine, round, nodes: &[usize], leftover, now| {
+        for &node in nodes {
+            let _ = lease.step(
+                Event::Vote(VoteReply { round, node, vote: Vote::Granted, counter: Some(9), leftover }),
+                now,
+            );
+        }
+        let _ = lease.step(Event::Conclude { round, is_clock_trusted: true }, now);
+    };
+    grant(&mut lease, round, &[0, 1, 2], Some(Leftover::Key(None)), at(0));
+    let _ = lease.step(Event::Deliver, at(0));
+    // Node 2 is away from the start, and node 0 after second 12. The last renewal is too late.
+    let renewals: [(u64, &[usize], &[usize]); 7] = [
+        (4, &[], &[0, 1]),
+        (9, &[], &[0, 1]),
+        (12, &[2], &[0, 1, 2]),
+        (16, &[], &[1, 2]),
+        (21, &[], &[1, 2]),
+        (22, &[0], &[]),
+        (40, &[], &[]),
+    ];
+    for (second, restored, granting) in renewals {
+        let now = at(second * 1_000);
+        let Extension { round, restore, .. } = lease.extend(Length::FullTtl, &[None; 3], drift, now);
+        assert_eq!(
+            (0..3).filter(|&node| restore.contains(node)).collect::<Vec<_>>(),
+            restored,
+            "second {second}"
+        );
+        if restore.contains(2) {
+            grant(&mut lease, round, &[2], Some(Leftover::Key(None)), now);
+        }
+        grant(&mut lease, round, granting, None, now);
+    }
+}

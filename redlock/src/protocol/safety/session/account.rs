@@ -61,6 +61,8 @@ enum Granted {
     Never,
     /// In this incarnation, if the node has named it.
     In(Option<Incarnation>),
+    /// As `In`, but the grant has run out while other nodes kept the lock.
+    Lapsed(Option<Incarnation>),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -71,6 +73,8 @@ pub(super) struct NodeAccount {
     open: Traces,
     release: Release,
     granted: Granted,
+    /// No grant of this node has given a validity beyond this time.
+    granted_until: Instant,
     /// Every key of this owner has expired by this time.
     gone_at: Instant,
 }
@@ -101,13 +105,33 @@ impl NodeAccount {
         self.end_pause();
     }
 
-    /// Whether a node with this incarnation may create the key. A node that has lost only the key must not: the
-    /// lock was lost there.
+    /// Records a grant or an extension whose validity ends by `until`.
+    pub(super) fn granted(&mut self, until: Instant) {
+        self.granted_until = self.granted_until.max(until);
+        if let Granted::Lapsed(memory) = self.granted {
+            self.granted = Granted::In(memory);
+        }
+    }
+
+    /// Records that the lock, valid until `valid_until`, has outlived this node's grants, if it has.
+    pub(super) fn lapse(&mut self, valid_until: Instant, now: Instant) {
+        if let Granted::In(memory) = self.granted
+            && self.granted_until <= now
+            && now < valid_until
+        {
+            self.granted = Granted::Lapsed(memory);
+        }
+    }
+
+    /// Whether a node with this incarnation may create the key. A node that has lost only the key, before its
+    /// time, must not: the lock was lost there.
     pub(super) fn may_restore(&self, memory: Option<Incarnation>) -> bool {
+        let is_new = |then: Option<Incarnation>| then.zip(memory).is_some_and(|(then, now)| then != now);
         match self.granted {
             // An awaited request may have been granted, and its key lost since.
             Granted::Never => self.awaited == 0,
-            Granted::In(then) => then.zip(memory).is_some_and(|(then, now)| then != now),
+            Granted::Lapsed(then) => self.awaited == 0 || is_new(then),
+            Granted::In(then) => is_new(then),
         }
     }
 

@@ -61,3 +61,18 @@ fn a_node_whose_vote_is_still_on_its_way_is_not_given_a_key_that_it_has_lost() {
     world.sim.block_on(guard.extend()).unwrap();
     assert_eq!(world.holders(), [0, 1]);
 }
+
+#[test]
+fn lock_returns_to_nodes_that_were_away_for_a_ttl() {
+    let (world, client) = World::new(3);
+    let guard = world.try_acquire(&client).unwrap().unwrap();
+    for node in 0..3 {
+        client.cut(node);
+        world.sim.advance(2 * TTL);
+        assert!(guard.is_valid() && !world.holders().contains(&node));
+        client.links[node].set(Fault::none());
+    }
+    world.sim.advance(TTL);
+    assert!(guard.is_valid());
+    assert_eq!(world.holders(), [0, 1, 2]);
+}
