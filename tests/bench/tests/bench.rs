@@ -52,6 +52,7 @@ fn the_whole_suite_runs_and_writes_its_document() {
     assert_eq!(written_by_people(&text), written_by_people(&before));
     assert!(text.contains("**node-redlock was left out**: not asked for."), "{text}");
     assert!(text.contains("| fred, current-thread                   "), "{text}");
+    assert!(text.contains("3 replicas with a TTL and `maxExpiration` of 1s elect a leader"), "{text}");
     let pictures = files(&folder.path().join("performance"));
     assert_eq!(pictures, shown(&text));
     for picture in pictures {
