@@ -19,7 +19,9 @@ impl Acquisition<'_> {
 
     pub(super) async fn reconnect(&mut self) -> Step {
         let Some(failure) = &self.failure else { return Step::GiveUp };
-        let has_connected = self.core.driver.await_connections(&failure.nodes, self.request.deadline).await;
+        let ttl = self.request.options.terms.ttl.get();
+        let has_connected =
+            self.core.driver.await_connections(&failure.nodes, ttl, self.request.deadline).await;
         if has_connected { Step::Round } else { Step::GiveUp }
     }
 

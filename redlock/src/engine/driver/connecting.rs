@@ -15,7 +15,7 @@ use crate::node::{Identity, NodeError, NodeErrorKind, RefusalReason};
 /// A node that is not usable after this time counts as down.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 /// The same for a node whose last connection was refused. Its server may have returned since, which an early
-/// attempt shows within this time.
+/// attempt shows within this time. A lock with a short TTL waits for an eighth of that at most.
 const MAX_WAIT_IF_REFUSED: Duration = Duration::from_millis(750);
 const MIN_PAUSE: Duration = Duration::from_millis(2);
 const MAX_PAUSE: Duration = Duration::from_millis(50);
@@ -79,15 +79,16 @@ impl Driver {
     pub(crate) fn await_connections<'a>(
         &'a self,
         round: &'a [NodeReport],
+        ttl: Duration,
         give_up_at: Option<Instant>,
     ) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             let started = self.env.now();
             self.hasten_connections();
             let candidates =
-                round.iter().enumerate().filter(|(node, report)| self.may_vote(*node, &report.vote));
+                round.iter().enumerate().filter(|(node, report)| self.may_vote(*node, &report.vote, ttl));
             let mut waits: FuturesUnordered<_> =
-                candidates.map(|(node, _)| self.await_connection(node, started, give_up_at)).collect();
+                candidates.map(|(node, _)| self.await_connection(node, started, ttl, give_up_at)).collect();
             let (mut connected, mut absent) = (Vec::new(), Vec::new());
             while connected.len() + waits.len() >= self.quorum.size() {
                 match waits.next().await {
@@ -107,7 +108,7 @@ impl Driver {
     }
 
     /// Whether a node that has replied so may vote in a moment.
-    fn may_vote(&self, node: usize, vote: &NodeVote) -> bool {
+    fn may_vote(&self, node: usize, vote: &NodeVote, ttl: Duration) -> bool {
         let error = match vote {
             NodeVote::Refused(refusal) => return refusal.reason != RefusalReason::Quarantined,
             NodeVote::Granted | NodeVote::Pending => return !self.outages.contains(node),
@@ -123,18 +124,18 @@ impl Driver {
             NodeErrorKind::Timeout => was_idle(),
             // The first clock that is read after a pause cannot be compared with others yet.
             NodeErrorKind::Clock => true,
-            _ => self.max_wait_after(node, error).is_some(),
+            _ => self.max_wait_after(node, error, ttl).is_some(),
         }
     }
 
     /// How long to wait for a node that has failed so. `None` if it is not about to connect. Asks it for an early
     /// attempt.
-    fn max_wait_after(&self, node: usize, error: &NodeError) -> Option<Duration> {
+    fn max_wait_after(&self, node: usize, error: &NodeError, ttl: Duration) -> Option<Duration> {
         use NodeErrorKind::{Disconnected, NotReady, Unreachable};
         let attempts_early = self.nodes[node].reconnect().is_some();
         match error.kind {
             Disconnected | Unreachable if error.is_connection_refused() => {
-                attempts_early.then_some(MAX_WAIT_IF_REFUSED)
+                attempts_early.then_some(MAX_WAIT_IF_REFUSED.min(ttl / 8))
             }
             Disconnected | Unreachable | NotReady => Some(MAX_WAIT),
             _ => None,
@@ -142,7 +143,13 @@ impl Driver {
     }
 
     /// Probes a node until it is usable.
-    async fn await_connection(&self, node: usize, started: Instant, give_up_at: Option<Instant>) -> Awaited {
+    async fn await_connection(
+        &self,
+        node: usize,
+        started: Instant,
+        ttl: Duration,
+        give_up_at: Option<Instant>,
+    ) -> Awaited {
         let mut limit = started.saturating_add(MAX_WAIT);
         let deadline = |limit: Instant| give_up_at.map_or(limit, |at| at.min(limit));
         let mut pause = MIN_PAUSE;
@@ -153,7 +160,7 @@ impl Driver {
                 Ok(_) if self.latecomers.contains(node) => self.latecomers.knock(),
                 Ok(identity) if self.is_current(node, &identity) => return Awaited::Usable(node),
                 Ok(_) => {}
-                Err(error) => match self.max_wait_after(node, &error) {
+                Err(error) => match self.max_wait_after(node, &error, ttl) {
                     Some(wait) => limit = started.saturating_add(wait),
                     None => break,
                 },
