@@ -97,7 +97,7 @@ const ALL: [(&str, &str); 15] = [
     ("permits", "--blocks 5 --tasks 3 --permits 2 --turns 2 --work-millis 2"),
     ("hung", "--blocks 5 --cycles 10 --tasks 1 --for 1s"),
     ("failover", "--resignations 2 --faults 1 --ttl 1s"),
-    ("maintenance", "--runs 1 --ttl 1s --down 100ms"),
+    ("maintenance", "--runs 1 --rate 5 --ttl 1s --down 100ms"),
     ("renewal", "--locks 20:1s --for 1s --bare 10"),
     ("stores", "--blocks 5 --cycles 2 --tasks 1"),
     ("cost", "--locks 1000"),

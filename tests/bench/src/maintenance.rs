@@ -21,7 +21,7 @@ use super::table::Table;
 use event::Event;
 use history::Outcome;
 use redis::{Persistence, Redis, Upgrade};
-use replicas::{NAMES, RATE, REPLICAS, Replicas, WORK};
+use replicas::{NAMES, REPLICAS, Replicas, WORK};
 use servers::{NODES, Servers};
 
 /// How much to measure.
@@ -33,13 +33,16 @@ pub struct Effort {
     /// Runs at the same time; they mostly sleep
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
     pub parallel: u32,
+    /// Requests a second, of all replicas together
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub rate: u32,
     /// How long a request waits for its lock; with 0s it makes one attempt
     #[arg(long, default_value = "1s", value_name = "DURATION", value_parser = humantime::parse_duration)]
     pub wait: Duration,
     /// How long a node is down in a slow rolling restart
     #[arg(long, default_value = "12s", value_name = "DURATION", value_parser = humantime::parse_duration)]
     pub down: Duration,
-    /// The TTL and maxExpiration, instead of the defaults
+    /// The TTL and maxExpiration, instead of the defaults; nodeTimeout is then half of it
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     pub ttl: Option<Duration>,
     /// Only the rows whose name contains this text
@@ -81,7 +84,7 @@ impl Row {
             #[cfg(feature = "etcd")]
             Store::Etcd => Box::new(etcd::Etcd::start(effort.ttl)?),
         };
-        let replicas = Replicas::start(&*servers, effort.wait)?;
+        let replicas = Replicas::start(&*servers, effort.rate, effort.wait)?;
         drop(turn);
         replicas.warm_up();
         let returned = self.event.carry_out(&*servers)?;
@@ -201,10 +204,11 @@ fn method(effort: &Effort) -> [String; 3] {
         Duration::ZERO => "its one attempt finds no quorum".to_owned(),
         wait => format!("it gets no lock within {wait:?}"),
     };
+    let rate = effort.rate;
     let build = if cfg!(debug_assertions) { " The build is not optimised." } else { "" };
     [
         format!(
-            "{REPLICAS} replicas with {settings} elect a leader, and make {RATE} requests a second together. Each request holds one of \
+            "{REPLICAS} replicas with {settings} elect a leader, and make {rate} requests a second together. Each request holds one of \
              {NAMES} locks for {WORK:?}. It fails if {patience}, or loses its lock. No lock had two holders, and fencing tokens rose."
         ),
         format!(

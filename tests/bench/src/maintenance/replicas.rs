@@ -16,8 +16,6 @@ use super::servers::{Servers, until};
 use crate::Result;
 
 pub(super) const REPLICAS: usize = 3;
-/// Requests a second, of all replicas together.
-pub(super) const RATE: u32 = 30;
 /// The locks are few, so that replicas compete for them.
 pub(super) const NAMES: usize = 4;
 pub(super) const WORK: Duration = Duration::from_millis(20);
@@ -42,7 +40,7 @@ pub(super) struct Replicas {
 
 impl Replicas {
     /// Returns when the service has a leader. `wait` limits each request.
-    pub(super) fn start(servers: &dyn Servers, wait: Duration) -> Result<Self> {
+    pub(super) fn start(servers: &dyn Servers, rate: u32, wait: Duration) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let first = runtime.block_on(servers.builder().init())?;
         let ttl = first.ttl();
@@ -56,7 +54,7 @@ impl Replicas {
         }
         until("a replica leads", || Ok(recorder.history().leaders > 0))?;
         let ready = Instant::now();
-        tasks.spawn_on(serve(replicas, wait, recorder.clone()), runtime.handle());
+        tasks.spawn_on(serve(replicas, rate, wait, recorder.clone()), runtime.handle());
         Ok(Self { runtime, tasks, recorder, ttl, ready })
     }
 
@@ -105,8 +103,8 @@ impl Drop for Leading {
 }
 
 /// Starts requests at a fixed rate, however long they take.
-async fn serve(replicas: Vec<Locks>, wait: Duration, recorder: Recorder) {
-    let mut ticks = tokio::time::interval(Duration::from_secs(1) / RATE);
+async fn serve(replicas: Vec<Locks>, rate: u32, wait: Duration, recorder: Recorder) {
+    let mut ticks = tokio::time::interval(Duration::from_secs(1) / rate);
     let mut requests = JoinSet::new();
     for locks in replicas.iter().cycle() {
         ticks.tick().await;

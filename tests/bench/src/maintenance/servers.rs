@@ -58,7 +58,7 @@ pub(super) trait Servers {
 /// Applies the TTL of `--ttl`.
 pub(super) fn with_ttl(builder: LocksBuilder, ttl: Option<Duration>) -> LocksBuilder {
     match ttl {
-        Some(ttl) => builder.ttl(ttl).max_ttl(ttl),
+        Some(ttl) => builder.ttl(ttl).max_ttl(ttl).node_timeout(ttl / 2),
         None => builder,
     }
 }
