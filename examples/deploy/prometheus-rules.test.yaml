@@ -15,6 +15,7 @@ tests:
       - {series: 'redlock_releases_total{job="a", instance="1", outcome="not_held"}', values: '0x80'}
       - {series: 'redlock_acquire_seconds_count{job="a", instance="1", outcome="acquired"}', values: '0+9x80'}
       - {series: 'redlock_acquire_seconds_count{job="a", instance="1", outcome="unavailable"}', values: '0x80'}
+      - {series: 'redlock_acquire_seconds_count{job="a", instance="1", outcome="overloaded"}', values: '0x80'}
       - {series: 'redlock_renewal_seconds_count{job="a", instance="1", outcome="failed"}', values: '0x80'}
       - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="1"}', values: '0+9x80'}
       - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="+Inf"}', values: '0+9x80'}
@@ -48,6 +49,7 @@ tests:
       - {series: 'redlock_losses_total{job="a", instance="1", reason="superseded"}', values: '0x60 1x20'}
       - {series: 'redlock_releases_total{job="a", instance="1", outcome="not_held"}', values: '0x60 1x20'}
       - {series: 'redlock_acquire_seconds_count{job="a", instance="1", outcome="unavailable"}', values: '0x60 0+1x20'}
+      - {series: 'redlock_acquire_seconds_count{job="a", instance="1", outcome="overloaded"}', values: '0x60 0+1x20'}
       - {series: 'redlock_renewal_seconds_count{job="a", instance="1", outcome="failed"}', values: '0x60 0+1x20'}
       - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="5"}', values: '0+1x80'}
       - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="30"}', values: '0+9x80'}
@@ -72,6 +74,7 @@ tests:
           - {labels: '{alertname="RedlockLockLost"}', value: 1}
           - {labels: '{alertname="RedlockNotHeldAtRelease"}', value: 1}
           - {labels: '{alertname="RedlockUnavailable"}', value: 1}
+          - {labels: '{alertname="RedlockClientOverloaded"}', value: 1}
           - {labels: '{alertname="RedlockRenewalsFail"}', value: 1}
           - {labels: '{alertname="RedlockWaitsLong"}', value: 1}
           - {labels: '{alertname="RedlockReleasesPileUp"}', value: 1}

@@ -22,6 +22,12 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} cannot acquire locks: too few nodes answer"
+      - alert: RedlockClientOverloaded
+        expr: sum by (job, instance) (increase(redlock_acquire_seconds_count{outcome="overloaded"}[5m])) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} asks for more locks than it can acquire in time"
       - alert: RedlockRenewalsFail
         expr: sum by (job, instance) (rate(redlock_renewal_seconds_count{outcome="failed"}[5m])) > 0
         for: 2m

@@ -2,6 +2,7 @@
 //! the nodes.
 
 pub(crate) mod acquisition;
+mod coalescing;
 pub(crate) mod core;
 pub(crate) mod deadline;
 pub(crate) mod driver;
@@ -10,6 +11,7 @@ pub(crate) mod health;
 pub(crate) mod holder;
 pub(crate) mod lease;
 pub(crate) mod lease_guard;
+mod line;
 pub(crate) mod look;
 pub(crate) mod monitor;
 pub(crate) mod node_set;
@@ -18,6 +20,7 @@ pub(crate) mod open_leases;
 pub(crate) mod period;
 pub(crate) mod preflight;
 pub(crate) mod queue;
+mod readers;
 pub(crate) mod readiness;
 pub(crate) mod renewal;
 pub(crate) mod report;
@@ -27,4 +30,5 @@ pub(crate) mod sequence;
 pub(crate) mod settings;
 pub(crate) mod start;
 pub(crate) mod surveys;
+mod throttle;
 pub(crate) mod wait_queue;

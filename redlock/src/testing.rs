@@ -26,6 +26,11 @@ pub fn owners_of(held: &crate::Held) -> Vec<crate::OwnerToken> {
     held.holds.iter().map(|hold| hold.lease.owner).collect()
 }
 
+/// The number of rounds that had to wait because these locks had too many in flight.
+pub fn throttled_rounds(locks: &crate::Locks) -> u64 {
+    locks.core.throttle.arrivals()
+}
+
 /// The lock behind a leadership.
 pub fn held_of(term: &crate::Term) -> crate::Held {
     term.held.clone()

@@ -411,6 +411,14 @@ impl LocksBuilder {
         self
     }
 
+    /// Fixes the number of acquisitions that ask the nodes at a time, so that a few tasks cause an
+    /// [overload](crate::AcquireError::is_overloaded). It is kept within 1 to 2,048.
+    #[cfg(feature = "testing")]
+    pub fn max_rounds(mut self, rounds: usize) -> Self {
+        self.settings.max_rounds = Some(rounds);
+        self
+    }
+
     /// Switches safeguards off, to demonstrate what they prevent.
     #[cfg(feature = "testing")]
     pub fn protections(mut self, protections: Protections) -> Self {

@@ -43,6 +43,10 @@ impl fmt::Display for Why<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match readiness_of(self.0) {
             Some(readiness) => readiness.fmt(f),
+            None if self.0.is_empty() => f.write_str(
+                "this client is overloaded: its tasks ask for more locks than it can acquire in time; ask for fewer at \
+                 once, or wait longer",
+            ),
             None => write!(f, "no quorum of nodes agrees ({})", Nodes(self.0)),
         }
     }
@@ -215,6 +219,8 @@ pub enum AcquireError {
     },
     /// Too few nodes replied or may grant, so it is not known whether the lock is free.
     /// [`AcquireError::readiness`] says which nodes are the problem, and until when.
+    ///
+    /// This is also returned if the client is [overloaded](AcquireError::is_overloaded).
     #[error("{name} was not acquired in {waited:.1?} and {}: {}", Attempts(*attempts), Why(nodes))]
     Unavailable {
         /// The lock.
@@ -224,7 +230,7 @@ pub enum AcquireError {
         /// How many rounds it made.
         attempts: u32,
         /// The nodes' replies in the last round, or in the one before it if the wait limit left them no
-        /// time to reply.
+        /// time to reply. Empty if the client is overloaded.
         nodes: Vec<NodeReport>,
     },
     /// The node set was changed, and these locks still have the earlier list. They can acquire nothing any

@@ -308,7 +308,8 @@ impl Lock {
     /// after short random pauses, up to 16 times, so that one of them wins. If a node of the holder is down, it can
     /// take a few [node timeouts](crate::LocksBuilder::node_timeout) to tell the holder from such clients.
     /// When it first finds too few nodes connected, it waits up to 2 s for them, because they may be restarting.
-    /// [`wait_at_most`](Lock::wait_at_most) and [`retries`](Lock::retries) have no effect.
+    /// In an [overloaded](AcquireError::is_overloaded) client it waits for its turn to ask, for up to a second or two
+    /// node timeouts. [`wait_at_most`](Lock::wait_at_most) and [`retries`](Lock::retries) have no effect.
     ///
     /// Cancel safe, as [`acquire`](Lock::acquire).
     ///

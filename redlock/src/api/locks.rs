@@ -41,7 +41,7 @@ use crate::telemetry::events;
 /// parent's lock.
 #[derive(Clone)]
 pub struct Locks {
-    core: Arc<Core>,
+    pub(crate) core: Arc<Core>,
 }
 
 impl Locks {

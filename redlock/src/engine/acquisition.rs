@@ -1,6 +1,7 @@
 //! Runs one acquisition: carries out the steps that [`Waiter`] decides.
 
 mod local;
+mod overload;
 mod pauses;
 mod request;
 mod turn;
@@ -8,6 +9,7 @@ mod turn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::engine::coalescing::Member;
 use crate::engine::core::Core;
 use crate::engine::deadline::before;
 use crate::engine::driver::Watching;
@@ -15,7 +17,9 @@ use crate::engine::lease::{Claim, Hold, Lease, RoundError, RoundOutcome};
 use crate::engine::lease_guard::LeaseGuard;
 use crate::engine::look::LockView;
 use crate::engine::queue::{LockKind, QueueTicket};
+use crate::engine::readers::ReaderTicket;
 use crate::engine::report::readiness_of;
+use crate::engine::throttle::RoundPermit;
 use crate::engine::wait_queue::Enqueued;
 use crate::env::{Env, RandomError, fresh_owner};
 use crate::id::{Instant, OwnerToken};
@@ -34,6 +38,8 @@ pub(crate) struct Acquired {
 pub(crate) enum NotAcquired {
     /// A limit was reached, or waiting cannot help. [`Acquisition::failure`] has the details.
     GaveUp,
+    /// A limit was reached because too many other rounds were in flight.
+    Overloaded,
     ShutDown,
     NodeSetChanged {
         ours: u64,
@@ -68,6 +74,10 @@ pub(crate) struct Acquisition<'a> {
     waiter: Waiter<OwnerId>,
     /// The head of the local queue. Readers, and acquisitions with a priority or a limit of retries, have none.
     head: Option<QueueTicket<'a>>,
+    /// The place in the local queue of readers.
+    reader: Option<ReaderTicket<'a>>,
+    /// The time spent waiting for room among the rounds in flight.
+    throttled: Duration,
     /// The place in the wait queue of the nodes, from the first round on.
     enqueued: Option<Enqueued>,
     /// One for each slot, while it waits without that queue.
@@ -93,6 +103,8 @@ impl<'a> Acquisition<'a> {
                 entry_lifetime: core.has_wait_queue.then(|| QueuePlace::lifetime(request.options.terms.ttl)),
             }),
             head: None,
+            reader: None,
+            throttled: Duration::ZERO,
             enqueued: None,
             watching: Vec::new(),
             outage: Outage::None,
@@ -112,10 +124,15 @@ impl<'a> Acquisition<'a> {
             }
         };
         // The next waiter need not wait for the diagnosis of a failure.
+        self.leave_queues();
+        result
+    }
+
+    fn leave_queues(&mut self) {
         self.enqueued = None;
         self.head = None;
+        self.reader = None;
         self.watching.clear();
-        result
     }
 
     async fn carry_out(&mut self, step: Step) -> Result<Progress, NotAcquired> {
@@ -142,7 +159,9 @@ impl<'a> Acquisition<'a> {
 
     async fn begin_attempt(&mut self) -> Result<Progress, NotAcquired> {
         let core = self.core;
-        if self.request.queues_locally() {
+        if self.request.key.kind == LockKind::Shared && self.request.max_retries.is_none() {
+            interruptible(core, self.request.deadline, self.wait_for_readers()).await?;
+        } else if self.request.queues_locally() {
             let handed_over = interruptible(core, self.request.deadline, self.wait_for_turn());
             if let Some(acquired) = handed_over.await? {
                 return Ok(Progress::Done(acquired));
@@ -155,20 +174,37 @@ impl<'a> Acquisition<'a> {
         Ok(Progress::Next(self.waiter.begin_attempt(is_held_here, self.env().jitter())))
     }
 
+    /// Makes a round when there is room for it, or takes the refusal of another caller's round.
     async fn round(&mut self) -> Result<Progress, NotAcquired> {
         let core = self.core;
-        let owner = match self.last_owner {
-            Some(owner) if !core.driver.protections.fresh_owner() => owner,
-            _ => fresh_owner(self.env()).map_err(NotAcquired::Random)?,
+        if self.is_in_the_way() {
+            return Err(Box::pin(self.make_way()).await);
+        }
+        let mut member = None;
+        if self.request.max_retries.is_some() {
+            let (joined, refusal) =
+                core.coalescer.join(&self.request.names()[self.slot()], self.request.options.mode());
+            if let Some(refusal) = refusal
+                && let Some(failure) = Box::pin(self.wait_for_refusal(&joined, refusal)).await?
+            {
+                self.last_owner = Some(failure.owner());
+                return Ok(Progress::Next(self.on_failure(failure)));
+            }
+            member = Some(joined);
+        }
+        let permit = match core.throttle.try_enter() {
+            Some(permit) => permit,
+            None => Box::pin(self.wait_for_room()).await?,
         };
-        self.last_owner = Some(owner);
-        self.span.round();
-        let hint = core.driver.hint();
-        let queue = self.ticket_for_round(hint);
-        let Request { key, options, deadline, .. } = &self.request;
-        let name = self.request.names()[self.slot()].clone();
-        match Lease::acquire(core, Claim { name, owner, hint, queue, give_up_at: *deadline }, options).await {
+        member.iter_mut().for_each(Member::begin_round);
+        let claim = self.claim(permit)?;
+        match Lease::acquire(core, claim, &self.request.options).await {
             RoundOutcome::Granted(lease) => {
+                member.into_iter().for_each(Member::granted);
+                let key = &self.request.key;
+                if key.kind == LockKind::Shared {
+                    lease.lease.keep_slot(core.readers.granted(&key.name, self.reader.take().as_ref()));
+                }
                 // A holder keeps its place, so that the next waiter is woken once, by the release. Behind a permit, the
                 // next waiter may get another slot. Nobody waits for one particular reader.
                 let enqueued = self.enqueued.take().filter(|_| key.kind == LockKind::Exclusive);
@@ -179,9 +215,33 @@ impl<'a> Acquisition<'a> {
                 // The caller was not polled for much of the validity.
                 Ok(self.take(guard).await.map_or(Progress::Next(Step::Round), Progress::Done))
             }
-            RoundOutcome::Failed(failure) => Ok(Progress::Next(self.on_failure(failure))),
+            RoundOutcome::Failed(failure) if self.is_due_to_overload(&failure) => {
+                Err(NotAcquired::Overloaded)
+            }
+            RoundOutcome::Failed(failure) => {
+                // Other callers may have more time, or another TTL, so they share no outage.
+                if let Some(member) = member.filter(|_| failure.cause != RoundFailure::Unreachable) {
+                    member.refused(&failure);
+                }
+                Ok(Progress::Next(self.on_failure(failure)))
+            }
             RoundOutcome::ShutDown => Err(NotAcquired::ShutDown),
         }
+    }
+
+    /// The input of a round that is sent now.
+    fn claim(&mut self, permit: RoundPermit) -> Result<Claim, NotAcquired> {
+        let core = self.core;
+        let owner = match self.last_owner {
+            Some(owner) if !core.driver.protections.fresh_owner() => owner,
+            _ => fresh_owner(self.env()).map_err(NotAcquired::Random)?,
+        };
+        self.last_owner = Some(owner);
+        self.span.round();
+        let hint = core.driver.hint();
+        let queue = self.ticket_for_round(hint);
+        let name = self.request.names()[self.slot()].clone();
+        Ok(Claim { name, owner, hint, queue, give_up_at: self.request.deadline, permit })
     }
 
     fn on_failure(&mut self, failure: RoundError) -> Step {
@@ -192,6 +252,10 @@ impl<'a> Acquisition<'a> {
             is_permanent: failure.is_permanent(),
         };
         let step = self.waiter.on_failure(&round, self.env().jitter());
+        let step = if step == Step::GiveUp { step } else { self.requeue_reader(&failure).unwrap_or(step) };
+        if failure.cause == RoundFailure::Unreachable && !failure.cut_short {
+            self.core.throttle.note_outage(failure.started, &failure.nodes);
+        }
         // A round that ran out of time says less about the nodes than the one before it.
         let had_no_time = failure.cut_short && failure.cause == RoundFailure::Unreachable;
         if !had_no_time || self.failure.is_none() {

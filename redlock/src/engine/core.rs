@@ -6,15 +6,19 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
+use crate::engine::coalescing::Coalescer;
 use crate::engine::deadline::before;
 use crate::engine::driver::Driver;
 use crate::engine::holder::HolderInfo;
 use crate::engine::monitor::NodeMonitor;
 use crate::engine::open_leases::OpenLeases;
 use crate::engine::queue::LocalQueue;
+use crate::engine::readers::Readers;
 use crate::engine::renewal::Renewal;
 use crate::engine::settings::Settings;
 use crate::engine::surveys::Surveys;
+use crate::engine::throttle::Throttle;
+use crate::protocol::RoundLimit;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
 #[derive(Debug)]
@@ -26,6 +30,9 @@ pub(crate) struct Core {
     pub(crate) renewal: Arc<Renewal>,
     /// Releases in the background keep only the queue alive. The core must be dropped with its last user.
     pub(crate) queue: Arc<LocalQueue>,
+    pub(crate) readers: Arc<Readers>,
+    pub(crate) coalescer: Coalescer,
+    pub(crate) throttle: Arc<Throttle>,
     /// Whether waiters use the wait queue of the nodes.
     pub(crate) has_wait_queue: bool,
     pub(crate) surveys: Arc<Surveys>,
@@ -46,7 +53,9 @@ impl Core {
             NodeMonitor::start(&driver, Arc::clone(&renewal));
         }
         let by = settings.describe_holder.then(|| HolderInfo::of_process(settings.holder_pid()));
+        let limit = RoundLimit::new(settings.steps, settings.max_rounds);
         Arc::new(Self {
+            throttle: Throttle::new(Arc::clone(&driver.env), driver.meters.clone(), limit),
             has_wait_queue: settings.wait_queue && driver.has_queue(),
             surveys: Surveys::new(&driver),
             driver,
@@ -54,6 +63,8 @@ impl Core {
             by,
             renewal,
             queue: Arc::default(),
+            readers: Arc::default(),
+            coalescer: Coalescer::default(),
             open_leases: OpenLeases::new(),
             closed: AtomicBool::new(false),
             closing: Notify::new(),

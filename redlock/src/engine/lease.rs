@@ -17,13 +17,15 @@ use tokio::sync::Notify;
 
 use crate::engine::driver::Driver;
 use crate::engine::holder::HolderInfo;
+use crate::engine::readers::ReaderSlot;
 use crate::engine::report::NodeReport;
+use crate::engine::throttle::RoundPermit;
 use crate::engine::wait_queue::QueueEntries;
 use crate::env::Env;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::LockMode;
 use crate::protocol::LostReason;
-use crate::protocol::safety::lease::{Actions, Change, End, Event, LeaseMachine, Outcome};
+use crate::protocol::safety::lease::{Actions, Change, End, Event, LeaseMachine, Outcome, State};
 use crate::protocol::safety::session::{NextRequest, ReleaseEvent};
 use crate::telemetry::events;
 
@@ -42,6 +44,8 @@ pub(crate) struct Lease {
     node_timeout: Duration,
     /// The time that nodes keep the fencing counter beyond the lease.
     retention: Duration,
+    /// The time of the first request.
+    started: Instant,
     /// The deadline of the acquisition.
     give_up_at: Option<Instant>,
     /// [`Driver::own_moves`] before the first request.
@@ -62,6 +66,10 @@ struct Inner {
     info: HolderInfo,
     /// The replies to the last extension, if it has failed.
     failed_renewal: Option<Vec<NodeReport>>,
+    /// The room of the first round, while that is in flight.
+    permit: Option<RoundPermit>,
+    /// The entry of a reader, until it is released or lost.
+    reader: Option<ReaderSlot>,
 }
 
 impl Lease {
@@ -102,8 +110,11 @@ impl Lease {
         }
         let result = record(&mut inner, actions.outcome);
         let wakers = inner.take_wakers(now);
+        let reader = inner.reader.take_if(|_| matches!(actions.change, Some(Change::Ended { .. })));
         drop(inner);
         self.carry_out(actions, now);
+        // The next reader asks behind the release.
+        drop(reader);
         wakers.iter().for_each(Waker::wake_by_ref);
         result
     }
@@ -137,6 +148,14 @@ impl Lease {
         }
         if let Some(Change::Ended { lost: Some(reason), .. }) = change {
             events::lock_lost(&self.name, reason);
+        }
+    }
+
+    /// Keeps the slot of a reader until the lease ends, even if its guard is never dropped.
+    pub(crate) fn keep_slot(&self, slot: ReaderSlot) {
+        let mut inner = self.inner();
+        if !matches!(inner.machine.state(), State::Lost { .. } | State::Released) {
+            inner.reader = Some(slot);
         }
     }
 

@@ -30,7 +30,7 @@ pub(crate) struct QueueKey {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LockKind {
     Exclusive,
-    /// Readers never enter the local queue: a writer must not be handed a shared lease.
+    /// Readers have a queue of their own (`readers.rs`): a writer must not be handed a shared lease.
     Shared,
     Semaphore {
         permits: u32,
@@ -298,6 +298,11 @@ impl QueueTicket<'_> {
         if let Some(line) = self.queue.state().lines.get_mut(self.id) {
             line.entries = Arc::downgrade(entries);
         }
+    }
+
+    /// The number of callers in the line.
+    pub(crate) fn waiting(&self) -> usize {
+        self.queue.state().lines.get(self.id).map_or(0, |line| line.waiting)
     }
 
     /// The latest release by a holder from this queue.

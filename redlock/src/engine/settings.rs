@@ -34,6 +34,8 @@ pub(crate) struct Settings {
     /// How many times a lease is handed to the next waiter of this process before others may ask; 0 for
     /// never.
     pub(crate) handoff: u32,
+    /// A fixed limit for the rounds of acquire in flight; `None` for one that adapts to the nodes.
+    pub(crate) max_rounds: Option<usize>,
     /// Whether waiters use the wait queue of nodes that have one.
     pub(crate) wait_queue: bool,
     pub(crate) takeover_delay: Duration,
@@ -78,6 +80,7 @@ impl Settings {
             wait_limit: None,
             renew_limit: None,
             handoff: DEFAULT_HANDOFF,
+            max_rounds: None,
             wait_queue: true,
             takeover_delay: Duration::ZERO,
             fencing: Some(DEFAULT_FENCING_RETENTION),

@@ -2,4 +2,6 @@
 
 pub(super) mod backoff;
 pub(super) mod failure;
+pub(super) mod load;
+pub(super) mod readers;
 pub(super) mod waiter;

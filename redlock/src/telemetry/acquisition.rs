@@ -16,6 +16,8 @@ pub(crate) enum Outcome {
     Busy,
     /// Too few nodes replied.
     Unavailable,
+    /// The client had too many rounds in flight.
+    Overloaded,
     /// No round could start: the locks were shut down, or no owner token could be drawn.
     Failed,
     /// The future was dropped.
@@ -24,7 +26,8 @@ pub(crate) enum Outcome {
 
 impl Outcome {
     /// The labels, in the order of the variants.
-    pub(super) const LABELS: [&str; 5] = ["acquired", "busy", "unavailable", "failed", "cancelled"];
+    pub(super) const LABELS: [&str; 6] =
+        ["acquired", "busy", "unavailable", "overloaded", "failed", "cancelled"];
 }
 
 /// Reports the acquisition when it is dropped. The outcome is "cancelled" unless [`AcquisitionSpan::end`] was

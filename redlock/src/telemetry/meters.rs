@@ -21,6 +21,7 @@ struct Handles {
     acquire_wait: Histogram,
     acquire_rounds: Histogram,
     waiters: Gauge,
+    throttled: Gauge,
     locks_held: Gauge,
     hold: Vec<Histogram>,
     handovers: Counter,
@@ -117,6 +118,7 @@ impl Meters {
             acquire_wait: names::ACQUIRE_WAIT.histogram([]),
             acquire_rounds: names::ACQUIRE_ROUNDS.histogram([]),
             waiters: names::WAITERS.gauge([]),
+            throttled: names::THROTTLED.gauge([]),
             locks_held: names::LOCKS_HELD.gauge([]),
             hold: each(EndLabel::LABELS, &|end| names::HOLD.histogram([("end", end)])),
             handovers: names::HANDOVERS.counter([]),
@@ -147,6 +149,15 @@ impl Meters {
 
     pub(super) fn waited(&self) {
         self.0.waiters.decrement(1);
+    }
+
+    /// An acquisition begins to wait for room among the rounds in flight.
+    pub(crate) fn throttled(&self) {
+        self.0.throttled.increment(1);
+    }
+
+    pub(crate) fn unthrottled(&self) {
+        self.0.throttled.decrement(1);
     }
 
     pub(super) fn acquisition(&self, outcome: Outcome, took: Duration, idle: Duration, rounds: u32) {

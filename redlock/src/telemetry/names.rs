@@ -22,6 +22,8 @@ metrics! {
         "Rounds to the nodes that an acquisition took";
     WAITERS = Gauge Count "redlock_waiters"
         "Acquisitions that are under way now";
+    THROTTLED = Gauge Count "redlock_throttled_waiters"
+        "Acquisitions that wait now because the client is overloaded";
     LOCKS_HELD = Gauge Count "redlock_locks_held"
         "Locks that are held now";
     HOLD = Histogram Seconds "redlock_hold_seconds"

@@ -48,6 +48,11 @@ impl CampaignError {
         self.not_acquired().is_some_and(AcquireError::is_busy)
     }
 
+    /// As [`AcquireError::is_overloaded`].
+    pub fn is_overloaded(&self) -> bool {
+        self.not_acquired().is_some_and(AcquireError::is_overloaded)
+    }
+
     /// As [`AcquireError::is_unavailable`].
     pub fn is_unavailable(&self) -> bool {
         self.not_acquired().is_some_and(AcquireError::is_unavailable)

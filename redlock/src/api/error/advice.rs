@@ -24,6 +24,13 @@ impl AcquireError {
         matches!(self, Self::Unavailable { .. } | Self::LostBeforeStart { .. })
     }
 
+    /// Whether this process asked for more locks than it could acquire in time, so that the call ran out of time
+    /// while it waited for its turn to ask. No node is at fault. Such an error is also
+    /// [unavailable](AcquireError::is_unavailable).
+    pub fn is_overloaded(&self) -> bool {
+        matches!(self, Self::Unavailable { nodes, .. } if nodes.is_empty())
+    }
+
     /// How long to wait before another attempt makes sense: until the nodes free the lock of a holder that no
     /// longer renews it, or until enough quarantines have ended. The holder may also release earlier, or
     /// renew the lock. `None` if the time is not known, or if waiting does not help. For an outage it is
@@ -91,6 +98,11 @@ impl RunError {
     /// As [`AcquireError::is_unavailable`]: the work did not run. `false` if the lock was lost.
     pub fn is_unavailable(&self) -> bool {
         self.not_acquired().is_some_and(AcquireError::is_unavailable)
+    }
+
+    /// As [`AcquireError::is_overloaded`]: the work did not run. `false` if the lock was lost.
+    pub fn is_overloaded(&self) -> bool {
+        self.not_acquired().is_some_and(AcquireError::is_overloaded)
     }
 
     /// As [`AcquireError::retry_after`]. `None` if the lock was lost, because the work has begun and may not

@@ -14,12 +14,14 @@ use crate::telemetry::Outcome;
 pub(super) async fn explain(acquisition: &mut Acquisition<'_>, reason: NotAcquired) -> AcquireError {
     let error = match reason {
         NotAcquired::GaveUp => explain_limit(acquisition).await,
+        NotAcquired::Overloaded => explain_overload(acquisition).await,
         NotAcquired::ShutDown => AcquireError::ShutDown,
         NotAcquired::NodeSetChanged { ours, theirs } => AcquireError::NodeSetChanged { ours, theirs },
         NotAcquired::Random(error) => error.into(),
     };
     acquisition.span.end(match error {
         AcquireError::Busy { .. } | AcquireError::NoPermit { .. } => Outcome::Busy,
+        _ if error.is_overloaded() => Outcome::Overloaded,
         AcquireError::Unavailable { .. } => Outcome::Unavailable,
         _ => Outcome::Failed,
     });
@@ -29,6 +31,22 @@ pub(super) async fn explain(acquisition: &mut Acquisition<'_>, reason: NotAcquir
 /// Whether too few nodes could grant in the last round.
 pub(super) fn is_outage(acquisition: &Acquisition<'_>) -> bool {
     acquisition.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable)
+}
+
+/// Names no node, unless an outage is the reason why the rounds in flight did not end.
+async fn explain_overload(acquisition: &mut Acquisition<'_>) -> AcquireError {
+    let (waited, attempts) = (acquisition.waited(), acquisition.attempts());
+    let throttle = &acquisition.core.throttle;
+    let nodes = if throttle.has_quorum_since(acquisition.request.started) {
+        None
+    } else {
+        match acquisition.diagnose().await.get(acquisition.slot()) {
+            Some(view) => outage_in(acquisition, view, &[]),
+            None => throttle.outage(),
+        }
+    };
+    let name = acquisition.request.key.name.clone();
+    AcquireError::Unavailable { name, waited, attempts, nodes: nodes.unwrap_or_default() }
 }
 
 async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {

@@ -28,7 +28,8 @@ impl Lock {
     ///   [`try_acquire`](Lock::try_acquire). Readers can starve a writer that does not use that queue.
     /// * There is no upgrade, downgrade or re-entry. A task that reads and acquires the name again waits for
     ///   itself: always as a writer, and as a reader if a writer is waiting.
-    /// * [128](crate::node::ReaderEntry::MAX_PER_NAME) readers fit on a node. Further ones wait.
+    /// * [128](crate::node::ReaderEntry::MAX_PER_NAME) readers fit on a node. Further ones wait in their
+    ///   process, in order. Processes have no order among them.
     /// * [`hold_at_least`](Lock::hold_at_least) and [`takeover_delay`](Lock::takeover_delay) keep only writers out.
     ///
     /// All nodes must be Redis or memory nodes. Otherwise acquiring fails at once with

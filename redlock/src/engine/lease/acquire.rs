@@ -13,6 +13,7 @@ use crate::engine::core::Core;
 use crate::engine::holder::HolderInfo;
 use crate::engine::open_leases::OpenLease;
 use crate::engine::report::{NodeReport, NodeVote, readiness_of};
+use crate::engine::throttle::RoundPermit;
 use crate::engine::wait_queue::QueueEntries;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{AcquireRequest, Fence, LockMode, NodeRequest, OwnerId, RefusalReason};
@@ -45,6 +46,7 @@ pub(crate) struct Claim {
     pub(crate) queue: Option<Arc<QueueEntries>>,
     /// The deadline of the acquisition.
     pub(crate) give_up_at: Option<Instant>,
+    pub(crate) permit: RoundPermit,
 }
 
 pub(crate) enum RoundOutcome {
@@ -55,7 +57,7 @@ pub(crate) enum RoundOutcome {
 }
 
 /// A failed round. Its grants are being released.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct RoundError {
     pub(crate) cause: RoundFailure,
     /// The replies at the time of the decision.
@@ -67,6 +69,10 @@ pub(crate) struct RoundError {
 }
 
 impl RoundError {
+    pub(crate) fn owner(&self) -> OwnerToken {
+        self.lease.owner
+    }
+
     /// Whether an operator must change a setting or a key, so that waiting does not help.
     pub(crate) fn is_permanent(&self) -> bool {
         self.cause == RoundFailure::Unreachable
@@ -115,7 +121,7 @@ impl Lease {
     /// Cancel safe: a dropped future releases every node that was asked, in the background.
     pub(crate) async fn acquire(core: &Core, claim: Claim, options: &HoldOptions) -> RoundOutcome {
         let (driver, terms) = (&core.driver, options.terms);
-        let Claim { name, owner, hint, queue, give_up_at } = claim;
+        let Claim { name, owner, hint, queue, give_up_at, permit } = claim;
         let own_moves = driver.own_moves();
         let info = options.info.now(&*driver.env);
         let started = driver.env.now();
@@ -142,10 +148,18 @@ impl Lease {
             mode: request.mode,
             node_timeout: terms.node_timeout,
             retention: options.retention,
+            started,
             give_up_at,
             own_moves,
             queue,
-            inner: Mutex::new(Inner { machine, subscribers, info, failed_renewal: None }),
+            inner: Mutex::new(Inner {
+                machine,
+                subscribers,
+                info,
+                failed_renewal: None,
+                permit: Some(permit),
+                reader: None,
+            }),
             changed: Notify::new(),
         });
         let Some(open) = core.open_leases.register(&lease) else { return RoundOutcome::ShutDown };

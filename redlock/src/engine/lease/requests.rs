@@ -50,11 +50,16 @@ impl Lease {
             self.step(Event::Lose(LostReason::Revoked));
         }
         let vote = VoteReply { round, node, vote: vote_of(&reply), counter: counter_of(&reply), leftover };
-        let is_late = self.step_with(Event::Vote(vote), |inner, _| {
+        let quorum = self.driver.quorum;
+        let (is_late, permit) = self.step_with(Event::Vote(vote), |inner, _| {
             let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
             inner.publish(topic, node, NodeVote::of(reply));
-            inner.machine.session().is_closing()
+            let permit = inner.permit.take_if(|permit| !is_extension && permit.count(vote.vote, quorum));
+            (inner.machine.session().is_closing(), permit)
         });
+        if let Some(permit) = permit {
+            permit.end(self.started, self.node_timeout, quorum);
+        }
         if is_late {
             self.changed.notify_waiters();
         }

@@ -149,12 +149,12 @@ pub(super) fn pause_for_load(round: Duration, random: u64) -> Duration {
 }
 
 /// `base`, doubled for every failure after the first.
-fn doubled(base: Duration, failures: u32) -> Duration {
+pub(super) fn doubled(base: Duration, failures: u32) -> Duration {
     base.saturating_mul(1_u32.checked_shl(failures.saturating_sub(1)).unwrap_or(u32::MAX))
 }
 
 /// A uniformly random duration in (0, longest].
-fn full_jitter(longest: Duration, random: u64) -> Duration {
+pub(super) fn full_jitter(longest: Duration, random: u64) -> Duration {
     let nanos = u64::try_from(longest.as_nanos()).unwrap_or(u64::MAX).max(1);
     Duration::from_nanos(1 + random % nanos)
 }

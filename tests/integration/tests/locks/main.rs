@@ -7,6 +7,7 @@ mod fencing;
 mod groups;
 mod interop;
 mod lock_api;
+mod overload;
 mod queries;
 mod shared;
 mod stalled_leaders;

@@ -30,7 +30,7 @@ fn await_waiters(locks: &Locks, count: usize) {
 #[test]
 fn readers_and_a_foreign_writer_exclude_each_other() {
     let fleet = RedisFleet::start(3).unwrap();
-    let locks = connect(&fleet);
+    let (locks, other) = (connect(&fleet), connect(&fleet));
     let on_all =
         |command: &[&str]| fleet.iter().map(|server| server.command(command).unwrap()).collect::<Vec<_>>();
     let foreign_votes =
@@ -41,7 +41,7 @@ fn readers_and_a_foreign_writer_exclude_each_other() {
     };
     assert_eq!(foreign_votes(), 3);
     thread::scope(|scope| {
-        let waiting = [(); 2].map(|()| scope.spawn(|| read(&locks)));
+        let waiting = [&locks, &other].map(|locks| scope.spawn(move || read(locks)));
         await_waiters(&locks, 2);
         on_all(&["DEL", KEY]);
         for guard in waiting.map(|reader| reader.join().unwrap()) {

@@ -181,6 +181,8 @@ pub(crate) enum CallResult {
     Due(LockName),
     /// Too few nodes were usable; contains the message.
     Unavailable(String),
+    /// The client had no room for a round in time.
+    Overloaded,
     /// The settings were rejected; contains the message.
     Rejected(String),
     /// The call was refused because the process shuts down.

@@ -134,6 +134,8 @@ pub(crate) struct Profile {
     pub(crate) rate_ppm: i32,
     /// So many tasks of it want locks at the same time.
     pub(crate) tasks: usize,
+    /// The most rounds that it has in flight; `None` for the default.
+    pub(crate) max_rounds: Option<usize>,
     /// The TTL that its `Locks` has as a default.
     pub(crate) usual_ttl: Duration,
     pub(crate) node_timeout: Option<Duration>,
@@ -166,6 +168,7 @@ impl Profile {
             wait_queue: true,
             rate_ppm: 0,
             tasks: 1,
+            max_rounds: None,
             usual_ttl: Duration::from_millis(500),
             node_timeout: None,
             drift_factor: 0.01,

@@ -54,6 +54,7 @@ const ALL: &[&str] = &[
     "a race lost on healthy nodes",
     "an acquire cancelled",
     "an acquire ended by shutdown",
+    "a round waits for room",
     "a job skipped",
     "a period reset",
     "a period given back",

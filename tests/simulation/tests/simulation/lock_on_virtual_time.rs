@@ -7,6 +7,7 @@ mod handoff;
 mod holding;
 mod interrupted;
 mod least_time;
+mod overload;
 mod periods;
 mod priority;
 mod races;

@@ -49,9 +49,11 @@ local value = call('GET', key) or SHARED_HEADER
 local has_writer = string.sub(value, 1, SHARED_HEADER_LENGTH) ~= SHARED_HEADER
 local start = action == REVOKE and string.sub(owner, TOMBSTONE_PREFIX_LENGTH + 1) or owner
 local tombstone = string.sub(TOMBSTONE_PREFIX .. start, 1, OWNER_LENGTH)
-local others, latest, own, own_ends, own_about = read_readers(key, has_writer and '' or value, start, tombstone)
+local is_full = action == ACQUIRE and not has_writer and has_no_room(key, value, owner, tombstone)
+local entries = (has_writer or is_full) and '' or value
+local others, latest, own, own_ends, own_about = read_readers(key, entries, start, tombstone)
 local is_new = action == ACQUIRE and not own
-local is_refused = is_new and #others >= MAX_READERS
+local is_refused = is_full or is_new and #others >= MAX_READERS
 if has_writer then is_refused = true end -- safeguard: reader_exclusion
 
 if is_new then

@@ -29,6 +29,7 @@ pub(crate) const ALL: &[Scenario] = &[
     a_lock_is_used,
     a_prefix_has_no_effect,
     nobody_can_have_it,
+    a_client_is_overloaded,
     counters_are_behind,
     a_node_goes_and_comes_back,
     renewal_fails_for_a_while,
@@ -108,6 +109,18 @@ fn a_leader_stalls_and_panics(stage: &Stage) {
     });
     assert!(std::panic::catch_unwind(panics).is_err());
     stage.only("work of leader has panicked", "election", &name);
+}
+
+fn a_client_is_overloaded(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet).max_rounds(1));
+    let lock =
+        |index| locks.lock(stage.name(&format!("many-{index}"))).wait_at_most(Duration::from_millis(20));
+    eventually("a caller gets no room", || {
+        let results = block_on(futures::future::join_all((0..1_000).map(|index| lock(index).acquire())));
+        results.iter().any(|result| result.as_ref().is_err_and(AcquireError::is_overloaded))
+    });
+    assert_eq!(stage.recorder.value("redlock_throttled_waiters", &[]), 0.0);
 }
 
 /// Won, refused to another, resigned, lost, held on to; and campaigns that come to nothing.

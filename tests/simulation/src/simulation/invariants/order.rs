@@ -44,9 +44,8 @@ pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
             && queued_for(scene, call)
                 .is_some_and(|other| other.keys == target.keys && !(other.is_shared() && target.is_shared()))
             && has_time(scene, call)
-            && queued_for(scene, call).is_some_and(|own| {
-                own.is_shared() || call.priority() > 0 || is_first_of_its_process(scene, *number, own)
-            })
+            && queued_for(scene, call)
+                .is_some_and(|own| call.priority() > 0 || is_first_of_its_process(scene, *number, own))
     };
     match scene.open_calls().find(was_passed) {
         Some((earlier, _)) => Err(format!("call {} got {:?} before call {earlier}", hold.call, hold.name)),
@@ -69,6 +68,13 @@ fn queued_for<'a>(scene: &Scene, call: &'a Call) -> Option<&'a Target> {
 fn is_first_of_its_process(scene: &Scene, number: usize, target: &Target) -> bool {
     let call = &scene.calls[number];
     let since = call.began.saturating_sub(3 * MAX_ROUND_TRIP);
+    if target.is_shared() {
+        // After a refusal, only the first reader of a process asks.
+        let is_ahead = |rival: &Call| {
+            rival.process == call.process && rival.lasted_until(since) && rival.wants(&target.keys[0])
+        };
+        return !scene.calls[..number].iter().any(|rival| is_ahead(rival) && !rival.writes(&target.keys[0]));
+    }
     let waited = |(other, rival): (usize, &Call)| {
         let is_behind = other > number && rival.request().and_then(Request::queue) == Some(target);
         other != number

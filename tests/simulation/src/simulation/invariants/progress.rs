@@ -81,7 +81,7 @@ fn may_waste_a_win(scene: &Scene, call: usize, result: &CallResult) -> bool {
     request.single().is_none()
         || may_yield
         || call.stalled_until.is_some()
-        || matches!(result, CallResult::Cancelled | CallResult::Closed)
+        || matches!(result, CallResult::Cancelled | CallResult::Closed | CallResult::Overloaded)
         || is_hasty
 }
 

@@ -200,6 +200,10 @@ fn clients(dice: &Dice<'_>, setting: &Setting) -> Vec<Profile> {
             client.tasks = dice.one_of(&[1, 2, 4]);
             client.handoff = dice.one_of(&[0, 1, 3, 64, 256]);
         }
+        if setting.has(Feature::Overload) && client.lifetime == Lifetime::Service {
+            (client.tasks, client.max_rounds) = (4, Some(dice.one_of(&[1, 1, 2])));
+            client.handoff = dice.one_of(&[0, 1, 1, 3]);
+        }
         if setting.has(Feature::Distances) {
             let distance = |_| Duration::from_micros(dice.one_of(&[100, 100, 1_000, 5_000, 12_000]));
             client.distances = (0..setting.nodes).map(distance).collect();

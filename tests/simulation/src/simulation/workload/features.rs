@@ -88,11 +88,13 @@ pub(crate) enum Feature {
     OtherSettings,
     /// Locks last for a minute, so that expiry hides no key that was left behind.
     LongTtl,
+    /// Clients have several tasks, and room for only one or two rounds at a time.
+    Overload,
 }
 
 impl Feature {
     /// All features, with the percentage of seeds that have them.
-    pub(crate) const ALL: [(u64, Self); 16] = [
+    pub(crate) const ALL: [(u64, Self); 17] = [
         (30, Self::OncePer),
         (70, Self::WaitQueue),
         (70, Self::Priorities),
@@ -109,5 +111,6 @@ impl Feature {
         (50, Self::OtherSettings),
         (15, Self::LongTtl),
         (50, Self::Heartbeats),
+        (20, Self::Overload),
     ];
 }

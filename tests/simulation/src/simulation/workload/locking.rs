@@ -243,6 +243,10 @@ impl Process {
             _ => false,
         };
         match error {
+            _ if error.is_overloaded() => {
+                assert!(self.profile().max_rounds.is_some(), "a client with room is overloaded: {error}");
+                CallResult::Overloaded
+            }
             AcquireError::Busy { nodes, .. } | AcquireError::Unavailable { nodes, .. }
                 if nodes.iter().any(is_foreign) =>
             {

@@ -132,6 +132,7 @@ impl World {
             .wait_queue(profile.wait_queue)
             .acquire_interval(profile.acquire_interval);
         builder = profile.node_timeout.into_iter().fold(builder, LocksBuilder::node_timeout);
+        builder = profile.max_rounds.into_iter().fold(builder, LocksBuilder::max_rounds);
         if profile.lifetime == Lifetime::Service {
             builder = builder.start_without_quorum();
         }
@@ -159,6 +160,8 @@ fn result_of<T>(built: &Result<T, BuildError>) -> CallResult {
 impl Drop for Process {
     fn drop(&mut self) {
         self.world.ledger.now().scene.processes[self.id].is_dropped = true;
+        let throttled = redlock::testing::throttled_rounds(&self.locks);
+        (0..throttled).for_each(|_| self.world.ledger.count("a round waits for room"));
     }
 }
 

@@ -25,4 +25,6 @@ local ENTRY_WAITING = '?'
 local ENTRY_GRANTED = '!'
 -- A shared key has a header line, and a line for each reader: owner, end in milliseconds, description.
 local READER_LINE = '\n((%x+) (%d+) ([^\n]*))'
+local END_DIGITS = 13
+local MIN_READER_LENGTH = 56
 local MAX_SHARED_LENGTH = 131072

@@ -43,6 +43,27 @@ local function read_readers(key, value, start, tombstone)
     return select(2, split_readers((string.gsub(value, READER_LINE, shifted)), start, tombstone))
 end
 
+-- Says whether a shared key is certain to be full of other readers. It reads only their ends, so a refusal is cheap.
+local function has_no_room(key, value, owner, tombstone)
+    local find, sub, count, at = string.find, string.sub, 0, SHARED_HEADER_LENGTH
+    if #value < MAX_READERS * MIN_READER_LENGTH then return false end
+    local millis, last = math.floor(now / MICROS_PER_MILLI), 0
+    local starts = {}
+    while at and at < #value do
+        count = count + 1
+        starts[count] = at + OWNER_LENGTH + 2
+        at = find(value, '\n', at + 1, true)
+    end
+    if count < MAX_READERS or find(value, '\n' .. owner, 1, true) or find(value, '\n' .. tombstone, 1, true) then
+        return false
+    end
+    for index = 1, count do
+        local ends = tonumber(sub(value, starts[index], starts[index] + END_DIGITS)) or 0
+        if ends < millis then count = count - 1 elseif ends > last then last = ends end
+    end
+    return count >= MAX_READERS and clock_shift(key, last) == 0
+end
+
 -- Stores the lines of a shared key, which expires with its `latest` entry.
 local function write_readers(key, lines, latest, had_entry)
     local value, ends = SHARED_HEADER .. table.concat(lines, '\n') .. '\n', string.format('%.0f', latest)
