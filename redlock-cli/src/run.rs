@@ -1,23 +1,22 @@
 //! `redlock run`: runs a command while holding a lock.
 
+mod explain;
 mod retry;
 
 use std::env;
 use std::ffi::OsString;
-use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use redlock::node::{MemoryStatus, ReaderEntry};
 use redlock::{AcquireError, Instant, Lock, LockGuard, LockName, Locks, Permit, ReleaseError, Semaphore};
-use tokio::time::sleep;
 
 use crate::duration;
 use crate::exit::{self, CliError};
 use crate::source::LockSource;
 use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::TelemetryArgs;
+pub(crate) use explain::warn_of_self_deadlock;
 
 /// Run a command while holding a lock
 ///
@@ -59,8 +58,8 @@ Examples:
 
 Exit codes: that of the command, 128 + N if signal N has ended it, 1 (or -E) the lock is held by somebody else or the job is not due, 64 usage, \
 69 too few nodes can be reached (with -w, at the end of the wait), 75 the lock was lost while the command ran, whatever its own \
-exit code was, 78 the configuration is wrong or missing, or the key is not a lock, 124 the command has run for --max-time, 126 the command cannot be executed, \
-127 the command does not exist")]
+exit code was, 78 the configuration is wrong or missing, or the key is not a lock, 124 the command has run for --max-time, \
+126 the command cannot be executed, 127 the command does not exist")]
 pub(crate) struct Args {
     #[command(flatten)]
     source: LockSource,
@@ -241,52 +240,6 @@ impl Args {
         if waits { lock.acquire().await.map(Some) } else { lock.try_acquire().await }
     }
 
-    /// Acquires, and says why it takes long: with `--verbose` again and again, otherwise once. Without a
-    /// terminal it only reports a quarantine: a wait for another holder is normal.
-    async fn acquire_and_explain_delays(
-        &self,
-        locks: &Locks,
-        name: &LockName,
-        limit: Option<Duration>,
-    ) -> Result<Option<LockGuard>, AcquireError> {
-        if (limit.is_some() || self.waits_forever()) && self.slots.is_none() {
-            warn_of_self_deadlock(locks, name, self.shared, "give one of the two another name").await;
-        }
-        let mut acquired = Box::pin(self.acquire(locks, name, limit));
-        let mut pause = Duration::from_secs(if self.verbose { 1 } else { 3 });
-        let mut explains = true;
-        loop {
-            let reason = async {
-                loop {
-                    sleep(pause).await;
-                    if !self.explains() && !is_quarantined(locks) {
-                        continue;
-                    }
-                    // The quarantine may end meanwhile.
-                    match locks.readiness().await {
-                        readiness if !readiness.is_ready() => break readiness.to_string(),
-                        _ if self.explains() => break self.describe_holder(locks, name).await,
-                        _ => {}
-                    }
-                }
-            };
-            tokio::select! {
-                biased;
-                acquired = &mut acquired => return acquired,
-                reason = reason, if explains => {
-                    exit::say(format_args!("waits: {reason}"));
-                    explains = self.verbose;
-                }
-            }
-            pause = (pause * 2).min(Duration::from_secs(60));
-        }
-    }
-
-    /// Whether somebody reads explanations.
-    fn explains(&self) -> bool {
-        self.verbose || io::stderr().is_terminal()
-    }
-
     /// The program and its arguments.
     fn command_line(&self) -> Vec<OsString> {
         match &self.shell {
@@ -295,37 +248,6 @@ impl Args {
                 vec![shell.unwrap_or_else(|| "/bin/sh".into()), "-c".into(), command.clone()]
             }
             None => self.words.clone(),
-        }
-    }
-
-    async fn explain_skip(&self, locks: &Locks, name: &LockName) -> String {
-        if self.verbose
-            && self.once_per.is_some()
-            && let Ok(Some(period)) = locks.period(name).await
-        {
-            return AcquireError::NotDue(Box::new(period)).to_string();
-        }
-        self.describe_holder(locks, name).await
-    }
-
-    async fn describe_holder(&self, locks: &Locks, name: &LockName) -> String {
-        match self.slots {
-            Some(1) => return format!("the only slot of {name} is taken"),
-            Some(slots) => return format!("all {slots} slots of {name} are taken"),
-            None => {}
-        }
-        // The nodes are asked only if somebody reads the result.
-        let view = if self.explains() { locks.look(name.as_bytes()).await.ok() } else { None };
-        let is_reserved = view.as_ref().is_some_and(|view| view.is_free() && view.waiters() > Some(0));
-        let is_free = view.as_ref().is_some_and(|view| view.is_free());
-        match view.and_then(|view| view.holder()) {
-            Some(holding) if self.shared && (1..ReaderEntry::MAX_PER_NAME).contains(&holding.readers) => {
-                format!("{name} is {holding}, and a writer is waiting")
-            }
-            Some(holding) => format!("{name} is {holding}"),
-            None if is_reserved => format!("{name} is free, but an earlier waiter is first in the queue"),
-            None if is_free => format!("{name} was not available, but has just become free"),
-            None => format!("{name} was not available, and no holder is known"),
         }
     }
 
@@ -385,38 +307,5 @@ impl Args {
         let job =
             Job::new(guard.name(), self.command_line()).leaving_services(self.close).max_time(self.max_time);
         Ok(job.run(&guard.held(), margins, keeper).await?)
-    }
-}
-
-/// Whether nodes in quarantine are needed for a quorum. Sends no request.
-fn is_quarantined(locks: &Locks) -> bool {
-    let (mut quarantined, mut admitted) = (0, 0);
-    for node in locks.nodes() {
-        match node.standing() {
-            MemoryStatus::Marked(marker) if marker.floor.is_none() => quarantined += 1,
-            MemoryStatus::Marked(_) | MemoryStatus::Unguarded => admitted += 1,
-            _ => {}
-        }
-    }
-    quarantined > 0 && admitted < locks.quorum().size()
-}
-
-/// Says so if this process runs under the very lock that it waits for: the wait would never end.
-pub(crate) async fn warn_of_self_deadlock(locks: &Locks, name: &LockName, is_reader: bool, advice: &str) {
-    if env::var_os(supervise::LOCK_NAME).is_none_or(|outer| outer.as_bytes() != name.as_bytes()) {
-        return;
-    }
-    let Ok(view) = locks.look(name).await else { return };
-    // A reader yields to a waiting writer, which waits for the outer reader.
-    let can_join = is_reader && view.waiters().unwrap_or(0) == 0;
-    let blockers =
-        view.holder().into_iter().chain(view.readers()).filter(|holding| !can_join || holding.readers == 0);
-    if let Some(pid) =
-        blockers.filter_map(|holding| holding.holder?.pid).find(|&pid| supervise::is_ancestor(pid))
-    {
-        exit::say(format_args!(
-            "waits for itself: it runs under {name} already, which `redlock run` (pid {pid}) holds until this ends; \
-             {advice}"
-        ));
     }
 }
