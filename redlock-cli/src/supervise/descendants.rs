@@ -16,6 +16,15 @@ pub(super) struct Delivery {
     pub(super) refused: Vec<String>,
 }
 
+/// The message for processes that have refused SIGKILL.
+pub(super) fn cannot_kill(refused: &[String]) -> String {
+    format!(
+        "cannot kill a process of another user, which keeps running without the lock: {}. Let that user take \
+         the lock: `sudo redlock run NAME COMMAND` instead of `redlock run NAME sudo COMMAND`",
+        refused.join(", ")
+    )
+}
+
 /// The running processes below this one. A parent comes before its children.
 pub(super) fn all() -> Vec<Process> {
     let mut found = Process::own().map(|own| below(own.pid, &Process::all())).unwrap_or_default();

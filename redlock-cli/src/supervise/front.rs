@@ -224,8 +224,10 @@ impl Front {
         let code = keeper.exit_status().and_then(|code| u8::try_from(code).ok());
         self.is_lost |= code.is_none() && self.until.is_some();
         if self.is_lost {
-            kill_orphans();
-            exit::warn("the process that held the lock was killed, and the command with it");
+            match &kill_orphans()[..] {
+                [] => exit::warn("the process that held the lock was killed, and the command with it"),
+                refused => exit::warn(descendants::cannot_kill(refused)),
+            }
             return exit::TRY_LATER.into();
         }
         // Ctrl-C reaches the whole group, and so the keeper until it has a group of its own.
@@ -239,13 +241,13 @@ impl Front {
     }
 }
 
-/// Kills and collects every process below this one.
-pub(crate) fn kill_orphans() {
+/// Kills and collects every process below this one. Returns those that may not be killed.
+pub(crate) fn kill_orphans() -> Vec<String> {
     loop {
         let delivery = descendants::signal_all(Signal::KILL, None);
         match wait(WaitOptions::NOHANG) {
-            Err(Errno::CHILD) => return,
-            Ok(None) if !delivery.refused.is_empty() => return,
+            Err(Errno::CHILD) => return Vec::new(),
+            Ok(None) if !delivery.refused.is_empty() => return delivery.refused,
             Ok(None) => std::thread::sleep(Duration::from_millis(5)),
             _ => {}
         }

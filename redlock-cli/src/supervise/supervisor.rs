@@ -377,12 +377,7 @@ impl<L: Lease> Supervisor<'_, L> {
             self.reason = EndReason::LockLost(Some(reason));
         }
         if self.is_given_up {
-            self.keeper.warn(format!(
-                "cannot kill a process of another user, which keeps running without the lock: {}. Let that \
-                 user take the lock: `sudo redlock run NAME COMMAND` instead of `redlock run NAME sudo \
-                 COMMAND`",
-                self.unkillable.join(", ")
-            ));
+            self.keeper.warn(descendants::cannot_kill(&self.unkillable));
         }
         self.keeper.set_free();
         let exit_code = match self.exit_code {

@@ -105,9 +105,10 @@ pub(crate) fn is_suspended(pid: i32) -> bool {
 }
 
 pub(crate) fn children(pid: i32) -> Vec<i32> {
-    let entries = fs::read_dir("/proc").unwrap().flatten();
-    let all = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    all.filter(|&child| stat(child).is_some_and(|fields| fields[1] == pid.to_string())).collect()
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let lists: Vec<String> =
+        threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok()).collect();
+    lists.join(" ").split_whitespace().map(|child| child.parse().unwrap()).collect()
 }
 
 #[track_caller]
