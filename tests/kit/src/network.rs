@@ -1,7 +1,8 @@
 //! The ways between clients and nodes: a TCP proxy each, which can be cut, slowed down, reset, led elsewhere, or made to
 //! lose or falsify a reply.
 //!
-//! What cuts a stream into messages is the [`Protocol`]. RESP (2 and 3) is understood, so that exactly one reply can be lost. Of
+//! What cuts a stream into messages is the [`Protocol`]. RESP (2 and 3, also inline) is understood, so that messages can be
+//! [observed](Network::observe) and exactly one reply can be lost. Of
 //! other protocols, and of what is no RESP after all (TLS, for one), whatever is read at a time is a message, and the loss of a reply is
 //! the loss of the server's next bytes and of all that follows on that connection within a moment.
 //!
@@ -15,10 +16,14 @@
 mod connection;
 mod held;
 mod leg;
+mod observer;
+mod resp;
 mod scanner;
 mod tamper;
 mod way;
 
+pub use observer::{Barrier, Hold, Message, Stage};
+pub use resp::{Command, Reply, Value};
 pub use scanner::Protocol;
 pub use tamper::{Deed, Request, Rewrite};
 pub use way::{Direction, Way};
@@ -33,11 +38,14 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
+use observer::{Observers, Tap};
+
 /// The ways from every client to every node. Dropping it closes them all, and ends its thread.
 pub struct Network {
     /// Those of the first client, then those of the second, and so on.
     ways: Vec<Arc<Way>>,
     nodes: usize,
+    observers: Arc<Observers>,
     /// Dropped, it ends the thread.
     running: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -53,22 +61,24 @@ impl Network {
     /// The same for nodes that speak this protocol.
     pub fn start_for(protocol: Protocol, addresses: &[String], clients: usize) -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let mut ways = Vec::new();
-        for _ in 0..clients {
-            for address in addresses {
+        let (mut ways, observers) = (Vec::new(), Arc::<Observers>::default());
+        for client in 0..clients {
+            for (node, address) in addresses.iter().enumerate() {
                 let listener = TcpListener::bind("127.0.0.1:0")?;
                 listener.set_nonblocking(true)?;
                 let way = Arc::new(Way::new(address, listener.local_addr()?, protocol));
                 let _guard = runtime.enter();
                 let listener = tokio::net::TcpListener::from_std(listener)?;
-                runtime.spawn(connection::accept(listener, Arc::clone(&way)));
+                let observers = Arc::clone(&observers);
+                let new_tap = move || Tap::new(Arc::clone(&observers), client, node);
+                runtime.spawn(connection::accept(listener, Arc::clone(&way), new_tap));
                 ways.push(way);
             }
         }
         let (running, ended) = oneshot::channel();
         let thread =
             thread::Builder::new().name("network".to_owned()).spawn(move || serve(runtime, ended))?;
-        Ok(Self { ways, nodes: addresses.len(), running: Some(running), thread: Some(thread) })
+        Ok(Self { ways, nodes: addresses.len(), observers, running: Some(running), thread: Some(thread) })
     }
 
     /// The addresses (`HOST:PORT`) at which a client reaches the nodes, in their order.
@@ -86,6 +96,15 @@ impl Network {
     pub fn way(&self, client: usize, node: usize) -> &Way {
         assert!(node < self.nodes, "there are {} nodes, and no node {node}", self.nodes);
         &self.ways[client * self.nodes + node]
+    }
+
+    /// Calls `observer` at each [`Stage`] of every later RESP command and of its reply. It can return a [`Hold`]
+    /// at the first stage.
+    ///
+    /// The observer runs on the thread of all proxies, so it must not block. It sees no unreadable traffic, no
+    /// push messages and no falsified replies.
+    pub fn observe(&self, observer: impl Fn(&Message) -> Option<Hold> + Send + Sync + 'static) {
+        self.observers.add(Box::new(observer));
     }
 
     pub fn ways(&self) -> impl Iterator<Item = &Way> {

@@ -5,6 +5,7 @@ mod fault_schedule;
 mod fleets;
 mod oracle;
 mod programs;
+mod proxy;
 mod report;
 mod scenarios;
 mod soak;

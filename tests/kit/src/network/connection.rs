@@ -14,9 +14,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::held::{Inlet, Mark, Part, queue};
-use super::leg::{Leg, Reader};
+use super::leg::{Leg, Pending, Reader};
+use super::observer::Tap;
+use super::resp::Command;
 use super::scanner::Scanner;
-use super::tamper::Deed;
+use super::tamper::{Deed, request};
 use super::way::{Conditions, Way};
 
 /// For how long a connection whose reply was lost is silent before it is reset.
@@ -26,12 +28,12 @@ const SILENCE: Duration = Duration::from_secs(1);
 const TICK: Duration = Duration::from_millis(1);
 
 /// Takes connections for as long as the network runs.
-pub(super) async fn accept(listener: TcpListener, way: Arc<Way>) {
+pub(super) async fn accept(listener: TcpListener, way: Arc<Way>, new_tap: impl Fn() -> Tap) {
     let mut connections = JoinSet::new();
     loop {
         match listener.accept().await {
             Ok((client, _)) => {
-                connections.spawn(serve(Arc::new(client), Arc::clone(&way)));
+                connections.spawn(serve(Arc::new(client), Arc::clone(&way), new_tap()));
             }
             // Too many files are open: some may be closed soon.
             Err(_) => sleep(Duration::from_millis(10)).await,
@@ -45,7 +47,7 @@ enum End {
     Reset,
 }
 
-async fn serve(client: Arc<TcpStream>, way: Arc<Way>) {
+async fn serve(client: Arc<TcpStream>, way: Arc<Way>, tap: Tap) {
     let _open = way.count_connection();
     let mut conditions = way.watch();
     let resets = conditions.borrow().resets;
@@ -53,7 +55,7 @@ async fn serve(client: Arc<TcpStream>, way: Arc<Way>) {
     let end = tokio::select! {
         biased;
         _ = conditions.wait_for(|now| now.resets != resets) => End::Reset,
-        end = carry(&client, &way, &server) => end,
+        end = carry(&client, &way, &server, &tap) => end,
     };
     if let End::Reset = end {
         let server = server.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
@@ -65,7 +67,7 @@ async fn serve(client: Arc<TcpStream>, way: Arc<Way>) {
 }
 
 /// Passes on whatever comes, until the connection ends. The current server is kept where a reset finds it.
-async fn carry(client: &TcpStream, way: &Arc<Way>, server: &Mutex<Weak<TcpStream>>) -> End {
+async fn carry(client: &TcpStream, way: &Arc<Way>, server: &Mutex<Weak<TcpStream>>, tap: &Tap) -> End {
     if is_stillborn(client, way).await || client.set_nodelay(true).is_err() {
         return End::Closed;
     }
@@ -74,8 +76,8 @@ async fn carry(client: &TcpStream, way: &Arc<Way>, server: &Mutex<Weak<TcpStream
     let (replies, replies_out) = queue();
     tokio::select! {
         end = pass_replies(replies_out, client, way) => end,
-        end = pass_requests(requests_out, way, server, &replies, &is_opaque) => end,
-        () = read_requests(client, way, &requests, &is_opaque) => End::Closed,
+        end = pass_requests(requests_out, way, server, &replies, &is_opaque, tap) => end,
+        () = read_requests(client, way, &requests, &is_opaque, tap) => End::Closed,
     }
 }
 
@@ -92,8 +94,8 @@ async fn is_stillborn(client: &TcpStream, way: &Way) -> bool {
 }
 
 /// Never returns: what was read may have to wait.
-async fn read_requests(client: &TcpStream, way: &Way, inlet: &Inlet, is_opaque: &AtomicBool) {
-    let mut scanner = Scanner::new(way.protocol());
+async fn read_requests(client: &TcpStream, way: &Way, inlet: &Inlet, is_opaque: &AtomicBool, tap: &Tap) {
+    let mut scanner = Scanner::for_commands(way.protocol());
     let mut reader = Reader::new(client, way.tampering().request_lines);
     while let Some(chunk) = reader.next().await {
         let mut bytes = &chunk[..];
@@ -105,14 +107,16 @@ async fn read_requests(client: &TcpStream, way: &Way, inlet: &Inlet, is_opaque: 
             if scanner.is_opaque() {
                 is_opaque.store(true, Ordering::SeqCst);
             }
-            let mark = match scanner.words().first() {
-                Some(word) if scanned.ends && scanner.is_command() => {
-                    let deed = way.tampering().behaviour.map_or(Deed::Pass, |choose| choose(scanner.words()));
-                    Mark::EndsCommand(word.clone(), deed)
+            let (mark, observed) = match scanner.words() {
+                words @ [name, arguments @ ..] if scanned.ends && scanner.is_command() => {
+                    let deed = way.tampering().behaviour.map_or(Deed::Pass, |choose| choose(&request(words)));
+                    let command = tap.is_active().then(|| Arc::new(Command::new(name, arguments)));
+                    let observed = command.map(|command| tap.received(command, None));
+                    (Mark::EndsCommand(name.to_ascii_uppercase(), deed), observed)
                 }
-                _ => Mark::Nothing,
+                _ => (Mark::Nothing, None),
             };
-            inlet.put(part.to_vec(), begins, mark).await;
+            inlet.put(part.to_vec(), begins, mark, observed).await;
         }
     }
     inlet.end();
@@ -126,12 +130,16 @@ async fn pass_requests(
     server: &Mutex<Weak<TcpStream>>,
     replies: &Inlet,
     is_opaque: &Arc<AtomicBool>,
+    tap: &Tap,
 ) -> End {
     let mut conditions = way.watch();
     let mut leg: Option<Leg> = None;
     while let Some(part) = requests.recv().await {
         match part {
-            Part::Bytes { bytes, begins, mark, arrived, _room } => {
+            Part::Bytes { bytes, begins, mark, mut observed, arrived, _room } => {
+                if let Some(observed) = &mut observed {
+                    observed.wait_for_barriers().await;
+                }
                 let late = begins.as_ref().map(|_| arrived);
                 let leads_to = gate(way, &mut conditions, late, |now| now.requests_are_cut).await;
                 let leg = match &mut leg {
@@ -141,14 +149,20 @@ async fn pass_requests(
                         if let Some(leg) = leg.take() {
                             leg.answered().await;
                         }
-                        let begun = Leg::begin(leads_to, way, replies.clone(), Arc::clone(is_opaque)).await;
+                        let begun =
+                            Leg::begin(leads_to, way, replies.clone(), Arc::clone(is_opaque), tap.clone())
+                                .await;
                         let Ok(begun) = begun else { return End::Reset };
                         *server.lock().unwrap_or_else(PoisonError::into_inner) = begun.server();
                         leg.insert(begun)
                     }
                 };
                 if let Mark::EndsCommand(word, deed) = mark {
-                    leg.expect_reply_to(word, deed).await;
+                    let command = observed.as_ref().map(|observed| observed.command());
+                    leg.expect_reply_to(Pending { word, deed, command }).await;
+                }
+                if let Some(observed) = observed {
+                    observed.forwarded();
                 }
                 leg.write(&bytes).await;
             }
@@ -170,7 +184,10 @@ async fn pass_replies(mut replies: UnboundedReceiver<Part>, client: &TcpStream, 
     let mut is_there = true;
     while let Some(part) = replies.recv().await {
         match part {
-            Part::Bytes { bytes, begins, mark, arrived, _room } => {
+            Part::Bytes { bytes, begins, mark, mut observed, arrived, _room } => {
+                if let Some(observed) = &mut observed {
+                    observed.wait_for_barriers().await;
+                }
                 let late = begins.as_ref().map(|_| arrived);
                 gate(way, &mut conditions, late, |now| now.replies_are_cut).await;
                 if let Mark::BeginsReply(word) = mark
@@ -179,6 +196,9 @@ async fn pass_replies(mut replies: UnboundedReceiver<Part>, client: &TcpStream, 
                     // The server is not to notice anything.
                     let _ = timeout(SILENCE, async { while replies.recv().await.is_some() {} }).await;
                     return End::Reset;
+                }
+                if let Some(observed) = observed {
+                    observed.forwarded();
                 }
                 // For a client that has gone the server goes on.
                 is_there = is_there && super::leg::write(client, &bytes).await.is_ok();

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
+use super::observer::Observed;
 use super::tamper::Deed;
 
 /// How many bytes of a connection are held in one direction; senders beyond that are held up.
@@ -21,6 +22,8 @@ pub(super) enum Part {
         /// Of the first part of a message.
         begins: Option<Counted>,
         mark: Mark,
+        /// Set on the last part of a message that observers have seen.
+        observed: Option<Box<Observed>>,
         arrived: Instant,
         _room: OwnedSemaphorePermit,
     },
@@ -67,12 +70,18 @@ pub(super) fn queue() -> (Inlet, mpsc::UnboundedReceiver<Part>) {
 
 impl Inlet {
     /// Waits for room. What comes behind the end of the connection is dropped.
-    pub(super) async fn put(&self, bytes: Vec<u8>, begins: Option<Counted>, mark: Mark) {
+    pub(super) async fn put(
+        &self,
+        bytes: Vec<u8>,
+        begins: Option<Counted>,
+        mark: Mark,
+        observed: Option<Box<Observed>>,
+    ) {
         let arrived = Instant::now();
         let cost = u32::try_from(bytes.len().clamp(LEAST, BYTES)).unwrap_or(u32::MAX);
         // Never closed.
         let Ok(room) = Arc::clone(&self.room).acquire_many_owned(cost).await else { return };
-        let _ = self.parts.send(Part::Bytes { bytes, begins, mark, arrived, _room: room });
+        let _ = self.parts.send(Part::Bytes { bytes, begins, mark, observed, arrived, _room: room });
     }
 
     pub(super) fn end(&self) {

@@ -13,6 +13,8 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::held::{Inlet, Mark};
+use super::observer::Tap;
+use super::resp::Command;
 use super::scanner::Scanner;
 use super::tamper::{Deed, Rewrite, rewrite_lines};
 use super::way::Way;
@@ -35,10 +37,20 @@ pub(super) struct Leg {
     reader: JoinHandle<()>,
 }
 
+/// A command that lacks its reply.
+#[derive(Clone)]
+pub(super) struct Pending {
+    /// The name of the command, in upper case.
+    pub(super) word: String,
+    pub(super) deed: Deed,
+    /// The excerpt, if observers have seen the command.
+    pub(super) command: Option<Arc<Command>>,
+}
+
 /// The commands that lack their replies.
 #[derive(Default)]
 struct Unanswered {
-    words: Mutex<VecDeque<(String, Deed)>>,
+    words: Mutex<VecDeque<Pending>>,
     fewer: Notify,
 }
 
@@ -48,12 +60,19 @@ impl Leg {
         way: &Arc<Way>,
         replies: Inlet,
         is_opaque: Arc<AtomicBool>,
+        tap: Tap,
     ) -> io::Result<Self> {
         let server = Arc::new(TcpStream::connect(&*address).await?);
         server.set_nodelay(true)?;
         let unanswered = Arc::<Unanswered>::default();
-        let reading =
-            read_replies(Arc::clone(&server), Arc::clone(way), replies, Arc::clone(&unanswered), is_opaque);
+        let reading = read_replies(
+            Arc::clone(&server),
+            Arc::clone(way),
+            replies,
+            Arc::clone(&unanswered),
+            is_opaque,
+            tap,
+        );
         Ok(Self { address, server, unanswered, reader: tokio::spawn(reading) })
     }
 
@@ -67,10 +86,10 @@ impl Leg {
     }
 
     /// To be called ahead of a command's last bytes.
-    pub(super) async fn expect_reply_to(&self, word: String, deed: Deed) {
-        if !SUBSCRIPTIONS.contains(&word.as_str()) {
+    pub(super) async fn expect_reply_to(&self, pending: Pending) {
+        if !SUBSCRIPTIONS.contains(&pending.word.as_str()) {
             self.unanswered.fewer_than(UNANSWERED).await;
-            self.unanswered.words().push_back((word, deed));
+            self.unanswered.words().push_back(pending);
         }
     }
 
@@ -94,7 +113,7 @@ impl Drop for Leg {
 }
 
 impl Unanswered {
-    fn words(&self) -> MutexGuard<'_, VecDeque<(String, Deed)>> {
+    fn words(&self) -> MutexGuard<'_, VecDeque<Pending>> {
         self.words.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -111,11 +130,13 @@ async fn read_replies(
     inlet: Inlet,
     unanswered: Arc<Unanswered>,
     is_opaque: Arc<AtomicBool>,
+    tap: Tap,
 ) {
-    let mut scanner = Scanner::new(way.protocol());
+    let mut scanner = Scanner::for_replies(way.protocol());
     let mut reader = Reader::new(&server, way.tampering().reply_lines);
     let mut is_reply = false;
     let mut deed = Deed::Pass;
+    let mut command = None;
     // A reply that is to be falsified is held back until it is complete.
     let mut withheld = Vec::new();
     while let Some(chunk) = reader.next().await {
@@ -131,13 +152,18 @@ async fn read_replies(
                 is_reply = asked.is_some() && !scanner.is_push() && !scanner.is_opaque();
                 if scanner.is_opaque() || is_opaque.load(Ordering::SeqCst) {
                     mark = Mark::BeginsReply(None);
-                } else if is_reply && let Some((word, chosen)) = asked {
-                    mark = Mark::BeginsReply(Some(word));
-                    deed = chosen;
+                } else if is_reply && let Some(asked) = asked {
+                    mark = Mark::BeginsReply(Some(asked.word));
+                    (deed, command) = (asked.deed, asked.command);
                 }
             }
+            let answered = command.take_if(|_| scanned.ends).filter(|_| !scanner.is_opaque());
             if deed == Deed::Pass {
-                inlet.put(part.to_vec(), begins, mark).await;
+                let observed = answered.map(|command| {
+                    let reply = scanner.reply(&command);
+                    tap.received(command, Some(reply))
+                });
+                inlet.put(part.to_vec(), begins, mark, observed).await;
             } else {
                 withheld.extend_from_slice(part);
             }
@@ -153,7 +179,11 @@ async fn read_replies(
                     return inlet.end();
                 }
             }
-            if scanned.ends && is_reply {
+            if scanner.is_opaque() {
+                // Commands must not pile up, because no later reply can be matched.
+                unanswered.words().clear();
+                unanswered.fewer.notify_one();
+            } else if scanned.ends && is_reply {
                 unanswered.words().pop_front();
                 unanswered.fewer.notify_one();
             }

@@ -2,8 +2,10 @@
 //!
 //! Of a message of RESP it is known where it ends and what it is; only the start of it is kept.
 
-/// As much of a line as says what it announces.
-const LINE: usize = 32;
+use super::resp::{Command, MAX_ITEMS, Reply, Value, split_inline};
+
+/// The max bytes that are kept of a line, unless it is an inline command.
+const LINE: usize = 128;
 
 /// The max bytes that are kept of each string in a message.
 const WORD: usize = 64 * 1024;
@@ -23,6 +25,7 @@ pub enum Protocol {
 /// Reads one direction of a connection; a message may come in any number of pieces, and be of any size.
 pub(super) struct Scanner {
     protocol: Protocol,
+    reads_commands: bool,
     /// How many values the message still consists of, the one that is being read included; 0 between messages.
     missing: u64,
     inside: Inside,
@@ -31,8 +34,10 @@ pub(super) struct Scanner {
     kind: u8,
     /// The string that is being read.
     word: Vec<u8>,
-    /// The complete strings of the message.
+    /// The complete strings of a command.
     words: Vec<String>,
+    /// The first values of a reply.
+    values: Vec<Value>,
     is_opaque: bool,
 }
 
@@ -40,10 +45,13 @@ pub(super) struct Scanner {
 #[derive(Clone, Copy)]
 enum Inside {
     Line,
+    /// A command that is one line of words.
+    Inline,
     /// So many bytes of a text and its line end are missing.
     Text {
         missing: u64,
-        ends_with: u64,
+        /// The first byte of the line that announced the text.
+        kind: u8,
     },
 }
 
@@ -55,15 +63,25 @@ pub(super) struct Scanned {
 }
 
 impl Scanner {
-    pub(super) const fn new(protocol: Protocol) -> Self {
+    pub(super) const fn for_commands(protocol: Protocol) -> Self {
+        Self::new(protocol, true)
+    }
+
+    pub(super) const fn for_replies(protocol: Protocol) -> Self {
+        Self::new(protocol, false)
+    }
+
+    const fn new(protocol: Protocol, reads_commands: bool) -> Self {
         Self {
             protocol,
+            reads_commands,
             missing: 0,
             inside: Inside::Line,
             line: Vec::new(),
             kind: 0,
             word: Vec::new(),
             words: Vec::new(),
+            values: Vec::new(),
             is_opaque: matches!(protocol, Protocol::Bytes),
         }
     }
@@ -80,7 +98,8 @@ impl Scanner {
             }
             used += match self.inside {
                 Inside::Line => self.read_line(&bytes[used..]),
-                Inside::Text { missing, ends_with } => self.read_text(&bytes[used..], missing, ends_with),
+                Inside::Inline => self.read_inline(&bytes[used..]),
+                Inside::Text { missing, kind } => self.read_text(&bytes[used..], missing, kind),
             };
             if self.missing == 0 && !self.is_opaque {
                 return Scanned { used, ends: true };
@@ -110,18 +129,47 @@ impl Scanner {
 
     /// The latest message is (or is becoming) a command, as clients send it.
     pub(super) const fn is_command(&self) -> bool {
-        self.kind == b'*'
+        !self.is_opaque && (self.kind == b'*' || matches!(self.inside, Inside::Inline))
     }
 
-    /// The strings of the latest message. The first two name a command, and are in upper case.
+    /// The strings of the latest command.
     pub(super) fn words(&self) -> &[String] {
         &self.words
+    }
+
+    /// An excerpt of the latest reply.
+    pub(super) fn reply(&self, command: &Command) -> Reply {
+        Reply::new(command, b"*~%".contains(&self.kind), &self.values)
     }
 
     fn begin(&mut self, first: u8) {
         (self.missing, self.inside, self.kind) = (1, Inside::Line, first);
         self.words.clear();
-        self.is_opaque = !b"+-:$*_#,(!=%~>|".contains(&first);
+        self.values.clear();
+        if self.reads_commands && (first.is_ascii_alphabetic() || first.is_ascii_whitespace()) {
+            self.inside = Inside::Inline;
+        } else {
+            self.is_opaque = !b"+-:$*_#,(!=%~>|".contains(&first);
+        }
+    }
+
+    fn read_inline(&mut self, bytes: &[u8]) -> usize {
+        let end = bytes.iter().position(|&byte| byte == b'\n');
+        let used = end.map_or(bytes.len(), |end| end + 1);
+        self.is_opaque =
+            bytes[..used].iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace());
+        let kept = used.min(WORD.saturating_sub(self.word.len()));
+        self.word.extend_from_slice(&bytes[..kept]);
+        if end.is_some() {
+            self.words.extend(split_inline(&String::from_utf8_lossy(&self.word)).take(WORDS));
+            self.word.clear();
+            self.missing = 0;
+        }
+        used
+    }
+
+    fn keeps_values(&self) -> bool {
+        !self.reads_commands && self.values.len() < MAX_ITEMS
     }
 
     fn read_line(&mut self, bytes: &[u8]) -> usize {
@@ -141,6 +189,11 @@ impl Scanner {
         let number = str::from_utf8(&self.line[1..]).unwrap_or_default().trim_end();
         let count = number.parse::<u64>().ok();
         self.missing = self.missing.saturating_sub(1);
+        if self.line.starts_with(b"*-") && self.missing == 0 && self.values.is_empty() && !self.reads_commands
+        {
+            // The nil array of RESP2 is no aggregate.
+            self.kind = b'_';
+        }
         match (self.line[0], count) {
             (b'*' | b'~' | b'>', Some(count)) => self.missing = self.missing.saturating_add(count),
             (b'%', Some(count)) => self.missing = self.missing.saturating_add(count.saturating_mul(2)),
@@ -148,36 +201,43 @@ impl Scanner {
             (b'|', Some(count)) => {
                 self.missing = self.missing.saturating_add(count.saturating_mul(2)).saturating_add(1);
             }
-            (b'$' | b'=' | b'!', Some(count)) => {
+            (kind @ (b'$' | b'=' | b'!'), Some(count)) => {
                 self.missing = self.missing.saturating_add(1);
-                self.inside = Inside::Text { missing: count.saturating_add(2), ends_with: 2 };
+                self.inside = Inside::Text { missing: count.saturating_add(2), kind };
             }
             // Nothing, as RESP2 has it.
-            (b'*' | b'$', None) if number == "-1" => {}
-            (b'+' | b'-' | b':' | b'_' | b'#' | b',' | b'(', _) => {}
+            (b'*' | b'$', None) if number == "-1" => {
+                if self.keeps_values() {
+                    self.values.push(Value::Nil);
+                }
+            }
+            (kind @ (b'+' | b'-' | b':' | b'_' | b'#' | b',' | b'('), _) => {
+                if self.keeps_values() {
+                    self.values.push(Value::parse(kind, self.line[1..].trim_ascii_end()));
+                }
+            }
             // Of unknown length: where it ends cannot be told.
             _ => self.is_opaque = true,
         }
     }
 
-    fn read_text(&mut self, bytes: &[u8], missing: u64, ends_with: u64) -> usize {
+    fn read_text(&mut self, bytes: &[u8], missing: u64, kind: u8) -> usize {
         let used = usize::try_from(missing).unwrap_or(usize::MAX).min(bytes.len());
         let left = missing - used as u64;
-        let text = usize::try_from(missing.saturating_sub(ends_with)).unwrap_or(usize::MAX);
+        let text = usize::try_from(missing.saturating_sub(2)).unwrap_or(usize::MAX);
         let kept = used.min(text).min(WORD.saturating_sub(self.word.len()));
         self.word.extend_from_slice(&bytes[..kept]);
         if left == 0 {
-            if self.words.len() < 2 {
-                self.word.make_ascii_uppercase();
-            }
-            if self.words.len() < WORDS {
+            if self.keeps_values() {
+                self.values.push(Value::parse(kind, &self.word));
+            } else if self.reads_commands && self.words.len() < WORDS {
                 self.words.push(String::from_utf8_lossy(&self.word).into_owned());
             }
             self.word.clear();
             self.missing = self.missing.saturating_sub(1);
             self.inside = Inside::Line;
         } else {
-            self.inside = Inside::Text { missing: left, ends_with };
+            self.inside = Inside::Text { missing: left, kind };
         }
         used
     }

@@ -38,6 +38,13 @@ pub type Request = [String];
 /// Returns the replacement of a line, if there is one. Neither has a line ending.
 pub type Rewrite = fn(&str) -> Option<String>;
 
+/// Returns the words of a command as a [`Request`].
+pub(super) fn request(words: &[String]) -> Vec<String> {
+    let mut words = words.to_vec();
+    words.iter_mut().take(2).for_each(|word| word.make_ascii_uppercase());
+    words
+}
+
 type Behaviour = Arc<dyn Fn(&Request) -> Deed + Send + Sync>;
 
 #[derive(Clone, Default)]
@@ -63,7 +70,7 @@ impl Deed {
         client: &Inlet,
         drained: impl Future<Output = ()>,
     ) -> ControlFlow<()> {
-        let send = |bytes: &[u8]| client.put(bytes.to_vec(), Some(way.count()), Mark::Nothing);
+        let send = |bytes: &[u8]| client.put(bytes.to_vec(), Some(way.count()), Mark::Nothing, None);
         let first = match &self {
             Self::Pass => reply,
             Self::Late(by) => {
