@@ -224,7 +224,15 @@ impl MemoryNode {
         }
         // Whatever lies between the caller and this table may still deliver a request until its deadline.
         let settled = request.unsettled.is_none_or(|deadline| now > deadline);
-        Released::new(was_held, settled)
+        if let Some(ticket) = request.leaving {
+            self.leave_now(&QueuePlace::new(request.name.clone(), ticket));
+        }
+        Released { has_left: request.leaving.is_some(), ..Released::new(was_held, settled) }
+    }
+
+    fn leave_now(&self, place: &QueuePlace) {
+        self.change(&place.queue, |table, rules, _| (table.queues.leave(place, rules.now), None));
+        self.followers.tell(place, ());
     }
 
     /// Watches a name until it may be granted in this mode.
@@ -250,6 +258,14 @@ impl MemoryNode {
             });
             Ok(watch)
         })
+    }
+
+    /// Watches for [`Blocker::FullQueue`].
+    async fn watch_room(self: Arc<Self>, place: QueuePlace) -> Result<Watch, NodeError> {
+        match self.change(&place.queue, |table, rules, _| (table.queues.overflow(&place, rules.now), None)) {
+            Some(ahead) => self.watch_blocker(Blocker::Waiter(QueuePlace::new(place.queue, ahead))).await,
+            None => Ok(Box::pin(std::future::ready(Ok(())))),
+        }
     }
 
     fn inspect_now(&self, name: &LockName) -> Inspection {
@@ -389,8 +405,7 @@ impl Node for MemoryNode {
 
     fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
         Box::pin(async move {
-            self.change(&place.queue, |table, rules, _| (table.queues.leave(&place, rules.now), None));
-            self.followers.tell(&place, ());
+            self.leave_now(&place);
             Ok(())
         })
     }
@@ -400,6 +415,7 @@ impl Node for MemoryNode {
             Blocker::Holder(name) => return self.watch(name),
             Blocker::Writer(name) => return self.watch_for(name, LockMode::Shared),
             Blocker::Waiter(place) => place,
+            Blocker::FullQueue(place) => return Box::pin(self.watch_room(place)),
         };
         Box::pin(async move {
             let mut watcher = self.followers.watch(place.clone());

@@ -26,6 +26,7 @@ mod log;
 mod login;
 mod marking;
 mod operation;
+mod overflow;
 mod period;
 mod readers;
 mod reply;
@@ -284,6 +285,7 @@ impl Node for RedisNode {
         match blocker {
             Blocker::Holder(_) => self.wakeups.watch(&self.address, key, Until::GoneOrChanged),
             Blocker::Writer(name) => Box::pin(self.watch_writer(name)),
+            Blocker::FullQueue(place) => Box::pin(self.watch_room(place)),
             Blocker::Waiter(place) => {
                 self.wakeups.watch(&self.address, keys::Siblings::of(&key).left(&place.ticket), Until::Set)
             }

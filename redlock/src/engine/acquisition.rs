@@ -82,6 +82,8 @@ pub(crate) struct Acquisition<'a> {
     enqueued: Option<Enqueued>,
     /// One for each slot, while it waits without that queue.
     watching: Vec<Watching>,
+    /// The watches of a waiter behind a full queue. They outlast its rounds.
+    room: Option<Box<Watching>>,
     outage: Outage,
     is_own_hold_reported: bool,
 }
@@ -107,6 +109,7 @@ impl<'a> Acquisition<'a> {
             throttled: Duration::ZERO,
             enqueued: None,
             watching: Vec::new(),
+            room: None,
             outage: Outage::None,
             is_own_hold_reported: false,
             request,
@@ -133,6 +136,7 @@ impl<'a> Acquisition<'a> {
         self.head = None;
         self.reader = None;
         self.watching.clear();
+        self.room = None;
     }
 
     async fn carry_out(&mut self, step: Step) -> Result<Progress, NotAcquired> {
@@ -151,8 +155,8 @@ impl<'a> Acquisition<'a> {
             Step::Reconnect => Box::pin(self.reconnect()),
             Step::Sleep { until } => Box::pin(self.sleep(until)),
             Step::AwaitTurn { refresh_at } => Box::pin(self.await_turn(refresh_at)),
+            Step::AwaitRoom { poll_at } => Box::pin(self.await_room(poll_at)),
             Step::Watch { poll_at } => Box::pin(self.watch(poll_at)),
-            Step::Stagger { until } => Box::pin(self.stagger(until)),
         };
         interruptible(core, deadline, wait).await.map(Progress::Next)
     }

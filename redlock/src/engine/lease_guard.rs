@@ -75,6 +75,7 @@ impl LeaseGuard {
         if lease.was_left_by_fork() {
             return Err(ReleaseError::NotHeld { name: lease.name.clone(), reason: Some(LostReason::Forked) });
         }
+        self.enqueued.iter().for_each(|enqueued| enqueued.leave_with_release(lease.owner));
         let release = lease.release();
         leave(&self.core, &mut self.enqueued, &mut self.renewal);
         release.await
@@ -97,6 +98,7 @@ impl Drop for LeaseGuard {
         if lease.was_left_by_fork() {
             return;
         }
+        self.enqueued.iter().for_each(|enqueued| enqueued.leave_with_release(lease.owner));
         lease.step(Event::Drop);
         leave(&self.core, &mut self.enqueued, &mut self.renewal);
         let env = &*self.core.driver.env;

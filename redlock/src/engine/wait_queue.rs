@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::engine::driver::Driver;
-use crate::id::Instant;
-use crate::node::{Effect, NodeError, QueuePlace, RefusalReason, Reply};
+use crate::id::{Instant, OwnerToken};
+use crate::node::{Effect, NodeError, QueuePlace, RefusalReason, Reply, Ticket};
 use crate::protocol::NodeMask;
 
 /// The pause before a failed leave is repeated.
@@ -30,6 +30,8 @@ struct State {
     entered: NodeMask,
     was_granted: bool,
     has_left: bool,
+    /// The owner whose releases carry the ticket.
+    releasing: Option<OwnerToken>,
 }
 
 impl Enqueued {
@@ -40,6 +42,11 @@ impl Enqueued {
 
     pub(crate) fn entries(&self) -> &Arc<QueueEntries> {
         &self.0
+    }
+
+    /// Lets the releases of this owner remove the entries, which saves a request to each node.
+    pub(crate) fn leave_with_release(&self, owner: OwnerToken) {
+        self.0.state().releasing = Some(owner);
     }
 }
 
@@ -82,6 +89,13 @@ impl QueueEntries {
         }
     }
 
+    /// The ticket that this release carries. Call [`leave`](Self::leave) unless its reply confirms the removal.
+    pub(crate) fn take_for_release(&self, node: usize, owner: OwnerToken) -> Option<Ticket> {
+        let mut state = self.state();
+        let takes = state.releasing == Some(owner) && !state.has_left && state.entered.remove(node);
+        takes.then_some(self.place.ticket)
+    }
+
     /// Leaves the queue on every node that may have an entry.
     pub(crate) fn leave_all(self: &Arc<Self>) {
         let mut state = self.state();
@@ -94,7 +108,7 @@ impl QueueEntries {
     }
 
     /// Removes the entry from one node. A shutdown waits for that as for a release.
-    fn leave(self: &Arc<Self>, node: usize) {
+    pub(crate) fn leave(self: &Arc<Self>, node: usize) {
         self.driver.note_release();
         self.send_leave(node, self.driver.env.now().saturating_add(QueuePlace::MAX_LIFETIME));
     }

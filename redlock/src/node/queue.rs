@@ -101,6 +101,13 @@ impl QueuePlace {
     /// The longest time that an entry lasts without a refresh, and how long a node remembers that it has left.
     pub const MAX_LIFETIME: Duration = Duration::from_secs(2);
 
+    /// A waiter behind a full queue is notified when the ticket leaves that is this many places ahead of it.
+    #[cfg(any(feature = "redis", feature = "memory"))]
+    pub(crate) const LEAD: usize = Self::MAX_ENTRIES / 2;
+    /// The most tickets that a node lists behind a full queue. Later waiters are notified together.
+    #[cfg(any(feature = "redis", feature = "memory"))]
+    pub(crate) const MAX_OVERFLOW: usize = 1_024;
+
     /// A place with these fields.
     pub fn new(queue: LockName, ticket: Ticket) -> Self {
         Self { queue, ticket }
@@ -122,6 +129,9 @@ pub enum Blocker {
     Writer(LockName),
     /// An earlier waiter, until it leaves the queue. The caller handles the expiry of its entry.
     Waiter(QueuePlace),
+    /// The waiters that fill the queue ahead of this place, until there is room for it. The node may note the
+    /// ticket until it leaves, to notify such waiters one by one. That note never causes a refusal.
+    FullQueue(QueuePlace),
 }
 
 impl Blocker {
@@ -129,7 +139,7 @@ impl Blocker {
     pub fn name(&self) -> &LockName {
         match self {
             Self::Holder(name) | Self::Writer(name) => name,
-            Self::Waiter(place) => &place.queue,
+            Self::Waiter(place) | Self::FullQueue(place) => &place.queue,
         }
     }
 }

@@ -112,12 +112,14 @@ pub struct Released {
     /// Whether the requests behind [`ReleaseRequest::unsettled`](super::ReleaseRequest::unsettled) can no longer take effect. True if there
     /// were none.
     pub settled: bool,
+    /// Whether the ticket in the request has left the wait queue.
+    pub(crate) has_left: bool,
 }
 
 impl Released {
     /// A reply with these fields.
     pub fn new(was_held: bool, settled: bool) -> Self {
-        Self { was_held, settled }
+        Self { was_held, settled, has_left: false }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Description, Fence, LockMode, QueuePlace, Raise, Released, Reply, ReplyTo};
+use super::{Description, Fence, LockMode, QueuePlace, Raise, Released, Reply, ReplyTo, Ticket};
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
 
 /// Asks a node to grant a name.
@@ -83,6 +83,8 @@ pub struct ReleaseRequest {
     /// The latest deadline of this owner's requests to this node that got no reply. `None` if there
     /// are none.
     pub unsettled: Option<Instant>,
+    /// A ticket that leaves the wait queue of the name in the same request. A node may ignore it.
+    pub(crate) leaving: Option<Ticket>,
 }
 
 /// Asks a node to revoke an owner: see [`Node::revoke`](super::Node::revoke).
@@ -175,6 +177,6 @@ impl RaiseRequest {
 impl ReleaseRequest {
     /// A request with these fields.
     pub fn new(name: LockName, owner: OwnerToken, unsettled: Option<Instant>) -> Self {
-        Self { name, owner, mode: LockMode::Exclusive, unsettled }
+        Self { name, owner, mode: LockMode::Exclusive, unsettled, leaving: None }
     }
 }

@@ -16,6 +16,15 @@ impl NodeMask {
         is_new
     }
 
+    /// Removes a node. `false` if it was not in the set.
+    pub(crate) fn remove(&mut self, node: usize) -> bool {
+        let was_in = self.contains(node);
+        if was_in {
+            self.0 &= !(1 << node);
+        }
+        was_in
+    }
+
     pub(crate) fn contains(self, node: usize) -> bool {
         node < Quorum::MAX_NODES && self.0 & (1 << node) != 0
     }

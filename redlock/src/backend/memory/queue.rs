@@ -1,6 +1,6 @@
 //! The wait queues of a memory node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::backend::common::rules::{Decision, Record};
 use crate::id::{Instant, LockName, Ttl};
@@ -9,6 +9,8 @@ use crate::node::{AcquireRequest, LockMode, QueuePlace, Refusal, RefusalReason, 
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     queues: BTreeMap<LockName, BTreeMap<Ticket, Entry>>,
+    /// The tickets that have found a queue full, until they leave.
+    overflow: BTreeMap<LockName, BTreeSet<Ticket>>,
     /// The places that were left, each until it may be forgotten.
     left: BTreeMap<QueuePlace, Instant>,
     next_sweep: Instant,
@@ -90,10 +92,31 @@ impl Queues {
         }
     }
 
+    /// Lists a waiter behind a full queue. Returns the ticket that it must watch, or `None` if there is room.
+    pub(super) fn overflow(&mut self, place: &QueuePlace, now: Instant) -> Option<Ticket> {
+        let entries = self.queues.get(&place.queue)?.range(..place.ticket);
+        let mut earlier: BTreeSet<Ticket> =
+            entries.filter(|(_, entry)| is_live(entry.ends, now)).map(|(&ticket, _)| ticket).collect();
+        let first = *earlier.first()?;
+        let listed = self.overflow.entry(place.queue.clone()).or_default();
+        // Tickets ahead of the whole queue are dead, or will find room when they ask.
+        *listed = listed.split_off(&first);
+        earlier.extend(listed.range(..place.ticket).rev().take(QueuePlace::LEAD));
+        let ahead = *earlier.iter().nth_back(QueuePlace::LEAD - 1)?;
+        listed.insert(place.ticket);
+        if listed.len() > QueuePlace::MAX_OVERFLOW {
+            listed.pop_last();
+        }
+        Some(ahead)
+    }
+
     pub(super) fn leave(&mut self, place: &QueuePlace, now: Instant) {
         self.sweep(now);
         if let Some(queue) = self.queues.get_mut(&place.queue) {
             queue.remove(&place.ticket);
+        }
+        if let Some(listed) = self.overflow.get_mut(&place.queue) {
+            listed.remove(&place.ticket);
         }
         self.left.insert(place.clone(), now.saturating_add(QueuePlace::MAX_LIFETIME));
     }
@@ -112,6 +135,7 @@ impl Queues {
         if !is_live(self.next_sweep, now) {
             self.next_sweep = now.saturating_add(QueuePlace::MAX_LIFETIME);
             self.queues.retain(|_, queue| queue.values().any(|entry| is_live(entry.ends, now)));
+            self.overflow.retain(|name, _| self.queues.contains_key(name));
             self.left.retain(|_, &mut ends| is_live(ends, now));
         }
     }

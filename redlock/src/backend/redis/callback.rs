@@ -62,7 +62,8 @@ impl Callback {
                 reply_to(origin.decode(outcome, Returned::was_held).map(|(was_held, clock)| {
                     // Without any stated deadline, no request was sent that could still run.
                     let settled_after = unsettled.and_then(|until| origin.node.times().settled_after(until));
-                    Released::new(was_held, settled_after.is_none_or(|settled| clock > Some(settled)))
+                    let settled = settled_after.is_none_or(|settled| clock > Some(settled));
+                    Released { was_held, settled, has_left: origin.script == Script::ReleaseAndLeave }
                 }));
             }
             Self::Other(callback) => callback(outcome),

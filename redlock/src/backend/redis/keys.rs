@@ -83,6 +83,11 @@ impl<'a> Siblings<'a> {
         [b"#redlock:aux:queue:{", &self.tag, b"}", self.rest]
     }
 
+    /// The key of the tickets behind a full wait queue.
+    pub(super) fn overflow(&self) -> [&[u8]; 4] {
+        [b"#redlock:aux:overflow:{", &self.tag, b"}", self.rest]
+    }
+
     /// The key that is set when a ticket leaves the wait queue.
     pub(super) fn left(&self, ticket: &Ticket) -> Vec<u8> {
         [b"#redlock:aux:left:", ticket.as_bytes(), b":{", &self.tag, b"}", self.rest].concat()

@@ -47,6 +47,10 @@ pub(super) enum Operation {
     Leave {
         ticket: Ticket,
     },
+    ReleaseAndLeave {
+        owner: OwnerToken,
+        ticket: Ticket,
+    },
 }
 
 /// A ticket in a wait queue.
@@ -97,6 +101,7 @@ impl Operation {
             Self::Release { tells_time: true, .. } => Script::Settle,
             Self::Inspect => Script::Inspect,
             Self::Leave { .. } => Script::Leave,
+            Self::ReleaseAndLeave { .. } => Script::ReleaseAndLeave,
             Self::Shared { .. } => Script::Shared,
             Self::ReleaseShared { .. } => Script::ReleaseShared,
         }
@@ -113,6 +118,7 @@ impl Operation {
             Self::Leave { .. } => Some(5),
             Self::Shared { .. } => Some(6),
             Self::ReleaseShared { .. } => Some(7),
+            Self::ReleaseAndLeave { .. } => Some(8),
         }
     }
 
@@ -122,7 +128,11 @@ impl Operation {
             Self::Acquire { fence, .. } => fence.as_ref().map(|count| count.last),
             Self::Extend { fence, .. } | Self::Shared { fence, .. } => fence.as_ref().map(|least| least.to),
             Self::Raise { fence, .. } => Some(fence.to),
-            Self::Release { .. } | Self::ReleaseShared { .. } | Self::Inspect | Self::Leave { .. } => None,
+            Self::Release { .. }
+            | Self::ReleaseShared { .. }
+            | Self::Inspect
+            | Self::Leave { .. }
+            | Self::ReleaseAndLeave { .. } => None,
         }
     }
 
@@ -147,7 +157,10 @@ impl Operation {
             Self::Acquire { queue: Some(_), .. }
             | Self::Inspect
             | Self::Shared { action: Action::Acquire, .. } => &[&[main], &own.counter(), &own.queue()],
-            Self::Leave { ticket } => &[&own.queue(), &[&own.left(ticket)]],
+            Self::Leave { ticket } => &[&own.queue(), &own.overflow(), &[&own.left(ticket)]],
+            Self::ReleaseAndLeave { ticket, .. } => {
+                &[&[main], &own.queue(), &own.overflow(), &[&own.left(ticket)]]
+            }
             _ => &[&[main], &own.counter()],
         };
         all.iter().for_each(|key| push(key));
@@ -233,6 +246,10 @@ impl Operation {
             }
             Self::ReleaseShared { owner } => packed.owner(owner),
             Self::Leave { ticket } => packed.short_text(ticket.as_bytes()),
+            Self::ReleaseAndLeave { owner, ticket } => {
+                packed.owner(owner);
+                packed.short_text(ticket.as_bytes());
+            }
             Self::Release { owner, .. } => packed.bytes.extend_from_slice(&owner.hex()),
             Self::Inspect => packed.nothing(1),
         }

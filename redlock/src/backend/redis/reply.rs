@@ -235,6 +235,15 @@ impl Returned {
         Ok(Reply::Refused(Refusal { owner, ahead: details.ahead, ..Refusal::new(reason, remaining) }))
     }
 
+    /// For a waiter behind a full queue: the ticket that it must watch, or `None` if there is room.
+    pub(super) fn ahead(self) -> Result<Option<Ticket>, ProtocolError> {
+        match (self.code, self.number, self.details) {
+            (code::DONE, None, None) => Ok(None),
+            (code::QUEUED, Some(_), Some(details)) => Ok(details.ahead),
+            _ => Err(UNEXPECTED),
+        }
+    }
+
     /// Of release: whether the owner had the name.
     pub(super) fn was_held(self) -> Result<bool, ProtocolError> {
         match (self.code, self.number, self.counter) {

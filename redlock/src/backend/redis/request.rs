@@ -86,9 +86,10 @@ impl RedisNode {
             Err(error) => return callback(Err(error)),
         };
         let &ReleaseRequest { ref name, owner, unsettled, .. } = request;
-        let operation = match request.mode {
-            LockMode::Exclusive => Operation::Release { owner, tells_time: unsettled.is_some() },
-            LockMode::Shared => Operation::ReleaseShared { owner },
+        let operation = match (request.mode, request.leaving, unsettled) {
+            (LockMode::Exclusive, Some(ticket), None) => Operation::ReleaseAndLeave { owner, ticket },
+            (LockMode::Exclusive, ..) => Operation::Release { owner, tells_time: unsettled.is_some() },
+            (LockMode::Shared, ..) => Operation::ReleaseShared { owner },
         };
         self.send_script(&session, name, operation, give_up_at, |origin| Callback::Release {
             origin,

@@ -63,6 +63,10 @@ pub(super) enum Script {
     /// Any request of a reader but its release.
     Shared,
     ReleaseShared,
+    /// The release of a holder that has an entry in the wait queue.
+    ReleaseAndLeave,
+    /// Lists a ticket behind a full wait queue.
+    Overflow,
     /// Loaded when somebody revokes, and not before.
     Revoke,
 }
@@ -81,7 +85,7 @@ pub(super) mod code {
 
 impl Script {
     /// Those that every connection loads.
-    pub(super) const ALL: [Self; 12] = [
+    pub(super) const ALL: [Self; 14] = [
         Self::Acquire,
         Self::Extend,
         Self::Raise,
@@ -94,10 +98,12 @@ impl Script {
         Self::Leave,
         Self::Shared,
         Self::ReleaseShared,
+        Self::ReleaseAndLeave,
+        Self::Overflow,
     ];
 
     /// Those that a batch has as functions.
-    const BATCHED: [Self; 8] = [
+    const BATCHED: [Self; 9] = [
         Self::Acquire,
         Self::Extend,
         Self::Raise,
@@ -106,6 +112,7 @@ impl Script {
         Self::Leave,
         Self::Shared,
         Self::ReleaseShared,
+        Self::ReleaseAndLeave,
     ];
 
     /// The name in errors, and of the function in a batch.
@@ -119,6 +126,8 @@ impl Script {
             Self::Leave => "leave",
             Self::Shared => "shared",
             Self::ReleaseShared => "release_shared",
+            Self::ReleaseAndLeave => "release_and_leave",
+            Self::Overflow => "a wait behind a full queue",
             Self::Look => "a read of the marker",
             Self::Mark => "a change of the marker",
             Self::Batch => "a batch",
@@ -136,6 +145,8 @@ impl Script {
             Self::Leave => include_str!("scripts/leave.lua"),
             Self::Shared => include_str!("scripts/shared.lua"),
             Self::ReleaseShared => include_str!("scripts/release_shared.lua"),
+            Self::ReleaseAndLeave => include_str!("scripts/release_and_leave.lua"),
+            Self::Overflow => include_str!("scripts/overflow.lua"),
             Self::Look => include_str!("scripts/look.lua"),
             Self::Mark => include_str!("scripts/mark.lua"),
             Self::Batch => include_str!("scripts/batch.lua"),
@@ -147,11 +158,15 @@ impl Script {
     /// operation has a counter, and `KEYS[3]` the queue's only if it has a ticket.
     fn arguments(self) -> &'static str {
         match self {
-            Self::Acquire | Self::Shared => "KEYS[1], KEYS[2], KEYS[3], cmsgpack.unpack(ARGV[1])",
-            Self::Extend | Self::Raise | Self::Revoke | Self::Leave | Self::ReleaseShared => {
+            Self::Acquire | Self::Shared | Self::Leave => {
+                "KEYS[1], KEYS[2], KEYS[3], cmsgpack.unpack(ARGV[1])"
+            }
+            Self::Extend | Self::Raise | Self::Revoke | Self::ReleaseShared => {
                 "KEYS[1], KEYS[2], cmsgpack.unpack(ARGV[1])"
             }
             Self::Release | Self::Settle => "KEYS[1], ARGV[1]",
+            Self::ReleaseAndLeave => "KEYS[1], KEYS[2], KEYS[3], KEYS[4], cmsgpack.unpack(ARGV[1])",
+            Self::Overflow => "KEYS[1], KEYS[2], ARGV[1]",
             Self::Inspect => "KEYS[1], KEYS[2], KEYS[3]",
             Self::Mark => "KEYS[1], KEYS[2], unpack(ARGV)",
             Self::Batch => "KEYS, ARGV",
@@ -193,19 +208,22 @@ impl Script {
         let mut source = "local call = redis.call\n".to_owned();
         match self {
             // Reading the clock would cost as much as the rest of a release.
-            Self::Release | Self::Leave => source.push_str("local now = -1\n"),
-            Self::Settle | Self::ReleaseShared | Self::Inspect | Self::Look | Self::Mark => {
+            Self::Release | Self::Leave | Self::ReleaseAndLeave => source.push_str("local now = -1\n"),
+            Self::Settle | Self::ReleaseShared | Self::Inspect | Self::Look | Self::Mark | Self::Overflow => {
                 source.push_str(CLOCK)
             }
             Self::Acquire | Self::Extend | Self::Raise | Self::Shared | Self::Revoke | Self::Batch => {
                 source.extend([CLOCK, MARKER]);
             }
         }
-        if self == Self::Batch {
-            for operation in Self::BATCHED {
-                let (parameters, body) = operation.parts();
-                source.extend(["local function ", operation.name(), "(", parameters, ")", body, "end\n"]);
-            }
+        let functions: &[Self] = match self {
+            Self::Batch => &Self::BATCHED,
+            Self::ReleaseAndLeave => &[Self::Release, Self::Leave],
+            _ => &[],
+        };
+        for operation in functions {
+            let (parameters, body) = operation.parts();
+            source.extend(["local function ", operation.name(), "(", parameters, ")", body, "end\n"]);
         }
         source + &self.file().replacen(" = ...", &format!(" = {}", self.arguments()), 1)
     }
@@ -268,6 +286,8 @@ fn rust_constants() -> Constants {
         ("QUEUED", code::QUEUED.to_string()),
         ("TICKET_LENGTH", Ticket::BYTES.to_string()),
         ("MAX_ENTRIES", QueuePlace::MAX_ENTRIES.to_string()),
+        ("LEAD", QueuePlace::LEAD.to_string()),
+        ("MAX_OVERFLOW", QueuePlace::MAX_OVERFLOW.to_string()),
         ("MAX_ENTRY_MILLIS", QueuePlace::MAX_LIFETIME.as_millis().to_string()),
         ("UNMARKED", code::UNMARKED.to_string()),
         ("SHARED_HEADER", quoted(&readers::HEADER.escape_ascii().to_string())),
@@ -304,7 +324,11 @@ impl Hashes {
     /// The keys of the restart guard that a call of `script` declares, after the keys of its names.
     pub(super) fn guard_keys(&self, script: Script) -> &'static [&'static str] {
         match script {
-            Script::Release | Script::Settle | Script::Leave | Script::ReleaseShared => &[],
+            Script::Release
+            | Script::Settle
+            | Script::Leave
+            | Script::ReleaseShared
+            | Script::ReleaseAndLeave => &[],
             _ if self.is_guarded => &[keys::MARKER, keys::TOP],
             _ => &[],
         }

@@ -48,7 +48,7 @@ pub(super) enum Until {
     Gone,
     /// The key is missing or has changed. This saves a round trip after a release.
     GoneOrChanged,
-    /// The key exists.
+    /// The key exists. It is read only once, because its waiter asks the nodes now and then anyway.
     Set,
 }
 
@@ -114,8 +114,11 @@ impl Wakeups {
                     let expires_in = match (until, seen) {
                         (Until::Gone | Until::GoneOrChanged, KeyState::Free)
                         | (Until::Set, KeyState::Held(_)) => return Ok(()),
+                        (Until::Set, KeyState::Free) => {
+                            look.notified().await;
+                            return Ok(());
+                        }
                         (_, KeyState::Held(left)) => left,
-                        (_, KeyState::Free) => None,
                     };
                     if look.changed(expires_in).await && until != Until::Gone {
                         return Ok(());

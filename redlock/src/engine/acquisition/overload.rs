@@ -30,7 +30,7 @@ impl Acquisition<'_> {
             self.watching.clear();
             // Nobody would refresh the entry in the wait queue. The next ticket has the same time of arrival.
             if matches!(wait, ReaderWait::Behind(_)) {
-                self.enqueued = None;
+                (self.enqueued, self.room) = (None, None);
             }
             Box::pin(wait.ended(env)).await;
         }

@@ -26,6 +26,7 @@ impl Acquisition<'_> {
     }
 
     pub(super) async fn sleep(&mut self, until: Instant) -> Step {
+        self.watching.clear();
         let lacks_nodes =
             self.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable);
         tokio::select! {
@@ -55,14 +56,6 @@ impl Acquisition<'_> {
         free_slot.map_or(Step::Attempt, |slot| {
             self.waiter.on_notified(slot, self.env().now(), self.env().jitter())
         })
-    }
-
-    pub(super) async fn stagger(&mut self, until: Instant) -> Step {
-        let was_released = before(self.env(), Some(until), released_here(self.head.as_ref())).await.is_some();
-        if was_released || self.watching[self.waiter.slot()].still_free().await {
-            return Step::Attempt;
-        }
-        self.waiter.on_taken(self.env().now(), self.env().jitter())
     }
 }
 

@@ -9,7 +9,7 @@ use futures::stream::FuturesUnordered;
 use super::pauses::released_here;
 use super::{Acquisition, Request};
 use crate::engine::deadline::before;
-use crate::engine::driver::Driver;
+use crate::engine::driver::{Driver, Watching};
 use crate::engine::lease::RoundError;
 use crate::engine::queue::{LockKind, QueueTicket};
 use crate::engine::report::NodeVote;
@@ -70,9 +70,28 @@ impl Acquisition<'_> {
         };
         let step = self.waiter.on_turn(turn, slot, env.now(), self.env().jitter());
         if !self.waiter.carries_ticket() {
-            self.enqueued = None;
+            (self.enqueued, self.room) = (None, None);
         }
         step
+    }
+
+    /// Carries out [`Step::AwaitRoom`].
+    pub(super) async fn await_room(&mut self, poll_at: Instant) -> Step {
+        let (env, driver) = (self.env(), &self.core.driver);
+        let Some(place) = self.enqueued.as_ref().map(|enqueued| &enqueued.entries().place) else {
+            return self.sleep(poll_at).await;
+        };
+        let room = self.room.get_or_insert_with(|| Box::new(Watching::for_room(driver, place.clone())));
+        let has_room = tokio::select! {
+            biased;
+            () = released_here(self.head.as_ref()) => false,
+            has_room = before(env, Some(poll_at), room.until_free(poll_at)) => has_room == Some(true),
+        };
+        if !has_room {
+            return Step::Attempt;
+        }
+        self.room = None;
+        self.waiter.after_notification(env.now(), env.jitter())
     }
 }
 

@@ -1,4 +1,4 @@
-//! Waits until the nodes notify that a lock may be free.
+//! Waits until the nodes notify that a lock may be free, or that a wait queue has room.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -8,21 +8,23 @@ use futures::FutureExt;
 
 use super::Driver;
 use crate::id::{Instant, LockName};
-use crate::node::{Blocker, LockMode, NodeError, NodeFuture, Watch};
+use crate::node::{Blocker, LockMode, NodeError, NodeFuture, QueuePlace, Watch};
 
 /// A waiter with enough watches still asks after this time, or up to twice as long, in case a notification is lost.
 const ASK_ANYWAY: Duration = Duration::from_secs(6);
 
-/// The timeout for confirming that nodes are still free: a few round trips, and at most one poll interval.
-const STILL_FREE: Duration = Duration::from_millis(20);
-
 /// The watches of one waiter, a node each. Dropping it ends them.
 pub(crate) struct Watching {
     driver: Arc<Driver>,
-    name: LockName,
-    mode: LockMode,
+    target: Target,
     /// Empty until something is watched.
     nodes: Vec<Node>,
+}
+
+/// The argument of [`watch`](crate::node::Node::watch), or of [`watch_blocker`](crate::node::Node::watch_blocker).
+enum Target {
+    Name(LockName),
+    Blocker(Blocker),
 }
 
 enum Node {
@@ -39,7 +41,20 @@ enum Node {
 impl Watching {
     /// Watches nothing yet.
     pub(crate) fn new(driver: &Arc<Driver>, name: &LockName, mode: LockMode) -> Self {
-        Self { driver: Arc::clone(driver), name: name.clone(), mode, nodes: Vec::new() }
+        let target = match mode {
+            LockMode::Exclusive => Target::Name(name.clone()),
+            LockMode::Shared => Target::Blocker(Blocker::Writer(name.clone())),
+        };
+        Self { driver: Arc::clone(driver), target, nodes: Vec::new() }
+    }
+
+    /// The same for a waiter behind a full queue. "Free" then means that a node has room for it.
+    pub(crate) fn for_room(driver: &Arc<Driver>, place: QueuePlace) -> Self {
+        Self {
+            driver: Arc::clone(driver),
+            target: Target::Blocker(Blocker::FullQueue(place)),
+            nodes: Vec::new(),
+        }
     }
 
     /// Returns `true` once a quorum has notified that the name may be free. Returns `false` at `poll_at` if too few
@@ -67,49 +82,27 @@ impl Watching {
         .await
     }
 
-    /// Watches the free nodes again, and returns whether a quorum may still be free. A timeout counts as yes.
-    /// Cancel safe as [`until_free`](Self::until_free).
-    pub(crate) async fn still_free(&mut self) -> bool {
-        self.arm();
-        let env = Arc::clone(&self.driver.env);
-        let mut limit = env.sleep_until(env.now().saturating_add(STILL_FREE));
-        std::future::poll_fn(|context| {
-            let states = self.poll_nodes(context);
-            let quorum = self.driver.quorum.size();
-            if states.free >= quorum {
-                return Poll::Ready(true);
-            }
-            if states.free + states.arming < quorum {
-                return Poll::Ready(false);
-            }
-            limit.poll_unpin(context).map(|()| true)
-        })
-        .await
-    }
-
     /// Watches every node that is not watched: also those that were free.
     fn arm(&mut self) {
         self.nodes.resize_with(self.driver.nodes.len(), || Node::Silent);
         for (state, node) in self.nodes.iter_mut().zip(&self.driver.nodes) {
             if matches!(state, Node::Silent | Node::Free) {
-                let (node, name) = (Arc::clone(node), self.name.clone());
-                *state = Node::Arming(match self.mode {
-                    LockMode::Exclusive => node.watch(name),
-                    LockMode::Shared => node.watch_blocker(Blocker::Writer(name)),
+                *state = Node::Arming(match &self.target {
+                    Target::Name(name) => Arc::clone(node).watch(name.clone()),
+                    Target::Blocker(blocker) => Arc::clone(node).watch_blocker(blocker.clone()),
                 });
             }
         }
     }
 
     fn poll_nodes(&mut self, context: &mut Context<'_>) -> States {
-        let mut states = States { free: 0, watched: 0, arming: 0 };
+        let mut states = States { free: 0, watched: 0 };
         for node in &mut self.nodes {
             node.poll(context);
             match node {
                 Node::Free => states.free += 1,
                 Node::Watched(_) => states.watched += 1,
-                Node::Arming(_) => states.arming += 1,
-                Node::Silent => {}
+                Node::Arming(_) | Node::Silent => {}
             }
         }
         states
@@ -120,7 +113,6 @@ impl Watching {
 struct States {
     free: usize,
     watched: usize,
-    arming: usize,
 }
 
 impl Node {

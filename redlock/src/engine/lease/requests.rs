@@ -78,9 +78,13 @@ impl Lease {
         });
     }
 
-    fn on_release(self: &Arc<Self>, node: usize, reply: Result<Released, NodeError>) {
+    fn on_release(self: &Arc<Self>, node: usize, reply: Result<Released, NodeError>, is_leaving: bool) {
+        let may_have_entry = is_leaving && !reply.as_ref().is_ok_and(|released| released.has_left);
+        if let Some(entries) = self.queue.as_ref().filter(|_| may_have_entry) {
+            entries.leave(node);
+        }
         let (reply, error) = match reply {
-            Ok(Released { was_held, settled }) => match self.validate_release(node, was_held) {
+            Ok(Released { was_held, settled, .. }) => match self.validate_release(node, was_held) {
                 Ok(()) => (ReleaseReply::Done { was_held, settled }, None),
                 Err(error) => (ReleaseReply::Uncounted { was_held, settled }, Some(error)),
             },
@@ -121,7 +125,10 @@ impl Lease {
             NextRequest::Release { node, unknown_until } => {
                 let mut request = ReleaseRequest::new(self.name.clone(), self.owner, unknown_until);
                 request.mode = self.mode;
-                let callback = Box::new(move |reply| lease.on_release(node, reply));
+                request.leaving =
+                    self.queue.as_ref().and_then(|queue| queue.take_for_release(node, self.owner));
+                let is_leaving = request.leaving.is_some();
+                let callback = Box::new(move |reply| lease.on_release(node, reply, is_leaving));
                 self.driver.submit(node, NodeRequest::Release(request, callback), timeout_at);
             }
         }

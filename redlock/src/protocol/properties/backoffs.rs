@@ -104,127 +104,24 @@ fn a_hundred_thousand_failures_in_a_row_change_nothing_more() {
 
 const ROUND: Duration = Duration::from_micros(200);
 
-/// The share of notified clients that ask at once, and the longest pause of the others.
-fn woken(backoff: &Backoff, now: Instant, round: Duration) -> (f64, Duration) {
-    let random = |draw: u64| draw.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 7;
-    let pauses: Vec<_> =
-        (0..4_096).map(|draw| backoff.clone().pause_when_woken(now, round, random(draw))).collect();
-    let at_once = pauses.iter().filter(|pause| pause.is_zero()).count();
-    (at_once as f64 / pauses.len() as f64, pauses.into_iter().max().unwrap())
-}
-
 #[test]
-fn who_is_woken_asks_at_once_until_votes_split_and_then_about_one_of_all_does() {
-    let now = Instant::from_nanos(1 << 40);
-    let mut backoff = Backoff::new(20 * MS);
-    assert_eq!(woken(&backoff, now, ROUND), (1.0, Duration::ZERO));
-    for contenders in [2, 4, 8, 16, 32, 64, 64] {
-        backoff.pause(RoundFailure::Split, 0);
-        let (at_once, longest) = woken(&backoff, now, ROUND);
-        assert!((at_once * f64::from(contenders) - 1.0).abs() < 0.5, "{contenders}: {at_once}");
-        // The others follow, a round apart.
-        assert!(longest > ROUND && longest <= ROUND * contenders, "{contenders}: {longest:?}");
-    }
-    // Each client that was first may be done with the lock.
-    (0..64 * 4).for_each(|_| _ = backoff.taken_meanwhile(0));
-    assert_eq!(woken(&backoff, now, ROUND), (1.0, Duration::ZERO));
-}
-
-#[test]
-fn those_who_do_not_ask_at_once_leave_the_first_round_to_those_who_do() {
-    let now = Instant::from_nanos(1 << 40);
-    let mut backoff = Backoff::new(20 * MS);
-    (0..3).for_each(|_| _ = backoff.pause(RoundFailure::Split, 0));
-    for random in 0..10_000 {
-        let pause = backoff.clone().pause_when_woken(now, ROUND, random);
-        assert!(pause.is_zero() || pause > ROUND, "{pause:?}");
-    }
-}
-
-/// Simulates clients that are notified at the same moment until each has had the lock. Clients that ask
-/// within one round split the votes; a client that comes later finds the lock taken. Returns the largest
-/// number of rounds that a client needed.
-fn all_get_it(contenders: usize, seed: u64) -> u32 {
-    let mut state = seed;
-    let mut random = || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (state >> 20) ^ (state << 40)
-    };
-    let mut waiting: Vec<_> = (0..contenders).map(|_| (Backoff::new(20 * MS), 0)).collect();
-    let (mut now, mut most) = (Instant::from_nanos(1 << 40), 0);
-    for _ in 0..100_000 {
-        let pauses: Vec<_> =
-            waiting.iter_mut().map(|(backoff, _)| backoff.pause_when_woken(now, ROUND, random())).collect();
-        let Some(first) = pauses.iter().min().copied() else { return most };
-        let together = pauses.iter().filter(|pause| **pause < first + ROUND).count();
-        let mut winner = None;
-        for (index, (backoff, rounds)) in waiting.iter_mut().enumerate() {
-            let asks = pauses[index] < first + ROUND;
-            *rounds += u32::from(asks);
-            match (asks, together) {
-                (true, 1) => winner = Some(index),
-                (true, _) => _ = backoff.pause(RoundFailure::Split, random()),
-                (false, 1) => _ = backoff.taken_meanwhile(random()),
-                // All waiting clients are notified again.
-                (false, _) => {}
-            }
-        }
-        if let Some(winner) = winner {
-            most = most.max(waiting.swap_remove(winner).1);
-        }
-        now = now.saturating_add(5 * MS);
-    }
-    panic!("{} of {contenders} are still waiting", waiting.len());
-}
-
-#[test]
-fn fifty_contenders_whose_votes_split_whenever_two_ask_together_all_get_it_in_a_few_rounds() {
-    for contenders in [2, 5, 10, 20, 50] {
-        for seed in 0..200 {
-            let most = all_get_it(contenders, seed);
-            assert!(most <= 20, "{contenders} contenders, seed {seed}: {most} rounds");
-        }
-    }
-}
-
-#[test]
-fn a_wake_up_that_cost_no_round_does_not_count() {
-    let now = Instant::from_nanos(1 << 40);
-    let mut backoff = Backoff::new(20 * MS);
-    for _ in 0..1_000 {
-        assert!(backoff.pause_when_woken(now, ROUND, 0).is_zero());
-        backoff.taken_meanwhile(0);
-    }
-}
-
-#[test]
-fn wake_ups_that_bring_nothing_are_slowed_down_to_the_pace_of_polling_and_no_further() {
+fn notifications_are_throttled_to_the_rate_of_polling() {
     let at = |millis: u64| Instant::from_nanos((1 << 40) + millis * 1_000_000);
     for interval in [20 * MS, 3_600_000 * MS] {
         let mut backoff = Backoff::new(interval);
-        let free = (0..100).take_while(|_| backoff.pause_when_woken(at(0), ROUND, 0).is_zero()).count();
-        assert_eq!(free, 3);
-        assert!(backoff.clone().pause_when_woken(at(0), ROUND, 20 * 1_000_000 - 1) == 20 * MS);
-        // Notifications that come no faster than polls are not slowed down.
+        assert_eq!((0..100).take_while(|_| backoff.throttle(at(0), 0).is_none()).count(), 3);
+        assert_eq!(backoff.throttle(at(0), 20 * 1_000_000 - 1), Some(20 * MS));
         let mut backoff = Backoff::new(interval);
-        assert!((0..1_000).all(|wake_up| backoff.pause_when_woken(at(wake_up * 10), ROUND, 0).is_zero()));
+        assert!((0..1_000).all(|notification| backoff.throttle(at(notification * 10), 0).is_none()));
     }
 }
 
-proptest! {
-    #[test]
-    fn a_pause_after_a_wake_up_is_never_above_the_interval_nor_20_ms(
-        interval in duration(),
-        round in duration(),
-        steps in prop::collection::vec((any::<bool>(), any::<u64>(), any::<u64>()), 1..50),
-    ) {
-        let mut backoff = Backoff::new(interval);
-        for (split, now, random) in steps {
-            if split {
-                backoff.pause(RoundFailure::Split, random);
-            }
-            let pause = backoff.pause_when_woken(Instant::from_nanos(now), round, random);
-            prop_assert!(pause <= interval.min(20 * MS).max(Duration::from_nanos(1)), "{:?}", pause);
-        }
+#[test]
+fn pauses_among_rivals_grow_with_the_round() {
+    let backoff = Backoff::new(3_600_000 * MS);
+    for (round, longest) in [(ROUND, 20), (5 * MS, 40), (Duration::MAX, 256)] {
+        let pauses = [longest * 1_000_000 - 1, longest * 1_000_000]
+            .map(|random| backoff.pause_among_rivals(round, random));
+        assert_eq!(pauses, [Duration::from_millis(longest), Duration::from_nanos(1)]);
     }
 }

@@ -12,9 +12,6 @@ pub(crate) struct Backoff {
     interval: Duration,
     splits: u32,
     unreachable: u32,
-    /// The estimated number of clients that ask at the same time, in quarters. Every split doubles it. It
-    /// drops by a quarter whenever somebody else was first.
-    contenders: u32,
     /// Until then, the attempts after notifications have used up their share of time.
     used_up_to: Instant,
 }
@@ -27,15 +24,12 @@ const MAX_SPLIT_PAUSE: Duration = Duration::from_millis(256);
 /// The longest pause while too few nodes reply, unless the interval is longer.
 const MAX_UNREACHABLE_PAUSE: Duration = Duration::from_millis(500);
 /// The first and the longest pause of a waiter that found the wait queue full.
-const FIRST_OVERFLOW_PAUSE: Duration = Duration::from_millis(250);
-const MAX_OVERFLOW_PAUSE: Duration = Duration::from_secs(2);
+const FIRST_OVERFLOW_PAUSE: Duration = Duration::from_secs(2);
+const MAX_OVERFLOW_PAUSE: Duration = Duration::from_secs(4);
 /// The longest pause that slow rounds cause.
 const MAX_LOAD_PAUSE: Duration = Duration::from_secs(2);
 /// More splits would not make the pauses longer, but would delay their decrease.
 const MAX_SPLITS: u32 = 9;
-/// One client, in the unit of [`Backoff::contenders`].
-const ONE_CLIENT: u32 = 4;
-const MAX_CONTENDERS: u32 = 64 * ONE_CLIENT;
 /// The longest pause after a notification, unless the interval is shorter.
 const MAX_PAUSE_WHEN_WOKEN: Duration = Duration::from_millis(20);
 /// After this many notifications in a row without success, attempts slow down to the rate of polling.
@@ -44,13 +38,7 @@ const FREE_WAKEUPS: u32 = 3;
 impl Backoff {
     /// Polls about every `interval` while somebody holds the lock.
     pub(crate) fn new(interval: Duration) -> Self {
-        Self {
-            interval,
-            splits: 0,
-            unreachable: 0,
-            contenders: ONE_CLIENT,
-            used_up_to: Instant::from_nanos(0),
-        }
+        Self { interval, splits: 0, unreachable: 0, used_up_to: Instant::from_nanos(0) }
     }
 
     /// The next pause, which is never zero. `random` is any random number.
@@ -58,7 +46,6 @@ impl Backoff {
         let longest = match why {
             RoundFailure::Held { remaining } => {
                 self.splits = self.splits.saturating_sub(1);
-                self.contenders = self.contenders.saturating_sub(1).max(ONE_CLIENT);
                 // Wait until just after the key expires there. An attempt makes sense then.
                 let free = remaining.map(|left| left.saturating_add(Duration::from_millis(1)));
                 free.map_or(self.interval, |free| free.min(self.interval))
@@ -66,7 +53,6 @@ impl Backoff {
             RoundFailure::Queued => self.interval,
             RoundFailure::Split => {
                 self.splits = self.splits.saturating_add(1).min(MAX_SPLITS);
-                self.contenders = self.contenders.saturating_mul(2).min(MAX_CONTENDERS);
                 doubled(FIRST_SPLIT_PAUSE, self.splits).min(self.interval.max(MAX_SPLIT_PAUSE))
             }
             RoundFailure::Unreachable => {
@@ -80,26 +66,10 @@ impl Backoff {
         full_jitter(longest, random)
     }
 
-    /// The pause without a wait queue after the nodes have reported that the lock may be free. `round` is the duration of the
-    /// latest round, and `random` any random number. After a pause that is not zero, check whether the lock
-    /// is still free before asking.
-    ///
-    /// At first there is no pause. If the votes of notified clients have split, about one of them asks at
-    /// once, and the others follow a round apart while the lock stays free. In the long run, unsuccessful
-    /// notifications cause no more rounds than polling.
-    pub(crate) fn pause_when_woken(&mut self, now: Instant, round: Duration, random: u64) -> Duration {
-        let longest = self.longest_when_woken();
-        if let Some(pause) = self.throttle(now, random) {
-            return pause;
-        }
-        let contenders = self.contenders / ONE_CLIENT;
-        match u32::try_from(random % u64::from(contenders)).unwrap_or(0) {
-            0 => Duration::ZERO,
-            turn => {
-                let round = round.min(longest / contenders);
-                round.saturating_mul(turn).saturating_add(full_jitter(round, random / u64::from(contenders)))
-            }
-        }
+    /// The pause of a waiter that competes with others for each release. `round` is the duration of its latest
+    /// round. The pause grows with it, so that many waiters do not slow the holder down.
+    pub(crate) fn pause_among_rivals(&self, round: Duration, random: u64) -> Duration {
+        full_jitter(round.saturating_mul(8).min(MAX_SPLIT_PAUSE).max(self.longest_when_woken()), random)
     }
 
     /// Counts a notification. Returns a pause if they come more often than polls would.
@@ -108,13 +78,6 @@ impl Backoff {
         let share = longest / 2;
         self.used_up_to = self.used_up_to.max(now.saturating_sub(share * FREE_WAKEUPS)).saturating_add(share);
         (self.used_up_to > now).then(|| full_jitter(longest, random))
-    }
-
-    /// Call this if somebody else was first during the pause after a notification, so that no round was used.
-    /// Returns when to ask without a notification.
-    pub(crate) fn taken_meanwhile(&mut self, random: u64) -> Duration {
-        self.used_up_to = self.used_up_to.saturating_sub(self.longest_when_woken() / 2);
-        self.pause(RoundFailure::Held { remaining: None }, random)
     }
 
     fn longest_when_woken(&self) -> Duration {
@@ -136,11 +99,11 @@ pub(super) fn pause_after_split(
     full_jitter(doubled(round.max(FIRST_SPLIT_PAUSE), retry).min(max), random)
 }
 
-/// The pause after the `count`-th round that found the wait queue full. Such a waiter has no entry to refresh,
-/// and opens no connection for notifications. So hundreds of them cost little.
-pub(super) fn pause_after_overflow(count: u32, round: Duration, random: u64) -> Duration {
-    let max = doubled(FIRST_OVERFLOW_PAUSE, count).max(round.saturating_mul(32)).min(MAX_OVERFLOW_PAUSE);
-    max / 2 + full_jitter(max / 2, random) + pause_for_load(round, random)
+/// The pause after the `count`-th round that found the wait queue full. Such a waiter has no entry to refresh. It
+/// asks only in case the waiter that it watches has died, so hundreds of them cost little.
+pub(super) fn pause_after_overflow(count: u32, random: u64) -> Duration {
+    let max = doubled(FIRST_OVERFLOW_PAUSE, count).min(MAX_OVERFLOW_PAUSE);
+    max / 2 + full_jitter(max / 2, random)
 }
 
 /// A pause that grows with the duration of a round, so that waiters slow down with the nodes.

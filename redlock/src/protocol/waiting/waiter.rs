@@ -6,6 +6,7 @@
 //! The engine carries out each [`Step`], and passes the result to the method that the step names. It also ends
 //! every step at the caller's deadline.
 
+mod rivalry;
 mod sightings;
 mod slots;
 #[cfg(test)]
@@ -17,6 +18,7 @@ use std::time::Duration;
 use super::backoff::{pause_after_overflow, pause_after_split, pause_for_load};
 use crate::id::Instant;
 use crate::protocol::{Backoff, Ballot, Quorum, RoundFailure, classify_failure};
+use rivalry::Rivalry;
 use sightings::Sightings;
 pub(crate) use slots::SlotState;
 use slots::Slots;
@@ -40,7 +42,7 @@ pub(crate) enum Step {
     },
     /// Wait for nodes that are connecting, then make another round. Give up if none connects.
     Reconnect,
-    /// Sleep, then begin an attempt.
+    /// End the watches of the slots, sleep, and begin an attempt.
     Sleep {
         until: Instant,
     },
@@ -49,14 +51,15 @@ pub(crate) enum Step {
     AwaitTurn {
         refresh_at: Instant,
     },
+    /// Watch a full wait queue, and call [`Waiter::after_notification`] when it has room. Begin an attempt at
+    /// `poll_at`.
+    AwaitRoom {
+        poll_at: Instant,
+    },
     /// Watch all slots, and call [`Waiter::on_notified`] when one may be free. Begin an attempt at `poll_at` if
     /// too few nodes can notify.
     Watch {
         poll_at: Instant,
-    },
-    /// Sleep, and begin an attempt if the slot is still free. Otherwise call [`Waiter::on_taken`].
-    Stagger {
-        until: Instant,
     },
     GiveUp,
 }
@@ -112,6 +115,7 @@ pub(crate) struct Waiter<O> {
     queueing: Queueing,
     slots: Slots,
     sightings: Sightings<O>,
+    rivalry: Rivalry<O>,
     attempts: u32,
     split_retries: u32,
     /// The rounds that found the wait queue full.
@@ -132,6 +136,7 @@ impl<O: Copy + Eq> Waiter<O> {
             queueing: if policy.refresh_interval().is_some() { Queueing::On } else { Queueing::Off },
             slots: Slots::new(policy.slots),
             sightings: Sightings::new(policy.quorum, policy.node_timeout),
+            rivalry: Rivalry::Alone,
             attempts: 0,
             split_retries: 0,
             overflows: 0,
@@ -177,6 +182,7 @@ impl<O: Copy + Eq> Waiter<O> {
         self.failure = Some(failure);
         self.last_round = now.saturating_since(round.started);
         self.permanent_failures = if round.is_permanent { self.permanent_failures + 1 } else { 0 };
+        self.rivalry = self.rivalry.after_failure(round.ballots);
         let was_suspended = self.queueing == Queueing::Suspended;
         if self.queueing != Queueing::Off {
             self.queueing =
@@ -254,6 +260,10 @@ impl<O: Copy + Eq> Waiter<O> {
         // A limited number of attempts must last as long as the interval says. Unreachable nodes do not notify.
         if self.policy.max_retries.is_some() || failure == RoundFailure::Unreachable {
             Step::Sleep { until: poll_at }
+        } else if matches!(self.rivalry, Rivalry::Changing(_)) {
+            let least = if failure == RoundFailure::Split { pause } else { Duration::ZERO };
+            let pause = self.backoff.pause_among_rivals(self.last_round, random).max(least);
+            Step::Sleep { until: now.saturating_add(pause) }
         } else {
             Step::Watch { poll_at }
         }
@@ -265,9 +275,7 @@ impl<O: Copy + Eq> Waiter<O> {
             Turn::Ready => self.on_ready(slot, now, random),
             Turn::Overflow => {
                 self.overflows = self.overflows.saturating_add(1);
-                Step::Sleep {
-                    until: now.saturating_add(pause_after_overflow(self.overflows, self.last_round, random)),
-                }
+                Step::AwaitRoom { poll_at: now.saturating_add(pause_after_overflow(self.overflows, random)) }
             }
             Turn::Unwatchable => {
                 self.queueing = Queueing::Off;
@@ -281,6 +289,11 @@ impl<O: Copy + Eq> Waiter<O> {
         // An earlier waiter that leaves frees no particular slot, so a survey must follow.
         let was_queued = self.failure == Some(RoundFailure::Queued);
         self.failure = was_queued.then_some(RoundFailure::Held { remaining: None });
+        self.after_notification(now, random)
+    }
+
+    /// Begins an attempt at once, unless notifications come more often than polls would.
+    pub(crate) fn after_notification(&mut self, now: Instant, random: u64) -> Step {
         self.backoff
             .throttle(now, random)
             .map_or(Step::Attempt, |pause| Step::Sleep { until: now.saturating_add(pause) })
@@ -293,17 +306,14 @@ impl<O: Copy + Eq> Waiter<O> {
         if self.policy.refresh_interval().is_some() {
             // Notifications work again.
             self.queueing = Queueing::On;
+            return self.after_notification(now, random);
         }
-        match self.backoff.pause_when_woken(now, self.last_round, random) {
-            Duration::ZERO => Step::Attempt,
-            pause => Step::Stagger { until: now.saturating_add(pause) },
+        if matches!(self.rivalry, Rivalry::Alone | Rivalry::Notified) {
+            self.rivalry = Rivalry::Notified;
+            return Step::Attempt;
         }
-    }
-
-    /// Another client has taken the slot during [`Step::Stagger`].
-    pub(crate) fn on_taken(&mut self, now: Instant, random: u64) -> Step {
-        self.failure = Some(RoundFailure::Held { remaining: None });
-        Step::Watch { poll_at: now.saturating_add(self.backoff.taken_meanwhile(random)) }
+        // The rivals were notified too, and would split the votes.
+        Step::Sleep { until: now.saturating_add(self.backoff.pause_among_rivals(self.last_round, random)) }
     }
 
     fn is_last_attempt(&self) -> bool {

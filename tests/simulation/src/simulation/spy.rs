@@ -242,6 +242,7 @@ impl NodeWrapper for Spy {
             Blocker::Holder(name) => Blocker::Holder(self.group.key(&name)),
             Blocker::Writer(name) => Blocker::Writer(self.group.key(&name)),
             Blocker::Waiter(place) => Blocker::Waiter(self.place(&place)),
+            Blocker::FullQueue(place) => Blocker::FullQueue(self.place(&place)),
             other => panic!("no key is defined for {other:?}"),
         };
         self.address.send(|node| node.watch_blocker(blocker))

@@ -143,8 +143,9 @@ impl SendQueue {
             // The caller's other tasks are likely to add operations.
             return Route::Batch(Flush::ByCaller);
         }
-        // A leave follows a release and wakes the next waiter, so it does not wait for a batch.
-        if self.alone == 0 || script == Script::Leave { Route::Alone } else { Route::Batch(Flush::ByReader) }
+        // A leave wakes the next waiter, so it does not wait for a batch.
+        let is_leave = matches!(script, Script::Leave | Script::ReleaseAndLeave);
+        if self.alone == 0 || is_leave { Route::Alone } else { Route::Batch(Flush::ByReader) }
     }
 
     /// Records a call or command that is being sent.

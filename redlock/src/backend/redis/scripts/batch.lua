@@ -5,14 +5,16 @@
 -- Each operation gets the reply that it would get alone. An error becomes a string and fails no other one.
 local keys, entries = ...
 
-local operations = {acquire, extend, raise, inspect, leave, shared, release_shared}
+local operations = {acquire, extend, raise, inspect, leave, shared, release_shared, release_and_leave}
 local pcall, decode, replies, next_key = pcall, cmsgpack.unpack, {}, 1
 
 local function run(number, key_count, ...)
     local operation, first = operations[number], next_key
     next_key = first + key_count
-    if operation == acquire or operation == inspect or operation == shared then
+    if operation == acquire or operation == inspect or operation == shared or operation == leave then
         return pcall(operation, keys[first], keys[first + 1], keys[first + 2], ...)
+    elseif operation == release_and_leave then
+        return pcall(operation, keys[first], keys[first + 1], keys[first + 2], keys[first + 3], ...)
     end
     return pcall(operation, keys[first], keys[first + 1], ...)
 end

@@ -124,6 +124,11 @@ impl Look {
         self.once().await
     }
 
+    /// Completes at the next notification.
+    pub(super) async fn notified(&mut self) {
+        self.watcher.changed().await;
+    }
+
     /// Returns `true` on a notification, or `false` when the key has expired or a routine read is due.
     pub(super) async fn changed(&mut self, left: Option<Duration>) -> bool {
         let env = Arc::clone(&self.user.0.core.env);
@@ -132,7 +137,7 @@ impl Look {
         // A millisecond later, so that it has expired.
         let expired = left.map_or(Duration::MAX, |left| left.saturating_add(Duration::from_millis(1)));
         let timer = env.sleep_until(env.now().saturating_add(expired.min(routine)));
-        matches!(select(std::pin::pin!(self.watcher.changed()), timer).await, Either::Left(_))
+        matches!(select(std::pin::pin!(self.notified()), timer).await, Either::Left(_))
     }
 }
 

@@ -108,9 +108,21 @@ fn only_a_waiter_without_any_entry_overflows() {
 #[test]
 fn a_waiter_behind_a_full_queue_backs_off_with_its_ticket() {
     let mut waiter = begin(3, 1, None);
-    for max in [250, 500, 1_000, 2_000, 2_000] {
+    for max in [2_000, 4_000, 4_000] {
         fail(&mut waiter, "<<.", 0);
-        let Step::Sleep { until } = waiter.on_turn(Turn::Overflow, 0, at(0), RANDOM) else { panic!() };
-        assert!((at(max / 2)..at(max + 9)).contains(&until) && waiter.carries_ticket());
+        let Step::AwaitRoom { poll_at } = waiter.on_turn(Turn::Overflow, 0, at(0), RANDOM) else { panic!() };
+        assert!((at(max / 2)..=at(max)).contains(&poll_at) && waiter.carries_ticket());
     }
+}
+
+#[test]
+fn a_loser_polls_until_it_meets_one_holder_twice() {
+    let mut waiter = Waiter::new(WaitPolicy { entry_lifetime: None, ..begin(3, 1, None).policy });
+    assert!(matches!(fail(&mut waiter, "aa.", 0), Step::Watch { .. }));
+    assert_eq!(waiter.on_notified(0, at(1), RANDOM), Step::Attempt);
+    for replies in ["bb.", "cc.", "+de", "eff"] {
+        assert!(matches!(fail(&mut waiter, replies, 2), Step::Sleep { .. }), "{replies}");
+    }
+    assert!(matches!(fail(&mut waiter, "ff.", 3), Step::Watch { .. }));
+    assert!(matches!(waiter.on_notified(0, at(4), RANDOM), Step::Sleep { .. }));
 }

@@ -77,14 +77,60 @@ fn candidates_lead_in_the_order_of_arrival() {
 }
 
 #[test]
-fn waiters_beyond_the_stored_entries_are_served_too() {
+fn order_and_cost_hold_behind_a_full_queue() {
     let world = World::new(3);
-    let held = world.acquire(&world.client(), "a", 10 * SECOND);
-    let order = served(&world, &clients(&world, 100), held, async |client| {
-        client.locks.lock("a").acquire().await.unwrap()
-    });
-    assert_eq!(order[..64], (0..64).collect::<Vec<_>>());
-    assert_eq!(order.len(), 100);
+    let (clients, held) = (clients(&world, 300), world.acquire(&world.client(), "a", 10 * SECOND));
+    let released = world.sim.now().saturating_add(3 * SECOND);
+    let order =
+        served(&world, &clients, held, async |client| client.locks.lock("a").acquire().await.unwrap());
+    assert!(order.is_sorted(), "{order:?}");
+    assert!(world.since(released) < 300 * 8 * MS, "the lock was idle: {:?}", world.since(released));
+    let rounds = clients.iter().flat_map(|client| client.arrivals(Op::Acquire)).filter(|&at| at >= released);
+    let rounds = rounds.count() / 3;
+    assert!(rounds < 3 * 300, "{rounds} rounds");
+}
+
+#[test]
+fn a_waiter_behind_a_full_queue_rarely_asks() {
+    let world = World::new(3);
+    let (clients, _held) = (clients(&world, 65), world.acquire(&world.client(), "a", 10 * SECOND));
+    let wait = async |(index, client): (u32, &Client)| {
+        world.sim.sleep(index * 10 * MS).await;
+        client.locks.lock("a").acquire().await
+    };
+    world.within(HOUR, select(join_all((0..).zip(&clients).map(wait)), world.sim.sleep(20 * SECOND)));
+    let [rounds, watches] = [Op::Acquire, Op::Watch].map(|op| clients[64].arrivals(op).len() / 3);
+    assert!(rounds <= 11 && watches == 1, "{rounds} rounds, {watches} watches");
+}
+
+#[test]
+fn a_waiter_behind_a_full_queue_of_dead_ones_is_served() {
+    let world = World::new(3);
+    let _dead = stalled_waiters(&world, 200);
+    assert!(world.within(6 * SECOND, world.client().locks.lock("a").acquire()).is_ok());
+}
+
+#[test]
+fn a_release_also_leaves_the_queue() {
+    let world = World::new(3);
+    (0..3).for_each(|node| world.occupy(node, 10 * MS));
+    let client = world.client();
+    world.within(MS, world.acquire(&client, "a", 10 * SECOND).release()).unwrap();
+    assert!(world.within(MS, world.client().locks.lock("a").acquire()).is_ok());
+    assert_eq!(client.arrivals(Op::Release).len(), 3);
+}
+
+#[test]
+fn a_holder_whose_release_was_lost_still_leaves_the_queue() {
+    let world = World::new(1);
+    world.occupy(0, 10 * MS);
+    let client = world.client_with(|builder| builder.node_timeout(20 * MS));
+    let guard = world.acquire(&client, "a", 10 * SECOND);
+    client.meets(&Fault::drop_request());
+    drop(guard);
+    world.sim.advance(MS);
+    client.meets(&Fault::delay(MS, MS));
+    assert!(world.within(200 * MS, world.client().locks.lock("a").acquire()).is_ok());
 }
 
 #[test]
@@ -108,7 +154,7 @@ fn stalled_waiters(world: &World, count: u32) -> impl Sized {
     let mut waiters = join_all(clients(world, count).iter().map(|client| client.locks.lock("a").acquire()));
     world.within(HOUR, select(&mut waiters, world.sim.sleep(20 * MS)));
     let view = world.within(MS, world.client().locks.look("a")).unwrap();
-    assert_eq!(view.waiters(), Some(count as usize));
+    assert_eq!(view.waiters(), Some(count.min(64) as usize));
     waiters
 }
 

@@ -177,3 +177,33 @@ fn without_the_queue_woken_waiters_take_turns() {
     // Those who all ask whenever they are told need twice as many.
     assert!(asked < 10 * CLIENTS, "{asked} rounds");
 }
+
+/// The rounds and watches of clients without the queue, which each hold the lock once.
+fn requests_without_the_queue(count: u32, hold: Duration, can_watch: bool) -> usize {
+    let world = World::new(5);
+    let clients: Vec<_> = (0..count).map(|_| world.client_with(|it| it.wait_queue(false))).collect();
+    let turn = async |client: &Client| {
+        client.meets(&Fault::delay(Duration::ZERO..MS / 5, Duration::ZERO..MS / 5));
+        if !can_watch {
+            client.meets_for(Op::Watch, &Fault::refuse());
+        }
+        let _guard = client.locks.lock("a").acquire().await.unwrap();
+        world.sim.sleep(hold).await;
+    };
+    world.within(count * (hold + 20 * MS), join_all(clients.iter().map(turn)));
+    let count = |op| clients.iter().map(|client| client.arrivals(op).len() / 5).sum::<usize>();
+    count(Op::Acquire) + if can_watch { count(Op::Watch) } else { 0 }
+}
+
+#[test]
+fn watching_a_busy_lock_costs_about_as_much_as_polling() {
+    let [watching, polling] = [true, false].map(|can_watch| requests_without_the_queue(30, MS, can_watch));
+    assert!(watching < polling * 3 / 2, "{watching} against {polling}");
+}
+
+#[test]
+fn rivals_watch_again_behind_a_lasting_holder() {
+    let [watching, polling] =
+        [true, false].map(|can_watch| requests_without_the_queue(5, 500 * MS, can_watch));
+    assert!(watching < polling / 5, "{watching} against {polling}");
+}

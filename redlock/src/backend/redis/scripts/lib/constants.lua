@@ -23,6 +23,8 @@ local ENTRY_LENGTH = 38
 local ENTRY_FORMAT = '%s%013.0f%s'
 local ENTRY_WAITING = '?'
 local ENTRY_GRANTED = '!'
+-- An overflow list is a sorted string of tickets. It expires this long after its last change.
+local OVERFLOW_MILLIS = 60000
 -- A shared key has a header line, and a line for each reader: owner, end in milliseconds, description.
 local READER_LINE = '\n((%x+) (%d+) ([^\n]*))'
 local END_DIGITS = 13

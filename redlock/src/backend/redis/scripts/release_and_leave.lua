@@ -1,0 +1,6 @@
+-- Releases a name, and removes the holder's `ticket` from its wait queue. The reply is that of the release.
+local key, queue_key, overflow_key, left_key, owner, ticket = ...
+
+local reply = release(key, owner)
+pcall(leave, queue_key, overflow_key, left_key, ticket)
+return reply

@@ -1,0 +1,38 @@
+//! Decides whether notifications help a waiter that has no wait queue.
+//!
+//! A release notifies all such waiters, and one of them wins. While the lock changes hands quickly, that costs
+//! more than polling. So a waiter that has lost polls until it meets the same holder twice.
+
+use crate::protocol::Ballot;
+
+/// A waiter's evidence of other waiters. `O` identifies an owner.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rivalry<O> {
+    /// No round after a notification has failed.
+    Alone,
+    /// The next round follows a notification.
+    Notified,
+    /// The latest round has met this new owner.
+    Changing(Option<O>),
+    /// The latest two rounds have met this owner.
+    Lasting(Option<O>),
+}
+
+impl<O: Copy + Eq> Rivalry<O> {
+    pub(super) fn after_failure(self, ballots: &[Ballot<O>]) -> Self {
+        let owner = most_frequent_owner(ballots);
+        match self {
+            Self::Alone => Self::Alone,
+            Self::Changing(earlier) | Self::Lasting(earlier) if earlier == owner => Self::Lasting(owner),
+            Self::Notified | Self::Changing(_) | Self::Lasting(_) => Self::Changing(owner),
+        }
+    }
+}
+
+fn most_frequent_owner<O: Copy + Eq>(ballots: &[Ballot<O>]) -> Option<O> {
+    let owners = ballots.iter().filter_map(|ballot| match *ballot {
+        Ballot::Held { owner, .. } => owner,
+        _ => None,
+    });
+    owners.clone().max_by_key(|&owner| owners.clone().filter(|&other| other == owner).count())
+}
