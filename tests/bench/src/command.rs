@@ -91,7 +91,7 @@ const ALL: [(&str, &str); 15] = [
     ("distance", "--blocks 5 --cycles 5"),
     (
         "contention",
-        "--blocks 5 --handovers 1 --processes 2 --always 2 --flood 2 --crowd 2 --contend-millis 20",
+        "--blocks 5 --handovers 1 --processes 2 --always 2 --flood 2 --crowd 2 --contend-millis 20 --cycles 5",
     ),
     ("one-key", "--blocks 5 --tasks 5 --waiters 10 --handoffs 4,0"),
     ("permits", "--blocks 5 --tasks 3 --permits 2 --turns 2 --work-millis 2"),

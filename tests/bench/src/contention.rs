@@ -13,13 +13,16 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use redlock::Locks;
 use redlock::testing::servers::RedisFleet;
 
-use super::Result;
+use super::contender::{OURS, RSLOCK};
+use super::figures::Metric::CycleMedian;
 use super::lines::{Asked, Told};
 use super::plot::{Axis, Plot};
 use super::progress::Progress;
 use super::section::Section;
 use super::stats::{self, Ratio};
 use super::table::Table;
+use super::usage::Served;
+use super::{Result, distance, yardstick};
 use client::{Account, NOT_TOLD, Order, Way};
 
 /// How much to measure.
@@ -44,35 +47,58 @@ pub struct Effort {
     #[arg(long, value_delimiter = ',', default_value = "8,50", value_parser = clap::value_parser!(u16).range(2..))]
     pub always: Vec<u16>,
     /// Processes in the largest queue; the benchmark needs two file descriptors for each
-    #[arg(long, default_value_t = 500)]
+    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u16).range(2..))]
     pub flood: u16,
+    /// Cycles a block on a free lock, with nodes half a millisecond away
+    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..))]
+    pub cycles: u32,
 }
 
 const NODES: usize = 5;
 /// The hold time of processes that always want the lock.
 const HOLD: Duration = Duration::from_millis(1);
-const WAYS: [(Way, &str); 5] = [
-    (Way::Queue, "queue"),
-    (Way::Polling, "polling"),
-    (Way::NoQueue, "no queue"),
-    (Way::BareJitter, "bare fred"),
-    (Way::Rslock, "rslock"),
-];
+/// In pairs: the table compares the first of each pair with the second.
+const WAYS: [(Way, &str); 4] =
+    [(Way::Queue, "queue"), (Way::Rslock, "rslock"), (Way::NoQueue, "no queue"), (Way::Polling, "polling")];
 
 /// Measures processes of this program that contend for one lock.
 pub fn run(effort: &Effort) -> Result<Section> {
     let stage = Stage::new(effort)?;
     let section = Section::new("Contention between processes").text(format!(
         "Each client is a process with connections to {NODES} Redis. \"Queue\" is the library with its defaults. \"No queue\" has \
-         `waitQueue = false`, and \"polling\" also lacks the permission to be notified. Bare fred runs the library's scripts \
-         without fencing. Both it and rslock pause for 0 to 20 ms between rounds. The figures are medians of {} blocks.",
+         `waitQueue = false`, and \"polling\" also lacks the permission to be notified. rslock pauses for 0 to 20 ms between \
+         rounds. The figures are medians of {} blocks.",
         effort.blocks
     ));
-    let mut table = Table::new([""].into_iter().chain(WAYS.map(|(_, name)| name)).chain(["queue / polling"]));
+    let ratios = WAYS.chunks(2).map(|pair| format!("{} / {}", pair[0].1, pair[1].1));
+    let mut table = Table::new(
+        [""].into_iter().chain(WAYS.iter().map(|(_, name)| *name)).map(String::from).chain(ratios),
+    );
     let section = stage.handovers(section, &mut table)?;
     stage.together(&mut table)?;
     effort.always.iter().try_for_each(|&count| stage.always(count.into(), &mut table))?;
-    Ok(stage.rounds(section, &mut table)?.text(stage.extremes()?).table(table))
+    let section = stage.rounds(section, &mut table)?;
+    free_lock(effort, &mut table)?;
+    Ok(section.text(stage.extremes()?).table(table))
+}
+
+/// Adds the row for a lock that nobody else wants, on distant nodes.
+fn free_lock(effort: &Effort, table: &mut Table) -> Result<()> {
+    let effort = yardstick::Effort { blocks: effort.blocks, cycles: effort.cycles };
+    let measured = distance::measure(&[OURS, RSLOCK], &effort)?.pop().ok_or("nothing was measured")?;
+    let cycle =
+        |name| measured.median(name, CycleMedian).map_or("-".to_owned(), |micros| format!("{micros:.0}"));
+    let label = format!("a free lock, nodes {} ms away: cycle, us", distance::WAY.as_secs_f64() * 1e3);
+    table.row([
+        &label,
+        &cycle(OURS),
+        &cycle(RSLOCK),
+        "-",
+        "-",
+        &measured.ratio(OURS, RSLOCK, CycleMedian),
+        "-",
+    ]);
+    Ok(())
 }
 
 struct Stage<'a> {
@@ -205,35 +231,28 @@ impl<'a> Stage<'a> {
     fn always(&self, count: usize, table: &mut Table) -> Result<()> {
         let mut crowds = self.crowds(&WAYS, count)?;
         let mut sides = vec![Side::default(); crowds.len()];
-        let mut commands = vec![Vec::new(); crowds.len()];
+        let mut costs = sides.clone();
         let lasts_millis = self.effort.contend_millis;
         self.blocks("always", &mut crowds, |index, crowd, random| {
             let name = format!("always-{:x}", random.random::<u64>());
             let hold_micros = u64::try_from(HOLD.as_micros())?;
-            let commands_before = self.commands()?;
+            let before = Served::by_all(&self.fleet)?;
             let started = Instant::now();
             let accounts = crowd.all(&Order::Always { name, lasts_millis, hold_micros })?;
             let seconds = started.elapsed().as_secs_f64();
             let waits: Vec<f64> =
                 accounts.iter().flat_map(|account| &account.waits_micros).map(|wait| *wait as f64).collect();
-            commands[index].push((self.commands()? - commands_before) / waits.len() as f64);
+            let turn = Served::by_all(&self.fleet)?.since(before, (waits.len() * NODES) as f64);
+            costs[index].first.push(turn.commands);
+            costs[index].second.push(turn.cpu * 1e6);
             sides[index].first.push(waits.len() as f64 / seconds);
             sides[index].second.push(stats::share(&waits, 1.0) / 1e3);
             Ok(())
         })?;
         let what = format!("{count} processes always want it, for {HOLD:?}");
         compare(table, &what, ["turns/s", "longest wait, ms"], &sides, 0);
-        add_row(table, format!("{what}: commands a turn and node"), &commands.iter().collect::<Vec<_>>(), 0);
+        compare(table, &what, ["commands a turn and node", "CPU us a turn and node"], &costs, 0);
         Ok(())
-    }
-
-    /// The number of commands that the first node has run, including those of scripts.
-    fn commands(&self) -> Result<f64> {
-        let stats = self.fleet.server(0).command(&["INFO", "stats"])?;
-        let count = stats
-            .text()
-            .and_then(|text| text.lines().find_map(|line| line.strip_prefix("total_commands_processed:")));
-        Ok(count.ok_or("INFO has no total_commands_processed")?.trim().parse()?)
     }
 
     /// How many rounds an acquisition takes when so many ask at the same moment.
@@ -263,7 +282,7 @@ impl<'a> Stage<'a> {
                 0,
             );
             for ((way, name), rounds) in WAYS.iter().zip(&all) {
-                if matches!(way, Way::Queue | Way::BareJitter) {
+                if matches!(way, Way::Queue | Way::Rslock) {
                     lines.push((format!("{name}, {count}"), stats::shares(rounds)));
                 }
             }
@@ -327,7 +346,7 @@ struct Side {
     second: Vec<f64>,
 }
 
-/// Adds a row for each of the two figures: the median of every way, and how the first two ways compare.
+/// Adds a row for each of the two figures: the median of every way, and the ratio of each pair.
 fn compare(table: &mut Table, what: &str, figures: [&str; 2], sides: &[Side], digits: usize) {
     let (first, second): (Vec<_>, Vec<_>) = sides.iter().map(|side| (&side.first, &side.second)).unzip();
     for (figure, ways) in figures.into_iter().zip([first, second]) {
@@ -337,6 +356,6 @@ fn compare(table: &mut Table, what: &str, figures: [&str; 2], sides: &[Side], di
 
 fn add_row(table: &mut Table, label: String, ways: &[&Vec<f64>], digits: usize) {
     let medians = ways.iter().map(|blocks| format!("{:.digits$}", stats::median(blocks)));
-    let ratio = Ratio::told(Ratio::paired(ways[0], ways[1]));
-    table.row([label].into_iter().chain(medians).chain([ratio]));
+    let ratios = ways.chunks(2).map(|pair| Ratio::told(Ratio::paired(pair[0], pair[1])));
+    table.row([label].into_iter().chain(medians).chain(ratios));
 }

@@ -7,14 +7,15 @@ use redlock_testkit::network::Network;
 
 use super::Result;
 use super::contender::{FRED, OURS, RSLOCK, entry};
-use super::figures::extent;
+use super::figures::{Measured, extent};
 use super::section::Section;
 use super::yardstick::{self, Effort};
 
 /// The delay of every message, in each direction.
-const WAY: Duration = Duration::from_micros(500);
+pub(super) const WAY: Duration = Duration::from_micros(500);
 
-pub fn run(effort: &Effort) -> Result<Section> {
+/// Measures these contenders behind proxies.
+pub(super) fn measure(names: &[&'static str], effort: &Effort) -> Result<Vec<Measured>> {
     let fleet = RedisFleet::start(5)?;
     let mut urls = Vec::new();
     // A network for each node, since so short a delay blocks its thread.
@@ -26,8 +27,11 @@ pub fn run(effort: &Effort) -> Result<Section> {
         urls.push(server.admin_url().replace(&server.address(), &way.reached_at()));
         networks.push(network);
     }
-    let entries = [OURS, FRED, RSLOCK].map(entry).into();
-    let all = yardstick::measure("distance", entries, &urls, &[1], effort)?;
+    yardstick::measure("distance", names.iter().copied().map(entry).collect(), &urls, &[1], effort)
+}
+
+pub fn run(effort: &Effort) -> Result<Section> {
+    let all = measure(&[OURS, FRED, RSLOCK], effort)?;
     let section = Section::new("Nodes on other machines").text(format!(
         "One task, free locks, five nodes. Every message passes a proxy that holds it for {} ms, as a network would. Each library has its \
          defaults; only redlock's locks have fencing tokens. The CPU is that of the proxies, too. {}",

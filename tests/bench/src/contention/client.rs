@@ -14,12 +14,11 @@ use tokio::sync::mpsc;
 
 use super::rounds::Rounds;
 use crate::Result;
-use crate::bare_fred::{BareFred, Polled};
 use crate::lines::{orders, say};
 use crate::one_key::jittered;
 
 const TTL: Duration = Duration::from_secs(30);
-/// The longest pause between two rounds of bare fred and rslock.
+/// The longest pause between two rounds of rslock.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Who may do everything but be told; then the library polls.
@@ -34,8 +33,6 @@ pub enum Way {
     Polling,
     /// The library without the wait queue: each release notifies all waiters.
     NoQueue,
-    /// Bare fred; after a round in vain a pause from 0 to 20 ms.
-    BareJitter,
     /// rslock, with pauses from 0 to 20 ms.
     Rslock,
 }
@@ -144,22 +141,17 @@ fn since(started: Instant) -> u64 {
 
 enum Client {
     Ours(Locks),
-    Bare(BareFred),
     Rslock(LockManager),
 }
 
-enum Held<'a> {
+enum Held {
     Ours(LockGuard),
-    Bare(Polled<'a>),
     Rslock(rslock::Lock),
 }
 
 impl Client {
     async fn connect(options: &Options) -> Result<Self> {
         let way = options.way;
-        if way == Way::BareJitter {
-            return Ok(Self::Bare(BareFred::connect(options.urls.clone()).await?));
-        }
         if way == Way::Rslock {
             let mut manager = LockManager::new(options.urls.clone());
             // It connects with its first lock.
@@ -180,7 +172,7 @@ impl Client {
     }
 
     /// With the rounds that it took, where the library's telemetry does not tell.
-    async fn acquire(&self, name: &str) -> Result<(Held<'_>, Option<u64>)> {
+    async fn acquire(&self, name: &str) -> Result<(Held, Option<u64>)> {
         match self {
             Self::Ours(locks) => Ok((Held::Ours(locks.lock(name).acquire().await?), None)),
             Self::Rslock(manager) => {
@@ -193,19 +185,14 @@ impl Client {
                     rounds += 1;
                 }
             }
-            Self::Bare(fred) => {
-                let (held, rounds) = fred.poll(name, || jittered(PAUSE)).await?;
-                Ok((Held::Bare(held), Some(rounds)))
-            }
         }
     }
 }
 
-impl Held<'_> {
+impl Held {
     async fn release(self) -> Result<()> {
         match self {
             Self::Ours(guard) => Ok(guard.release().await?),
-            Self::Bare(held) => held.release().await,
             Self::Rslock(lock) => {
                 lock.release().await;
                 Ok(())

@@ -5,10 +5,13 @@ use std::time::{Duration, Instant};
 use futures::executor::block_on;
 use redlock::Locks;
 
-use super::client::{Order, Way};
-use super::{Crowd, Stage};
+use super::client::{Account, Order, Way};
+use super::{Crowd, NODES, Stage};
 use crate::Result;
 use crate::lines::Asked;
+use crate::progress::Progress;
+use crate::stats::{Ratio, median};
+use crate::usage::Served;
 
 /// The time that waiters get to join the queue and to refresh their entries.
 const SETTLE: Duration = Duration::from_secs(1);
@@ -20,8 +23,13 @@ impl Stage<'_> {
         Ok(format!("{} {}", self.killed_waiters(&locks)?, self.flood(&locks)?))
     }
 
+    /// The largest number of processes in the table.
+    fn usual_count(&self) -> u16 {
+        self.effort.processes.iter().copied().max().unwrap_or(2)
+    }
+
     fn killed_waiters(&self, locks: &Locks) -> Result<String> {
-        let count = self.effort.processes.iter().copied().max().unwrap_or(2);
+        let count = self.usual_count();
         let lock = locks.lock("killed");
         let guard = block_on(lock.acquire())?;
         let mut crowd = Crowd::start(Way::Queue, count.into(), &self.urls)?;
@@ -37,23 +45,56 @@ impl Stage<'_> {
         ))
     }
 
+    /// Compares the time of a turn in a usual queue and in a very long one.
     fn flood(&self, locks: &Locks) -> Result<String> {
-        let count = self.effort.flood;
-        let mut crowd = Crowd::start(Way::Queue, count.into(), &self.urls)?;
+        let counts = [self.usual_count().min(self.effort.flood), self.effort.flood];
+        let mut crowd = Crowd::start(Way::Queue, self.effort.flood.into(), &self.urls)?;
         let bystander = block_on(locks.lock("bystander").ttl(Duration::from_secs(3)).acquire())?;
-        let guard = block_on(locks.lock("flood").acquire())?;
-        let counter = self.reset_counter()?;
-        crowd.send_all(&Order::Together { name: "flood".into(), tasks: 1, counter })?;
-        std::thread::sleep(SETTLE * u32::from(count) / 100);
-        let released = Instant::now();
-        let was_held = guard.is_valid();
-        drop(guard);
-        crowd.accounts()?;
-        let took = released.elapsed();
-        self.check_counter(count.into())?;
-        let lost = usize::from(!was_held) + usize::from(!bystander.is_valid());
+        let (mut millis, mut scripts) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
+        let mut progress = Progress::start("long queue", self.effort.blocks);
+        for block in 0..self.effort.blocks as usize {
+            for side in [block % 2, (block + 1) % 2] {
+                let turn = self.drain(locks, &mut crowd.0[..counts[side].into()])?;
+                millis[side].push(turn.millis);
+                scripts[side].push(turn.scripts);
+            }
+            progress.step();
+        }
+        let ([few, many], ratio) = (counts, Ratio::told(Ratio::paired(&millis[1], &millis[0])));
+        let [millis, scripts] = [millis, scripts].map(|sides| sides.map(|blocks| median(&blocks)));
         Ok(format!(
-            "{count} waiting processes were served in {took:.1?}, and {lost} of 2 held locks were lost meanwhile."
+            "A turn took {:.2} ms when {few} of {many} connected processes waited, and {:.2} ms when all did: {ratio} times as long. \
+             It cost a node {:.1} and {:.1} script calls. Another lock with a TTL of 3 s was {} meanwhile.",
+            millis[0],
+            millis[1],
+            scripts[0],
+            scripts[1],
+            if bystander.is_valid() { "kept" } else { "lost" }
         ))
     }
+
+    /// Lets processes wait behind a holder, and measures from its release until each has had the lock.
+    fn drain(&self, locks: &Locks, waiters: &mut [Asked]) -> Result<TurnCost> {
+        let guard = block_on(locks.lock("flood").acquire())?;
+        let order = Order::Together { name: "flood".into(), tasks: 1, counter: self.reset_counter()? };
+        waiters.iter_mut().try_for_each(|waiter| waiter.tell(&order))?;
+        let count = waiters.len() as f64;
+        std::thread::sleep(SETTLE.mul_f64(count / 200.0));
+        let before = Served::by_all(&self.fleet)?;
+        let released = Instant::now();
+        block_on(guard.release())?;
+        waiters.iter().try_for_each(|waiter| waiter.reply::<Account>().map(drop))?;
+        let millis = released.elapsed().as_secs_f64() * 1e3 / count;
+        self.check_counter(waiters.len())?;
+        Ok(TurnCost {
+            millis,
+            scripts: Served::by_all(&self.fleet)?.since(before, count * NODES as f64).scripts,
+        })
+    }
+}
+
+struct TurnCost {
+    millis: f64,
+    /// The script calls on one node.
+    scripts: f64,
 }
