@@ -10,7 +10,7 @@ use crate::section::Section;
 use crate::yardstick::Effort;
 use crate::{
     Result, contention, cost, distance, failover, hung, instructions, latency, machine, maintenance, nodes,
-    one_key, permits, renewal, start, stores, throughput,
+    one_key, overload, permits, renewal, start, stores, throughput,
 };
 
 /// Measures on servers that it starts itself on loopback; tables go to stdout, progress to stderr
@@ -47,6 +47,11 @@ enum What {
     OneKey(one_key::Effort),
     /// Tasks that want the permits of a semaphore all the time
     Permits(permits::Effort),
+    /// More calls than can be served, beside a leader and a quiet lock
+    Overload(overload::Effort),
+    /// The other process with a leader and a quiet lock
+    #[command(hide = true)]
+    OverloadBystander(overload::bystander::Options),
     /// Processes that want one lock at the same moment, or all the time
     Contention(contention::Effort),
     /// One of those processes
@@ -84,7 +89,7 @@ impl What {
 }
 
 /// Every benchmark in the order of the document, and how little of it is enough to see that it works.
-const ALL: [(&str, &str); 15] = [
+const ALL: [(&str, &str); 16] = [
     ("latency", "--blocks 5 --cycles 10"),
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
     ("nodes", "--blocks 5 --cycles 5 --nodes 1,3 --tasks 1,2"),
@@ -95,6 +100,7 @@ const ALL: [(&str, &str); 15] = [
     ),
     ("one-key", "--blocks 5 --tasks 5 --waiters 10 --handoffs 4,0"),
     ("permits", "--blocks 5 --tasks 3 --permits 2 --turns 2 --work-millis 2"),
+    ("overload", "--blocks 1 --for 20ms --wait 20ms --readers 130"),
     ("hung", "--blocks 5 --cycles 10 --tasks 1 --for 1s"),
     ("failover", "--resignations 2 --faults 1 --ttl 1s"),
     ("maintenance", "--runs 1 --rate 5 --ttl 1s --down 100ms"),
@@ -110,6 +116,7 @@ pub fn main() -> Result<()> {
     match &what {
         What::ContentionClient(options) => return contention::client::run(options),
         What::FailoverCandidate(options) => return failover::candidate::run(options),
+        What::OverloadBystander(options) => return overload::bystander::run(options),
         What::InstructionsClient(load) => return load.run(),
         _ => {}
     }
@@ -160,6 +167,7 @@ fn run(what: &What, peers: &Peers) -> Result<Section> {
         What::All { .. }
         | What::ContentionClient(_)
         | What::FailoverCandidate(_)
+        | What::OverloadBystander(_)
         | What::InstructionsClient(_) => Err("not one benchmark".into()),
         What::Latency(effort) => latency::run(effort, peers),
         What::Throughput(effort) => throughput::run(effort, peers),
@@ -168,6 +176,7 @@ fn run(what: &What, peers: &Peers) -> Result<Section> {
         What::Contention(effort) => contention::run(effort),
         What::OneKey(effort) => one_key::run(effort),
         What::Permits(effort) => permits::run(effort),
+        What::Overload(effort) => overload::run(effort),
         What::Renewal(effort) => renewal::run(effort),
         What::Hung(effort) => hung::run(effort),
         What::Failover(effort) => failover::run(effort),

@@ -23,6 +23,7 @@ pub mod machine;
 pub mod maintenance;
 pub mod nodes;
 pub mod one_key;
+pub mod overload;
 pub mod peers;
 pub mod permits;
 pub mod place;
