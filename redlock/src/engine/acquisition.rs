@@ -15,10 +15,10 @@ use crate::engine::deadline::before;
 use crate::engine::driver::Watching;
 use crate::engine::lease::{Claim, Hold, Lease, RoundError, RoundOutcome};
 use crate::engine::lease_guard::LeaseGuard;
-use crate::engine::look::LockView;
 use crate::engine::queue::{LockKind, QueueTicket};
 use crate::engine::readers::ReaderTicket;
 use crate::engine::report::readiness_of;
+use crate::engine::surveys::SlotView;
 use crate::engine::throttle::RoundPermit;
 use crate::engine::wait_queue::Enqueued;
 use crate::env::{Env, RandomError, fresh_owner};
@@ -285,16 +285,16 @@ impl<'a> Acquisition<'a> {
     }
 
     async fn find_slot(&mut self) -> Step {
-        let state = |view: &LockView| match view.holder() {
+        let state = |slot: &SlotView| match slot.holder() {
             Some(_) => SlotState::Held,
-            None if view.has_free_quorum() => SlotState::Free,
+            None if slot.view.has_free_quorum() => SlotState::Free,
             None => SlotState::Unknown,
         };
         let states: Vec<SlotState> = self.survey().await.iter().map(state).collect();
         self.waiter.on_survey(&states, self.env().now(), self.env().jitter())
     }
 
-    fn survey(&self) -> impl Future<Output = Arc<[LockView]>> + use<> {
+    fn survey(&self) -> impl Future<Output = Arc<[SlotView]>> + use<> {
         self.core.surveys.request(
             &self.request.key,
             self.request.names(),
@@ -303,7 +303,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Inspects every slot, to word an error. Returns no view if surveys are backed up.
-    pub(crate) fn diagnose(&self) -> impl Future<Output = Arc<[LockView]>> + use<'a> {
+    pub(crate) fn diagnose(&self) -> impl Future<Output = Arc<[SlotView]>> + use<'a> {
         let env = self.env();
         // A survey that is running may take one node timeout, and ours another.
         let deadline = env.now().saturating_add(self.request.options.terms.node_timeout.saturating_mul(2));

@@ -5,19 +5,40 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::engine::driver::Driver;
-use crate::engine::look::{LockView, look};
+use crate::engine::look::{Holding, LockView, look};
 use crate::engine::queue::QueueKey;
 use crate::id::{LockName, slot};
 
 /// The most names that are inspected at a time. A renewal waits behind no more requests than these.
 const MAX_IN_FLIGHT: u32 = 2 * slot::MOST;
+
+/// A survey that has met more readers on a node is followed by a pause. Comparing them keeps the I/O thread busy.
+const FEW_READERS: usize = 8;
+
+/// The view of one slot, which all callers of a survey share.
+#[derive(Debug)]
+pub(crate) struct SlotView {
+    pub(crate) view: LockView,
+    holder: OnceLock<Option<Holding>>,
+}
+
+impl SlotView {
+    /// As [`LockView::holder`], computed once. With many readers that costs far more than a round.
+    pub(crate) fn holder(&self) -> Option<Holding> {
+        self.holder.get_or_init(|| self.view.holder()).clone()
+    }
+
+    fn has_many_readers(&self) -> bool {
+        self.view.replies().any(|reply| reply.readers.len() > FEW_READERS)
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Surveys {
@@ -30,7 +51,7 @@ pub(crate) struct Surveys {
 #[derive(Debug)]
 struct Caller {
     timeout: Duration,
-    reply: oneshot::Sender<Arc<[LockView]>>,
+    reply: oneshot::Sender<Arc<[SlotView]>>,
 }
 
 impl Surveys {
@@ -49,7 +70,7 @@ impl Surveys {
         key: &QueueKey,
         names: &[LockName],
         timeout: Duration,
-    ) -> impl Future<Output = Arc<[LockView]>> + use<> {
+    ) -> impl Future<Output = Arc<[SlotView]>> + use<> {
         let (reply, views) = oneshot::channel();
         let mut callers = self.callers();
         let entry = callers.entry(key.clone());
@@ -64,15 +85,24 @@ impl Surveys {
 
     async fn serve(self: Arc<Self>, key: QueueKey, names: Vec<LockName>) {
         loop {
-            let _permits =
+            let permits =
                 self.in_flight.acquire_many(u32::try_from(names.len()).unwrap_or(MAX_IN_FLIGHT)).await;
             let Some(mut callers) = self.take_callers(&key) else { return };
             callers.retain(|caller| !caller.reply.is_closed());
             let Some(timeout) = callers.iter().map(|caller| caller.timeout).min() else { continue };
             let looks = names.iter().map(|name| look(&self.driver, name.clone(), timeout));
-            let views: Arc<[LockView]> = join_all(looks).await.into();
+            let env = &self.driver.env;
+            let began = env.now();
+            let views = join_all(looks).await.into_iter();
+            let views: Arc<[SlotView]> =
+                views.map(|view| SlotView { view, holder: OnceLock::new() }).collect();
+            drop(permits);
             for caller in callers {
                 let _ = caller.reply.send(Arc::clone(&views));
+            }
+            if views.iter().any(SlotView::has_many_readers) {
+                let pause = env.now().saturating_since(began).saturating_mul(8).min(timeout / 2);
+                env.sleep_until(env.now().saturating_add(pause)).await;
             }
         }
     }

@@ -3,10 +3,11 @@
 use crate::api::error::AcquireError;
 use crate::engine::acquisition::{Acquisition, NotAcquired};
 use crate::engine::lease::RoundError;
-use crate::engine::look::{Holding, LockView};
+use crate::engine::look::Holding;
 use crate::engine::queue::LockKind;
 use crate::engine::readiness::Usage;
 use crate::engine::report::{NodeReport, NodeVote, had_no_time, readiness_of};
+use crate::engine::surveys::SlotView;
 use crate::node::OwnerId;
 use crate::protocol::RoundFailure;
 use crate::telemetry::Outcome;
@@ -76,13 +77,13 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     // Late grants to our own last round may not be released yet.
     let ours = acquisition.last_owner.as_ref().map(OwnerId::from);
     let other_holder =
-        |view: &LockView| view.holder().filter(|_| !ours.is_some_and(|ours| view.is_held_by(ours)));
+        |slot: &SlotView| slot.holder().filter(|_| !ours.is_some_and(|ours| slot.view.is_held_by(ours)));
     if let LockKind::Semaphore { permits } = acquisition.request.key.kind {
         let holders = views.iter().filter_map(other_holder).collect();
         return AcquireError::NoPermit { name, permits, waited, attempts, holders };
     }
     let holder = match own {
-        Some(lease) => Some(Holding::of_this_process(&lease.hold(), view.and_then(LockView::holder))),
+        Some(lease) => Some(Holding::of_this_process(&lease.hold(), view.and_then(SlotView::holder))),
         None => view.and_then(other_holder),
     };
     AcquireError::Busy { name, waited, attempts, holder: holder.map(Box::new), nodes }
@@ -97,19 +98,20 @@ async fn with_earlier_use(acquisition: &mut Acquisition<'_>, nodes: Vec<NodeRepo
     else {
         return nodes;
     };
-    health.usage.observe_locks(&acquisition.diagnose().await);
+    let views: Vec<_> = acquisition.diagnose().await.iter().map(|slot| slot.view.clone()).collect();
+    health.usage.observe_locks(&views);
     driver.report(nodes.into_iter().map(|node| node.vote))
 }
 
 /// Completes the votes of the last round, if any, from a later view. Returns them if they show an outage.
 fn outage_in(
     acquisition: &Acquisition<'_>,
-    view: &LockView,
+    slot: &SlotView,
     round: &[NodeReport],
 ) -> Option<Vec<NodeReport>> {
-    let driver = &acquisition.core.driver;
+    let (driver, view) = (&acquisition.core.driver, &slot.view);
     let not_asked = driver.report(view.nodes.iter().map(|_| NodeVote::Pending));
     let round = if round.is_empty() { &not_asked } else { round };
     let nodes = driver.report(round.iter().zip(&view.nodes).map(|(node, seen)| seen.vote_after(node)));
-    (view.holder().is_none() && readiness_of(&nodes).is_some()).then_some(nodes)
+    (slot.holder().is_none() && readiness_of(&nodes).is_some()).then_some(nodes)
 }
