@@ -20,7 +20,8 @@ pub(super) struct CheckArgs {
     ///
     /// The text is run by /bin/sh, and exit code 0 means that the command works. A JSON array, such as '["/app", "ping"]', is run
     /// without a shell. After too many failures the command gets SIGTERM, and SIGKILL after --stop-timeout, or else after --grace.
-    /// Then this process ends with 75, or with --restart stands for election again.
+    /// Then this process ends with 75, or with --restart stands for election again. A request to stop ends the checks, so give
+    /// --stop-timeout too.
     #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
     check: Option<CommandLine>,
     /// The pause before each check

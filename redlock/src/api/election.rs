@@ -210,6 +210,9 @@ impl Election {
     /// * While the work is stuck, [`health`](Election::health) is [`Health::Stalled`], and this candidate does
     ///   not campaign. The work is stuck until it has dropped every clone of its [`Term`], or sends another
     ///   heartbeat.
+    ///
+    /// A campaign that has won and is no longer polled makes way too, after this time or the TTL, whichever is
+    /// longer.
     pub fn heartbeat_timeout(mut self, timeout: Duration) -> Self {
         self.heartbeat_timeout = Some(timeout.max(Duration::from_millis(1)));
         self
@@ -393,14 +396,18 @@ impl Election {
             heartbeat: None,
             in_use: None,
         };
+        let mut has_stalled = false;
         if announcement == Announcement::First {
-            term.announce_win().await;
+            // A short heartbeat timeout must leave time for the round to the nodes.
+            let limit = self.heartbeat_timeout.map(|timeout| timeout.max(ttl));
+            has_stalled =
+                heartbeat::stalls_during(term.announce_win(), limit, &term.held, self.locks.env()).await;
             // After a shutdown nobody would renew the leadership.
             if *term.shutdown.borrow() {
                 return Err(self.failed(AcquireError::ShutDown));
             }
         }
-        if self.locks.protections().campaign_recheck() && !guard.is_valid() {
+        if has_stalled || (self.locks.protections().campaign_recheck() && !guard.is_valid()) {
             self.office.meters.failed(CampaignFailure::Late);
             events::won_too_late(guard.name(), epoch);
             return Ok(None);

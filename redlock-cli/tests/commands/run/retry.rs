@@ -81,3 +81,14 @@ fn outage_leaves_the_result_unknown() {
 fn retry_needs_a_period() {
     finish(Sandbox::new().run(&["--retry-failed", "a", "true"])).exits(64).reports("--once-per");
 }
+
+#[test]
+fn clean_exit_after_a_signal_uses_the_period() {
+    let sandbox = Sandbox::new();
+    let job = |words: &[&str]| sandbox.run(&[RETRY, words].concat());
+    let mut running = start(job(&["a", "sh", "-c", "trap 'exit 0' TERM; echo started; sleep 1000 & wait"]));
+    assert_eq!(running.line(), "started");
+    running.signal(Signal::TERM);
+    running.finish().exits(0);
+    finish(job(&["a", "true"])).exits(1);
+}

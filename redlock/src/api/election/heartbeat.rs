@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::Instant;
 use crate::env::Env;
+use crate::{Held, Instant};
 
 /// The progress of a term's work. Pure: the time is an argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,6 +120,34 @@ impl Heartbeat {
             }
         }
     }
+}
+
+/// Runs a step between the grant and the start of the term. The lock is already renewed then, and no work sends
+/// heartbeats yet. Returns whether the step has exceeded the limit, which ends the renewal even if the caller hangs.
+pub(super) async fn stalls_during(
+    step: impl Future<Output = ()>,
+    limit: Option<Duration>,
+    held: &Held,
+    env: &Arc<dyn Env>,
+) -> bool {
+    let Some(limit) = limit else {
+        step.await;
+        return false;
+    };
+    let heartbeat = Heartbeat::start(limit, env);
+    let (watched, held) = (Arc::clone(&heartbeat), held.clone());
+    let in_use = heartbeat.in_use();
+    env.spawn(Box::pin(async move {
+        tokio::select! {
+            biased;
+            () = watched.users.closed() => {}
+            () = watched.stalled() => held.stall(),
+        }
+    }));
+    step.await;
+    heartbeat.end();
+    drop(in_use);
+    heartbeat.stalled_at().is_some()
 }
 
 #[cfg(test)]

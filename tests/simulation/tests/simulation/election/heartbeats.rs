@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use redlock::{ExtendError, Health, LeadershipState, LostReason, ProclaimError, StopReason, Term};
 
 use crate::election::world::{MS, Process, SECOND, TTL, World};
@@ -142,4 +143,42 @@ fn a_stuck_candidate_can_retire() {
     };
     let (result, ()) = world.sim.block_on(futures::future::join(process.election.campaign(), retiring));
     assert!(matches!(result, Err(redlock::CampaignError::Retired)));
+}
+
+#[test]
+fn a_campaign_that_hangs_at_any_step_makes_way() {
+    // The shorter hang ends after the renewal has, but within the validity.
+    for hang in [TTL + SECOND, 3 * TTL] {
+        let mut hangs_with_the_lock = 0;
+        'steps: for polls in 1.. {
+            let world = World::new();
+            let process = candidate(&world);
+            let mut campaign = Box::pin(process.election.campaign());
+            for _ in 0..polls {
+                if campaign.as_mut().now_or_never().is_some() {
+                    break 'steps;
+                }
+                world.sim.advance(3 * MS);
+            }
+            world.sim.advance(TTL + MS);
+            hangs_with_the_lock += usize::from(world.holders() > 0);
+            world.sim.advance(hang.saturating_sub(TTL));
+            assert!(hang < 2 * TTL || world.holders() == 0, "it keeps the lock after {polls} polls");
+
+            let leadership = world.sim.block_on(campaign).unwrap();
+            for _ in 0..20 {
+                world.sim.advance(SECOND / 2);
+                leadership.heartbeat();
+            }
+            assert_eq!(leadership.state(), LeadershipState::Leading, "after {polls} polls");
+        }
+        assert!(hangs_with_the_lock > 0, "no hang came after the renewal had begun");
+    }
+}
+
+#[test]
+fn a_timeout_below_the_round_trip_can_win() {
+    let world = World::new();
+    let process = world.process_with(|builder| builder, |election| election.heartbeat_timeout(MS));
+    assert!(world.sim.block_on(process.election.try_campaign()).unwrap().is_some());
 }
