@@ -118,6 +118,25 @@ tests:
           - exp_labels: {job: a, election: e, severity: page}
             exp_annotations: {summary: Nobody leads e}
       - {alertname: RedlockNoLeader, eval_time: 20m, exp_alerts: *nobody}
+  - name: the file of a killed leader hides no missing leader
+    interval: 15s
+    input_series:
+      - {series: 'redlock_election_leading{job="a", instance="1", lock="e", election="e"}', values: '1x80'}
+      - {series: 'redlock_file_timestamp_seconds{job="a", instance="1", lock="e"}', values: '0+15x20 300x60'}
+      - {series: 'redlock_election_leading{job="a", instance="1", lock="other", election="other"}', values: '1x80'}
+      - {series: 'redlock_file_timestamp_seconds{job="a", instance="1", lock="other"}', values: '0+15x80'}
+    alert_rule_test:
+      - {alertname: RedlockNoLeader, eval_time: 5m, exp_alerts: []}
+      - {alertname: RedlockNoLeader, eval_time: 8m, exp_alerts: *nobody}
+  - name: the file of a killed leader is no second leader
+    interval: 15s
+    input_series:
+      - {series: 'redlock_election_leading{job="a", instance="1", lock="e", election="e"}', values: '1x80'}
+      - {series: 'redlock_file_timestamp_seconds{job="a", instance="1", lock="e"}', values: '0+15x20 300x60'}
+      - {series: 'redlock_election_leading{job="a", instance="2", lock="e", election="e"}', values: '0x20 1x60'}
+      - {series: 'redlock_file_timestamp_seconds{job="a", instance="2", lock="e"}', values: '0+15x80'}
+    promql_expr_test:
+      - {expr: 'max_over_time(ALERTS{alertstate="firing"}[20m])', eval_time: 20m, exp_samples: []}
   - name: a rollout replaces all candidates and raises nothing
     interval: 15s
     input_series:

@@ -109,17 +109,24 @@ groups:
     rules:
       - alert: RedlockNoLeader
         # Candidates that are down report nothing, so an election counts for a day after its last report. Silence the alarm for an
-        # election that you retire.
+        # election that you retire. A killed `elect --metrics-file` leaves its gauges behind, so a file that stands still does not count.
         expr: >-
           max by (job, election) (max_over_time(redlock_election_leading[1d]))
-          unless sum by (job, election) (redlock_election_leading) > 0
+          unless sum by (job, election) (
+            redlock_election_leading
+            unless on (job, instance, lock) (redlock_file_timestamp_seconds == redlock_file_timestamp_seconds offset 1m)
+          ) > 0
         for: 1m
         labels: {severity: page}
         annotations:
           summary: "Nobody leads {{ $labels.election }}"
       - alert: RedlockSeveralLeaders
-        # This is longer than two scrapes, because processes are scraped at different times.
-        expr: sum by (job, election) (redlock_election_leading) > 1
+        # This is longer than two scrapes, because processes are scraped at different times. A file counts only if it still changes.
+        expr: >-
+          sum by (job, election) (
+            redlock_election_leading
+            unless on (job, instance, lock) (redlock_file_timestamp_seconds == redlock_file_timestamp_seconds offset 1m)
+          ) > 1
         for: 2m
         labels: {severity: page}
         annotations:

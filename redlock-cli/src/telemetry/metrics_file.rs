@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use redlock::LockName;
@@ -15,6 +16,8 @@ use crate::atomic_file;
 
 /// Upper bounds in seconds, as in docs/monitoring.md.
 const BUCKETS: [f64; 11] = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 30.0];
+/// A killed command leaves its gauges in the file. The alarms ignore them once this one stands still.
+const TIMESTAMP: &str = "redlock_file_timestamp_seconds";
 
 pub(super) struct MetricsFile {
     path: PathBuf,
@@ -32,6 +35,7 @@ impl MetricsFile {
             .map_err(|error| error.to_string())?
             .add_global_label("lock", name.to_string());
         let handle = builder.install_recorder().map_err(|error| error.to_string())?;
+        metrics::describe_gauge!(TIMESTAMP, "When the running command last wrote this file, in Unix time.");
         Ok(Self { path: path.to_owned(), handle, written: Families::default() })
     }
 
@@ -45,6 +49,7 @@ impl MetricsFile {
     }
 
     fn add(&mut self, with_gauges: bool) -> Result<(), String> {
+        metrics::gauge!(TIMESTAMP).set(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
         let now = Families::parse(&self.handle.render())?;
         let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty());
         // Other processes may update the file at the same time.

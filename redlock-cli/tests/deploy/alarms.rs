@@ -11,7 +11,10 @@ use crate::page;
 use crate::servers::Nodes;
 use crate::support::{Running, command, deploy, eventually, finish, read};
 
-/// The metrics of the table. Each has its labels with their values.
+/// The metric that only the files of the command have.
+const TIMESTAMP: &str = "redlock_file_timestamp_seconds";
+
+/// The metrics of the table, and [`TIMESTAMP`]. Each has its labels with their values.
 fn metrics() -> BTreeMap<String, BTreeMap<String, BTreeSet<String>>> {
     let rows = page::table("monitoring.md", "| metric |").into_iter().map(|row| {
         let mut labels: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
@@ -25,7 +28,7 @@ fn metrics() -> BTreeMap<String, BTreeMap<String, BTreeSet<String>>> {
         }
         (row[0].clone(), labels)
     });
-    rows.collect()
+    rows.chain([(TIMESTAMP.to_owned(), BTreeMap::new())]).collect()
 }
 
 /// The metrics in an expression, each with the text in braces after it.
@@ -133,10 +136,13 @@ fn real_series() -> Vec<(String, f64)> {
     samples.map(|(series, value)| (scraped(series), value.parse().unwrap())).collect()
 }
 
-/// Checks whether each expression has a result on the series of a real leader. These keep their values for ten minutes.
+/// Checks whether each expression has a result on the series of a real leader. All but the timestamp keep their values for ten minutes.
 fn assert_results(expressions: impl Iterator<Item = (String, bool)>) {
     let series = real_series().into_iter();
-    let series = series.map(|(series, value)| json!({"series": series, "values": format!("{value}x40")}));
+    let series = series.map(|(series, value)| {
+        let step = if series.starts_with(TIMESTAMP) { 15 } else { 0 };
+        json!({"series": series, "values": format!("{value}+{step}x40")})
+    });
     let checks = expressions.map(|(expression, has_result)| {
         let samples = if has_result { json!([{"labels": "{}", "value": 1}]) } else { json!([]) };
         json!({"expr": format!("group({expression})"), "eval_time": "10m", "exp_samples": samples})

@@ -35,6 +35,13 @@ fn metrics_of_all_runs_add_up_in_one_file() {
     until("the gauges of a running command are there", || {
         fs::read_to_string(&file).unwrap().contains(" gauge\n")
     });
+    let timestamp = || {
+        let (text, series) =
+            (fs::read_to_string(&file).unwrap(), format!("redlock_file_timestamp_seconds{{{lock}}} "));
+        text.lines().find_map(|line| line.strip_prefix(&series)).unwrap().parse::<f64>().unwrap()
+    };
+    let first = timestamp();
+    until("the timestamp advances", || timestamp() > first);
 
     let other = sandbox.write("other", "root:x:0:0\n");
     finish(sandbox.run(&["--metrics-file", "other", "a", "true"])).exits(78);
