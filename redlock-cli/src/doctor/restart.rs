@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use redlock::preflight::{Report, RestartCost, RestartEffect};
+use redlock::node::Persistence;
+use redlock::preflight::{Finding, FindingKind, Report, RestartCost, RestartEffect};
 use serde_json::{Value, json};
 
 use crate::duration::millis;
@@ -40,6 +41,10 @@ pub(super) fn text(report: &Report) -> String {
         text.extend(cost.advice.iter().map(|advice| format!("         -> {advice}\n")));
     }
     text.extend(Quarantines::of(report).map(|all| format!("\nrestart  {}\n", all.sentence(report))));
+    if forgets_periods(report) {
+        text += "\nrestart  Jobs of --once-per can run again after all nodes have restarted, even one at a time.\n";
+        text += "         -> use servers with `appendonly yes`\n";
+    }
     text
 }
 
@@ -71,9 +76,15 @@ pub(super) fn json(report: &Report) -> Value {
     })
 }
 
-/// Whether clients with `trustAof` cannot use some node.
-pub(super) fn has_unusable(report: &Report) -> bool {
-    report.restart_costs().iter().any(|cost| cost.effect == RestartEffect::Unusable)
+/// Whether every node may restart empty. Holders restore their locks then, but nobody restores a period.
+fn forgets_periods(report: &Report) -> bool {
+    let has_no_log = |finding: &&Finding| match &finding.kind {
+        FindingKind::ForgetsOnRestart { persistence } => {
+            !matches!(persistence, Persistence::AppendOnly { .. })
+        }
+        _ => false,
+    };
+    report.findings().iter().filter(has_no_log).count() == report.quorum().nodes()
 }
 
 /// The quarantines of a restart of all nodes.

@@ -60,9 +60,6 @@ pub(super) fn summary(
             (Tone::Bad, "Not fit for locks: see the errors.".to_owned())
         }
         _ if !readiness.is_ready() && !readiness.is_new() => (Tone::Bad, readiness::sentence(readiness)),
-        _ if restart::has_unusable(report) => {
-            (Tone::Bad, "Clients with trustAof cannot use every node: see the advice on restarts.".to_owned())
-        }
         Severity::Warning if readiness.is_new() => {
             (Tone::Warning, "Ready for `redlock init`; see the warnings.".to_owned())
         }

@@ -114,12 +114,44 @@ fn default_user_without_permissions_is_predicted() {
 #[test]
 fn missing_permission_for_trust_is_named() {
     let mut setup = Setup::new(&format!("{RESTRICTED}{DURABLE}"), &["--trust-aof"]);
-    setup.run(&["doctor"]).prints("Clients with trustAof cannot use every node");
+    setup.run(&["doctor"]).exits(78).prints("No lock can be acquired now").prints("CONFIG GET");
+    assert_eq!(setup.run(&["status", "--json"]).json()["readiness"]["ready"], false);
     setup.run(&["wait"]).exits(78).reports("CONFIG GET");
     let cost = setup.cost();
     assert_eq!(cost["effect"], "unusable");
     setup.follow(cost["advice"].as_str().unwrap());
     assert!(setup.survives_restart());
+}
+
+#[test]
+fn one_node_that_trust_cannot_use_is_an_error() {
+    let setups = [RESTRICTED, ALLOWED, ALLOWED].map(|user| {
+        let sandbox = Sandbox::new();
+        let file = sandbox.write("redis.conf", &format!("{user}{DURABLE}"));
+        (RedisServer::options().args(["--include", file.to_str().unwrap()]).start().unwrap(), sandbox)
+    });
+    let urls = setups.each_ref().map(|(server, _)| format!("redis://ops:secret@{}", server.address()));
+    let run = |arguments: &[&str]| finish(redlock(arguments).args(["--nodes", &urls.join(",")]));
+    run(&["init", "--yes"]).exits(0);
+    run(&["doctor", "--fail-on", "error"]).exits(0);
+    run(&["doctor", "--fail-on", "error", "--trust-aof"]).exits(1).prints("not every node can be used");
+}
+
+#[test]
+fn lost_periods_are_predicted() {
+    let mut setup = Setup::new(ALLOWED, &[]);
+    let repeats_job = |setup: &Setup| {
+        let url = setup.url();
+        finish(redlock(["run", "--nodes", &url, "--once-per", "1h", "job", "true"])).exits(0);
+        setup.server.restart().unwrap();
+        setup.run(&["init", "--yes"]).exits(0);
+        !setup.run(&["status", "--json", "job"]).json()["periods"][0].is_object()
+    };
+    setup.run(&["doctor"]).prints("Jobs of --once-per can run again").prints("with `appendonly yes`");
+    assert!(repeats_job(&setup));
+    setup.follow("`appendonly yes`");
+    assert!(!setup.run(&["doctor"]).stdout.contains("--once-per"));
+    assert!(!repeats_job(&setup));
 }
 
 #[test]

@@ -13,7 +13,9 @@ use crate::engine::driver::reply_within;
 use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::id::Ttl;
-use crate::node::{Examination, Finding, FindingKind, Identity, Node, NodeError, NodeFuture, Severity};
+use crate::node::{
+    Examination, Finding, FindingKind, Identity, Node, NodeError, NodeErrorKind, NodeFuture, Severity,
+};
 use crate::protocol::{DriftFactor, Quorum};
 
 pub(crate) use report::OneLine;
@@ -77,6 +79,34 @@ pub(crate) async fn run_on_probed(
     identities: Vec<Result<Identity, NodeError>>,
     criteria: Criteria,
 ) -> Report {
+    let (looked, costs) = examine(env, nodes, identities, criteria).await;
+    report(&looked, costs, criteria)
+}
+
+/// As [`run_on_probed`], for connections that only read. They skip the checks of `trust_aof`, so a node that
+/// would fail those is reported as a client would find it.
+pub(crate) async fn run_for_client(
+    env: &Arc<dyn Env>,
+    nodes: &[Arc<dyn Node>],
+    identities: Vec<Result<Identity, NodeError>>,
+    criteria: Criteria,
+) -> Report {
+    let (mut looked, costs) = examine(env, nodes, identities, criteria).await;
+    for (node, cost) in looked.iter_mut().zip(&costs) {
+        if cost.effect == RestartEffect::Unusable {
+            let detail = cost.reason.clone();
+            node.reply = Err(NodeError::without_effect(&node.address, NodeErrorKind::Denied, detail));
+        }
+    }
+    report(&looked, costs, criteria)
+}
+
+async fn examine(
+    env: &Arc<dyn Env>,
+    nodes: &[Arc<dyn Node>],
+    identities: Vec<Result<Identity, NodeError>>,
+    criteria: Criteria,
+) -> (Vec<NodeReply>, Vec<RestartCost>) {
     let looks = nodes.iter().zip(identities).map(|(node, identity)| async move {
         let reply = match identity {
             Ok(identity) => {
@@ -92,7 +122,11 @@ pub(crate) async fn run_on_probed(
         restart::cost(reply, node.abilities().durability, node.standing(), criteria)
     };
     let costs = nodes.iter().zip(&looked).map(cost).collect();
-    Report::new(criteria.quorum, &looked, fleet::judge(&looked, criteria)).with_restart_costs(costs)
+    (looked, costs)
+}
+
+fn report(looked: &[NodeReply], costs: Vec<RestartCost>, criteria: Criteria) -> Report {
+    Report::new(criteria.quorum, looked, fleet::judge(looked, criteria)).with_restart_costs(costs)
 }
 
 async fn in_time<T>(

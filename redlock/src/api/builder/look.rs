@@ -103,7 +103,7 @@ impl LocksBuilder {
         let identities = preflight::probe(&env, nodes).await;
         let health = self.guard(quorum, &settings, &env, nodes, &identities);
         let mut report =
-            preflight::run_on_probed(&env, nodes, identities, Criteria::new(quorum, &settings)).await;
+            preflight::run_for_client(&env, nodes, identities, Criteria::new(quorum, &settings)).await;
         self.add_look_alike_warnings(&mut report);
         if let Some(health) = health {
             for error in health.excluded(nodes) {
@@ -153,7 +153,7 @@ impl LocksBuilder {
         };
         let criteria = Criteria::new(quorum, &settings);
         let report =
-            preflight::run_on_probed(&driver.env, driver.nodes(), identities.clone(), criteria).await;
+            preflight::run_for_client(&driver.env, driver.nodes(), identities.clone(), criteria).await;
         let report = match &driver.health {
             Some(health) => report.hindered_by(health.assess(&*driver.env, driver.nodes()).await),
             None => report,

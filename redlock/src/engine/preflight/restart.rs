@@ -99,9 +99,10 @@ fn with_guard(seen: &Examination, criteria: Criteria) -> Prediction {
         return (effect, reason, Some(advice.to_owned()));
     }
     let (effect, reason) = match forgets {
-        _ if criteria.trust_aof && aof.access != SettingsAccess::Readable => {
-            (RestartEffect::Unusable, "this user may not read its settings, which trustAof needs".to_owned())
-        }
+        _ if criteria.trust_aof && aof.access != SettingsAccess::Readable => (
+            RestartEffect::Unusable,
+            "this user may not read its settings (CONFIG GET), which trustAof needs".to_owned(),
+        ),
         Some(persistence) => (quarantine, persistence),
         None if !criteria.trust_aof => (quarantine, "trustAof is off".to_owned()),
         None if aof.drops_locks => {
