@@ -8,9 +8,10 @@ mod play;
 mod possible;
 mod schedule;
 mod span;
+mod steps;
 
 pub use aim::Holder;
-pub use injection::{ClientControl, Figures, Injection, Injector};
+pub use injection::{ClientControl, Figures, HoldChange, HoldWatcher, Injection, Injector, Prolongation};
 pub use play::{Progress, play};
 pub use possible::{check, possible};
 pub use schedule::{Plan, Scope, Store, left_out, schedule};
@@ -45,7 +46,8 @@ pub enum FaultKind {
     Clock,
     /// Node: its wall clock slews for a while, as fast as chrony may (8 %).
     Slew,
-    /// Ways between clients and nodes: nothing passes in one direction or both, for a while.
+    /// Ways between clients and nodes: nothing passes in one direction or both, for a while. Some partitions are
+    /// splits, in which one client reaches a minority of the nodes, and the other clients reach the rest.
     Partition,
     /// A way: the request arrives, its reply does not.
     ReplyLost,
@@ -57,10 +59,16 @@ pub enum FaultKind {
     ClientKill,
     /// Client: SIGSTOP for a while, often beyond its locks' validity.
     ClientPause,
+    /// Client: SIGSTOP between two commands, until the next holder has the lock.
+    Stall,
+    /// Client: the replies that grant its lock arrive after the TTL.
+    LateGrant,
+    /// Client: its release arrives when the next holder has the lock.
+    LateRelease,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 21] = [
         Self::Kill,
         Self::Amnesia,
         Self::Power,
@@ -79,6 +87,9 @@ impl FaultKind {
         Self::Reset,
         Self::ClientKill,
         Self::ClientPause,
+        Self::Stall,
+        Self::LateGrant,
+        Self::LateRelease,
     ];
 
     pub const fn name(self) -> &'static str {
@@ -101,6 +112,9 @@ impl FaultKind {
             Self::Reset => "reset",
             Self::ClientKill => "client-kill",
             Self::ClientPause => "client-pause",
+            Self::Stall => "stall",
+            Self::LateGrant => "late-grant",
+            Self::LateRelease => "late-release",
         }
     }
 
@@ -120,6 +134,16 @@ impl FaultKind {
     /// Whether clients must assume a loss of data. They cannot tell a clean restart from another one.
     pub const fn may_lose_data(self) -> bool {
         self.loses_data() || matches!(self, Self::Kill | Self::Outage)
+    }
+
+    /// Whether it waits for a client to reach a step of its locking. That needs Redis and a program.
+    pub const fn waits_for_step(self) -> bool {
+        matches!(self, Self::Stall | Self::LateGrant | Self::LateRelease)
+    }
+
+    /// Whether the processes of a client do not run.
+    pub const fn pauses_client(self) -> bool {
+        matches!(self, Self::ClientPause | Self::Stall)
     }
 
     pub const fn moves_clock(self) -> bool {

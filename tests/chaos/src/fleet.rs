@@ -144,7 +144,9 @@ pub enum Action {
     Resume,
     /// Its keys are gone, and its process goes on.
     Flush,
-    /// A replica that lags takes its place, at the same address.
+    /// A replica copies its data, and then misses all further writes. Any other action than `Promote` removes it.
+    Lag,
+    /// A replica that lags takes its place, at the same address. Without `Lag`, it misses a moment of writes.
     Promote,
     /// A replica is started beside it, and has all of its data when this is done.
     Attach,

@@ -13,14 +13,23 @@ use crate::fault::{self, FaultKind, Plan, Scope};
 use crate::fleet::{self, Fleet, UrlFleet};
 
 /// The default faults for a program. Plain Redlock promises to survive them.
-const BASIC_FAULTS: [FaultKind; 5] =
-    [FaultKind::Kill, FaultKind::Pause, FaultKind::Partition, FaultKind::ClientKill, FaultKind::ClientPause];
+const BASIC_FAULTS: [FaultKind; 8] = [
+    FaultKind::Kill,
+    FaultKind::Pause,
+    FaultKind::Partition,
+    FaultKind::ClientKill,
+    FaultKind::ClientPause,
+    FaultKind::Stall,
+    FaultKind::LateGrant,
+    FaultKind::LateRelease,
+];
 const MIN_HANDOVERS: usize = 20;
 const MAX_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
 
 const KINDS: &str = "\
 The faults to inject, separated by commas
-[default: kill,pause,partition,client-kill,client-pause; without a PROGRAM: all]
+[default: kill,pause,partition,client-kill,client-pause,stall,late-grant,late-release;
+without a PROGRAM: all]
 
 kill          a node restarts with its data
 pause         a node freezes
@@ -33,11 +42,14 @@ replica       a replica follows a node
 backup        all nodes are backed up
 full          a node is out of memory
 clock, slew   a node's clock jumps, or runs up to 8 % wrong
-partition     the network blocks requests, replies or both
+partition     the network blocks messages, or clients reach different nodes
 delay, reset  the network delays messages, or resets connections
 reply-lost    a request arrives, but its reply does not
 client-kill   all processes of a client are killed
 client-pause  all processes of a client freeze
+stall         a PROGRAM freezes between two commands
+late-grant    a PROGRAM gets a granting reply after the TTL
+late-release  a PROGRAM's release arrives when the next holder has the lock
 all           every fault that the fleet supports";
 
 #[derive(Debug, Clone, Args)]
@@ -167,7 +179,9 @@ impl Options {
     }
 
     pub(super) fn kinds(&self, fleet: &dyn Fleet) -> Result<Vec<FaultKind>, String> {
-        let possible = fault::possible(fleet);
+        let needs_program = |kind: FaultKind| kind.waits_for_step() && !self.has_program();
+        let mut possible = fault::possible(fleet);
+        possible.retain(|&kind| !needs_program(kind));
         let is_chosen = |kind: &FaultKind| match &self.faults[..] {
             [] => possible.contains(kind) && (!self.has_program() || BASIC_FAULTS.contains(kind)),
             named => {
@@ -175,6 +189,9 @@ impl Options {
             }
         };
         let kinds: Vec<_> = FaultKind::ALL.into_iter().filter(is_chosen).collect();
+        if let Some(kind) = kinds.iter().find(|&&kind| needs_program(kind)) {
+            return Err(format!("the fault `{kind}` needs a PROGRAM; name one after `--`"));
+        }
         fault::check(fleet, &kinds)?;
         Ok(kinds)
     }

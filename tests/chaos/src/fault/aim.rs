@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use redlock_testkit::network::Protocol;
 
 use super::limits::{Limits, Place};
-use super::{Figures, Injection, Injector, Plan, Scope};
+use super::{FaultKind, Figures, Injection, Injector, Plan, Prolongation, Scope};
 use crate::fleet::Action;
 use crate::history::Target;
 
@@ -49,7 +49,9 @@ impl<'a> Aim<'a> {
         };
         let (target, is_hit, verb) = match planned.target {
             Target::Node(node) => {
-                let (node, is_hit) = self.node(node, planned, holder.as_ref());
+                // The client of a split has already been cut off from the other nodes.
+                let may_move = !matches!(planned.figures, Figures::ReachedBy(_));
+                let (node, is_hit) = self.node(node, planned, holder.as_ref().filter(|_| may_move));
                 (Target::Node(node), is_hit, "granted")
             }
             Target::Client(client) => {
@@ -62,8 +64,12 @@ impl<'a> Aim<'a> {
             }
         };
         let mut injection = Injection { target, ..planned.clone() };
-        if let Figures::While(down) = &mut injection.figures {
-            down.iter_mut().for_each(|node| *node = self.nodes.real[*node]);
+        match &mut injection.figures {
+            Figures::While(nodes) | Figures::Reaches(nodes) => {
+                nodes.iter_mut().for_each(|node| *node = self.nodes.real[*node]);
+            }
+            Figures::ReachedBy(client) => *client = self.links.real[*client],
+            _ => {}
         }
         let note = holder.as_ref().filter(|_| is_hit).map(|holder| format!("{verb} {}", holder.name));
         self.last = Some((planned.after, holder));
@@ -71,15 +77,25 @@ impl<'a> Aim<'a> {
     }
 
     fn find_holder(&self, planned: &Injection) -> Option<Holder> {
-        let is_wipe = self.plan.scope == Scope::Majority && planned.kind.loses_data();
+        let is_failover = planned.kind == FaultKind::Promote && self.injector.clients.reports_holds();
+        if is_failover {
+            self.let_replicas_lag(planned.after);
+        }
+        let is_wipe = is_failover || self.plan.scope == Scope::Majority && planned.kind.loses_data();
         // Waiting postpones the whole schedule, so only faults that are pointless without a holder wait.
         let timeout = match Place::of(planned.kind) {
             _ if is_wipe => self.plan.ttl,
             Place::Client => self.plan.ttl / 8,
+            Place::Ways if matches!(planned.figures, Figures::Reaches(_)) => self.plan.ttl / 8,
             Place::Node | Place::Ways => Duration::ZERO,
         };
         let started = Instant::now();
-        if is_wipe && let Some(holder) = self.injector.clients.prolong_next_hold(timeout) {
+        let request = Prolongation { name: None, at_most: self.plan.ttl };
+        // Other faults may have slowed the acquire, unless the scope is a majority. An extension is unsafe then.
+        if is_wipe
+            && self.plan.scope == Scope::Majority
+            && let Some(holder) = self.injector.clients.prolong_next_hold(&request, timeout)
+        {
             return Some(holder);
         }
         loop {
@@ -91,6 +107,19 @@ impl<'a> Aim<'a> {
             }
             thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    /// Gives each healthy node a replica that has no current lock. The nodes of the next hold are not known yet.
+    fn let_replicas_lag(&self, now: Duration) {
+        let fleet = self.injector.fleet;
+        thread::scope(|scope| {
+            for node in (0..self.plan.nodes).filter(|&node| self.nodes.is_idle(node, now)) {
+                // After an error the promotion starts a replica itself, and reports its own error.
+                scope.spawn(move || drop(fleet.act(node, Action::Lag)));
+            }
+        });
+        // A lock that the replicas have copied would keep the next client out, like the lost one.
+        thread::sleep(self.plan.ttl);
     }
 
     fn client(&mut self, placeholder: usize, planned: &Injection, holder: Option<&Holder>) -> (usize, bool) {

@@ -32,8 +32,8 @@ impl<'a> Draw<'a> {
         Self { plan, random: StdRng::seed_from_u64(plan.seed) }
     }
 
-    pub(super) fn shuffle(&mut self, kinds: &mut [FaultKind]) {
-        kinds.shuffle(&mut self.random);
+    pub(super) fn shuffle<T>(&mut self, items: &mut [T]) {
+        items.shuffle(&mut self.random);
     }
 
     pub(super) fn is_bold(&mut self) -> bool {
@@ -75,6 +75,30 @@ impl<'a> Draw<'a> {
         };
         let down = down.into_iter().map(|node| Injection { target: Target::Node(node), ..first.clone() });
         down.chain([restart]).collect()
+    }
+
+    /// A partition in which one client reaches the first of the nodes, at most half, and the others reach the rest.
+    pub(super) fn split(&mut self, order: &[usize], limits: &Limits<'_>) -> Vec<Injection> {
+        let Plan { ttl, nodes, clients, .. } = *self.plan;
+        // Both sides need time to acquire the lock after the old one has expired.
+        let lasts = self.between(ttl * 7 / 4, ttl * 5 / 2);
+        let after = self.between(limits.first(), limits.last().saturating_sub(lasts));
+        let client = self.random.random_range(0..clients);
+        let reached = &order[..self.random.random_range((nodes - limits.quorum()).max(1)..=nodes / 2)];
+        let part = |target, figures| Injection {
+            id: 0,
+            after,
+            lasts: Some(lasts),
+            kind: FaultKind::Partition,
+            target,
+            figures,
+        };
+        let of_nodes = reached.iter().map(|&node| part(Target::Node(node), Figures::ReachedBy(client)));
+        // The client comes first, because its real target is chosen when it begins.
+        [part(Target::Client(client), Figures::Reaches(reached.to_vec()))]
+            .into_iter()
+            .chain(of_nodes)
+            .collect()
     }
 
     /// A backup covers all nodes, one after the other.
@@ -147,6 +171,8 @@ impl<'a> Draw<'a> {
             FaultKind::ReplyLost => (ttl / 2, ttl),
             FaultKind::ClientPause if self.random.random_ratio(2, 3) => (ttl * 11 / 10, ttl * 5 / 2),
             FaultKind::ClientPause => (ttl / 50, ttl * 4 / 5),
+            // The time that the schedule reserves. The fault itself ends with the next hold.
+            FaultKind::Stall | FaultKind::LateGrant | FaultKind::LateRelease => (ttl * 5 / 4, ttl * 5 / 4),
             FaultKind::Power
             | FaultKind::Flush
             | FaultKind::Promote
@@ -162,6 +188,7 @@ impl<'a> Draw<'a> {
         let client = self.random.random_range(0..self.plan.clients.max(1));
         match kind {
             FaultKind::ClientKill | FaultKind::ClientPause => Target::Client(client),
+            _ if kind.waits_for_step() => Target::Client(client),
             FaultKind::ReplyLost => Target::Way { client, node },
             FaultKind::Partition | FaultKind::Delay | FaultKind::Reset => {
                 match self.random.random_range(0..4) {

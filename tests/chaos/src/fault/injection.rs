@@ -43,12 +43,33 @@ pub enum Figures {
     /// The reply to this command is lost; `None`: to any.
     ReplyTo(Option<String>),
     While(Vec<usize>),
+    /// The client of a split reaches only these nodes.
+    Reaches(Vec<usize>),
+    /// Only this client reaches the node in a split.
+    ReachedBy(usize),
+    /// The description of the step at which a client was caught.
+    Step(String),
 }
 
 impl Injection {
     /// When it has been undone, since the run's beginning.
     pub fn ends(&self) -> Duration {
         self.after + self.lasts.unwrap_or_default()
+    }
+
+    /// The proxies that a network fault affects, as client and node.
+    pub fn ways(&self, clients: usize, nodes: usize) -> Vec<(usize, usize)> {
+        let mut ways = match self.target {
+            Target::Node(node) => (0..clients).map(|client| (client, node)).collect(),
+            Target::Client(client) => (0..nodes).map(|node| (client, node)).collect(),
+            Target::Way { client, node } => vec![(client, node)],
+        };
+        ways.retain(|(client, node)| match &self.figures {
+            Figures::Reaches(nodes) => !nodes.contains(node),
+            Figures::ReachedBy(only) => client != only,
+            _ => true,
+        });
+        ways
     }
 
     /// Describes the parameters, such as `3s forward`. May be empty.
@@ -64,6 +85,12 @@ impl Injection {
             Figures::Late(by, _) => format!("late by {:.0?} to {:.0?}", by.start, by.end),
             Figures::ReplyTo(None) => "the next reply".to_owned(),
             Figures::ReplyTo(Some(word)) => format!("the next reply to {word}"),
+            Figures::Reaches(nodes) => {
+                let names: Vec<_> = nodes.iter().map(|node| format!("node {node}")).collect();
+                format!("split: reaches only {}", names.join(" and "))
+            }
+            Figures::ReachedBy(client) => format!("split: only client {client} reaches it"),
+            Figures::Step(description) => description.clone(),
             Figures::While(down) => {
                 let nodes: Vec<_> = down.iter().map(usize::to_string).collect();
                 format!("while {} {} down", nodes.join(", "), if down.len() == 1 { "is" } else { "are" })
@@ -71,6 +98,25 @@ impl Injection {
         }
     }
 }
+
+/// A request to extend a hold.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Prolongation {
+    /// The name of the lock, or `None` for any lock.
+    pub name: Option<String>,
+    pub at_most: Duration,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HoldChange {
+    Entered,
+    Left,
+    /// The hold ended without `leave`.
+    Abandoned,
+}
+
+/// A callback that runs before the client gets the reply to its report. It must not block.
+pub type HoldWatcher = Box<dyn Fn(&Holder, HoldChange) + Send>;
 
 /// Controls the processes of the clients.
 pub trait ClientControl: Send + Sync {
@@ -88,8 +134,15 @@ pub trait ClientControl: Send + Sync {
         Vec::new()
     }
 
-    /// Waits for a hold, and makes it last for most of its validity. Returns `None` if that is not possible.
-    fn prolong_next_hold(&self, _timeout: Duration) -> Option<Holder> {
+    /// Whether the clients report their holds and wait for a reply. The methods below need that.
+    fn reports_holds(&self) -> bool {
+        false
+    }
+
+    fn watch_holds(&self, _watcher: HoldWatcher) {}
+
+    /// Waits for a hold, and extends it within its validity. Returns `None` if that is not possible.
+    fn prolong_next_hold(&self, _request: &Prolongation, _timeout: Duration) -> Option<Holder> {
         None
     }
 }
@@ -133,6 +186,9 @@ impl Injector<'_> {
             (FaultKind::Partition, Figures::Cut(direction)) => {
                 self.ways(injection, |way| way.cut(*direction))
             }
+            (FaultKind::Partition, Figures::Reaches(_) | Figures::ReachedBy(_)) => {
+                self.ways(injection, |way| way.cut(Direction::Both))
+            }
             (FaultKind::Delay, Figures::Late(by, seed)) => {
                 self.ways(injection, |way| way.delay(Some(by.clone()), *seed))
             }
@@ -144,7 +200,11 @@ impl Injector<'_> {
             (FaultKind::ClientKill, _) => {
                 self.client(injection, |client| self.clients.kill_and_replace(client))
             }
-            (FaultKind::ClientPause, _) => self.client(injection, |client| self.clients.pause(client)),
+            (FaultKind::ClientPause | FaultKind::Stall, _) => {
+                self.client(injection, |client| self.clients.pause(client))
+            }
+            // The proxies already hold the messages of the step.
+            (FaultKind::LateGrant | FaultKind::LateRelease, Figures::Step(_)) => Ok(()),
             (kind, figures) => Err(format!("the fault `{kind}` cannot be injected with {figures:?}")),
         }
     }
@@ -162,13 +222,17 @@ impl Injector<'_> {
             FaultKind::Partition => self.ways(injection, Way::mend),
             FaultKind::Delay => self.ways(injection, |way| way.delay(None, 0)),
             FaultKind::ReplyLost => self.ways(injection, Way::lose_no_reply),
-            FaultKind::ClientPause => self.client(injection, |client| self.clients.resume(client)),
+            FaultKind::ClientPause | FaultKind::Stall => {
+                self.client(injection, |client| self.clients.resume(client))
+            }
             FaultKind::Power
             | FaultKind::Flush
             | FaultKind::Promote
             | FaultKind::Backup
             | FaultKind::Reset
-            | FaultKind::ClientKill => Ok(()),
+            | FaultKind::ClientKill
+            | FaultKind::LateGrant
+            | FaultKind::LateRelease => Ok(()),
         }
     }
 
@@ -193,7 +257,7 @@ impl Injector<'_> {
     }
 
     fn ways(&self, injection: &Injection, act: impl Fn(&Way)) -> Result<(), String> {
-        for (client, node) in ways_of(injection.target, self.network.clients(), self.network.nodes()) {
+        for (client, node) in injection.ways(self.network.clients(), self.network.nodes()) {
             act(self.network.way(client, node));
         }
         Ok(())
@@ -205,13 +269,4 @@ fn misses(injection: &Injection, expected: &str) -> String {
         "the fault `{}` cannot be injected into {:?}; expected {expected}",
         injection.kind, injection.target
     )
-}
-
-/// The ways that belong to a target: client and node.
-pub(super) fn ways_of(target: Target, clients: usize, nodes: usize) -> Vec<(usize, usize)> {
-    match target {
-        Target::Node(node) => (0..clients).map(|client| (client, node)).collect(),
-        Target::Client(client) => (0..nodes).map(|node| (client, node)).collect(),
-        Target::Way { client, node } => vec![(client, node)],
-    }
 }

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use redlock_testkit::network::Protocol;
+
 use super::FaultKind;
-use super::injection::{Injection, ways_of};
+use super::injection::{Figures, Injection};
 use super::schedule::{Plan, Scope};
 use super::span::{Span, most_at_once, sweep};
 use crate::fleet::Servers;
@@ -46,6 +48,9 @@ impl<'a> Limits<'a> {
         let has_nodes = self.plan.nodes > 0;
         match kind {
             _ if kind.moves_clock() => self.quorum() > 1,
+            _ if kind.waits_for_step() => {
+                has_nodes && self.plan.clients > 0 && self.plan.store.protocol == Protocol::Resp
+            }
             FaultKind::Outage => self.most_down() > 0,
             FaultKind::ClientKill | FaultKind::ClientPause => self.plan.clients > 0,
             FaultKind::Partition | FaultKind::Delay | FaultKind::Reset | FaultKind::ReplyLost => {
@@ -140,13 +145,19 @@ impl<'a> Limits<'a> {
     /// Whether two faults get into each other's way.
     pub(super) fn collide(&self, one: &Injection, other: &Injection) -> bool {
         let span = |injection: &Injection| Span::new(injection.after, injection.ends() + APART);
+        if self.removes_holder(one, other) || self.removes_holder(other, one) {
+            return true;
+        }
         if !span(one).meets(span(other)) {
             return false;
         }
+        // A fault at a step extends a hold, which is safe only if no other fault has slowed the acquire.
+        if one.kind.waits_for_step() || other.kind.waits_for_step() {
+            return true;
+        }
         match (Place::of(one.kind), Place::of(other.kind)) {
             (Place::Ways, Place::Ways) => {
-                let ways =
-                    |injection: &Injection| ways_of(injection.target, self.plan.clients, self.plan.nodes);
+                let ways = |injection: &Injection| injection.ways(self.plan.clients, self.plan.nodes);
                 let taken = ways(other);
                 ways(one).iter().any(|way| taken.contains(way))
             }
@@ -154,6 +165,13 @@ impl<'a> Limits<'a> {
             (Place::Node, Place::Ways) => leads_nowhere(other, one),
             (place, another) => place == another && one.target == other.target,
         }
+    }
+
+    /// Whether a fault kills or pauses the holder that a split aims at.
+    fn removes_holder(&self, fault: &Injection, split: &Injection) -> bool {
+        matches!(fault.kind, FaultKind::ClientKill | FaultKind::ClientPause)
+            && matches!(split.figures, Figures::Reaches(_))
+            && fault.after.abs_diff(split.after) <= self.plan.ttl
     }
 
     /// Fewer than a quorum in any window. A window touches a fault if it ends while that lasts, or less than its length later.
@@ -249,6 +267,7 @@ impl Place {
         match kind {
             FaultKind::Partition | FaultKind::ReplyLost | FaultKind::Delay | FaultKind::Reset => Self::Ways,
             FaultKind::ClientKill | FaultKind::ClientPause => Self::Client,
+            _ if kind.waits_for_step() => Self::Client,
             _ => Self::Node,
         }
     }

@@ -11,6 +11,7 @@ use redlock_testkit::network::Network;
 use super::aim::Aim;
 use super::injection::{Injection, Injector};
 use super::schedule::Plan;
+use super::steps::{Player, Steps};
 use crate::history::RunEvent;
 
 /// How often `stop` is looked at, and progress told.
@@ -33,7 +34,8 @@ pub struct Progress {
 ///
 /// Faults that cannot be done or undone are recorded ([`RunEvent::Failed`]), and the others go on. Where doing one takes long,
 /// the rest is put off by as much, so that the distances that the schedule keeps are kept; faults that would then begin
-/// after the end of the run are left out. Returns the faults that were injected, with their real targets.
+/// after the end of the run are left out. Returns the faults that were injected, with their real targets, apart from
+/// those at a step.
 pub fn play(
     injector: &Injector<'_>,
     plan: &Plan,
@@ -45,6 +47,8 @@ pub fn play(
     let mut open = Open::new(injector);
     let mut watch = Watch { started: Instant::now(), put_off: Duration::ZERO };
     let (mut aim, mut injected) = (Aim::new(injector, plan), Vec::new());
+    let next_id = injections.iter().map(|injection| injection.id + 1).max().unwrap_or(0);
+    let mut steps = Steps::new(injector, plan, next_id);
     let mut waiting: VecDeque<&Injection> = injections.iter().collect();
     waiting.make_contiguous().sort_by_key(|injection| injection.after);
     while let Some(at) =
@@ -57,20 +61,49 @@ pub fn play(
             break;
         }
         // A repair precedes an injection at the same time.
+        let mut due = at;
         if open.next_end() == Some(at) {
             open.end(at, record);
+        } else if let Some(&injection) = waiting.front().filter(|injection| injection.kind.waits_for_step()) {
+            let is_stopped = || {
+                tell(watch.started.elapsed());
+                stop.load(Ordering::SeqCst)
+            };
+            steps.run(injection, &mut Running { open: &mut open, record, is_stopped: &is_stopped });
+            due = injection.ends();
+            waiting.pop_front();
         } else if let Some(injection) = waiting.pop_front() {
             let (injection, note) = aim.redirect(injection);
             open.begin(&injection, note, record);
             injected.push(injection);
         }
-        watch.catch_up(at);
+        watch.catch_up(due);
         waiting.retain(|injection| injection.after == at || watch.put_off + injection.after <= plan.length);
     }
     let tell = |elapsed| progress(Progress { elapsed, started: injections.len(), of: injections.len() });
     watch.sleep_until(plan.length.saturating_sub(watch.put_off), stop, &tell);
     open.heal(record)?;
     Ok(injected)
+}
+
+struct Running<'a, 'b> {
+    open: &'a mut Open<'b>,
+    record: &'a dyn Fn(RunEvent),
+    is_stopped: &'a dyn Fn() -> bool,
+}
+
+impl Player for Running<'_, '_> {
+    fn begin(&mut self, injection: &Injection) {
+        self.open.begin(injection, None, self.record);
+    }
+
+    fn end(&mut self, injection: &Injection) {
+        self.open.end(injection.ends(), self.record);
+    }
+
+    fn is_stopped(&mut self) -> bool {
+        (self.is_stopped)()
+    }
 }
 
 /// The schedule's time, which stands still while a fault takes long to do.

@@ -1,13 +1,18 @@
 //! Which faults a fleet can have.
 
+use redlock_testkit::network::Protocol;
+
 use super::FaultKind;
 use crate::fleet::{Action, Fleet};
 
 /// The kinds of faults that can be done with this fleet.
 pub fn possible(fleet: &dyn Fleet) -> Vec<FaultKind> {
     let has_ways = fleet.protocol().is_some();
+    let has_steps = fleet.protocol() == Some(Protocol::Resp);
     let can = |kind: &FaultKind| {
-        needs(*kind).iter().all(|action| fleet.can(*action)) && (has_ways || !is_of_ways(*kind))
+        needs(*kind).iter().all(|action| fleet.can(*action))
+            && (has_ways || !is_of_ways(*kind))
+            && (has_steps || !kind.waits_for_step())
     };
     FaultKind::ALL.into_iter().filter(can).collect()
 }
@@ -52,6 +57,9 @@ const fn needs(kind: FaultKind) -> &'static [Action] {
         | FaultKind::Delay
         | FaultKind::Reset
         | FaultKind::ClientKill
-        | FaultKind::ClientPause => &[],
+        | FaultKind::ClientPause
+        | FaultKind::Stall
+        | FaultKind::LateGrant
+        | FaultKind::LateRelease => &[],
     }
 }

@@ -19,6 +19,12 @@ const TRIES: usize = 8;
 /// How many places are tried for the first of a kind.
 const PLACES: u32 = 400;
 
+/// Each fault at a step is repeated after this many TTLs, unless there are no other faults.
+const STEP_PERIOD: u32 = 15;
+
+/// The most repetitions of each fault at a step, and the most splits.
+const MOST_AIMED: u32 = 200;
+
 /// The constraints of a schedule.
 #[derive(Debug, Clone)]
 pub struct Plan {
@@ -77,6 +83,7 @@ impl Store {
 ///   neither memories nor clocks can be relied on, no order of tokens is promised.
 /// - Now and then as many nodes as may be are down for long, and another one is restarted meanwhile: a majority is up, and after a
 ///   while there, too.
+/// - A fault at a step overlaps no other fault.
 /// - One client at least is neither stopped nor cut off, if there are several.
 pub fn schedule(plan: &Plan) -> Vec<Injection> {
     if plan.length.is_zero() {
@@ -90,6 +97,8 @@ pub fn schedule(plan: &Plan) -> Vec<Injection> {
     kinds.dedup();
     kinds.retain(|&kind| limits.allow(kind));
     kinds.sort_by_key(|&kind| limits.needs_room(kind));
+    let at_steps: Vec<_> = kinds.extract_if(.., |kind| kind.waits_for_step()).collect();
+    let is_mixed = !kinds.is_empty();
     if plan.scope == Scope::Majority {
         let hits_majority = |kind: &mut FaultKind| {
             Place::of(*kind) == Place::Node
@@ -102,6 +111,10 @@ pub fn schedule(plan: &Plan) -> Vec<Injection> {
     }
     for &kind in &kinds {
         place_first(kind, &limits, &mut draw, &mut injections);
+    }
+    place_at_steps(&at_steps, is_mixed, plan, &limits, &mut draw, &mut injections);
+    if kinds.contains(&FaultKind::Partition) && plan.nodes > 1 && plan.clients > 1 {
+        place_splits(wanted(plan) / kinds.len() / 2, plan, &limits, &mut draw, &mut injections);
     }
     // Paused holders cause the late writes that test fencing, so they keep their share among many kinds.
     let extra_pauses = if kinds.contains(&FaultKind::ClientPause) { kinds.len() / 6 } else { 0 };
@@ -152,6 +165,52 @@ fn majorities(kinds: &[FaultKind], plan: &Plan, limits: &Limits<'_>, draw: &mut 
         after += (plan.ttl / 4).max(Duration::from_millis(50));
     }
     injections
+}
+
+/// Places each kind once in each period, as early as there is room.
+fn place_at_steps(
+    kinds: &[FaultKind],
+    is_mixed: bool,
+    plan: &Plan,
+    limits: &Limits<'_>,
+    draw: &mut Draw<'_>,
+    injections: &mut Vec<Injection>,
+) {
+    let period = plan.ttl * if is_mixed { STEP_PERIOD } else { 2 * kinds.len() as u32 };
+    let period = period.max(plan.length / MOST_AIMED).max(Duration::from_millis(200));
+    let mut start = limits.first();
+    while start < limits.last() {
+        for &kind in kinds {
+            let drawn = draw.injection(kind, limits);
+            let times = (0..PLACES).map(|place| start + period * place / PLACES);
+            let mut candidates = times.map(|after| [Injection { after, ..drawn.clone() }]);
+            let found = candidates.find(|candidate| limits.admit(candidate, injections, false));
+            injections.extend(found.into_iter().flatten());
+        }
+        start += period;
+    }
+}
+
+fn place_splits(
+    count: usize,
+    plan: &Plan,
+    limits: &Limits<'_>,
+    draw: &mut Draw<'_>,
+    injections: &mut Vec<Injection>,
+) {
+    // Splits are long, and must leave room for other partitions.
+    let room = (plan.length.as_millis() / (6 * plan.ttl).as_millis().max(1)).min(MOST_AIMED.into());
+    let mut order: Vec<_> = (0..plan.nodes).collect();
+    draw.shuffle(&mut order);
+    for _ in 0..count.min(room as usize).max(1) {
+        // Half of an even number of nodes leaves no majority.
+        let is_bold = plan.nodes.is_multiple_of(2) && plan.scope != Scope::Minority;
+        let mut candidates = (0..8 * TRIES).map(|_| draw.split(&order, limits));
+        let found = candidates.find(|split| limits.admit(split, injections, is_bold));
+        injections.extend(found.into_iter().flatten());
+        // The nodes take turns, so that the majority lacks each of them at some time.
+        order.rotate_left(plan.nodes / 2);
+    }
 }
 
 /// Anywhere; if that fails, wherever there is room.

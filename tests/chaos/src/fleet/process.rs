@@ -12,7 +12,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use fred::types::Value;
 use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{ClockStep, RedisFleet, RedisOptions, RedisServer, redis_is_installed};
+use redlock::testing::servers::{
+    ClockStep, RedisFleet, RedisOptions, RedisServer, ServerError, redis_is_installed,
+};
 
 use self::sampler::Sampler;
 use self::written::Written;
@@ -44,6 +46,8 @@ struct ProcessNode {
     /// Another one after a promotion.
     server: Mutex<RedisServer>,
     replica: Mutex<Option<RedisServer>>,
+    /// The replica that the next promotion uses.
+    lagging: Mutex<Option<RedisServer>>,
     written: Arc<Mutex<Written>>,
 }
 
@@ -134,7 +138,7 @@ impl ProcessNode {
     fn new(server: RedisServer) -> Result<Self, FleetError> {
         let written = begin(&server)?;
         let written = Arc::new(Mutex::new(written));
-        Ok(Self { server: Mutex::new(server), replica: Mutex::default(), written })
+        Ok(Self { server: Mutex::new(server), replica: Mutex::default(), lagging: Mutex::default(), written })
     }
 
     fn server(&self) -> MutexGuard<'_, RedisServer> {
@@ -145,6 +149,10 @@ impl ProcessNode {
         self.replica.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn lagging(&self) -> MutexGuard<'_, Option<RedisServer>> {
+        self.lagging.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn written(&self) -> MutexGuard<'_, Written> {
         self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -152,6 +160,7 @@ impl ProcessNode {
     fn act(&self, action: Action) -> Result<(), FleetError> {
         let mut server = self.server();
         let address = server.address();
+        let lagging = self.lagging().take().filter(|_| action == Action::Promote);
         let done = match action {
             Action::Kill => {
                 server.kill();
@@ -170,7 +179,8 @@ impl ProcessNode {
             Action::Pause => server.pause(),
             Action::Resume => server.resume(),
             Action::Flush => server.command(&["FLUSHALL"]).map(drop),
-            Action::Promote => return self.promote(&mut server),
+            Action::Lag => start_lagging(&server).map(|replica| *self.lagging() = Some(replica)),
+            Action::Promote => return self.promote(&mut server, lagging),
             Action::Attach => server.start_replica().map(|replica| *self.replica() = Some(replica)),
             Action::Detach => {
                 drop(self.replica().take());
@@ -203,14 +213,14 @@ impl ProcessNode {
         Ok(())
     }
 
-    /// A real replica is started beside the node and fed; then it is made a master, so that it misses what the node is told
-    /// from now on; a while later the node is killed, and the replica's process listens at its address.
-    fn promote(&self, server: &mut RedisServer) -> Result<(), FleetError> {
+    /// Kills the node. The process of a lagging replica then listens at its address.
+    fn promote(&self, server: &mut RedisServer, lagging: Option<RedisServer>) -> Result<(), FleetError> {
         let address = server.address();
         let taken_over = || {
-            let replica = server.start_replica()?;
-            replica.promote()?;
-            thread::sleep(LAG);
+            let replica = match lagging {
+                Some(replica) => replica,
+                None => start_lagging(server).inspect(|_| thread::sleep(LAG))?,
+            };
             replica.take_place_of(server)?;
             Ok(replica)
         };
@@ -220,6 +230,13 @@ impl ProcessNode {
         *server = replica;
         Ok(())
     }
+}
+
+/// Starts a replica, and makes it a master as soon as it has the data, so that it misses all further writes.
+fn start_lagging(server: &RedisServer) -> Result<RedisServer, ServerError> {
+    let replica = server.start_replica()?;
+    replica.promote()?;
+    Ok(replica)
 }
 
 fn options(prefix: &str) -> RedisOptions {
@@ -242,7 +259,7 @@ fn actions(info: &str, shim: Option<&Path>) -> Vec<Action> {
         text::field(info, "redis_version").and_then(|version| version.split('.').next()?.parse().ok());
     // An earlier one cannot change its port.
     if major.is_some_and(|major: u32| major >= 7) {
-        actions.push(Promote);
+        actions.extend([Lag, Promote]);
     }
     if shim.is_some() {
         actions.extend(CLOCK_STEPS);

@@ -148,7 +148,7 @@ impl<'h> IndexedHistory<'h> {
     pub(super) fn could_run_at(&self, client: usize, due: u64, done: u64) -> u64 {
         let starved = self.starved.get(&client).into_iter().flatten().copied();
         let is_stopped = |fault: &&Fault<'_>| {
-            fault.kind == FaultKind::ClientPause.name() && fault.target == Target::Client(client)
+            fault.kind.parse().is_ok_and(FaultKind::pauses_client) && fault.target == Target::Client(client)
         };
         let stopped = self.faults.iter().filter(is_stopped);
         let stopped = stopped.map(|fault| (fault.at, fault.healed_at.unwrap_or(u64::MAX)));

@@ -10,7 +10,7 @@ use super::process::{Launcher, Process};
 use super::reports::Prolong;
 use super::server::Server;
 use super::{REPORT_VARIABLE, holds, locked, now, tree};
-use crate::fault::{ClientControl, Holder};
+use crate::fault::{ClientControl, HoldWatcher, Holder, Prolongation};
 use crate::history::{ClientEvent, Event};
 
 /// The least time between two starts of a copy that fails.
@@ -154,11 +154,20 @@ impl ClientControl for Copies {
         locked(&self.server.reports).holders.values().cloned().collect()
     }
 
-    fn prolong_next_hold(&self, timeout: Duration) -> Option<Holder> {
-        if self.hold_count() == 0 {
+    fn reports_holds(&self) -> bool {
+        self.hold_count() > 0
+    }
+
+    fn watch_holds(&self, watcher: HoldWatcher) {
+        locked(&self.server.reports).watcher = Some(watcher);
+    }
+
+    fn prolong_next_hold(&self, request: &Prolongation, timeout: Duration) -> Option<Holder> {
+        if !self.reports_holds() {
             return None;
         }
-        let (reports, requested) = (&self.server.reports, || Prolong::Requested { ttl: self.ttl });
+        let (reports, requested) =
+            (&self.server.reports, || Prolong::Requested { ttl: self.ttl, request: request.clone() });
         locked(reports).prolong = requested();
         let started = Instant::now();
         while locked(reports).prolong == requested() && started.elapsed() < timeout {

@@ -24,7 +24,7 @@ pub(super) fn pauses(events: &[Event]) -> Vec<Pause> {
     for event in events {
         match event {
             Event::Run { at, what: RunEvent::Fault { id, kind, target: Target::Client(client), .. } }
-                if kind == FaultKind::ClientPause.name() =>
+                if kind.parse().is_ok_and(FaultKind::pauses_client) =>
             {
                 injected.insert(id, Pause { client: *client, from: *at, to: u64::MAX });
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::holds::ReportedHold;
 use super::protocol::{Line, ProtocolError};
-use crate::fault::Holder;
+use crate::fault::{HoldChange, HoldWatcher, Holder, Prolongation};
 
 /// Bounds the memory of a run.
 const MAX_HOLDS: usize = 500_000;
@@ -16,6 +16,7 @@ pub(super) struct Reports {
     /// The open holds, by their index in `holds`.
     pub(super) holders: BTreeMap<usize, Holder>,
     pub(super) prolong: Prolong,
+    pub(super) watcher: Option<HoldWatcher>,
     has_validities: bool,
     /// The first error, which ends the run.
     pub(super) error: Option<String>,
@@ -28,6 +29,7 @@ pub(super) enum Prolong {
     Idle,
     Requested {
         ttl: Duration,
+        request: Prolongation,
     },
     Granted(Holder),
 }
@@ -48,6 +50,7 @@ impl Reports {
             (Line::Enter { name, token, is_shared }, None) => {
                 let index = *task.hold.insert(self.holds.len());
                 self.holders.insert(index, Holder { client: task.client, name: name.clone(), since: at });
+                self.notify(index, HoldChange::Entered);
                 self.holds.push(ReportedHold::enter(at, task.client, name, token).shared(is_shared));
                 if index == MAX_HOLDS {
                     self.fail(format!(
@@ -64,15 +67,26 @@ impl Reports {
             (Line::Alive, Some(index)) => self.holds[index].alive(at),
             (Line::Leave, Some(index)) => {
                 self.holds[index].leave(at);
-                self.close(task);
+                self.end_hold(task, HoldChange::Left);
             }
         }
         Ok(Duration::ZERO)
     }
 
     pub(super) fn close(&mut self, task: &mut Task) {
+        self.end_hold(task, HoldChange::Abandoned);
+    }
+
+    fn end_hold(&mut self, task: &mut Task, change: HoldChange) {
         if let Some(index) = task.hold.take() {
+            self.notify(index, change);
             self.holders.remove(&index);
+        }
+    }
+
+    fn notify(&self, index: usize, change: HoldChange) {
+        if let Some(watcher) = &self.watcher {
+            watcher(&self.holders[&index], change);
         }
     }
 
@@ -90,12 +104,16 @@ impl Reports {
     }
 
     fn delay(&mut self, index: usize, remaining: Option<Duration>) -> Duration {
-        let Prolong::Requested { ttl } = self.prolong else { return Duration::ZERO };
+        let Prolong::Requested { ttl, ref request } = self.prolong else { return Duration::ZERO };
+        if request.name.as_ref().is_some_and(|name| *name != self.holders[&index].name) {
+            return Duration::ZERO;
+        }
         let delay = match remaining {
             Some(remaining) if remaining >= ttl * 2 / 3 => remaining.min(ttl) * 7 / 8,
             None if !self.has_validities => ttl * 2 / 3,
             _ => return Duration::ZERO,
         };
+        let delay = delay.min(request.at_most);
         self.prolong = Prolong::Granted(self.holders[&index].clone());
         delay
     }

@@ -163,6 +163,7 @@ fn what_cannot_be_done_is_said_and_nothing_is_started() {
             &["--fleet", "elsewhere"],
             "expected one of process, docker, memcached, etcd, zookeeper, file, or URLs",
         ),
+        (&["--faults", "stall"], "the fault `stall` needs a PROGRAM"),
         (&["--fleet", "file", "--nodes", "2"], "expected --nodes 1"),
         (&["--fleet", "file", "--faults", "kill"], "it can have: client-kill, client-pause"),
         (&["--fleet", "redis://127.0.0.1:1", "--for", "1s"], "127.0.0.1:1"),

@@ -34,9 +34,9 @@ impl<'a> Fault<'a> {
         match FaultKind::from_str(self.kind) {
             _ if self.failed.is_some() && self.healed.is_none() => "undone",
             Ok(Kind::Kill | Kind::Amnesia | Kind::Power | Kind::Outage | Kind::ClientKill) => "down",
-            Ok(Kind::Pause | Kind::ClientPause) => "paused",
+            Ok(Kind::Pause | Kind::ClientPause | Kind::Stall) => "paused",
             Ok(Kind::Partition | Kind::ReplyLost | Kind::Reset) => "cut",
-            Ok(Kind::Delay) => "late",
+            Ok(Kind::Delay | Kind::LateGrant | Kind::LateRelease) => "late",
             Ok(
                 Kind::Flush
                 | Kind::Promote

@@ -98,20 +98,15 @@ fn dark(plan: &Plan, injections: &[Injection]) -> Duration {
     moments.windows(2).filter(|pair| is_dark(pair[0], pair[1])).map(|pair| pair[1] - pair[0]).sum()
 }
 
-fn ways(plan: &Plan, target: Target) -> Vec<(usize, usize)> {
-    match target {
-        Target::Node(node) => (0..plan.clients).map(|client| (client, node)).collect(),
-        Target::Client(client) => (0..plan.nodes).map(|node| (client, node)).collect(),
-        Target::Way { client, node } => vec![(client, node)],
-    }
-}
-
 /// Whether both have the same thing in their hands.
 fn share(plan: &Plan, one: &Injection, other: &Injection) -> bool {
     let both = |kinds: &[FaultKind]| is_about(one, kinds) && is_about(other, kinds);
     if both(&OF_WAYS) {
-        let taken = ways(plan, other.target);
-        return ways(plan, one.target).iter().any(|way| taken.contains(way));
+        let taken = other.ways(plan.clients, plan.nodes);
+        return one.ways(plan.clients, plan.nodes).iter().any(|way| taken.contains(way));
+    }
+    if one.kind.waits_for_step() || other.kind.waits_for_step() {
+        return true;
     }
     (both(&OF_NODES) || both(&OF_CLIENTS)) && one.target == other.target
 }
@@ -225,6 +220,7 @@ proptest! {
         let moves_clocks = plan.nodes > 1 && plan.kinds.iter().any(|kind| CLOCKS.contains(kind));
         let least = if moves_clocks { 4 } else { 3 };
         left_out.retain(|kind| plan.nodes >= least || *kind != FaultKind::Outage);
+        left_out.retain(|kind| plan.store.protocol == Protocol::Resp || !kind.waits_for_step());
         prop_assert_eq!(left_out, []);
     }
 }
@@ -248,12 +244,39 @@ fn plan(seed: u64) -> Plan {
 fn the_short_runs_of_continuous_integration_have_room_for_every_kind() {
     const ONLY_PROCESSES: [FaultKind; 5] =
         [FaultKind::Power, FaultKind::Promote, FaultKind::Replica, FaultKind::Clock, FaultKind::Slew];
-    let in_containers = FaultKind::ALL.into_iter().filter(|kind| !ONLY_PROCESSES.contains(kind)).collect();
-    for (kinds, clients, seconds) in [(FaultKind::ALL.to_vec(), 8, 30), (in_containers, 4, 20)] {
+    let built_in = || FaultKind::ALL.into_iter().filter(|kind| !kind.waits_for_step());
+    let in_containers = built_in().filter(|kind| !ONLY_PROCESSES.contains(kind)).collect();
+    for (kinds, clients, seconds) in [(built_in().collect::<Vec<_>>(), 8, 30), (in_containers, 4, 20)] {
         for seed in 0..20 {
             let (length, max_ttl) = (Duration::from_secs(seconds), plan(0).ttl);
             let plan = Plan { kinds: kinds.clone(), clients, length, max_ttl, ..plan(seed) };
             assert_eq!(left_out(&plan, &schedule(&plan)), [], "{seconds} s, seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_default_run_has_splits_and_each_fault_at_a_step() {
+    let names = "kill,pause,partition,client-kill,client-pause,stall,late-grant,late-release";
+    let kinds: Vec<FaultKind> = names.split(',').map(|name| name.parse().unwrap()).collect();
+    let ttl = plan(0).ttl;
+    for seed in 0..50 {
+        let plan = Plan { kinds: kinds.clone(), clients: 3, max_ttl: ttl, interval: ttl, ..plan(seed) };
+        let injections = schedule(&plan);
+        for kind in kinds.iter().filter(|kind| kind.waits_for_step()) {
+            assert_eq!(injections.iter().filter(|one| one.kind == *kind).count(), 2, "{kind}, seed {seed}");
+        }
+        let splits: Vec<_> =
+            injections.iter().filter(|one| matches!(one.figures, Figures::Reaches(_))).collect();
+        assert!(splits.len() >= 2, "seed {seed}");
+        for split in splits {
+            let parts = injections.iter().filter(|part| part.after == split.after);
+            let cut: Vec<_> = parts.flat_map(|part| part.ways(3, 5)).collect();
+            let reached = |client| (0..5).filter(|&node| !cut.contains(&(client, node))).collect::<Vec<_>>();
+            let mut sides = [0, 1, 2].map(reached);
+            sides.sort_by_key(Vec::len);
+            assert_eq!((sides[0].len(), sides[1].len(), &sides[1]), (2, 3, &sides[2]));
+            assert!(sides[0].iter().all(|node| !sides[1].contains(node)));
         }
     }
 }

@@ -154,6 +154,7 @@ pub(crate) fn what_a_fleet_does_not_list_it_refuses(fleet: impl Fleet) {
         Action::Kill,
         Action::Start,
         Action::LosePower,
+        Action::Lag,
         Action::Promote,
         Action::ClockForward(step),
         Action::ClockBack(step),

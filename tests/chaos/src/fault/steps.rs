@@ -1,0 +1,98 @@
+//! Faults that begin at a step of a client's locking, and end when the next holder has the lock.
+//!
+//! Each takes the first client that reaches the step. The next hold is extended, so that it is still open when
+//! the late message or the stalled client arrives.
+
+mod classify;
+mod tracker;
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use self::tracker::{Caught, Step, Tracker};
+use super::{FaultKind, Figures, Injection, Injector, Plan, Prolongation};
+use crate::history::{FaultId, Target};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The longest time between two checks for the end of the run.
+const SLICE: Duration = Duration::from_millis(50);
+
+/// The part of a running schedule that a fault at a step uses.
+pub(super) trait Player {
+    fn begin(&mut self, injection: &Injection);
+
+    fn end(&mut self, injection: &Injection);
+
+    /// Shows the progress, and returns whether the faults must end.
+    fn is_stopped(&mut self) -> bool;
+}
+
+pub(super) struct Steps<'a> {
+    injector: &'a Injector<'a>,
+    plan: &'a Plan,
+    tracker: Tracker,
+    /// The id of the next fault that the schedule does not have.
+    next_id: FaultId,
+}
+
+impl<'a> Steps<'a> {
+    pub(super) fn new(injector: &'a Injector<'a>, plan: &'a Plan, next_id: FaultId) -> Self {
+        let tracker = Tracker::new(injector.network.clients(), injector.network.nodes(), plan.ttl);
+        if plan.kinds.iter().any(|kind| kind.waits_for_step()) {
+            tracker.connect(injector);
+        }
+        Self { injector, plan, tracker, next_id }
+    }
+
+    /// Injects and repairs a fault. Nothing is recorded unless a client reaches the step in time.
+    pub(super) fn run(&mut self, planned: &Injection, player: &mut dyn Player) {
+        let ttl = self.plan.ttl;
+        let step = match planned.kind {
+            FaultKind::LateGrant => Step::Grant,
+            FaultKind::LateRelease => Step::Release,
+            _ => Step::GrantOrCheck,
+        };
+        let trap = self.tracker.arm(step);
+        let Some(caught) = wait(player, Instant::now() + ttl * 3 / 2, || trap.caught()) else { return };
+        let figures = Figures::Step(caught.description.clone());
+        let injection = Injection { target: Target::Client(caught.client), figures, ..planned.clone() };
+        player.begin(&injection);
+        // A stalled client finds its replies when it resumes.
+        let trap = (planned.kind != FaultKind::Stall).then_some(trap);
+        self.wait_for_next_holder(&caught, player);
+        if planned.kind == FaultKind::LateGrant {
+            // The lock must be expired for certain. A client may use a nearly expired one, and work for too long.
+            wait(player, caught.at + ttl * 9 / 8, || None::<()>);
+        }
+        if planned.kind == FaultKind::Stall && self.is_lock_stuck(&caught) && !player.is_stopped() {
+            let (id, kind, figures) = (self.next_id, FaultKind::ClientKill, Figures::None);
+            player.begin(&Injection { id, kind, figures, lasts: None, ..injection });
+            self.next_id += 1;
+        }
+        drop(trap);
+        player.end(&injection);
+    }
+
+    fn wait_for_next_holder(&self, caught: &Caught, player: &mut dyn Player) {
+        let request = Prolongation { name: caught.lock.clone(), at_most: self.plan.ttl / 3 };
+        let deadline = caught.at + 2 * self.plan.ttl;
+        wait(player, deadline, || self.injector.clients.prolong_next_hold(&request, SLICE));
+    }
+
+    /// Whether the lock outlives the TTL of a stalled client. A kill then shows whether it ever expires.
+    fn is_lock_stuck(&self, caught: &Caught) -> bool {
+        self.plan.kinds.contains(&FaultKind::ClientKill)
+            && self.injector.clients.reports_holds()
+            && !self.tracker.has_entered_since(caught)
+    }
+}
+
+fn wait<T>(player: &mut dyn Player, deadline: Instant, poll: impl Fn() -> Option<T>) -> Option<T> {
+    loop {
+        let found = poll();
+        if found.is_some() || Instant::now() >= deadline || player.is_stopped() {
+            return found;
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}

@@ -1,0 +1,227 @@
+//! Follows the commands and reports of each client, and catches one at a step.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use redlock_testkit::network::{Barrier, Command, Hold, Message, Reply, Stage};
+
+use super::classify::{Access, Outcome, Signature, access, created_key, outcome};
+use crate::fault::{HoldChange, Holder, Injector};
+
+/// The most lock names, and the most signatures, that are remembered.
+const MAX_ENTRIES: usize = 256;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    /// The reply that completes a majority for an acquire or a renewal.
+    Grant,
+    /// The same, or the reply that completes a majority of reads which find the lock free.
+    GrantOrCheck,
+    /// The first write after `leave`.
+    Release,
+}
+
+/// A client at a step.
+#[derive(Debug, Clone)]
+pub(super) struct Caught {
+    pub(super) client: usize,
+    pub(super) at: Instant,
+    /// The name of the lock, if it is known.
+    pub(super) lock: Option<String>,
+    pub(super) description: String,
+}
+
+pub(super) struct Tracker(Arc<Mutex<State>>);
+
+impl Tracker {
+    pub(super) fn new(clients: usize, nodes: usize, ttl: Duration) -> Self {
+        let client = Client { nodes: vec![Node::default(); nodes], holds: 0, left: None };
+        let (clients, trap) = (vec![client; clients], TrapState::Idle);
+        let (last_entries, before_enter) = Default::default();
+        Self(Arc::new(Mutex::new(State { ttl, clients, last_entries, before_enter, trap })))
+    }
+
+    pub(super) fn connect(&self, injector: &Injector<'_>) {
+        let (for_messages, for_holds) = (Arc::clone(&self.0), Arc::clone(&self.0));
+        injector.network.observe(move |message| locked(&for_messages).on_message(message));
+        injector
+            .clients
+            .watch_holds(Box::new(move |holder, change| locked(&for_holds).on_hold(holder, change)));
+    }
+
+    pub(super) fn arm(&self, step: Step) -> Trap {
+        let mut state = locked(&self.0);
+        for client in &mut state.clients {
+            client.left = None;
+            client.nodes.iter_mut().for_each(|node| node.is_at_step = false);
+        }
+        state.trap = TrapState::Armed(step);
+        Trap(Arc::clone(&self.0))
+    }
+
+    pub(super) fn has_entered_since(&self, caught: &Caught) -> bool {
+        let is_lock = |name: &String| caught.lock.as_ref().is_none_or(|lock| lock == name);
+        locked(&self.0).last_entries.iter().any(|(name, &at)| is_lock(name) && at > caught.at)
+    }
+}
+
+/// Waits for a client at a step, and holds its messages back until it is dropped.
+pub(super) struct Trap(Arc<Mutex<State>>);
+
+impl Trap {
+    pub(super) fn caught(&self) -> Option<Caught> {
+        match &locked(&self.0).trap {
+            TrapState::Holding { caught, .. } => Some(caught.clone()),
+            TrapState::Idle | TrapState::Armed(_) => None,
+        }
+    }
+}
+
+impl Drop for Trap {
+    fn drop(&mut self) {
+        locked(&self.0).trap = TrapState::Idle;
+    }
+}
+
+enum TrapState {
+    Idle,
+    Armed(Step),
+    /// One message is held for each of `nodes`.
+    Holding {
+        step: Step,
+        caught: Caught,
+        barrier: Barrier,
+        nodes: BTreeSet<usize>,
+    },
+}
+
+struct State {
+    ttl: Duration,
+    clients: Vec<Client>,
+    /// The time of the last `enter` for each lock name.
+    last_entries: BTreeMap<String, Instant>,
+    /// How often each write was the last one before `enter`. The most frequent one is the grant of a script.
+    before_enter: BTreeMap<Signature, usize>,
+    trap: TrapState,
+}
+
+#[derive(Clone)]
+struct Client {
+    nodes: Vec<Node>,
+    /// The number of open holds.
+    holds: usize,
+    /// The lock that the client has left since the trap was armed.
+    left: Option<String>,
+}
+
+/// One client's use of a node.
+#[derive(Clone, Default)]
+struct Node {
+    is_used: bool,
+    last_write: Option<Signature>,
+    /// Whether the last reply is one that the trap waits for.
+    is_at_step: bool,
+}
+
+impl State {
+    fn on_hold(&mut self, holder: &Holder, change: HoldChange) {
+        let Some(client) = self.clients.get_mut(holder.client) else { return };
+        if change != HoldChange::Entered {
+            client.holds = client.holds.saturating_sub(1);
+            client.left = (change == HoldChange::Left).then(|| holder.name.clone());
+            return;
+        }
+        client.holds += 1;
+        for node in &mut client.nodes {
+            node.is_at_step = false;
+            if let Some(signature) = node.last_write.take()
+                && has_room(&self.before_enter, &signature)
+            {
+                *self.before_enter.entry(signature).or_default() += 1;
+            }
+        }
+        if has_room(&self.last_entries, &holder.name) {
+            self.last_entries.insert(holder.name.clone(), Instant::now());
+        }
+    }
+
+    fn on_message(&mut self, message: &Message) -> Option<Hold> {
+        let access = access(&message.command);
+        if message.stage != Stage::Received || access == Access::None {
+            return None;
+        }
+        let node = &mut self.clients[message.client].nodes[message.node];
+        if let (Some(reply), Access::Write) = (&message.reply, access) {
+            (node.is_used, node.last_write) = (true, Some(Signature::new(&message.command, reply)));
+        }
+        if let TrapState::Armed(step) = self.trap {
+            let caught = self.catch(step, message)?;
+            self.trap =
+                TrapState::Holding { step, caught, barrier: Barrier::default(), nodes: BTreeSet::new() };
+        }
+        let TrapState::Holding { step, caught, .. } = &self.trap else { return None };
+        // A later grant belongs to another attempt, and would be held for less than a TTL.
+        let is_in_time = *step == Step::Release || caught.at.elapsed() < self.ttl / 16;
+        let is_held = caught.client == message.client && is_in_time && self.matches(*step, message).is_some();
+        let TrapState::Holding { barrier, nodes, .. } = &mut self.trap else { return None };
+        (is_held && nodes.insert(message.node)).then(|| barrier.hold())
+    }
+
+    fn catch(&mut self, step: Step, message: &Message) -> Option<Caught> {
+        let role = self.matches(step, message);
+        let client = &mut self.clients[message.client];
+        let lock = if step == Step::Release {
+            Some(client.left.clone()?)
+        } else {
+            message.reply.as_ref()?;
+            client.nodes[message.node].is_at_step = role.is_some();
+            let count = |test: fn(&Node) -> bool| client.nodes.iter().filter(|node| test(node)).count();
+            if 2 * count(|node| node.is_at_step) <= count(|node| node.is_used) {
+                return None;
+            }
+            self.lock_of(&message.command).cloned()
+        };
+        // The name of a command is the client's own text.
+        let description = format!("{} by {}", role?, message.command.name.escape_debug());
+        Some(Caught { client: message.client, at: Instant::now(), lock, description })
+    }
+
+    /// Returns the role of a message that belongs to the step.
+    fn matches(&self, step: Step, message: &Message) -> Option<&'static str> {
+        let (command, is_holder) = (&*message.command, self.clients[message.client].holds > 0);
+        match (step, access(command), message.reply.as_deref()) {
+            (Step::Release, Access::Write, None) => Some("at the release"),
+            (Step::Release, ..) | (_, _, None) => None,
+            (_, Access::Write, Some(reply)) if self.is_grant(command, reply) => Some("at the grant"),
+            (_, Access::Write, Some(reply)) if is_holder && outcome(reply) == Outcome::Positive => {
+                Some("at the renewal")
+            }
+            (Step::GrantOrCheck, Access::Read, Some(reply)) if outcome(reply) == Outcome::Nothing => {
+                self.lock_of(command).map(|_| "at the check")
+            }
+            _ => None,
+        }
+    }
+
+    fn is_grant(&self, command: &Command, reply: &Reply) -> bool {
+        let learned = self.before_enter.iter().max_by_key(|(_, count)| **count);
+        created_key(command, reply)
+            || learned.is_some_and(|(grant, _)| *grant == Signature::new(command, reply))
+    }
+
+    /// The longest reported name that is a part of an argument other than a script.
+    fn lock_of(&self, command: &Command) -> Option<&String> {
+        let arguments = || command.arguments.iter().skip(command.script.is_some().into());
+        let names = self.last_entries.keys().filter(|name| arguments().any(|word| word.contains(*name)));
+        names.max_by_key(|name| name.len())
+    }
+}
+
+fn has_room<K: Ord, V>(map: &BTreeMap<K, V>, key: &K) -> bool {
+    map.len() < MAX_ENTRIES || map.contains_key(key)
+}
+
+fn locked(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
