@@ -1,5 +1,6 @@
 //! Other people's programs under the tool.
 
+mod bugs;
 mod errors;
 mod evidence;
 mod libraries;

@@ -1,0 +1,68 @@
+//! Each aimed fault finds its bugs in the client of `examples/bugs`, and raises no false alarm without them.
+
+use rustix::process::Signal;
+
+use super::run::{Run, status};
+
+fn start(options: &str, variant: &str) -> Run {
+    let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
+    // Each run ends as soon as it has its evidence, so only a very busy machine needs the whole time.
+    Run::start(&format!("--for 3m --fail-fast {options}"), &["python3", client, variant], &[])
+}
+
+#[track_caller]
+fn assert_two_holders(options: &str, variant: &str) -> Run {
+    let mut run = start(options, variant);
+    assert_eq!(status(&run.expect(1, "failed"), "mutual_exclusion"), "failed");
+    run
+}
+
+#[test]
+fn a_split_finds_a_majority_of_replies() {
+    let run = assert_two_holders("--nodes 3 --faults partition", "majority-of-replies");
+    assert!(run.read("stderr").contains("split: reaches only node"));
+}
+
+#[test]
+fn a_stall_finds_a_validity_that_starts_too_late() {
+    let run = assert_two_holders("--nodes 3 --faults stall", "validity-from-reply");
+    assert!(run.read("stderr").contains("(at the grant by SET)"));
+}
+
+#[test]
+fn a_late_release_finds_get_then_del() {
+    let run = assert_two_holders("--nodes 3 --faults late-release", "get-then-del");
+    assert!(run.read("stderr").contains("(at the release by DEL)"));
+}
+
+/// The script grants with nil, so only the reports show which reply is a grant.
+#[test]
+fn a_late_grant_finds_a_missing_validity_check() {
+    let script = r#"
+        use_node
+        redis() { echo "$*" >&4; read -r reply <&4; }
+        while sleep 0.1; do
+            redis EVAL "\"if not redis.call('set', 'job', $$, 'nx', 'px', $CHAOS_TTL_MS) then return 1 end\"" 0
+            [[ $reply == '$-1'* ]] || continue
+            report enter job; sleep 0.05; report leave
+            redis EVAL "\"if redis.call('get', 'job') == '$$' then redis.call('del', 'job') end\"" 0
+        done"#;
+    let mut run = Run::script("--for 3m --clients 2 --faults late-grant --fail-fast", script);
+    assert_eq!(status(&run.expect(1, "failed"), "mutual_exclusion"), "failed");
+    assert!(run.read("stderr").contains("(at the grant by EVAL)"));
+}
+
+#[test]
+fn a_failover_loses_the_lock_of_one_server() {
+    assert_two_holders("--nodes 1 --faults promote", "correct-job");
+}
+
+#[test]
+fn the_correct_client_passes_each_fault_at_a_step() {
+    let mut run =
+        start("--nodes 3 --faults stall,late-grant,late-release --min-handovers 1", "correct-fenced");
+    ["stall", "late-grant", "late-release"].into_iter().for_each(|kind| run.wait_for_faults(kind, 1));
+    run.wait_for_faults("stall", 2);
+    run.signal(Signal::INT);
+    assert_eq!(status(&run.expect(0, "passed"), "token_order"), "passed");
+}
