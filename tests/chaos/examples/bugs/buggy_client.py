@@ -9,7 +9,6 @@ import random
 import socket
 import sys
 import time
-import uuid
 
 # The workload and the description of each variant. A job holds the lock briefly, a fenced job also has a
 # token, and a leader sometimes keeps the lock for several TTLs.
@@ -152,7 +151,7 @@ class Client:
         return max(self.valid_until - self.now(), 0)
 
     def acquire(self) -> bool:
-        self.owner = "locked" if self.bug == "constant-owner" else uuid.uuid4().hex
+        self.owner = "locked" if self.bug == "constant-owner" else os.urandom(16).hex()
         started = self.now()
         is_granted = self.vote()
         if self.bug == "validity-from-reply":

@@ -9,6 +9,7 @@ import statistics
 import subprocess
 import sys
 import tempfile
+from collections.abc import Container
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -47,12 +48,26 @@ def row(name: str, results: list[Result]) -> str:
     return f"| `{name}` | {VARIANTS[name][1]} | {counts} | {rules} | {median} |\n"
 
 
+def outcomes_of(names: Container[str], results: dict[str, list[Result]]) -> list[str]:
+    return [result.outcome for name, runs in results.items() if name in names for result in runs]
+
+
+def table(results: dict[str, list[Result]]) -> str:
+    buggy = outcomes_of(BUGS, results)
+    failed, passed = buggy.count("failed"), buggy.count("passed")
+    return (
+        "| variant | behaviour | runs | violated rule | median time |\n|---|---|---|---|---|\n"
+        + "".join(row(name, runs) for name, runs in results.items())
+        + f"\nOf {len(buggy)} runs with a bug, {failed} failed and {passed} passed.\n"
+    )
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help="the variants to run (default: all)")
     parser.add_argument("--tool", default="redlock-chaos", help="the path of redlock-chaos")
     parser.add_argument("--seeds", type=int, default=5, help="the runs of each variant (default: 5)")
-    parser.add_argument("--jobs", type=int, default=8, help="the runs at a time (default: 8)")
+    parser.add_argument("--jobs", type=int, default=5, help="the runs at a time (default: 5)")
     parser.add_argument("--write", type=Path, metavar="FILE", help="replace the table in this document")
     options = parser.parse_args()
     if unknown := set(options.names) - set(VARIANTS):
@@ -62,24 +77,23 @@ def main() -> int:
 
     folder = Path(tempfile.mkdtemp(prefix="redlock-bugs-"))
     print(f"The reports are in {folder}", file=sys.stderr)
+    results: dict[str, list[Result]] = {name: [] for name in options.names or VARIANTS}
     with ThreadPoolExecutor(options.jobs) as pool:
-        runs = {
-            name: [pool.submit(run, options.tool, folder, name, seed + 1) for seed in range(options.seeds)]
-            for name in options.names or VARIANTS
-        }
-    results = {name: [future.result() for future in futures] for name, futures in runs.items()}
-
-    buggy = [result.outcome for name in results if name in BUGS for result in results[name]]
-    correct = [result.outcome for name in results if name in CORRECT for result in results[name]]
-    failed, passed = buggy.count("failed"), buggy.count("passed")
-    table = "| variant | behaviour | runs | violated rule | median time |\n|---|---|---|---|---|\n"
-    table += "".join(row(name, runs) for name, runs in results.items())
-    table += f"\nOf {len(buggy)} runs with a bug, {failed} failed and {passed} passed.\n"
-    print(table, end="")
-    if options.write:
-        before, rest = options.write.read_text().split(BEGIN)
-        options.write.write_text(before + BEGIN + table + END + rest.split(END)[1])
-    return int(passed > 0 or failed < 0.9 * len(buggy) or not {"failed", "error"}.isdisjoint(correct))
+        rounds = [
+            {name: pool.submit(run, options.tool, folder, name, seed + 1) for name in results}
+            for seed in range(options.seeds)
+        ]
+        # The document is written after each seed, so an interrupted measurement keeps its results.
+        for runs in rounds:
+            for name, future in runs.items():
+                results[name].append(future.result())
+            if options.write:
+                before, rest = options.write.read_text().split(BEGIN)
+                options.write.write_text(before + BEGIN + table(results) + END + rest.split(END)[1])
+    print(table(results), end="")
+    buggy, correct = outcomes_of(BUGS, results), outcomes_of(CORRECT, results)
+    has_missed = "passed" in buggy or buggy.count("failed") < 0.9 * len(buggy)
+    return int(has_missed or "failed" in correct or "error" in correct)
 
 
 if __name__ == "__main__":

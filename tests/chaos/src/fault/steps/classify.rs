@@ -43,7 +43,7 @@ pub(super) fn access(command: &Command) -> Access {
 }
 
 /// A reply without the details that differ from one acquire to the next.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// Nil, 0 or an empty aggregate.
     Nothing,
@@ -68,7 +68,7 @@ pub(super) fn outcome(reply: &Reply) -> Outcome {
 }
 
 /// A command and its reply, without keys and values.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Signature {
     name: String,
     script: Option<u64>,

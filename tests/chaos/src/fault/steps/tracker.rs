@@ -1,6 +1,6 @@
 //! Follows the commands and reports of each client, and catches one at a step.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -9,8 +9,10 @@ use redlock_testkit::network::{Barrier, Command, Hold, Message, Reply, Stage};
 use super::classify::{Access, Outcome, Signature, access, created_key, outcome};
 use crate::fault::{HoldChange, Holder, Injector};
 
-/// The most lock names, and the most signatures, that are remembered.
-const MAX_ENTRIES: usize = 256;
+/// The most lock names that are remembered.
+const MAX_NAMES: usize = 256;
+/// The number of recent holds from which the grant of a script is learned.
+const RECENT_HOLDS: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
@@ -38,8 +40,15 @@ impl Tracker {
     pub(super) fn new(clients: usize, nodes: usize, ttl: Duration) -> Self {
         let client = Client { nodes: vec![Node::default(); nodes], holds: 0, left: None };
         let (clients, trap) = (vec![client; clients], TrapState::Idle);
-        let (last_entries, before_enter) = Default::default();
-        Self(Arc::new(Mutex::new(State { ttl, clients, last_entries, before_enter, trap })))
+        let (last_entries, before_enter) = (BTreeMap::new(), vec![VecDeque::new(); nodes]);
+        Self(Arc::new(Mutex::new(State {
+            ttl,
+            clients,
+            last_entries,
+            before_enter,
+            keys_have_names: false,
+            trap,
+        })))
     }
 
     pub(super) fn connect(&self, injector: &Injector<'_>) {
@@ -101,8 +110,11 @@ struct State {
     clients: Vec<Client>,
     /// The time of the last `enter` for each lock name.
     last_entries: BTreeMap<String, Instant>,
-    /// How often each write was the last one before `enter`. The most frequent one is the grant of a script.
-    before_enter: BTreeMap<Signature, usize>,
+    /// The last write before each recent `enter`, for each node. The most frequent one is the grant of a script.
+    /// A script can differ between nodes, and change when its node restarts.
+    before_enter: Vec<VecDeque<Signature>>,
+    /// Whether a command has contained the name of a lock. Commands without a name are ignored from then on.
+    keys_have_names: bool,
     trap: TrapState,
 }
 
@@ -133,15 +145,18 @@ impl State {
             return;
         }
         client.holds += 1;
-        for node in &mut client.nodes {
+        // Before the first report of a name, commands for other keys cannot be told apart.
+        let is_known = self.last_entries.contains_key(&holder.name);
+        for (node, recent) in client.nodes.iter_mut().zip(&mut self.before_enter) {
             node.is_at_step = false;
             if let Some(signature) = node.last_write.take()
-                && has_room(&self.before_enter, &signature)
+                && is_known
             {
-                *self.before_enter.entry(signature).or_default() += 1;
+                recent.truncate(RECENT_HOLDS - 1);
+                recent.push_front(signature);
             }
         }
-        if has_room(&self.last_entries, &holder.name) {
+        if is_known || self.last_entries.len() < MAX_NAMES {
             self.last_entries.insert(holder.name.clone(), Instant::now());
         }
     }
@@ -149,6 +164,11 @@ impl State {
     fn on_message(&mut self, message: &Message) -> Option<Hold> {
         let access = access(&message.command);
         if message.stage != Stage::Received || access == Access::None {
+            return None;
+        }
+        if self.lock_of(&message.command).is_some() {
+            self.keys_have_names = true;
+        } else if self.keys_have_names {
             return None;
         }
         let node = &mut self.clients[message.client].nodes[message.node];
@@ -193,7 +213,9 @@ impl State {
         match (step, access(command), message.reply.as_deref()) {
             (Step::Release, Access::Write, None) => Some("at the release"),
             (Step::Release, ..) | (_, _, None) => None,
-            (_, Access::Write, Some(reply)) if self.is_grant(command, reply) => Some("at the grant"),
+            (_, Access::Write, Some(reply)) if self.is_grant(message.node, command, reply) => {
+                Some("at the grant")
+            }
             (_, Access::Write, Some(reply)) if is_holder && outcome(reply) == Outcome::Positive => {
                 Some("at the renewal")
             }
@@ -204,10 +226,10 @@ impl State {
         }
     }
 
-    fn is_grant(&self, command: &Command, reply: &Reply) -> bool {
-        let learned = self.before_enter.iter().max_by_key(|(_, count)| **count);
-        created_key(command, reply)
-            || learned.is_some_and(|(grant, _)| *grant == Signature::new(command, reply))
+    fn is_grant(&self, node: usize, command: &Command, reply: &Reply) -> bool {
+        let recent = &self.before_enter[node];
+        let learned = recent.iter().max_by_key(|one| recent.iter().filter(|other| other == one).count());
+        created_key(command, reply) || learned.is_some_and(|grant| *grant == Signature::new(command, reply))
     }
 
     /// The longest reported name that is a part of an argument other than a script.
@@ -216,10 +238,6 @@ impl State {
         let names = self.last_entries.keys().filter(|name| arguments().any(|word| word.contains(*name)));
         names.max_by_key(|name| name.len())
     }
-}
-
-fn has_room<K: Ord, V>(map: &BTreeMap<K, V>, key: &K) -> bool {
-    map.len() < MAX_ENTRIES || map.contains_key(key)
 }
 
 fn locked(state: &Mutex<State>) -> MutexGuard<'_, State> {

@@ -35,17 +35,18 @@ fn a_late_release_finds_get_then_del() {
     assert!(run.read("stderr").contains("(at the release by DEL)"));
 }
 
-/// The script grants with nil, so only the reports show which reply is a grant.
+/// The script grants with nil, so only the reports show which reply is a grant. Another write follows it.
 #[test]
 fn a_late_grant_finds_a_missing_validity_check() {
     let script = r#"
         use_node
         redis() { echo "$*" >&4; read -r reply <&4; }
         while sleep 0.1; do
-            redis EVAL "\"if not redis.call('set', 'job', $$, 'nx', 'px', $CHAOS_TTL_MS) then return 1 end\"" 0
+            redis EVAL "\"if not redis.call('set', KEYS[1], $$, 'nx', 'px', $CHAOS_TTL_MS) then return 1 end\"" 1 job
             [[ $reply == '$-1'* ]] || continue
+            redis INCR statistics
             report enter job; sleep 0.05; report leave
-            redis EVAL "\"if redis.call('get', 'job') == '$$' then redis.call('del', 'job') end\"" 0
+            redis EVAL "\"if redis.call('get', KEYS[1]) == '$$' then redis.call('del', KEYS[1]) end\"" 1 job
         done"#;
     let mut run = Run::script("--for 3m --clients 2 --faults late-grant --fail-fast", script);
     assert_eq!(status(&run.expect(1, "failed"), "mutual_exclusion"), "failed");
