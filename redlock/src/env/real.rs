@@ -30,13 +30,16 @@ pub(crate) fn callers_runtime() -> Option<Handle> {
     if IS_OURS.get() { None } else { Handle::try_current().ok() }
 }
 
+/// fred's decoder recurses on nested replies, with about 15 KB a level in a debug build. Unused stack takes no memory.
+const STACK_SIZE: usize = 8 << 20;
+
 /// Starts a thread that belongs to the library.
 pub(super) fn start_thread(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let work = move || {
         IS_OURS.set(true);
         work();
     };
-    std::thread::Builder::new().name(name.into()).spawn(work).map(drop)
+    std::thread::Builder::new().name(name.into()).stack_size(STACK_SIZE).spawn(work).map(drop)
 }
 
 /// The environment of one `Locks`. Its threads end after the last task that uses it.
