@@ -24,7 +24,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("flush", flush)
         .about("nodes that were told FLUSHALL grant what somebody holds, for their processes are not new")
         .source("whoever judges a node's memory by its uptime")
-        .ttl(2_500).kills(&["marker_check", "quarantine", "quarantine_from_marker"]),
+        // The lock must outlast two changes of the marker, each of which loads all scripts, on a busy machine.
+        .ttl(5_000).kills(&["marker_check", "quarantine", "quarantine_from_marker"]),
     scenario("power-loss", power_loss)
         .about("nodes whose logs are synced every second come back without the last second, and grant what somebody holds")
         .source("Redis' own page (fsync always, or delayed restarts); Kleppmann 2016")
