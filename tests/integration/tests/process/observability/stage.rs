@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::executor::block_on;
 use redlock::{Election, Locks, LocksBuilder};
+use redlock_testkit::support::eventually;
 
 use crate::observability::journal::{Line, journal};
 use crate::observability::recorder::Recorder;
@@ -58,9 +59,10 @@ impl Stage {
         self.events(text, field, value).len()
     }
 
-    /// The only event with this text of a node or lock.
+    /// The only event with this text of a node or lock. Another thread may log it after its effect is visible.
     #[track_caller]
     pub(crate) fn only(&self, text: &str, field: &str, value: &str) -> Line {
+        eventually(text, || !self.events(text, field, value).is_empty());
         let events = self.events(text, field, value);
         assert_eq!(events.len(), 1, "{events:?}");
         events[0].clone()
