@@ -1,6 +1,7 @@
 //! Runs every Rust block of `docs/guide.md` and `README.md`.
 
 mod on_redis;
+mod paused_time;
 mod without_server;
 
 const SOURCES: &str = concat!(
