@@ -19,6 +19,7 @@ use crate::{chaos, worker};
 
 const AFTER_HELP: &str = "\
 The program locks on the Redis URLs in REDLOCK_NODES, with the TTL in CHAOS_TTL_MS.
+With --fleet sentinel, it asks CHAOS_SENTINELS for the master CHAOS_MASTER_NAME.
 It sends lines to the TCP address in CHAOS_REPORT, and waits for `ok` after each:
   enter NAME [TOKEN]  after it has acquired a lock; a reader sends enter-shared
   valid MS            the remaining validity (optional, repeatable)
@@ -29,6 +30,7 @@ Examples:
   redlock-chaos -- redlock run job -- redlock-chaos hold job -- sleep 0.05
   redlock-chaos --faults amnesia --for 20s -- python3 client.py
   redlock-chaos --check ./verify-data -- ./service
+  redlock-chaos --fleet sentinel -- docker run my-service
 
 Exit codes:
   0  no violation
@@ -65,6 +67,9 @@ enum Action {
     /// Run one copy of a program, and kill its processes when stdin closes
     #[command(hide = true)]
     Keeper {
+        /// The name of the container that the command starts
+        #[arg(long)]
+        container: Option<String>,
         #[arg(last = true, required = true)]
         command: Vec<OsString>,
     },
@@ -84,7 +89,8 @@ fn run(command: Command) -> Result<u8, Box<dyn Error>> {
     match command.action {
         None => Ok(chaos::run(&command.run, &env::current_exe()?)? as u8),
         Some(Action::Hold(options)) => Ok(hold::run(&options)?),
-        Some(Action::Keeper { command }) => Ok(keeper::run(&command)?),
+        Some(Action::Keeper { container: None, command }) => Ok(keeper::run(&command)?),
+        Some(Action::Keeper { container: Some(name), command }) => Ok(keeper::run_container(&command, name)?),
         Some(Action::Scenarios(options)) => scenarios::run(&options).map(code),
         Some(Action::Simulate(options)) => simulate::run(&options).map(code),
         Some(Action::Model(options)) => model::run(&options).map(code),

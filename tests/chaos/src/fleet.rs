@@ -1,5 +1,6 @@
-//! Servers that can be hurt, for clients to keep locks on: of every store that the library knows, as native processes; of Redis,
-//! in containers or run by somebody else, too.
+//! The servers of a run, and the actions that inject faults into them.
+//!
+//! Every store can run as local processes. Redis can also run in containers, behind sentinels, or elsewhere.
 
 mod backup;
 mod client;
@@ -11,6 +12,7 @@ mod members;
 mod memcached;
 mod open;
 mod process;
+mod sentinel;
 mod text;
 mod urls;
 mod zookeeper;
@@ -23,53 +25,58 @@ pub use file::FileFleet;
 pub use memcached::MemcachedFleet;
 pub use open::{KINDS, nodes_by_default, open};
 pub use process::ProcessFleet;
+pub use sentinel::SentinelFleet;
 pub use urls::UrlFleet;
 pub use zookeeper::ZooKeeperFleet;
 
 use std::fmt;
 use std::io;
 use std::mem::discriminant;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use fred::types::Value;
 
-use redlock_testkit::network::{Network, Protocol};
+use redlock_testkit::network::{Network, Protocol, SentinelGroup};
 
-/// What the servers of a fleet are to the locks.
+/// The role of a fleet's servers in a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Servers {
-    /// Each is a node of its own, of which the locks need a majority. One that was down has forgotten what it granted, or counts as
-    /// one that has, and grants nothing new for a while.
+    /// Independent nodes, of which a lock needs a majority. A restarted node may have lost its locks, so it grants
+    /// nothing for a while.
     Nodes,
-    /// They are members of one store, the only node of the locks. It works while a majority of them does; one that was down has
-    /// what it had, and fetches what it missed from the others.
+    /// Members of one store, which is the only node of a lock and works while a majority of them does. A restarted
+    /// member keeps its data, and catches up with the others.
     Members,
 }
 
-/// Servers, and what can be done to them. All are called nodes here, be they the nodes of the locks or the members of one. A fleet
-/// that is dropped leaves no process, container, file or key behind.
+/// A set of servers. Each is called a node here, even as a member of an ensemble. Dropping a fleet leaves no process,
+/// container, file or key behind.
 pub trait Fleet: Send + Sync + fmt::Debug {
     fn kind(&self) -> &'static str;
 
     /// The program of the servers and its version, as far as known.
     fn server(&self) -> String;
 
-    /// What the servers are to the locks.
     fn servers(&self) -> Servers {
         Servers::Nodes
     }
 
-    /// What clients and servers speak; `None`: there is no network between them, and nothing that listens.
+    /// The wire protocol, or `None` for a store without a network.
     fn protocol(&self) -> Option<Protocol> {
         Some(Protocol::Resp)
     }
 
-    /// The nodes' addresses (`HOST:PORT`, or a path where there is no network), in their order; they stay the same over restarts.
+    /// The address of each node: `HOST:PORT`, or a path. Only a failover by sentinels changes it.
     fn addresses(&self) -> Vec<String>;
 
-    /// The configuration (TOML, as in a user's file) by which a client reaches each node at another address than its own:
-    /// a proxy's. The TTLs and whatever else is not about the nodes is the caller's to add under the table of the store,
-    /// which comes last in the text.
+    /// The servers and sentinels of a fleet whose only node is the master that the sentinels name.
+    fn sentinels(&self) -> Option<SentinelGroup> {
+        None
+    }
+
+    /// The TOML configuration of a client that reaches the nodes, or their sentinels, at these addresses. The table
+    /// of the store comes last, so the caller can append settings.
     fn config(&self, reached_at: &[String]) -> String;
 
     /// The URLs of Redis nodes at these addresses, with a user that any lock library can work with.
@@ -77,7 +84,7 @@ pub trait Fleet: Send + Sync + fmt::Debug {
         None
     }
 
-    /// What can be done to the nodes here, with any figures.
+    /// The supported actions. Their parameters are placeholders.
     fn actions(&self) -> Vec<Action> {
         Vec::new()
     }
@@ -86,12 +93,12 @@ pub trait Fleet: Send + Sync + fmt::Debug {
         self.actions().iter().any(|one| discriminant(one) == discriminant(&action))
     }
 
-    /// Does it, and returns once it is done: a node that was started takes commands.
+    /// Performs an action, and waits for its effect. A node that was started accepts commands then.
     fn act(&self, _node: usize, action: Action) -> Result<(), FleetError> {
         Err(FleetError::Unsupported { fleet: self.kind(), action })
     }
 
-    /// The keys of locks under this prefix that a node has: all of its keys but the library's own, as the store writes them.
+    /// A node's keys under this prefix, apart from the library's internal ones.
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError>;
 
     /// The member that leads the others; waits for one.
@@ -102,7 +109,7 @@ pub trait Fleet: Send + Sync + fmt::Debug {
         ))
     }
 
-    /// Ends all locks without a word to their holders, as an operator may who knows how they are kept.
+    /// Deletes all locks without notifying their holders.
     fn end_locks(&self) -> Result<(), FleetError> {
         Err(text::not_done(
             "the nodes",
@@ -110,7 +117,7 @@ pub trait Fleet: Send + Sync + fmt::Debug {
         ))
     }
 
-    /// What a node answers to a command of an operator's, who may do everything. Only on servers of our own.
+    /// Sends a command with all permissions. Only Redis servers that the tool has started support it.
     fn command(&self, node: usize, _command: &[&str]) -> Result<Value, FleetError> {
         Err(FleetError::Failed {
             node: self.addresses().get(node).cloned().unwrap_or_default(),
@@ -119,15 +126,24 @@ pub trait Fleet: Send + Sync + fmt::Debug {
     }
 }
 
-/// The ways from so many clients to all nodes of a fleet; none where there is no network.
-pub fn ways_to(fleet: &dyn Fleet, clients: usize) -> io::Result<Network> {
-    match fleet.protocol() {
-        Some(protocol) => Network::start_for(protocol, &fleet.addresses(), clients),
-        None => Network::start_for(Protocol::Bytes, &[], clients),
+/// Starts a proxy on `host` for each client and node. A store without a network gets none.
+pub fn start_proxies(fleet: &dyn Fleet, host: Ipv4Addr, clients: usize) -> io::Result<Network> {
+    match (fleet.sentinels(), fleet.protocol()) {
+        (Some(group), _) => Network::start_with_sentinels(host, &group, clients),
+        (None, Some(protocol)) => Network::start_on(host, protocol, &fleet.addresses(), clients),
+        (None, None) => Network::start_on(host, Protocol::Bytes, &[], clients),
     }
 }
 
-/// What is done to a node.
+/// The addresses for [`Fleet::config`] of a client that bypasses the proxies.
+pub fn direct_addresses(fleet: &dyn Fleet) -> Vec<String> {
+    match fleet.sentinels() {
+        Some(group) => group.sentinels.iter().map(ToString::to_string).collect(),
+        None => fleet.addresses(),
+    }
+}
+
+/// An operation on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     /// SIGKILL. Without effect on a dead one.
@@ -142,17 +158,18 @@ pub enum Action {
     /// SIGSTOP: the kernel still takes connections for it.
     Pause,
     Resume,
-    /// Its keys are gone, and its process goes on.
+    /// Deletes its keys without a restart.
     Flush,
     /// A replica copies its data, and then misses all further writes. Any other action than `Promote` removes it.
     Lag,
-    /// A replica that lags takes its place, at the same address. Without `Lag`, it misses a moment of writes.
+    /// A lagging replica replaces it, at the same address or through the sentinels. Without `Lag`, the replica
+    /// misses a moment of writes.
     Promote,
-    /// A replica is started beside it, and has all of its data when this is done.
+    /// Starts a replica, and waits until that has all data.
     Attach,
-    /// That replica is gone. Without effect if there is none.
+    /// Removes that replica, if there is one.
     Detach,
-    /// Somebody fetches all of its data, as a replica that begins to follow it does, and goes.
+    /// Fetches all of its data, as a new replica does, and disconnects.
     BackUp,
     /// Its memory is full: it refuses writes.
     Fill,
@@ -165,6 +182,6 @@ pub enum Action {
     ClockRate(i32),
 }
 
-/// Whoever can step its clock can do all of these.
+/// The actions of every fleet whose clocks can jump.
 pub const CLOCK_STEPS: [Action; 3] =
     [Action::ClockForward(Duration::ZERO), Action::ClockBack(Duration::ZERO), Action::ClockRight];

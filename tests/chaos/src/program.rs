@@ -1,5 +1,6 @@
 //! Runs copies of the user's program as the clients, and turns their reports into a history.
 
+mod container;
 mod copies;
 mod excerpt;
 pub mod holds;
@@ -12,9 +13,10 @@ mod reports;
 mod server;
 mod tree;
 
+pub(crate) use container::DockerRun;
 pub(crate) use copies::Copies;
 pub(crate) use pauses::time_to_stop;
-pub(crate) use process::Launcher;
+pub(crate) use process::{Invocation, Launcher};
 pub use reporter::Reporter;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -18,19 +18,21 @@ mod held;
 mod leg;
 mod observer;
 mod resp;
+mod route;
 mod scanner;
 mod tamper;
 mod way;
 
 pub use observer::{Barrier, Hold, Message, Stage};
 pub use resp::{Command, Reply, Value};
+pub use route::SentinelGroup;
 pub use scanner::Protocol;
 pub use tamper::{Deed, Request, Rewrite};
 pub use way::{Direction, Way};
 
 use std::fmt;
 use std::io;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -39,12 +41,15 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
 use observer::{Observers, Tap};
+use route::{Route, Translator};
 
 /// The ways from every client to every node. Dropping it closes them all, and ends its thread.
 pub struct Network {
     /// Those of the first client, then those of the second, and so on.
     ways: Vec<Arc<Way>>,
     nodes: usize,
+    /// The addresses for the configuration of each client.
+    reached_at: Vec<Vec<String>>,
     observers: Arc<Observers>,
     /// Dropped, it ends the thread.
     running: Option<oneshot::Sender<()>>,
@@ -60,33 +65,100 @@ impl Network {
 
     /// The same for nodes that speak this protocol.
     pub fn start_for(protocol: Protocol, addresses: &[String], clients: usize) -> io::Result<Self> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (mut ways, observers) = (Vec::new(), Arc::<Observers>::default());
+        Self::start_on(Ipv4Addr::LOCALHOST, protocol, addresses, clients)
+    }
+
+    /// The same with proxies that listen on `host`.
+    pub fn start_on(
+        host: Ipv4Addr,
+        protocol: Protocol,
+        addresses: &[String],
+        clients: usize,
+    ) -> io::Result<Self> {
+        let (runtime, mut network) = Self::prepare(addresses.len())?;
         for client in 0..clients {
+            let mut reached_at = Vec::new();
             for (node, address) in addresses.iter().enumerate() {
-                let listener = TcpListener::bind("127.0.0.1:0")?;
-                listener.set_nonblocking(true)?;
+                let listener = TcpListener::bind((host, 0))?;
                 let way = Arc::new(Way::new(address, listener.local_addr()?, protocol));
-                let _guard = runtime.enter();
-                let listener = tokio::net::TcpListener::from_std(listener)?;
-                let observers = Arc::clone(&observers);
-                let new_tap = move || Tap::new(Arc::clone(&observers), client, node);
-                runtime.spawn(connection::accept(listener, Arc::clone(&way), new_tap));
-                ways.push(way);
+                network.accept(&runtime, listener, &way, Route::Node, (client, node))?;
+                reached_at.push(way.reached_at());
+                network.ways.push(way);
             }
+            network.reached_at.push(reached_at);
         }
+        network.run(runtime)
+    }
+
+    /// Starts proxies for a group that counts as one node. Each client has one [`Way`], with a port for each
+    /// server and each sentinel. The sentinels announce those ports, so no client can bypass its proxy.
+    ///
+    /// Observers do not see the traffic of the sentinels.
+    pub fn start_with_sentinels(host: Ipv4Addr, group: &SentinelGroup, clients: usize) -> io::Result<Self> {
+        let (runtime, mut network) = Self::prepare(1)?;
+        for client in 0..clients {
+            let (mut listeners, mut pairs) = (Vec::new(), Vec::new());
+            for &address in group.servers.iter().chain(&group.sentinels) {
+                let listener = TcpListener::bind((host, 0))?;
+                pairs.push((address, listener.local_addr()?));
+                listeners.push(listener);
+            }
+            let &(first, first_proxy) = pairs.first().ok_or(io::ErrorKind::InvalidInput)?;
+            let way = Arc::new(Way::new(&first.to_string(), first_proxy, Protocol::Resp));
+            for (listener, (address, _)) in listeners.into_iter().zip(&pairs) {
+                let route = match group.sentinels.contains(address) {
+                    true => Route::Sentinel(address.to_string().into(), Translator::new(&pairs)),
+                    false => Route::Server(address.to_string().into()),
+                };
+                network.accept(&runtime, listener, &way, route, (client, 0))?;
+            }
+            let sentinels = pairs[group.servers.len()..].iter().map(|(_, proxy)| proxy.to_string());
+            network.reached_at.push(sentinels.collect());
+            network.ways.push(way);
+        }
+        network.run(runtime)
+    }
+
+    fn prepare(nodes: usize) -> io::Result<(Runtime, Self)> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let (ways, reached_at, observers) = Default::default();
+        Ok((runtime, Self { ways, nodes, reached_at, observers, running: None, thread: None }))
+    }
+
+    fn accept(
+        &self,
+        runtime: &Runtime,
+        listener: TcpListener,
+        way: &Arc<Way>,
+        route: Route,
+        (client, node): (usize, usize),
+    ) -> io::Result<()> {
+        listener.set_nonblocking(true)?;
+        let _guard = runtime.enter();
+        let listener = tokio::net::TcpListener::from_std(listener)?;
+        let observers = match route {
+            Route::Node | Route::Server(_) => Arc::clone(&self.observers),
+            Route::Sentinel(..) => Arc::default(),
+        };
+        let new_tap = move || Tap::new(Arc::clone(&observers), client, node);
+        runtime.spawn(connection::accept(listener, Arc::clone(way), Arc::new(route), new_tap));
+        Ok(())
+    }
+
+    fn run(mut self, runtime: Runtime) -> io::Result<Self> {
         let (running, ended) = oneshot::channel();
         let thread =
             thread::Builder::new().name("network".to_owned()).spawn(move || serve(runtime, ended))?;
-        Ok(Self { ways, nodes: addresses.len(), observers, running: Some(running), thread: Some(thread) })
+        (self.running, self.thread) = (Some(running), Some(thread));
+        Ok(self)
     }
 
-    /// The addresses (`HOST:PORT`) at which a client reaches the nodes, in their order.
+    /// The addresses (`HOST:PORT`) at which a client reaches the nodes, or their sentinels, in their order.
     ///
     /// # Panics
     /// If there is no such client.
     pub fn reached_at(&self, client: usize) -> Vec<String> {
-        (0..self.nodes).map(|node| self.way(client, node).reached_at()).collect()
+        self.reached_at[client].clone()
     }
 
     /// The way of a client to a node.

@@ -6,8 +6,10 @@ use std::sync::{Arc, OnceLock};
 use redlock_testkit::network::{Deed, Network};
 
 /// An idle connection sends these commands too.
-const HOUSEKEEPING: [&str; 11] =
-    ["AUTH", "CLIENT", "COMMAND", "CONFIG", "ECHO", "HELLO", "INFO", "PING", "QUIT", "SCRIPT", "SELECT"];
+const HOUSEKEEPING: [&str; 13] = [
+    "AUTH", "CLIENT", "COMMAND", "CONFIG", "ECHO", "HELLO", "INFO", "PING", "QUIT", "ROLE", "SCRIPT",
+    "SELECT", "SENTINEL",
+];
 
 #[derive(Default)]
 pub(super) struct CommandCounter(OnceLock<Arc<AtomicUsize>>);

@@ -1,6 +1,7 @@
 //! A run with copies of the user's program as the clients.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use std::{env, thread};
@@ -12,8 +13,9 @@ use super::Result;
 use super::commands::CommandCounter;
 use super::session::{Clients, Session};
 use crate::fault::{ClientControl, Scope};
+use crate::fleet;
 use crate::history::{Event, History, ProgramRun, RunEvent, Workload};
-use crate::program::{Copies, Launcher, time_to_stop};
+use crate::program::{Copies, DockerRun, Invocation, Launcher, time_to_stop};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The faults begin this long after the first sign of life, even if some clients have shown none.
@@ -30,10 +32,10 @@ struct Program<'a> {
 pub(super) fn run(session: &Session<'_>) -> Result<History> {
     session.progress.phase("starting the program");
     let launchers = (0..session.plan.clients).map(|client| {
-        let command = session.options.program.clone();
-        launcher(session, &format!("client-{client}"), &session.network.reached_at(client), command)
+        let (command, addresses) = (session.options.program.clone(), session.network.reached_at(client));
+        launcher(session, &format!("client-{client}"), &addresses, command)
     });
-    let copies = Copies::start(launchers.collect::<Result<_>>()?, session.plan.ttl)?;
+    let copies = Copies::start(launchers.collect::<Result<_>>()?, session.plan.ttl, session.options.listen)?;
     let program = Program { session, copies, commands: CommandCounter::default() };
     thread::scope(|scope| {
         let (_running, finished) = mpsc::channel();
@@ -41,10 +43,10 @@ pub(super) fn run(session: &Session<'_>) -> Result<History> {
         scope.spawn(move || program.supervise(&finished));
         program.wait_until_started()?;
         if program.connected() == 0 {
-            session.progress.warn(
-                "the program reports holds, but has not connected to the nodes in REDLOCK_NODES; \
-                 the run cannot pass until it does",
-            );
+            session.progress.warn(&format!(
+                "the program reports holds, but has not connected to {}; the run cannot pass until it does",
+                program.servers()
+            ));
         }
         session.inject_faults(program)?;
         program.wait_for_recovery()?;
@@ -104,7 +106,7 @@ impl Program<'_> {
                 }
             } else if started.elapsed() >= options.timeout {
                 let expected = match connected {
-                    0 => "connect to the nodes in REDLOCK_NODES",
+                    0 => &format!("connect to {}", self.servers()),
                     _ => "send `enter NAME` to CHAOS_REPORT and wait for `ok`; otherwise use --check",
                 };
                 let timeout = format_duration(options.timeout);
@@ -117,8 +119,31 @@ impl Program<'_> {
         Err(self.explain("interrupted before the first fault").into())
     }
 
-    /// Adds the last exit code and output of the first client to an error.
+    fn servers(&self) -> &'static str {
+        match self.session.fleet.sentinels() {
+            Some(_) => "the sentinels in CHAOS_SENTINELS",
+            None => "the nodes in REDLOCK_NODES",
+        }
+    }
+
+    fn connection_advice(&self) -> String {
+        let options = self.session.options;
+        match DockerRun::parse(&options.program) {
+            Ok(Some(_)) => DockerRun::connection_advice(options.listen),
+            _ => format!(
+                "No client has connected to the proxies on {}. To test a container, make `docker run IMAGE` \
+                 itself the program, without a script around it.",
+                options.listen
+            ),
+        }
+    }
+
+    /// Adds the last exit code and output of the first client to an error, and advice if no client has connected.
     fn explain(&self, problem: &str) -> String {
+        let problem = match self.connected() {
+            0 => &format!("{problem}\n{}", self.connection_advice()),
+            _ => problem,
+        };
         let (state, output) = match self.copies.exits().swap_remove(0).last {
             Some((code, output)) => (format!("exited with code {code}"), output),
             None => ("was still running".to_owned(), self.copies.output(0)),
@@ -205,7 +230,8 @@ fn check(session: &Session<'_>, command: &str) -> Result<Option<RunEvent>> {
     let was_interrupted = session.is_interrupted();
     session.progress.phase("running --check");
     let command = ["sh", "-c", command].map(OsString::from).to_vec();
-    let mut process = launcher(session, "check", &session.fleet.addresses(), command)?.start()?;
+    let mut process =
+        launcher(session, "check", &fleet::direct_addresses(&*session.fleet), command)?.start()?;
     let (started, timeout) = (Instant::now(), session.options.check_timeout);
     loop {
         match process.wait(POLL_INTERVAL)? {
@@ -230,24 +256,36 @@ fn launcher(
     addresses: &[String],
     command: Vec<OsString>,
 ) -> Result<Launcher> {
-    let nodes = match session.fleet.redis_urls(addresses) {
-        Some(urls) => ("REDLOCK_NODES", urls.join(",").into()),
-        None => ("REDLOCK_CONFIG", session.write_config(name, addresses)?.into()),
-    };
+    let Session { options, fleet, plan, tool, .. } = session;
     // Scripts find `redlock-chaos hold` even if the tool is not installed.
     let path = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
-    let path = env::join_paths(env::split_paths(&path).chain(session.tool.parent().map(Into::into)))?;
-    let variables = vec![
-        nodes,
-        ("REDLOCK_MAX_EXPIRATION", format!("{}ms", session.plan.max_ttl.as_millis()).into()),
-        ("CHAOS_NODES", addresses.join(",").into()),
-        ("CHAOS_TTL_MS", session.plan.ttl.as_millis().to_string().into()),
+    let path = env::join_paths(env::split_paths(&path).chain(tool.parent().map(Into::into)))?;
+    let mut variables = vec![
+        ("REDLOCK_MAX_EXPIRATION", format!("{}ms", plan.max_ttl.as_millis()).into()),
+        ("CHAOS_TTL_MS", plan.ttl.as_millis().to_string().into()),
         ("PATH", path),
     ];
-    Ok(Launcher {
-        tool: session.tool.to_owned(),
-        command,
-        variables,
-        shows_output: session.options.show_output,
-    })
+    let list = OsString::from(addresses.join(","));
+    match fleet.sentinels() {
+        Some(group) => {
+            variables.extend([("CHAOS_SENTINELS", list), ("CHAOS_MASTER_NAME", group.master_name.into())])
+        }
+        None => variables.push(("CHAOS_NODES", list)),
+    }
+    // Nodes without a network are directories.
+    let directories = fleet.addresses().into_iter().filter(|_| fleet.protocol().is_none());
+    let mut mounts: Vec<_> = directories.map(PathBuf::from).collect();
+    match fleet.redis_urls(addresses) {
+        Some(urls) => variables.push(("REDLOCK_NODES", urls.join(",").into())),
+        None => {
+            let config = session.write_config(name, addresses)?;
+            variables.push(("REDLOCK_CONFIG", config.clone().into()));
+            mounts.push(config);
+        }
+    }
+    let invocation = match DockerRun::parse(&command)? {
+        Some(run) => Invocation::Container { run, listen: options.listen, mounts },
+        None => Invocation::Process(command),
+    };
+    Ok(Launcher { tool: tool.to_path_buf(), invocation, variables, shows_output: options.show_output })
 }

@@ -1,6 +1,7 @@
 //! The options of a run, and their defaults.
 
 use std::ffi::OsString;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use redlock::backend::redis::RedisConfig;
 
 use crate::fault::{self, FaultKind, Plan, Scope};
 use crate::fleet::{self, Fleet, UrlFleet};
+use crate::program::DockerRun;
 
 /// The default faults for a program. Plain Redlock promises to survive them.
 const BASIC_FAULTS: [FaultKind; 8] = [
@@ -29,7 +31,7 @@ const MAX_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
 const KINDS: &str = "\
 The faults to inject, separated by commas
 [default: kill,pause,partition,client-kill,client-pause,stall,late-grant,late-release;
-without a PROGRAM: all]
+with --fleet sentinel, promote in place of kill; without a PROGRAM: all]
 
 kill          a node restarts with its data
 pause         a node freezes
@@ -37,7 +39,7 @@ outage        some nodes stay down while another one restarts
 amnesia       a node restarts empty
 power         a node restarts without its last second of writes
 flush         a node is emptied
-promote       a lagging replica replaces a node
+promote       a failover: a lagging replica replaces a node
 replica       a replica follows a node
 backup        all nodes are backed up
 full          a node is out of memory
@@ -54,7 +56,8 @@ all           every fault that the fleet supports";
 
 #[derive(Debug, Clone, Args)]
 pub struct Options {
-    /// The program to test, with its arguments. Without one, built-in clients test this library
+    /// The program to test, with its arguments, or `docker run [OPTIONS] IMAGE`. Without one, built-in clients
+    /// test this library
     #[arg(last = true, conflicts_with_all = ["tasks", "names", "no_election", "without"])]
     pub program: Vec<OsString>,
     /// The faults to inject, separated by commas; --help lists them
@@ -69,8 +72,9 @@ pub struct Options {
     /// How long to inject faults
     #[arg(long = "for", default_value = "60s", value_name = "DURATION", value_parser = duration)]
     pub length: Duration,
-    /// The TTL of the locks. The length of the faults depends on it
+    /// The TTL of the locks. The length of the faults depends on it [default: 2s; with --fleet sentinel: 5s]
     #[arg(long, default_value = "2s", value_name = "DURATION", value_parser = duration)]
+    #[arg(default_value_if("fleet", "sentinel", "5s"), hide_default_value = true)]
     pub ttl: Duration,
     /// The seed of the fault schedule [default: random]
     #[arg(long)]
@@ -97,13 +101,20 @@ pub struct Options {
     /// Copy the program's output to stderr
     #[arg(long, requires = "program", help_heading = "Your program")]
     pub show_output: bool,
-
-    /// process (local Redis), docker, memcached, etcd, zookeeper, file, or URLs of running Redis servers
+    /// The IPv4 address on which the proxies and the report endpoint listen
     ///
+    /// A container in a Docker network needs the gateway of that network, such as 172.17.0.1. Everyone who reaches
+    /// the address can use the nodes during the run.
+    #[arg(long, default_value_t = Ipv4Addr::LOCALHOST, value_name = "IP", help_heading = "Your program")]
+    pub listen: Ipv4Addr,
+
+    /// process (local Redis), docker, sentinel, memcached, etcd, zookeeper, file, or URLs of running Redis servers
+    ///
+    /// sentinel is one master with two replicas and three sentinels.
     /// URLs are separated by commas. With them, only the network and the clients fail.
     #[arg(long, default_value = "process", value_name = "KIND|URLS", help_heading = "Nodes")]
     pub fleet: String,
-    /// The number of nodes [default: 5; etcd and zookeeper: 3; file: 1]
+    /// The number of nodes [default: 5; etcd and zookeeper: 3; sentinel and file: 1]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=9), help_heading = "Nodes")]
     nodes: Option<u32>,
     /// The maxExpiration of clients that use this library [default: the TTL]
@@ -171,7 +182,20 @@ impl Options {
                 ));
             }
         }
-        Ok(())
+        self.validate_listen()?;
+        DockerRun::parse(&self.program)?.map_or(Ok(()), |run| run.validate(self.listen))
+    }
+
+    fn validate_listen(&self) -> Result<(), String> {
+        let (address, expected) =
+            (self.listen, "expected one address of this machine, such as that of Docker's bridge");
+        // These can be bound, but clients cannot connect to them.
+        if address.is_unspecified() || address.is_multicast() || address.is_broadcast() {
+            return Err(format!("--listen {address}: {expected}"));
+        }
+        TcpListener::bind((address, 0))
+            .map(drop)
+            .map_err(|error| format!("--listen {address}: {error}; {expected}"))
     }
 
     pub(super) fn has_program(&self) -> bool {
@@ -182,8 +206,14 @@ impl Options {
         let needs_program = |kind: FaultKind| kind.waits_for_step() && !self.has_program();
         let mut possible = fault::possible(fleet);
         possible.retain(|&kind| !needs_program(kind));
+        // The purpose of sentinels is to replace a master that was killed.
+        let is_basic = |kind: &FaultKind| match kind {
+            FaultKind::Kill => fleet.sentinels().is_none(),
+            FaultKind::Promote => fleet.sentinels().is_some(),
+            kind => BASIC_FAULTS.contains(kind),
+        };
         let is_chosen = |kind: &FaultKind| match &self.faults[..] {
-            [] => possible.contains(kind) && (!self.has_program() || BASIC_FAULTS.contains(kind)),
+            [] => possible.contains(kind) && (!self.has_program() || is_basic(kind)),
             named => {
                 named.contains(&Faults::One(*kind)) || named.contains(&Faults::All) && possible.contains(kind)
             }
@@ -250,6 +280,7 @@ impl Options {
             ("timeout", self.has_program().then(|| time(self.timeout))),
             ("max-ttl", self.max_ttl.map(time)),
             ("fleet", (fleet != "process").then(|| fleet.to_owned())),
+            ("listen", (self.listen != Ipv4Addr::LOCALHOST).then(|| self.listen.to_string())),
             ("nodes", self.nodes.map(|nodes| nodes.to_string())),
             ("clients", self.clients.map(|clients| clients.to_string())),
             ("faults", (!faults.is_empty()).then(|| faults.join(","))),

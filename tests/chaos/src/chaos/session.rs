@@ -53,8 +53,12 @@ impl<'a> Session<'a> {
         let interrupted = stop::on_signals(folder.path().to_owned())?;
         let progress = Progress::start(options.show_output);
         progress.phase("starting the nodes");
+        if !options.listen.is_loopback() {
+            progress
+                .warn(&format!("everyone who reaches {} can use the nodes during the run", options.listen));
+        }
         let fleet = fleet::open(&options.fleet, options.nodes())?;
-        let network = fleet::ways_to(&*fleet, options.clients())?;
+        let network = fleet::start_proxies(&*fleet, options.listen, options.clients())?;
         let kinds = options.kinds(&*fleet)?;
         let protocol = fleet.protocol().unwrap_or(Protocol::Bytes);
         let plan = Plan {
@@ -74,7 +78,8 @@ impl<'a> Session<'a> {
             Self { options, tool, plan, network, fleet, folder, recorder, progress, interrupted };
         if !options.uses_existing_servers() {
             // New nodes have no locks, so they need no quarantine.
-            let config = Config::from_file(session.write_config("init", &session.fleet.addresses())?)?;
+            let addresses = fleet::direct_addresses(&*session.fleet);
+            let config = Config::from_file(session.write_config("init", &addresses)?)?;
             let locks = block_on(config.into_builder()?.init())?;
             let granularities = locks.nodes().iter().map(|node| node.abilities().ttl_granularity);
             session.plan.store.granularity = granularities.max().unwrap_or_default();

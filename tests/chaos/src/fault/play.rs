@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use redlock_testkit::network::Network;
 
+use super::FaultKind;
 use super::aim::Aim;
 use super::injection::{Injection, Injector};
 use super::schedule::Plan;
@@ -177,6 +178,10 @@ impl<'a> Open<'a> {
         if begun.is_ok() {
             self.broken.pop();
             self.lasting.extend(injection.lasts.map(|_| injection.clone()));
+            // A failover by sentinels takes time, which the rules must know.
+            if injection.kind == FaultKind::Promote && self.injector.fleet.sentinels().is_some() {
+                record(RunEvent::Healed { id: injection.id });
+            }
         } else if let Err(why) = begun {
             record(RunEvent::Failed { id: injection.id, why });
             if self.injector.revive(injection).is_ok() {

@@ -1,20 +1,20 @@
-//! What can go wrong with a fleet.
+//! The errors of a fleet.
 
 use super::Action;
 
-/// Something could not be done to a fleet.
+/// A fleet could not start, or could not perform an action.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FleetError {
-    /// This kind of fleet cannot do that.
+    /// This kind of fleet does not support the action.
     #[error("{fleet}: {action:?} cannot be done to such nodes")]
     Unsupported { fleet: &'static str, action: Action },
-    /// It was tried, and failed.
+    /// The operation failed.
     #[error("{node}: {detail}")]
     Failed {
-        /// The node's address, or the fleet where it is none's.
+        /// The node's address, or a name for the whole fleet.
         node: String,
-        /// What went wrong, and what to do about it.
+        /// The cause and its remedy.
         detail: String,
     },
     /// This program was built without the backend that such nodes need.

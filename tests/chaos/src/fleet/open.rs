@@ -1,25 +1,32 @@
-//! A fleet by the words of a command line.
+//! Opens the fleet that `--fleet` names.
 
 use super::{
-    DockerFleet, EtcdFleet, FileFleet, Fleet, FleetError, MemcachedFleet, ProcessFleet, UrlFleet,
-    ZooKeeperFleet,
+    DockerFleet, EtcdFleet, FileFleet, Fleet, FleetError, MemcachedFleet, ProcessFleet, SentinelFleet,
+    UrlFleet, ZooKeeperFleet,
 };
 
-/// The kinds of fleets that can be started, and how many nodes each has if nobody says.
-pub const KINDS: [(&str, usize); 6] =
-    [("process", 5), ("docker", 5), ("memcached", 5), ("etcd", 3), ("zookeeper", 3), ("file", 1)];
+/// The kinds of fleets that the tool can start, each with its default number of nodes.
+pub const KINDS: [(&str, usize); 7] = [
+    ("process", 5),
+    ("docker", 5),
+    ("sentinel", 1),
+    ("memcached", 5),
+    ("etcd", 3),
+    ("zookeeper", 3),
+    ("file", 1),
+];
 
-/// How many nodes a fleet of this kind has if nobody says.
 pub fn nodes_by_default(kind: &str) -> usize {
     KINDS.iter().find(|(name, _)| *name == kind).map_or(1, |&(_, nodes)| nodes)
 }
 
-/// Opens the fleet that a user names: one of [`KINDS`], or URLs of Redis servers with commas between them, which are as many nodes
-/// as there are, and on which clients lock under [`UrlFleet::PREFIX`].
+/// Starts one of [`KINDS`], or connects to Redis URLs that are separated by commas. Each URL is one node, on which
+/// clients lock under [`UrlFleet::PREFIX`].
 pub fn open(kind: &str, nodes: usize) -> Result<Box<dyn Fleet>, FleetError> {
     match kind {
         "process" => Ok(Box::new(ProcessFleet::start(nodes)?)),
         "docker" => Ok(Box::new(DockerFleet::start(nodes)?)),
+        "sentinel" => Ok(Box::new(SentinelFleet::start(nodes)?)),
         "memcached" => Ok(Box::new(MemcachedFleet::start(nodes)?)),
         "etcd" => Ok(Box::new(EtcdFleet::start(nodes)?)),
         "zookeeper" => Ok(Box::new(ZooKeeperFleet::start(nodes)?)),

@@ -21,10 +21,9 @@ use self::written::Written;
 use super::text::{FILL, FREE, RUNS, failed, not_done};
 use super::{Action, CLOCK_STEPS, Fleet, FleetError, ask, backup, text};
 
-/// How long a replica has been without its master's writes when it takes that one's place.
-const LAG: Duration = Duration::from_millis(300);
-/// How long a server may take to answer an operator.
-const COMMAND_LIMIT: Duration = Duration::from_secs(5);
+/// The time for which a replica misses writes before a promotion without [`Action::Lag`].
+pub(super) const LAG: Duration = Duration::from_millis(300);
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Redis servers of this machine's own program (`redis-server` or `valkey-server`).
 ///
@@ -129,7 +128,7 @@ impl Fleet for ProcessFleet {
     fn command(&self, node: usize, command: &[&str]) -> Result<Value, FleetError> {
         // By the address alone: an action may have hold of the server meanwhile.
         let address = text::pick(self, &self.addresses, node)?;
-        ask(&format!("redis://{address}"), command, COMMAND_LIMIT)
+        ask(&format!("redis://{address}"), command, COMMAND_TIMEOUT)
             .map_err(|detail| not_done(address, &detail))
     }
 }
@@ -239,7 +238,7 @@ fn start_lagging(server: &RedisServer) -> Result<RedisServer, ServerError> {
     Ok(replica)
 }
 
-fn options(prefix: &str) -> RedisOptions {
+pub(super) fn options(prefix: &str) -> RedisOptions {
     let rights = RedisConfig::new("localhost").prefix(prefix).restart_guard(true).acl_rule();
     RedisServer::options()
         .persistent()
@@ -268,7 +267,7 @@ fn actions(info: &str, shim: Option<&Path>) -> Vec<Action> {
     actions
 }
 
-fn info(server: &RedisServer) -> Result<String, FleetError> {
+pub(super) fn info(server: &RedisServer) -> Result<String, FleetError> {
     let info = server.command(&["INFO", "server"]).map_err(|error| failed(&server.address(), error))?;
     Ok(info.text().unwrap_or_default().to_owned())
 }
@@ -279,7 +278,7 @@ fn begin(server: &RedisServer) -> Result<Written, FleetError> {
 }
 
 /// Removes what a server has written: a log, in a file or a directory of them, or a dump.
-fn remove_files(directory: &Path) -> io::Result<()> {
+pub(super) fn remove_files(directory: &Path) -> io::Result<()> {
     let missing_is_fine = |result: io::Result<()>| match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,

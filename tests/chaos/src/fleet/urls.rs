@@ -35,6 +35,11 @@ impl UrlFleet {
         let mut programs = Vec::new();
         for node in 0..fleet.urls.len() {
             let info = fleet.ask(node, &["INFO", "server"])?.into_string().unwrap_or_default();
+            if ["redis_mode", "server_mode"].iter().any(|name| text::field(&info, name) == Some("sentinel")) {
+                let detail = "it is a sentinel, so clients would reach its master without the proxies; expected a \
+                              Redis master, or --fleet sentinel to test a failover";
+                return Err(text::not_done(&fleet.addresses[node], detail));
+            }
             programs.push(text::program(&info));
         }
         programs.sort_unstable();

@@ -1,10 +1,9 @@
 //! Supervises the copies of a program. A copy that exits is started again, as a service manager would do.
 
+use std::net::Ipv4Addr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use std::{io, mem, thread};
-
-use rustix::process::Signal;
 
 use super::process::{Launcher, Process};
 use super::reports::Prolong;
@@ -44,13 +43,13 @@ struct Member {
 }
 
 impl Copies {
-    pub(crate) fn start(launchers: Vec<Launcher>, ttl: Duration) -> io::Result<Self> {
+    pub(crate) fn start(launchers: Vec<Launcher>, ttl: Duration, listen: Ipv4Addr) -> io::Result<Self> {
         tree::check_support()?;
         // A pause in the middle of a line lasts less than three TTLs.
         let server = Server::start(Duration::from_secs(10) + 3 * ttl)?;
         let mut members = Vec::new();
         for (client, mut launcher) in launchers.into_iter().enumerate() {
-            launcher.variables.push((REPORT_VARIABLE, server.listen(client)?.to_string().into()));
+            launcher.variables.push((REPORT_VARIABLE, server.listen(listen, client)?.to_string().into()));
             launcher.variables.push(("CHAOS_CLIENT", client.to_string().into()));
             let (process, event) = launch(client, &launcher)?;
             let (started, exits, events) = (Instant::now(), Exits::default(), vec![event]);
@@ -115,12 +114,7 @@ impl Copies {
 
     /// Sends SIGTERM to all processes, and kills those that outlast the grace period.
     pub(crate) fn terminate(self) -> io::Result<()> {
-        for root in self.members.iter().filter_map(|member| locked(member).process.root()) {
-            // The pause keeps a new child from missing the signal.
-            tree::pause(root);
-            tree::signal(root, Signal::TERM);
-            tree::signal(root, Signal::CONT);
-        }
+        self.members.iter().for_each(|member| locked(member).process.terminate());
         let started = Instant::now();
         for member in &self.members {
             locked(member).process.wait(GRACE_PERIOD.saturating_sub(started.elapsed()))?;
@@ -133,15 +127,13 @@ impl ClientControl for Copies {
     fn pause(&self, client: usize) -> io::Result<()> {
         let mut member = locked(&self.members[client]);
         member.is_paused = true;
-        member.process.root().into_iter().for_each(tree::pause);
-        Ok(())
+        member.process.pause()
     }
 
     fn resume(&self, client: usize) -> io::Result<()> {
         let mut member = locked(&self.members[client]);
         member.is_paused = false;
-        member.process.root().into_iter().for_each(|root| tree::signal(root, Signal::CONT));
-        Ok(())
+        member.process.resume()
     }
 
     fn kill_and_replace(&self, client: usize) -> io::Result<()> {

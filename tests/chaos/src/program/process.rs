@@ -1,7 +1,8 @@
-//! Starts a command under a keeper, and collects an excerpt of its output.
+//! Starts a command under a keeper, pauses and kills it, and collects an excerpt of its output.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
+use std::net::Ipv4Addr;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -9,20 +10,34 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use rustix::process::Pid;
+use rustix::process::{Pid, Signal};
 
+use super::container::{Container, DockerRun};
 use super::excerpt::Excerpt;
-use super::{keeper, locked};
+use super::{keeper, locked, tree};
 
 /// The user's own settings must not lead a program to other nodes than those of the run.
 const HIDDEN_VARIABLES: [&str; 4] =
     ["REDLOCK_CONFIG", "REDLOCK_NODES", "REDLOCK_NODE_SET", "REDLOCK_PASSWORD"];
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that a busy engine gets to start or to remove a container.
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(crate) enum Invocation {
+    Process(Vec<OsString>),
+    Container {
+        run: DockerRun,
+        /// The address on which the proxies listen.
+        listen: Ipv4Addr,
+        /// The files and directories that the variables refer to.
+        mounts: Vec<PathBuf>,
+    },
+}
 
 pub(crate) struct Launcher {
     /// The path of this tool.
     pub(crate) tool: PathBuf,
-    pub(crate) command: Vec<OsString>,
+    pub(crate) invocation: Invocation,
     pub(crate) variables: Vec<(&'static str, OsString)>,
     pub(crate) shows_output: bool,
 }
@@ -39,18 +54,33 @@ impl Launcher {
         for name in HIDDEN_VARIABLES {
             command.env_remove(name);
         }
-        command.args(["keeper", "--"]).args(&self.command).envs(self.variables.iter().cloned());
+        command.arg("keeper").envs(self.variables.iter().cloned());
+        let container = match &self.invocation {
+            Invocation::Process(words) => {
+                command.arg("--").args(words);
+                None
+            }
+            Invocation::Container { run, listen, mounts } => {
+                let container = Container::new(run, format!("redlock-chaos-{:016x}", rand::random::<u64>()));
+                // The image has its own PATH.
+                let names = self.variables.iter().map(|&(name, _)| name).filter(|&name| name != "PATH");
+                let words = run.command(container.name(), *listen, names.chain(HIDDEN_VARIABLES), mounts);
+                command.args(["--container", container.name(), "--"]).args(words);
+                Some(container)
+            }
+        };
         // Ctrl-C on the terminal is for the tool alone. A new session would do that too, but Linux would give
         // each copy as much CPU time as all nodes and proxies together.
         command.process_group(0);
         let keeper = command.stdin(Stdio::piped()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
-        Ok(Process { keeper, reader, output })
+        Ok(Process { keeper, container, reader, output })
     }
 }
 
-/// A tree of processes. Dropping it kills them all.
+/// A tree of processes, or a container. Dropping it kills all of its processes.
 pub(crate) struct Process {
     keeper: Child,
+    container: Option<Container>,
     reader: JoinHandle<io::Result<u64>>,
     output: Output,
 }
@@ -61,8 +91,52 @@ impl Process {
     }
 
     /// The root of the tree, while its id cannot belong to another process.
-    pub(super) fn root(&mut self) -> Option<Pid> {
+    fn root(&mut self) -> Option<Pid> {
         matches!(self.keeper.try_wait(), Ok(None)).then(|| Pid::from_child(&self.keeper))
+    }
+
+    /// Returns when no process runs any more. Waits for a container that is still starting.
+    pub(super) fn pause(&mut self) -> io::Result<()> {
+        self.control(tree::pause, Container::pause)
+    }
+
+    pub(super) fn resume(&mut self) -> io::Result<()> {
+        self.control(|root| tree::signal(root, Signal::CONT), Container::resume)
+    }
+
+    /// Sends SIGTERM to all processes of a tree, or to the first one of a container.
+    pub(super) fn terminate(&mut self) {
+        match (self.root(), &mut self.container) {
+            (None, _) => {}
+            // A container that is not running has no work to finish.
+            (Some(_), Some(container)) => drop(container.terminate()),
+            (Some(root), None) => {
+                // The pause keeps a new child from missing the signal.
+                tree::pause(root);
+                tree::signal(root, Signal::TERM);
+                tree::signal(root, Signal::CONT);
+            }
+        }
+    }
+
+    /// Applies an action unless the program has exited.
+    fn control(
+        &mut self,
+        on_tree: fn(Pid),
+        on_container: fn(&mut Container) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let started = Instant::now();
+        while let Some(root) = self.root() {
+            let Some(container) = &mut self.container else {
+                on_tree(root);
+                break;
+            };
+            match on_container(container) {
+                Err(_) if started.elapsed() < ENGINE_TIMEOUT => thread::sleep(Duration::from_millis(50)),
+                result => return result,
+            }
+        }
+        Ok(())
     }
 
     /// Returns the exit code, or `None` if a process still runs after the timeout.
@@ -80,7 +154,8 @@ impl Process {
     pub(super) fn kill(&mut self) -> io::Result<()> {
         drop(self.keeper.stdin.take());
         let survives = || io::Error::other("a process survived SIGKILL; does it belong to another user?");
-        self.wait(KILL_TIMEOUT)?.map(drop).ok_or_else(survives)
+        let timeout = if self.container.is_some() { ENGINE_TIMEOUT } else { KILL_TIMEOUT };
+        self.wait(timeout)?.map(drop).ok_or_else(survives)
     }
 
     /// The first and last lines of stdout and stderr.

@@ -1,7 +1,7 @@
-//! Receives reports on one loopback port for each client, and takes the time of each line.
+//! Receives reports on one port for each client, and takes the time of each line.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -35,8 +35,8 @@ impl Server {
         Ok(Self { runtime, reports: Arc::default(), line_timeout })
     }
 
-    pub(super) fn listen(&self, client: usize) -> io::Result<SocketAddr> {
-        let listener = self.runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
+    pub(super) fn listen(&self, host: Ipv4Addr, client: usize) -> io::Result<SocketAddr> {
+        let listener = self.runtime.block_on(TcpListener::bind((host, 0)))?;
         let address = listener.local_addr()?;
         let (reports, line_timeout) = (Arc::clone(&self.reports), self.line_timeout);
         self.runtime.spawn(async move {

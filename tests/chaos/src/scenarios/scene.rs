@@ -1,5 +1,6 @@
 //! The stage of a scenario: nodes, the ways of three clients to them, and what the clients and an operator can do.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
@@ -51,7 +52,7 @@ impl Scene {
         protections: Protections,
         program: &Path,
     ) -> Result<Self> {
-        let network = fleet::ways_to(&*fleet, CLIENTS)?;
+        let network = fleet::start_proxies(&*fleet, Ipv4Addr::LOCALHOST, CLIENTS)?;
         let scene = Self { network, fleet, protections, ttl, program: program.to_owned() };
         let builder = scene.builder(0)?.protections(Protections::default());
         drop(patiently(|| block_on(builder.clone().init()))?);

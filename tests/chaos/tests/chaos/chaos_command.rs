@@ -89,6 +89,17 @@ fn locks_in_files_withstand_all_that_can_be_done_to_their_clients() {
     a_run_is_good_on("file", "files of this machine");
 }
 
+#[test]
+fn built_in_clients_survive_a_sentinel_failover() {
+    let folder = tempfile::tempdir().unwrap();
+    let arguments =
+        ["--fleet", "sentinel", "--faults", "promote", "--clients", "2", "--for", "3s", "--ttl", "2s"];
+    let (code, stdout, stderr) = run(&arguments, folder.path());
+    assert_eq!(code, Some(0));
+    assert!(stdout.contains("3 sentinels") && stdout.contains("1 promote"), "{stdout}");
+    assert!(!stderr.contains("injection failed"));
+}
+
 /// In which run the faults find what is switched off is chance, that one does is not.
 #[test]
 fn a_run_without_a_safeguard_is_violated_and_shows_where() {

@@ -6,6 +6,7 @@ mod checks;
 mod client;
 mod process_only;
 mod refused;
+mod sentinel;
 mod stores;
 mod urls;
 

@@ -1,6 +1,7 @@
 //! Other people's programs under the tool.
 
 mod bugs;
+mod containers;
 mod errors;
 mod evidence;
 mod libraries;
@@ -8,3 +9,4 @@ mod postgres;
 mod processes;
 mod rules;
 mod run;
+mod sentinel;

@@ -17,6 +17,7 @@ use super::held::{Inlet, Mark, Part, queue};
 use super::leg::{Leg, Pending, Reader};
 use super::observer::Tap;
 use super::resp::Command;
+use super::route::Route;
 use super::scanner::Scanner;
 use super::tamper::{Deed, request};
 use super::way::{Conditions, Way};
@@ -28,12 +29,17 @@ const SILENCE: Duration = Duration::from_secs(1);
 const TICK: Duration = Duration::from_millis(1);
 
 /// Takes connections for as long as the network runs.
-pub(super) async fn accept(listener: TcpListener, way: Arc<Way>, new_tap: impl Fn() -> Tap) {
+pub(super) async fn accept(
+    listener: TcpListener,
+    way: Arc<Way>,
+    route: Arc<Route>,
+    new_tap: impl Fn() -> Tap,
+) {
     let mut connections = JoinSet::new();
     loop {
         match listener.accept().await {
             Ok((client, _)) => {
-                connections.spawn(serve(Arc::new(client), Arc::clone(&way), new_tap()));
+                connections.spawn(serve(Arc::new(client), Arc::clone(&way), Arc::clone(&route), new_tap()));
             }
             // Too many files are open: some may be closed soon.
             Err(_) => sleep(Duration::from_millis(10)).await,
@@ -47,7 +53,7 @@ enum End {
     Reset,
 }
 
-async fn serve(client: Arc<TcpStream>, way: Arc<Way>, tap: Tap) {
+async fn serve(client: Arc<TcpStream>, way: Arc<Way>, route: Arc<Route>, tap: Tap) {
     let _open = way.count_connection();
     let mut conditions = way.watch();
     let resets = conditions.borrow().resets;
@@ -55,7 +61,7 @@ async fn serve(client: Arc<TcpStream>, way: Arc<Way>, tap: Tap) {
     let end = tokio::select! {
         biased;
         _ = conditions.wait_for(|now| now.resets != resets) => End::Reset,
-        end = carry(&client, &way, &server, &tap) => end,
+        end = carry(&client, &way, &route, &server, &tap) => end,
     };
     if let End::Reset = end {
         let server = server.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
@@ -67,7 +73,13 @@ async fn serve(client: Arc<TcpStream>, way: Arc<Way>, tap: Tap) {
 }
 
 /// Passes on whatever comes, until the connection ends. The current server is kept where a reset finds it.
-async fn carry(client: &TcpStream, way: &Arc<Way>, server: &Mutex<Weak<TcpStream>>, tap: &Tap) -> End {
+async fn carry(
+    client: &TcpStream,
+    way: &Arc<Way>,
+    route: &Route,
+    server: &Mutex<Weak<TcpStream>>,
+    tap: &Tap,
+) -> End {
     if is_stillborn(client, way).await || client.set_nodelay(true).is_err() {
         return End::Closed;
     }
@@ -76,7 +88,7 @@ async fn carry(client: &TcpStream, way: &Arc<Way>, server: &Mutex<Weak<TcpStream
     let (replies, replies_out) = queue();
     tokio::select! {
         end = pass_replies(replies_out, client, way) => end,
-        end = pass_requests(requests_out, way, server, &replies, &is_opaque, tap) => end,
+        end = pass_requests(requests_out, way, route, server, &replies, &is_opaque, tap) => end,
         () = read_requests(client, way, &requests, &is_opaque, tap) => End::Closed,
     }
 }
@@ -127,6 +139,7 @@ async fn read_requests(client: &TcpStream, way: &Way, inlet: &Inlet, is_opaque: 
 async fn pass_requests(
     mut requests: UnboundedReceiver<Part>,
     way: &Arc<Way>,
+    route: &Route,
     server: &Mutex<Weak<TcpStream>>,
     replies: &Inlet,
     is_opaque: &Arc<AtomicBool>,
@@ -142,6 +155,7 @@ async fn pass_requests(
                 }
                 let late = begins.as_ref().map(|_| arrived);
                 let leads_to = gate(way, &mut conditions, late, |now| now.requests_are_cut).await;
+                let leads_to = route.destination(leads_to);
                 let leg = match &mut leg {
                     // A message is not divided between two servers.
                     Some(leg) if begins.is_none() || leg.address == leads_to => leg,
@@ -149,9 +163,15 @@ async fn pass_requests(
                         if let Some(leg) = leg.take() {
                             leg.answered().await;
                         }
-                        let begun =
-                            Leg::begin(leads_to, way, replies.clone(), Arc::clone(is_opaque), tap.clone())
-                                .await;
+                        let begun = Leg::begin(
+                            leads_to,
+                            way,
+                            route,
+                            replies.clone(),
+                            Arc::clone(is_opaque),
+                            tap.clone(),
+                        )
+                        .await;
                         let Ok(begun) = begun else { return End::Reset };
                         *server.lock().unwrap_or_else(PoisonError::into_inner) = begun.server();
                         leg.insert(begun)

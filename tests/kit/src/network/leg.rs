@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use super::held::{Inlet, Mark};
 use super::observer::Tap;
 use super::resp::Command;
+use super::route::{Route, Translator};
 use super::scanner::Scanner;
 use super::tamper::{Deed, Rewrite, rewrite_lines};
 use super::way::Way;
@@ -58,6 +59,7 @@ impl Leg {
     pub(super) async fn begin(
         address: Arc<str>,
         way: &Arc<Way>,
+        route: &Route,
         replies: Inlet,
         is_opaque: Arc<AtomicBool>,
         tap: Tap,
@@ -68,6 +70,7 @@ impl Leg {
         let reading = read_replies(
             Arc::clone(&server),
             Arc::clone(way),
+            route.translator(),
             replies,
             Arc::clone(&unanswered),
             is_opaque,
@@ -127,6 +130,7 @@ impl Unanswered {
 async fn read_replies(
     server: Arc<TcpStream>,
     way: Arc<Way>,
+    mut translator: Option<Translator>,
     inlet: Inlet,
     unanswered: Arc<Unanswered>,
     is_opaque: Arc<AtomicBool>,
@@ -139,7 +143,10 @@ async fn read_replies(
     let mut command = None;
     // A reply that is to be falsified is held back until it is complete.
     let mut withheld = Vec::new();
-    while let Some(chunk) = reader.next().await {
+    while let Some(mut chunk) = reader.next().await {
+        if let Some(translator) = &mut translator {
+            chunk = translator.translate(&chunk);
+        }
         let mut bytes = &chunk[..];
         while !bytes.is_empty() {
             let begins = scanner.is_between_messages().then(|| way.count());

@@ -10,10 +10,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-const TOOL: &str = env!("CARGO_BIN_EXE_redlock-chaos");
+pub(super) const TOOL: &str = env!("CARGO_BIN_EXE_redlock-chaos");
 
 /// Bash that connects to the tool, and defines `report` and `use_node`.
-const PRELUDE: &str = r#"
+pub(super) const PRELUDE: &str = r#"
 exec 3<>"/dev/tcp/${CHAOS_REPORT/://}"
 report() { echo "$*" >&3; read -r _ <&3; }
 use_node() { exec 4<>"/dev/tcp/${CHAOS_NODES/://}"; }

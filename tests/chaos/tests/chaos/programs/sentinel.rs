@@ -1,0 +1,34 @@
+//! Programs whose master is replaced by real sentinels.
+
+use std::path::Path;
+
+use redlock_testkit::python;
+
+use super::run::{Run, built, status};
+
+// Each run ends as soon as it has its evidence, so only a very busy machine needs the whole time.
+const OPTIONS: &str = "--fleet sentinel --for 3m --clients 2";
+
+#[test]
+fn a_plain_lock_fails_the_default_failover() {
+    let python = python::interpreter(Path::new(env!("CARGO_TARGET_TMPDIR"))).unwrap();
+    let program = [python.to_str().unwrap(), concat!(env!("CARGO_MANIFEST_DIR"), "/examples/sentinel.py")];
+    let result = Run::start(&format!("{OPTIONS} --fail-fast"), &program, &[]).expect(1, "failed");
+    assert_eq!(status(&result, "mutual_exclusion"), "failed");
+    assert!(result["faults"]["promote"].as_u64() >= Some(1));
+}
+
+#[test]
+fn redlock_run_passes_a_failover() {
+    built("redlock");
+    let program = [concat!(env!("CARGO_MANIFEST_DIR"), "/examples/client.sh")];
+    let options = format!("{OPTIONS} --faults promote --until-handovers 2");
+    assert_eq!(status(&Run::start(&options, &program, &[]).expect(0, "passed"), "token_order"), "passed");
+}
+
+#[test]
+fn the_manual_shows_the_tested_client() {
+    let client = include_str!("../../../examples/sentinel.py");
+    let setup = &client[client.find("addresses =").unwrap()..client.find("ttl =").unwrap()];
+    assert!(include_str!("../../../../../docs/chaos.md").contains(setup));
+}
