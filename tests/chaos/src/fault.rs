@@ -1,23 +1,31 @@
 //! The kinds of faults, their schedule and their injection.
 
 mod aim;
+mod classify;
 mod draw;
+mod effects;
 mod injection;
 mod limits;
 mod play;
 mod possible;
+mod refusals;
 mod schedule;
 mod span;
 mod steps;
 
 pub use aim::Holder;
-pub use injection::{ClientControl, Figures, HoldChange, HoldWatcher, Injection, Injector, Prolongation};
+pub use injection::{
+    ClientControl, Figures, HoldChange, HoldWatcher, Injection, Injector, LineWatcher, Prolongation,
+    ReportLine,
+};
 pub use play::{Progress, play};
 pub use possible::{check, possible};
+pub(crate) use refusals::Refusals;
 pub use schedule::{Plan, Scope, Store, left_out, schedule};
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// A kind of fault, as `--faults` names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -46,14 +54,14 @@ pub enum FaultKind {
     Clock,
     /// Node: its wall clock slews for a while, as fast as chrony may (8 %).
     Slew,
-    /// Ways between clients and nodes: nothing passes in one direction or both, for a while. Some partitions are
+    /// Network: nothing passes in one direction or both, for a while. Some partitions are
     /// splits, in which one client reaches a minority of the nodes, and the other clients reach the rest.
     Partition,
-    /// A way: the request arrives, its reply does not.
+    /// Network: the request arrives, its reply does not.
     ReplyLost,
-    /// A way: everything is late for a while.
+    /// Network: messages are late for a while.
     Delay,
-    /// A way: the connection is reset.
+    /// Network: the connection is reset.
     Reset,
     /// Client: SIGKILL, and another process in its place.
     ClientKill,
@@ -118,7 +126,7 @@ impl FaultKind {
         }
     }
 
-    /// Whether it lasts until it is undone; any other is over at once.
+    /// Whether the fault lasts until its repair.
     pub const fn lasts(self) -> bool {
         !matches!(
             self,
@@ -146,11 +154,16 @@ impl FaultKind {
         matches!(self, Self::ClientPause | Self::Stall)
     }
 
+    /// Whether it pauses or kills the processes of a client.
+    pub const fn signals_client(self) -> bool {
+        self.pauses_client() || matches!(self, Self::ClientKill)
+    }
+
     pub const fn moves_clock(self) -> bool {
         matches!(self, Self::Clock | Self::Slew)
     }
 
-    /// Whether a node goes on as before: it keeps its memory, answers, and takes writes.
+    /// Whether the node keeps its data, replies and accepts writes.
     pub const fn is_harmless(self) -> bool {
         matches!(self, Self::Replica | Self::Backup)
     }
@@ -171,4 +184,8 @@ impl FromStr for FaultKind {
             format!("there is no fault `{text}`; expected one of {names}")
         })
     }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

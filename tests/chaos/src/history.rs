@@ -33,6 +33,11 @@ pub(crate) fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
+/// Converts milliseconds to the unit of the events' times.
+pub(crate) const fn from_millis(millis: u64) -> u64 {
+    millis.saturating_mul(1_000_000)
+}
+
 /// The history of one run, with what it takes to repeat it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct History {
@@ -101,4 +106,14 @@ pub struct ProgramRun {
     pub commands: Option<usize>,
     /// Whether a signal ended `--check`.
     pub is_check_interrupted: bool,
+    /// Whether a fault needs [`RunEvent::TookEffect`] to count. Histories of earlier versions lack that event.
+    pub confirms_faults: bool,
+    /// Whether the program has sent `valid`.
+    pub reports_validity: bool,
+    /// The longest wait for a hold after the faults, in milliseconds.
+    pub recovery_timeout_millis: u64,
+    /// Whether the nodes refused the lock throughout that wait.
+    pub is_lock_stuck: bool,
+    /// The period of `--once-per`, in milliseconds.
+    pub once_per_millis: Option<u64>,
 }

@@ -1,13 +1,11 @@
 //! Checks a history for violations, and counts the evidence for each rule.
 //!
-//! All clients of a history read one clock, so that their events can be compared. Every rule rests on what is certain,
-//! so that it never complains about a history of correct locks; where a rule allows for something, it says so.
+//! All clients of a history read one clock, so their events can be compared. Each rule uses only certain facts, and
+//! its module names its tolerances.
 //!
-//! # What is certain
-//! * At the time of `Acquired`, and of every `Holds`, the client held the lock: the clock was read first, and the lock was
-//!   found valid afterwards; validity has no gaps. In between it held it, too.
-//! * A client that is stopped or killed writes nothing. What it wrote stands: that others find the lock free before the
-//!   validity that it wrote down has ended is as wrong as if it still ran. Rule by rule, see the modules.
+//! * The client held the lock from `Acquired` to the last `Holds`. It reads the clock before it checks the lock, and a
+//!   validity has no gaps.
+//! * A paused or killed client records nothing. Its last recorded validity still applies.
 
 mod check;
 mod evidence;
@@ -22,6 +20,8 @@ mod left;
 mod liveness;
 mod loss;
 mod majority;
+mod period;
+mod starvation;
 mod terms;
 mod updates;
 mod verdict;
@@ -49,9 +49,15 @@ pub fn evaluate(history: &History) -> Verdict {
     violations.extend(left::violations(history));
     violations.extend(form::violations(history));
     violations.extend(check::violations(history));
+    violations.extend(period::violations(&history.run, &indexed));
+    let is_doubtful = |violation: &mut Violation| starvation::explains(&history.run, &indexed, violation);
+    let doubtful: Vec<_> = violations.extract_if(.., is_doubtful).collect();
     let figures = figures::figures(history, &indexed);
     let rules = evidence::rules(&history.run, &indexed, &figures, &violations);
-    let missing_evidence = inconclusive::reason(&history.run, &indexed, &figures);
+    let missing_evidence = doubtful
+        .first()
+        .map(starvation::reason)
+        .or_else(|| inconclusive::reason(&history.run, &indexed, &figures));
     let interrupted_after = history.run.interrupted_after_millis.map(Duration::from_millis);
     Verdict { violations, rules, missing_evidence, interrupted_after, figures }
 }

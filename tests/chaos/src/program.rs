@@ -11,6 +11,7 @@ mod protocol;
 mod reporter;
 mod reports;
 mod server;
+mod starvation;
 mod tree;
 
 pub(crate) use container::DockerRun;
@@ -18,6 +19,7 @@ pub(crate) use copies::Copies;
 pub(crate) use pauses::time_to_stop;
 pub(crate) use process::{Invocation, Launcher};
 pub use reporter::Reporter;
+pub(crate) use starvation::Sampler;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

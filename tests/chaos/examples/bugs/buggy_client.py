@@ -262,7 +262,8 @@ class Client:
             remaining_ms = int(self.remaining() * 1000)
             self.report(f"valid {remaining_ms}")
             works_on = self.bug in ("never-steps-down", "work-outlasts-ttl", "reacquires-silently")
-            if remaining_ms < 2 * TICK * 1000 and not works_on:
+            # The next check comes after one step of work and a renewal that may time out.
+            if remaining_ms < (2 * TICK + self.ttl / 10) * 1000 and not works_on:
                 break
             time.sleep(TICK)
             self.ticks += 1

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use std::{env, thread};
@@ -11,11 +12,11 @@ use redlock_testkit::network::Protocol;
 
 use super::Result;
 use super::commands::CommandCounter;
-use super::session::{Clients, Session};
-use crate::fault::{ClientControl, Scope};
+use super::session::{Clients, Session, millis};
+use crate::fault::{ClientControl, Refusals, Scope};
 use crate::fleet;
 use crate::history::{Event, History, ProgramRun, RunEvent, Workload};
-use crate::program::{Copies, DockerRun, Invocation, Launcher, time_to_stop};
+use crate::program::{Copies, DockerRun, Invocation, Launcher, Sampler, time_to_stop};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The faults begin this long after the first sign of life, even if some clients have shown none.
@@ -27,6 +28,8 @@ struct Program<'a> {
     session: &'a Session<'a>,
     copies: Copies,
     commands: CommandCounter,
+    /// Observed from the end of the faults on.
+    refusals: OnceLock<Refusals>,
 }
 
 pub(super) fn run(session: &Session<'_>) -> Result<History> {
@@ -36,7 +39,7 @@ pub(super) fn run(session: &Session<'_>) -> Result<History> {
         launcher(session, &format!("client-{client}"), &addresses, command)
     });
     let copies = Copies::start(launchers.collect::<Result<_>>()?, session.plan.ttl, session.options.listen)?;
-    let program = Program { session, copies, commands: CommandCounter::default() };
+    let program = Program { session, copies, commands: CommandCounter::default(), refusals: OnceLock::new() };
     thread::scope(|scope| {
         let (_running, finished) = mpsc::channel();
         let program = &program;
@@ -68,12 +71,13 @@ pub(super) fn run(session: &Session<'_>) -> Result<History> {
 
 impl Program<'_> {
     fn supervise(&self, finished: &Receiver<()>) {
-        let mut last = redlock::Instant::now();
+        let (mut last, mut sampler) = (redlock::Instant::now(), Sampler::start());
         while finished.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             let now = redlock::Instant::now();
             if now.saturating_since(last) > POLL_INTERVAL + self.session.plan.ttl / 2 {
                 self.copies.record_stall(last.as_nanos(), now.as_nanos());
             }
+            self.copies.record_starvation(&mut sampler);
             last = now;
             self.copies.restart_exited();
         }
@@ -154,13 +158,19 @@ impl Program<'_> {
         }
     }
 
+    fn recovery_timeout(&self) -> Duration {
+        let Session { options, plan, .. } = self.session;
+        options.timeout + 3 * plan.max_ttl + options.once_per.unwrap_or_default()
+    }
+
     /// Waits for one more hold. Liveness stays untested after a signal, or if a holder keeps its lock.
     fn wait_for_recovery(&self) -> Result<()> {
         let session = self.session;
         session.progress.phase("faults repaired; waiting for the clients to recover");
+        self.refusals.get_or_init(|| Refusals::observe(&session.network));
         let faults_repaired = redlock::Instant::now();
         let (started, before) = (Instant::now(), self.copies.hold_count());
-        let timeout = session.options.timeout + 3 * session.plan.max_ttl;
+        let timeout = self.recovery_timeout();
         while before > 0 && self.copies.hold_count() == before && started.elapsed() < timeout {
             self.check_health()?;
             let is_kept = started.elapsed() > 2 * session.plan.ttl && !self.copies.holders().is_empty();
@@ -200,6 +210,14 @@ impl Program<'_> {
             wipes_majority: plan.scope == Scope::Majority && plan.kinds.iter().any(|kind| kind.loses_data()),
             commands: self.commands.count(),
             is_check_interrupted: false,
+            confirms_faults: true,
+            reports_validity: self.copies.reports_validity(),
+            recovery_timeout_millis: millis(self.recovery_timeout()),
+            is_lock_stuck: self
+                .refusals
+                .get()
+                .is_some_and(|all| all.prevent_quorum(self.recovery_timeout() / 2)),
+            once_per_millis: self.session.options.once_per.map(millis),
         }
     }
 }

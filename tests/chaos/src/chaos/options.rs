@@ -98,6 +98,9 @@ pub struct Options {
     /// How long to wait for a hold at the start, and again after the faults
     #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = duration, help_heading = "Your program")]
     pub timeout: Duration,
+    /// Require that each job starts at most once in this period, which must be at least two TTLs
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "program", help_heading = "Your program")]
+    pub once_per: Option<Duration>,
     /// Copy the program's output to stderr
     #[arg(long, requires = "program", help_heading = "Your program")]
     pub show_output: bool,
@@ -173,6 +176,13 @@ impl Options {
     pub(super) fn validate(&self) -> Result<(), String> {
         if self.ttl < Duration::from_millis(10) || self.longest_ttl() < self.ttl {
             return Err("--ttl must be at least 10ms, and at most --max-ttl".to_owned());
+        }
+        if self.once_per.is_some_and(|period| period < 2 * self.ttl) {
+            return Err(
+                "--once-per must be at least twice --ttl, because a start may be reported one TTL late; \
+                        lower --ttl"
+                    .to_owned(),
+            );
         }
         for file in self.report.iter().chain(&self.history) {
             if file.is_dir() || !Path::new(".").join(file).parent().is_some_and(Path::is_dir) {
@@ -278,6 +288,7 @@ impl Options {
             ("for", Some(time(self.length))),
             ("ttl", Some(time(self.ttl))),
             ("timeout", self.has_program().then(|| time(self.timeout))),
+            ("once-per", self.once_per.map(time)),
             ("max-ttl", self.max_ttl.map(time)),
             ("fleet", (fleet != "process").then(|| fleet.to_owned())),
             ("listen", (self.listen != Ipv4Addr::LOCALHOST).then(|| self.listen.to_string())),

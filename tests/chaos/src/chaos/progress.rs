@@ -57,6 +57,11 @@ impl Progress {
                 self.show(&format!("{kind}: {}{detail}", name(*target)));
             }
             RunEvent::Failed { why, .. } => self.show(&format!("injection failed: {why}")),
+            RunEvent::Evaded { client, .. } => {
+                self.warn(&format!(
+                    "client {client} kept working while it was paused or killed; the run cannot pass"
+                ));
+            }
             _ => {}
         }
     }

@@ -140,7 +140,7 @@ impl<'a> Session<'a> {
         // A long history takes long to check, and the next fault must wait for that.
         due.set(Instant::now() + EVALUATION_INTERVAL.max(started.elapsed() * 30));
         // Events that are not written yet may still excuse a violation of the other rules.
-        let is_final = |rule| matches!(rule, Rule::MutualExclusion | Rule::TokenOrder);
+        let is_final = |rule| matches!(rule, Rule::MutualExclusion | Rule::TokenOrder | Rule::OncePerPeriod);
         let violations = verdict.violations.iter().filter(|violation| is_final(violation.rule)).count();
         let handovers = verdict.figures.handovers;
         self.progress.evidence(handovers, violations);
@@ -171,6 +171,6 @@ impl<'a> Session<'a> {
     }
 }
 
-fn millis(duration: Duration) -> u64 {
+pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

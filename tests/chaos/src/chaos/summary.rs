@@ -81,6 +81,9 @@ impl Summary<'_> {
         if !self.not_injected().is_empty() {
             line(f, "not injected", self.not_injected().join(", "))?;
         }
+        if figures.faults_without_effect > 0 {
+            line(f, "without effect", count(figures.faults_without_effect, "more fault", "more faults"))?;
+        }
         if figures.faults_failed > 0 {
             line(f, "failed injections", figures.faults_failed)?;
         }
@@ -93,7 +96,11 @@ impl Summary<'_> {
         }
         if figures.late_overlaps > 0 {
             let overlaps = count(figures.late_overlaps, "overlap", "overlaps");
-            line(f, "late work", format!("{overlaps} after a pause or expiry; only fencing stops these"))?;
+            let cause = match figures.unexplained_overlaps {
+                0 => " after a pause or expiry; only fencing stops these".to_owned(),
+                unexplained => format!(", {unexplained} of them without a pause"),
+            };
+            line(f, "late work", overlaps + &cause)?;
         }
         match run.workload {
             Workload::BuiltIn => self.built_in_statistics(f),

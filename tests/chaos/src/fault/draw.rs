@@ -14,12 +14,12 @@ use super::schedule::{Plan, Scope};
 use crate::history::Target;
 
 /// One in so many faults may take a majority away.
-const BOLD: u32 = 8;
+const QUORUM_LOSS_ODDS: u32 = 8;
 
-/// By how much a clock jumps: anything between, small jumps as often as large ones.
+/// The range of clock jumps in seconds. Their distribution is logarithmic.
 const JUMPS: (f64, f64) = (0.005, 300.0);
 
-/// As fast as chrony may slew a clock, in millionths.
+/// The highest slew rate of chrony, in parts per million.
 const FASTEST: i32 = 80_000;
 
 pub(super) struct Draw<'a> {
@@ -36,8 +36,8 @@ impl<'a> Draw<'a> {
         items.shuffle(&mut self.random);
     }
 
-    pub(super) fn is_bold(&mut self) -> bool {
-        self.random.random_ratio(1, BOLD) && self.plan.scope != Scope::Minority
+    pub(super) fn may_break_quorum(&mut self) -> bool {
+        self.random.random_ratio(1, QUORUM_LOSS_ODDS) && self.plan.scope != Scope::Minority
     }
 
     /// A fault of this kind at any time. The kind must have a target.
@@ -50,7 +50,7 @@ impl<'a> Draw<'a> {
         Injection { id: 0, after, lasts, kind, target, figures }
     }
 
-    /// All that comes with a fault of this kind: mostly it is alone.
+    /// The parts of one fault. Most kinds have only one.
     pub(super) fn injections(&mut self, kind: FaultKind, limits: &Limits<'_>) -> Vec<Injection> {
         let first = self.injection(kind, limits);
         match kind {
@@ -114,8 +114,7 @@ impl<'a> Draw<'a> {
             .collect()
     }
 
-    /// The same for so many nodes, nearly at once, that the rest is no quorum; what comes as ever, if its kind does not affect nodes, or
-    /// several anyway.
+    /// The same fault on so many nodes, nearly at once, that no quorum is left. Other kinds are drawn as usual.
     pub(super) fn burst(&mut self, kind: FaultKind, limits: &Limits<'_>) -> Vec<Injection> {
         if matches!(kind, FaultKind::Outage | FaultKind::Backup) {
             return self.injections(kind, limits);
@@ -163,11 +162,11 @@ impl<'a> Draw<'a> {
             FaultKind::Outage => (limits.outage(), limits.outage() * 4 / 3),
             FaultKind::Pause | FaultKind::Full => (ttl / 10, ttl * 3 / 2),
             FaultKind::Replica => (ttl / 10, ttl * 3),
-            // Somebody sets it right again: a clock that stays far from the others' gives no tokens.
+            // The clock is corrected, because a node with a wrong clock issues no tokens.
             FaultKind::Clock | FaultKind::Slew => (max_ttl / 2, max_ttl * 3 / 2),
             FaultKind::Partition => (ttl / 5, ttl * 2),
             FaultKind::Delay => (ttl / 2, ttl * 3),
-            // Until then there is something to reply to, most likely.
+            // A client probably sends a command in that time.
             FaultKind::ReplyLost => (ttl / 2, ttl),
             FaultKind::ClientPause if self.random.random_ratio(2, 3) => (ttl * 11 / 10, ttl * 5 / 2),
             FaultKind::ClientPause => (ttl / 50, ttl * 4 / 5),

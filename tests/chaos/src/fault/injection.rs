@@ -15,14 +15,13 @@ use crate::history::{FaultId, Target};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Injection {
     pub id: FaultId,
-    /// When it begins, since the run's beginning.
+    /// The start, relative to the start of the run.
     pub after: Duration,
-    /// How long until it is undone; `None`: there is nothing to undo.
+    /// The time until the repair. `None` if the fault needs none.
     pub lasts: Option<Duration>,
     pub kind: FaultKind,
     /// The target. A network fault of a node or a client affects all of its proxies.
     pub target: Target,
-    /// How, where its kind leaves that open.
     pub figures: Figures,
 }
 
@@ -52,7 +51,7 @@ pub enum Figures {
 }
 
 impl Injection {
-    /// When it has been undone, since the run's beginning.
+    /// The time of the repair, relative to the start of the run.
     pub fn ends(&self) -> Duration {
         self.after + self.lasts.unwrap_or_default()
     }
@@ -118,12 +117,26 @@ pub enum HoldChange {
 /// A callback that runs before the client gets the reply to its report. It must not block.
 pub type HoldWatcher = Box<dyn Fn(&Holder, HoldChange) + Send>;
 
+/// The times of one reported line, on the clock of the history.
+#[derive(Debug, Clone, Copy)]
+pub struct ReportLine {
+    pub client: usize,
+    /// A time after the arrival of the line at which its sender was still connected.
+    pub at: u64,
+    pub connected_at: u64,
+    /// The time of the previous reply on the same connection, or 0.
+    pub last_ok: u64,
+}
+
+/// A callback for each reported line. It must not block.
+pub type LineWatcher = Box<dyn Fn(&ReportLine) + Send>;
+
 /// Controls the processes of the clients.
 pub trait ClientControl: Send + Sync {
     /// SIGSTOP.
     fn pause(&self, client: usize) -> io::Result<()>;
 
-    /// SIGCONT. Without effect on one that runs.
+    /// SIGCONT. A running client is not affected.
     fn resume(&self, client: usize) -> io::Result<()>;
 
     /// SIGKILL, and another process in its place.
@@ -140,6 +153,16 @@ pub trait ClientControl: Send + Sync {
     }
 
     fn watch_holds(&self, _watcher: HoldWatcher) {}
+
+    /// Returns `false` if the clients are no program, and so cannot report.
+    fn watch_lines(&self, _watcher: LineWatcher) -> bool {
+        false
+    }
+
+    /// Whether the clients report both tokens and validities.
+    fn reports_valid_tokens(&self) -> bool {
+        false
+    }
 
     /// Waits for a hold, and extends it within its validity. Returns `None` if that is not possible.
     fn prolong_next_hold(&self, _request: &Prolongation, _timeout: Duration) -> Option<Holder> {
@@ -163,7 +186,7 @@ impl fmt::Debug for Injector<'_> {
 }
 
 impl Injector<'_> {
-    /// Begins a fault, and returns once it has begun.
+    /// Injects a fault, and returns once it is in effect.
     pub fn begin(&self, injection: &Injection) -> Result<(), String> {
         match (injection.kind, &injection.figures) {
             (FaultKind::Kill | FaultKind::Amnesia | FaultKind::Outage, _) => {
@@ -209,7 +232,7 @@ impl Injector<'_> {
         }
     }
 
-    /// Undoes a fault that lasts, and returns once it is undone; does nothing about another.
+    /// Repairs a fault that lasts. Other faults are ignored.
     pub fn end(&self, injection: &Injection) -> Result<(), String> {
         match injection.kind {
             FaultKind::Kill | FaultKind::Outage => self.act(injection, Action::Start),
@@ -236,7 +259,7 @@ impl Injector<'_> {
         }
     }
 
-    /// Makes sure that a node runs after a fault that should have seen to it, and failed.
+    /// Repairs a fault whose injection or repair has failed.
     pub(super) fn revive(&self, injection: &Injection) -> Result<(), String> {
         match injection.kind {
             FaultKind::Power | FaultKind::Promote if self.fleet.can(Action::Start) => {
@@ -247,12 +270,14 @@ impl Injector<'_> {
     }
 
     fn act(&self, injection: &Injection, action: Action) -> Result<(), String> {
-        let Target::Node(node) = injection.target else { return Err(misses(injection, "a node")) };
+        let Target::Node(node) = injection.target else { return Err(wrong_target(injection, "a node")) };
         self.fleet.act(node, action).map_err(|error| error.to_string())
     }
 
     fn client(&self, injection: &Injection, act: impl FnOnce(usize) -> io::Result<()>) -> Result<(), String> {
-        let Target::Client(client) = injection.target else { return Err(misses(injection, "a client")) };
+        let Target::Client(client) = injection.target else {
+            return Err(wrong_target(injection, "a client"));
+        };
         act(client).map_err(|error| format!("client {client}: {error}"))
     }
 
@@ -264,7 +289,7 @@ impl Injector<'_> {
     }
 }
 
-fn misses(injection: &Injection, expected: &str) -> String {
+fn wrong_target(injection: &Injection, expected: &str) -> String {
     format!(
         "the fault `{}` cannot be injected into {:?}; expected {expected}",
         injection.kind, injection.target

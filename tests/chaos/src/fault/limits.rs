@@ -11,11 +11,11 @@ use super::span::{Span, most_at_once, sweep};
 use crate::fleet::Servers;
 use crate::history::Target;
 
-/// Between two faults of the same thing.
-const APART: Duration = Duration::from_millis(200);
+/// The least time between two faults of one target.
+const MIN_GAP: Duration = Duration::from_millis(200);
 
-/// How long the members of a store take to agree on a leader when one of them was away.
-const SETTLED: Duration = Duration::from_secs(2);
+/// The time that an ensemble needs to elect a leader.
+const ELECTION_TIME: Duration = Duration::from_secs(2);
 
 pub(super) struct Limits<'a> {
     plan: &'a Plan,
@@ -33,12 +33,12 @@ impl<'a> Limits<'a> {
         self.plan.nodes / 2 + 1
     }
 
-    /// No fault begins before.
+    /// The earliest start of a fault.
     pub(super) fn first(&self) -> Duration {
         (self.plan.length / 10).min(Duration::from_secs(1))
     }
 
-    /// Every fault has ended by then.
+    /// The latest end of a fault.
     pub(super) fn last(&self) -> Duration {
         self.plan.length - (self.plan.length / 10).min(Duration::from_secs(1))
     }
@@ -72,24 +72,23 @@ impl<'a> Limits<'a> {
         }
     }
 
-    /// So many nodes may be down while another one is restarted: a majority is up then. Where clocks are moved, the others must know
-    /// all tokens besides.
+    /// The most nodes that may be down while another one restarts. With wrong clocks, the rest must know all tokens.
     pub(super) fn most_down(&self) -> usize {
         let most = self.plan.nodes - self.quorum().min(self.plan.nodes);
         if self.moves_clocks { most.min(self.quorum().saturating_sub(2)) } else { most }
     }
 
-    /// How long nodes are down at least while another one is restarted: it forgets, is admitted without them, and then locks are given.
+    /// The shortest outage: the restarted node must be admitted and grant locks before the others return.
     pub(super) fn outage(&self) -> Duration {
         3 * (self.plan.max_ttl + self.margin())
     }
 
-    /// Whether a node counts as one without memory after such a fault. Members of a store have one another's.
+    /// Whether clients must assume that the node lost its data. The members of an ensemble replicate theirs.
     fn forgets(&self, kind: FaultKind) -> bool {
         self.plan.store.servers == Servers::Nodes && kind.may_lose_data()
     }
 
-    /// For clocks that are read now and then, TTLs that are rounded up, and whatever is slow.
+    /// A margin for periodic clock checks, rounded TTLs and a slow machine.
     pub(super) fn margin(&self) -> Duration {
         self.plan.max_ttl / 5 + Duration::from_millis(500) + 3 * self.plan.store.granularity
     }
@@ -99,13 +98,13 @@ impl<'a> Limits<'a> {
         self.plan.max_ttl + self.margin()
     }
 
-    /// For how long a majority may be away.
-    pub(super) fn longest_dark(&self) -> Duration {
+    /// The longest time without a quorum.
+    pub(super) fn longest_quorum_loss(&self) -> Duration {
         4 * (self.plan.max_ttl + self.margin())
     }
 
-    /// For how long a majority is there between two such spans.
-    pub(super) fn light(&self, one: Span, other: Span) -> Duration {
+    /// The least time with a quorum between two spans without one.
+    pub(super) fn recovery_between(&self, one: Span, other: Span) -> Duration {
         (2 * self.plan.max_ttl).max(one.length().max(other.length()) * 3 / 2)
     }
 
@@ -121,14 +120,16 @@ impl<'a> Limits<'a> {
             kind if self.forgets(kind) => self.plan.max_ttl + self.margin(),
             kind if kind.moves_clock() => 2 * self.plan.max_ttl + self.margin(),
             FaultKind::Reset => return None,
-            kind if Place::of(kind) == Place::Node && self.plan.store.servers == Servers::Members => SETTLED,
+            kind if Place::of(kind) == Place::Node && self.plan.store.servers == Servers::Members => {
+                ELECTION_TIME
+            }
             _ => Duration::ZERO,
         };
         Some((node, Span::new(injection.after, injection.ends() + after)))
     }
 
-    /// Whether these may be added. Only bold ones may take a majority away.
-    pub(super) fn admit(&self, new: &[Injection], placed: &[Injection], is_bold: bool) -> bool {
+    /// Whether the new faults fit. Only with `may_break_quorum` may they make a majority unavailable.
+    pub(super) fn admit(&self, new: &[Injection], placed: &[Injection], may_break_quorum: bool) -> bool {
         let is_in_time =
             |injection: &Injection| self.first() <= injection.after && injection.ends() <= self.last();
         let all = || placed.iter().chain(new);
@@ -139,12 +140,12 @@ impl<'a> Limits<'a> {
             })
             && self.clocks_are_in_bounds(new, all())
             && self.clients_are_left(new, all())
-            && self.nodes_are_left(new, placed, is_bold)
+            && self.nodes_are_left(new, placed, may_break_quorum)
     }
 
-    /// Whether two faults get into each other's way.
+    /// Whether two faults conflict.
     pub(super) fn collide(&self, one: &Injection, other: &Injection) -> bool {
-        let span = |injection: &Injection| Span::new(injection.after, injection.ends() + APART);
+        let span = |injection: &Injection| Span::new(injection.after, injection.ends() + MIN_GAP);
         if self.removes_holder(one, other) || self.removes_holder(other, one) {
             return true;
         }
@@ -203,7 +204,7 @@ impl<'a> Limits<'a> {
         most_at_once(&away.collect::<Vec<_>>()) < self.plan.clients
     }
 
-    fn nodes_are_left(&self, new: &[Injection], placed: &[Injection], is_bold: bool) -> bool {
+    fn nodes_are_left(&self, new: &[Injection], placed: &[Injection], may_break_quorum: bool) -> bool {
         let spans: Vec<_> =
             new.iter().filter_map(|injection| self.away(injection)).map(|(_, span)| span).collect();
         let (Some(from), Some(to)) =
@@ -211,8 +212,8 @@ impl<'a> Limits<'a> {
         else {
             return true;
         };
-        // Whatever is further away has no bearing on these.
-        let horizon = 3 * self.longest_dark();
+        // More distant faults cannot interact with the new ones.
+        let horizon = 3 * self.longest_quorum_loss();
         let near = Span::new(from.saturating_sub(horizon), to + horizon);
         let away: Vec<_> = placed
             .iter()
@@ -222,33 +223,35 @@ impl<'a> Limits<'a> {
             })
             .filter(|(_, span, _)| span.meets(near))
             .collect();
-        let dark = self.dark(&away);
+        let losses = self.quorum_losses(&away);
         let is_outage = new.iter().any(|injection| injection.kind == FaultKind::Outage);
-        let may_be_dark =
-            self.plan.scope != Scope::Minority && (is_bold || is_outage || self.plan.nodes == self.quorum());
-        let is_dark = |span: &Span| dark.iter().any(|dark| dark.meets(*span));
-        (may_be_dark || !spans.iter().any(is_dark))
-            && dark.iter().all(|span| span.length() <= self.longest_dark())
-            && dark.windows(2).all(|pair| pair[1].from - pair[0].to >= self.light(pair[0], pair[1]))
+        let may_lose_quorum = self.plan.scope != Scope::Minority
+            && (may_break_quorum || is_outage || self.plan.nodes == self.quorum());
+        let lacks_quorum = |span: &Span| losses.iter().any(|loss| loss.meets(*span));
+        (may_lose_quorum || !spans.iter().any(lacks_quorum))
+            && losses.iter().all(|span| span.length() <= self.longest_quorum_loss())
+            && losses
+                .windows(2)
+                .all(|pair| pair[1].from - pair[0].to >= self.recovery_between(pair[0], pair[1]))
             && (!self.moves_clocks || self.tokens_are_known(&away))
     }
 
-    /// The spans in which fewer than a quorum of nodes is there.
-    fn dark(&self, away: &[(usize, Span, bool)]) -> Vec<Span> {
-        let mut dark: Vec<Span> = Vec::new();
+    /// The spans without a quorum.
+    fn quorum_losses(&self, away: &[(usize, Span, bool)]) -> Vec<Span> {
+        let mut losses: Vec<Span> = Vec::new();
         for (moment, count, _) in sweep(away) {
-            let is_dark = count > self.plan.nodes - self.quorum();
-            match dark.last_mut() {
-                Some(last) if last.to == Duration::MAX && !is_dark => last.to = moment,
+            let lacks_quorum = count > self.plan.nodes - self.quorum();
+            match losses.last_mut() {
+                Some(last) if last.to == Duration::MAX && !lacks_quorum => last.to = moment,
                 Some(last) if last.to == Duration::MAX => {}
-                _ if is_dark => dark.push(Span::new(moment, Duration::MAX)),
+                _ if lacks_quorum => losses.push(Span::new(moment, Duration::MAX)),
                 _ => {}
             }
         }
-        dark
+        losses
     }
 
-    /// While a node has forgotten, N - quorum + 1 others are there whose counters it may go by.
+    /// Whether a node that lost its data can read the counters of N - quorum + 1 others.
     fn tokens_are_known(&self, away: &[(usize, Span, bool)]) -> bool {
         sweep(away).iter().all(|&(_, count, forgotten)| forgotten == 0 || count < self.quorum())
     }

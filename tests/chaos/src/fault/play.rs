@@ -10,33 +10,33 @@ use redlock_testkit::network::Network;
 
 use super::FaultKind;
 use super::aim::Aim;
+use super::effects::Effects;
 use super::injection::{Injection, Injector};
 use super::schedule::Plan;
 use super::steps::{Player, Steps};
 use crate::history::RunEvent;
 
-/// How often `stop` is looked at, and progress told.
-const LOOK: Duration = Duration::from_millis(50);
+/// The time between two checks of `stop`, and between two reports of the progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How often what could not be undone is tried again in the end, and how long apart.
-const TRIES: usize = 5;
-const APART: Duration = Duration::from_millis(200);
+/// The attempts at a failed repair at the end of a run.
+const REPAIR_ATTEMPTS: usize = 5;
+const REPAIR_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How far a run is.
+/// The progress of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress {
     pub elapsed: Duration,
-    /// Faults that have begun, or could not, or were left out.
+    /// The number of faults that were injected, failed or were skipped.
     pub started: usize,
     pub of: usize,
 }
 
-/// Plays a schedule until it is over or `stop` is set, and heals everything then, also after an error or a panic of `record`.
+/// Executes a schedule until its end or until `stop` is set. Repairs all faults, even after an error or a panic.
 ///
-/// Faults that cannot be done or undone are recorded ([`RunEvent::Failed`]), and the others go on. Where doing one takes long,
-/// the rest is put off by as much, so that the distances that the schedule keeps are kept; faults that would then begin
-/// after the end of the run are left out. Returns the faults that were injected, with their real targets, apart from
-/// those at a step.
+/// A failed injection or repair is recorded as [`RunEvent::Failed`], and the run continues. A slow one postpones the
+/// rest of the schedule, and faults beyond the end of the run are skipped. Returns the injected faults with their real
+/// targets, apart from those at a step.
 pub fn play(
     injector: &Injector<'_>,
     plan: &Plan,
@@ -45,61 +45,67 @@ pub fn play(
     stop: &AtomicBool,
     progress: &dyn Fn(Progress),
 ) -> Result<Vec<Injection>, String> {
-    let mut open = Open::new(injector);
-    let mut watch = Watch { started: Instant::now(), put_off: Duration::ZERO };
+    let effects = Effects::observe(injector, plan);
+    let progress = |now: Progress| {
+        effects.iter().for_each(|effects| effects.record(record));
+        progress(now);
+    };
+    let mut active = Active::new(injector, effects.as_ref());
+    let mut clock = Clock { started: Instant::now(), postponed: Duration::ZERO };
     let (mut aim, mut injected) = (Aim::new(injector, plan), Vec::new());
     let next_id = injections.iter().map(|injection| injection.id + 1).max().unwrap_or(0);
     let mut steps = Steps::new(injector, plan, next_id);
     let mut waiting: VecDeque<&Injection> = injections.iter().collect();
     waiting.make_contiguous().sort_by_key(|injection| injection.after);
     while let Some(at) =
-        [open.next_end(), waiting.front().map(|injection| injection.after)].into_iter().flatten().min()
+        [active.next_end(), waiting.front().map(|injection| injection.after)].into_iter().flatten().min()
     {
-        let tell = |elapsed| {
+        let notify = |elapsed| {
             progress(Progress { elapsed, started: injections.len() - waiting.len(), of: injections.len() });
         };
-        if !watch.sleep_until(at, stop, &tell) {
+        if !clock.sleep_until(at, stop, &notify) {
             break;
         }
         // A repair precedes an injection at the same time.
         let mut due = at;
-        if open.next_end() == Some(at) {
-            open.end(at, record);
+        if active.next_end() == Some(at) {
+            active.end(at, record);
         } else if let Some(&injection) = waiting.front().filter(|injection| injection.kind.waits_for_step()) {
             let is_stopped = || {
-                tell(watch.started.elapsed());
+                notify(clock.started.elapsed());
                 stop.load(Ordering::SeqCst)
             };
-            steps.run(injection, &mut Running { open: &mut open, record, is_stopped: &is_stopped });
+            steps.run(injection, &mut Running { active: &mut active, record, is_stopped: &is_stopped });
             due = injection.ends();
             waiting.pop_front();
         } else if let Some(injection) = waiting.pop_front() {
             let (injection, note) = aim.redirect(injection);
-            open.begin(&injection, note, record);
+            active.begin(&injection, note, record);
             injected.push(injection);
         }
-        watch.catch_up(due);
-        waiting.retain(|injection| injection.after == at || watch.put_off + injection.after <= plan.length);
+        clock.catch_up(due);
+        waiting.retain(|injection| injection.after == at || clock.postponed + injection.after <= plan.length);
     }
-    let tell = |elapsed| progress(Progress { elapsed, started: injections.len(), of: injections.len() });
-    watch.sleep_until(plan.length.saturating_sub(watch.put_off), stop, &tell);
-    open.heal(record)?;
+    let notify = |elapsed| progress(Progress { elapsed, started: injections.len(), of: injections.len() });
+    clock.sleep_until(plan.length.saturating_sub(clock.postponed), stop, &notify);
+    active.heal(record)?;
+    effects.iter().for_each(|effects| effects.record(record));
     Ok(injected)
 }
 
 struct Running<'a, 'b> {
-    open: &'a mut Open<'b>,
+    active: &'a mut Active<'b>,
     record: &'a dyn Fn(RunEvent),
     is_stopped: &'a dyn Fn() -> bool,
 }
 
 impl Player for Running<'_, '_> {
     fn begin(&mut self, injection: &Injection) {
-        self.open.begin(injection, None, self.record);
+        self.active.begin(injection, None, self.record);
     }
 
     fn end(&mut self, injection: &Injection) {
-        self.open.end(injection.ends(), self.record);
+        self.active.end(injection.ends(), self.record);
     }
 
     fn is_stopped(&mut self) -> bool {
@@ -107,18 +113,18 @@ impl Player for Running<'_, '_> {
     }
 }
 
-/// The schedule's time, which stands still while a fault takes long to do.
-struct Watch {
+/// The clock of the schedule, which stops during a slow injection.
+struct Clock {
     started: Instant,
-    put_off: Duration,
+    postponed: Duration,
 }
 
-impl Watch {
-    /// Whether it got there without being stopped.
-    fn sleep_until(&self, at: Duration, stop: &AtomicBool, tell: &dyn Fn(Duration)) -> bool {
-        let at = at + self.put_off;
+impl Clock {
+    /// Returns `false` if `stop` was set first.
+    fn sleep_until(&self, at: Duration, stop: &AtomicBool, notify: &dyn Fn(Duration)) -> bool {
+        let at = at + self.postponed;
         loop {
-            tell(self.started.elapsed());
+            notify(self.started.elapsed());
             if stop.load(Ordering::SeqCst) {
                 return false;
             }
@@ -126,45 +132,46 @@ impl Watch {
             if left.is_zero() {
                 return true;
             }
-            thread::sleep(left.min(LOOK));
+            thread::sleep(left.min(POLL_INTERVAL));
         }
     }
 
     /// Postpones the schedule if the step at this time ended late.
     fn catch_up(&mut self, at: Duration) {
-        let late = self.started.elapsed().saturating_sub(at + self.put_off);
-        if late > LOOK {
-            self.put_off += late;
+        let late = self.started.elapsed().saturating_sub(at + self.postponed);
+        if late > POLL_INTERVAL {
+            self.postponed += late;
         }
     }
 }
 
-/// Faults that are not undone yet. They are when this is dropped.
-struct Open<'a> {
+/// The faults in effect. Dropping this repairs them.
+struct Active<'a> {
     injector: &'a Injector<'a>,
-    /// To be undone at their times.
+    effects: Option<&'a Effects<'a>>,
+    /// The faults that wait for their repair.
     lasting: Vec<Injection>,
-    /// Those that could not be done or undone.
+    /// The faults whose injection or repair failed.
     broken: Vec<Injection>,
 }
 
-impl<'a> Open<'a> {
-    const fn new(injector: &'a Injector<'a>) -> Self {
-        Self { injector, lasting: Vec::new(), broken: Vec::new() }
+impl<'a> Active<'a> {
+    const fn new(injector: &'a Injector<'a>, effects: Option<&'a Effects<'a>>) -> Self {
+        Self { injector, effects, lasting: Vec::new(), broken: Vec::new() }
     }
 
-    /// When the first of them is to be undone.
+    /// The time of the next repair.
     fn next_end(&self) -> Option<Duration> {
         self.lasting.iter().map(Injection::ends).min()
     }
 
-    /// Does nothing to what an earlier fault has left broken.
+    /// Skips a target that an earlier fault has left broken.
     fn begin(&mut self, injection: &Injection, note: Option<String>, record: &dyn Fn(RunEvent)) {
         self.revive(record);
         if self.broken.iter().any(|broken| broken.target == injection.target) {
             return;
         }
-        // Whatever happens from here on, it will be undone.
+        // The fault is repaired even after a panic.
         self.broken.push(injection.clone());
         let details: Vec<_> =
             [injection.detail()].into_iter().chain(note).filter(|text| !text.is_empty()).collect();
@@ -174,7 +181,8 @@ impl<'a> Open<'a> {
             target: injection.target,
             detail: details.join(", "),
         });
-        let begun = self.injector.begin(injection);
+        let inject = || self.injector.begin(injection);
+        let begun = self.effects.map_or_else(inject, |effects| effects.begin(injection, inject));
         if begun.is_ok() {
             self.broken.pop();
             self.lasting.extend(injection.lasts.map(|_| injection.clone()));
@@ -195,6 +203,9 @@ impl<'a> Open<'a> {
     fn end(&mut self, by: Duration, record: &dyn Fn(RunEvent)) {
         let (injector, due): (_, Vec<_>) =
             (self.injector, self.lasting.extract_if(.., |injection| injection.ends() <= by).collect());
+        if let Some(effects) = self.effects {
+            due.iter().for_each(|injection| effects.end(injection));
+        }
         let results: Vec<_> = thread::scope(|scope| {
             let repairs: Vec<_> =
                 due.iter().map(|injection| scope.spawn(|| injector.end(injection))).collect();
@@ -203,8 +214,8 @@ impl<'a> Open<'a> {
                 .map(|repair| repair.join().unwrap_or_else(|panic| resume_unwind(panic)))
                 .collect()
         });
-        for (injection, undone) in due.into_iter().zip(results) {
-            match undone {
+        for (injection, result) in due.into_iter().zip(results) {
+            match result {
                 Ok(()) => record(RunEvent::Healed { id: injection.id }),
                 Err(why) => {
                     self.broken.push(injection.clone());
@@ -217,35 +228,35 @@ impl<'a> Open<'a> {
     fn heal(&mut self, record: &dyn Fn(RunEvent)) -> Result<(), String> {
         self.end(Duration::MAX, record);
         mend(self.injector.network);
-        for _ in 1..TRIES {
+        for _ in 1..REPAIR_ATTEMPTS {
             if self.revive(record).is_empty() {
                 return Ok(());
             }
-            thread::sleep(APART);
+            thread::sleep(REPAIR_INTERVAL);
         }
         match self.revive(record) {
-            still if still.is_empty() => Ok(()),
-            still => Err(format!("these faults could not be undone: {}", still.join("; "))),
+            errors if errors.is_empty() => Ok(()),
+            errors => Err(format!("these faults could not be undone: {}", errors.join("; "))),
         }
     }
 
-    /// Tries to undo what could not be undone before; returns what still cannot.
+    /// Retries the failed repairs, and returns the errors.
     fn revive(&mut self, record: &dyn Fn(RunEvent)) -> Vec<String> {
-        let mut still = Vec::new();
-        while let Some(injection) = self.broken.get(still.len()).cloned() {
+        let mut errors = Vec::new();
+        while let Some(injection) = self.broken.get(errors.len()).cloned() {
             match self.injector.revive(&injection) {
                 Ok(()) => {
-                    self.broken.remove(still.len());
+                    self.broken.remove(errors.len());
                     record(RunEvent::Healed { id: injection.id });
                 }
-                Err(why) => still.push(format!("{} of {:?}: {why}", injection.kind, injection.target)),
+                Err(why) => errors.push(format!("{} of {:?}: {why}", injection.kind, injection.target)),
             }
         }
-        still
+        errors
     }
 }
 
-impl Drop for Open<'_> {
+impl Drop for Active<'_> {
     fn drop(&mut self) {
         // Nothing is left here, unless `record` or `progress` panicked.
         for injection in self.lasting.drain(..).chain(self.broken.drain(..)) {

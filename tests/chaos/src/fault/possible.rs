@@ -1,23 +1,23 @@
-//! Which faults a fleet can have.
+//! The faults that a fleet supports.
 
 use redlock_testkit::network::Protocol;
 
 use super::FaultKind;
 use crate::fleet::{Action, Fleet};
 
-/// The kinds of faults that can be done with this fleet.
+/// The kinds of faults that this fleet supports.
 pub fn possible(fleet: &dyn Fleet) -> Vec<FaultKind> {
-    let has_ways = fleet.protocol().is_some();
+    let has_proxies = fleet.protocol().is_some();
     let has_steps = fleet.protocol() == Some(Protocol::Resp);
     let can = |kind: &FaultKind| {
         needs(*kind).iter().all(|action| fleet.can(*action))
-            && (has_ways || !is_of_ways(*kind))
+            && (has_proxies || !is_network_fault(*kind))
             && (has_steps || !kind.waits_for_step())
     };
     FaultKind::ALL.into_iter().filter(can).collect()
 }
 
-/// Whether all of these kinds can be done with this fleet.
+/// Returns an error unless the fleet supports all of these kinds.
 pub fn check(fleet: &dyn Fleet, kinds: &[FaultKind]) -> Result<(), String> {
     let possible = possible(fleet);
     let list = |kinds: &[FaultKind]| kinds.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(", ");
@@ -34,7 +34,7 @@ pub fn check(fleet: &dyn Fleet, kinds: &[FaultKind]) -> Result<(), String> {
 }
 
 /// Whether this is a network fault.
-const fn is_of_ways(kind: FaultKind) -> bool {
+const fn is_network_fault(kind: FaultKind) -> bool {
     matches!(kind, FaultKind::Partition | FaultKind::ReplyLost | FaultKind::Delay | FaultKind::Reset)
 }
 

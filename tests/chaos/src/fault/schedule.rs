@@ -10,13 +10,13 @@ use super::injection::Injection;
 use super::limits::{Limits, Place};
 use crate::fleet::Servers;
 
-/// More faults than that are not drawn, however long the run is.
+/// The most faults of a run.
 const MOST: usize = 2_000;
 
-/// How often a place is drawn for a fault that is not the first of its kind.
+/// The attempts to place a fault that is not the first of its kind.
 const TRIES: usize = 8;
 
-/// How many places are tried for the first of a kind.
+/// The attempts to place the first fault of a kind.
 const PLACES: u32 = 400;
 
 /// Each fault at a step is repeated after this many TTLs, unless there are no other faults.
@@ -34,7 +34,7 @@ pub struct Plan {
     pub nodes: usize,
     pub store: Store,
     pub clients: usize,
-    /// How long the run lasts; every fault has ended a moment before.
+    /// The duration of the run. All faults end shortly before it.
     pub length: Duration,
     pub ttl: Duration,
     /// The longest TTL, which quarantines last.
@@ -61,7 +61,7 @@ pub struct Store {
     pub servers: Servers,
     /// The wire protocol, as far as the proxies parse it.
     pub protocol: Protocol,
-    /// In what they count TTLs, if not exactly: what is meant to outlast a lock takes a little longer then.
+    /// The resolution of the TTLs. A fault that must outlast a lock allows for it.
     pub granularity: Duration,
 }
 
@@ -74,15 +74,11 @@ impl Store {
 ///
 /// - Each kind is injected at least once if it fits. [`left_out`] lists the others.
 /// - No target has two conflicting faults: no dead node is killed, and no proxy is cut twice.
-/// - A majority of nodes is there to vote, but for short spans now and then with longer ones between them. A node is not there
-///   while it is down, stopped or cut off, in quarantine since it has forgotten, or until its clock is trusted again; a member of a
-///   store, until the others have taken it in again.
-/// - In any span of the longest TTL and a margin, the clocks of fewer than a quorum are moved, be it at once or slowly:
-///   nothing is promised for a quorum of clocks that goes wrong together.
-/// - Any number of nodes may forget at once; where clocks are moved too, only so many that the others know all tokens. Where
-///   neither memories nor clocks can be relied on, no order of tokens is promised.
-/// - Now and then as many nodes as may be are down for long, and another one is restarted meanwhile: a majority is up, and after a
-///   while there, too.
+/// - A quorum is available, apart from short spans with longer gaps between them. A node is unavailable while it is
+///   down, paused, cut off or in quarantine, until its clock is trusted, and until its ensemble has a leader.
+/// - Within the longest TTL and a margin, fewer than a quorum of clocks jump or slew.
+/// - Any number of nodes may lose their data at once. If clocks are wrong too, the others must know all tokens.
+/// - During an outage, the largest possible minority is down while another node restarts.
 /// - A fault at a step overlaps no other fault.
 /// - One client at least is neither stopped nor cut off, if there are several.
 pub fn schedule(plan: &Plan) -> Vec<Injection> {
@@ -140,7 +136,7 @@ pub fn left_out(plan: &Plan, injections: &[Injection]) -> Vec<FaultKind> {
     plan.kinds.iter().filter(is_missing).copied().collect()
 }
 
-/// How many faults are drawn; not all find a place.
+/// The number of faults to draw. Some of them will not fit.
 fn wanted(plan: &Plan) -> usize {
     let wanted = plan.length.as_millis() / plan.interval.as_millis().max(1);
     usize::try_from(wanted).unwrap_or(MOST).min(MOST)
@@ -204,16 +200,16 @@ fn place_splits(
     draw.shuffle(&mut order);
     for _ in 0..count.min(room as usize).max(1) {
         // Half of an even number of nodes leaves no majority.
-        let is_bold = plan.nodes.is_multiple_of(2) && plan.scope != Scope::Minority;
+        let may_break_quorum = plan.nodes.is_multiple_of(2) && plan.scope != Scope::Minority;
         let mut candidates = (0..8 * TRIES).map(|_| draw.split(&order, limits));
-        let found = candidates.find(|split| limits.admit(split, injections, is_bold));
+        let found = candidates.find(|split| limits.admit(split, injections, may_break_quorum));
         injections.extend(found.into_iter().flatten());
         // The nodes take turns, so that the majority lacks each of them at some time.
         order.rotate_left(plan.nodes / 2);
     }
 }
 
-/// Anywhere; if that fails, wherever there is room.
+/// Tries random times first, and then searches the whole run.
 fn place_first(kind: FaultKind, limits: &Limits<'_>, draw: &mut Draw<'_>, injections: &mut Vec<Injection>) {
     for _ in 0..TRIES {
         let drawn = draw.injections(kind, limits);
@@ -236,17 +232,17 @@ fn place_first(kind: FaultKind, limits: &Limits<'_>, draw: &mut Draw<'_>, inject
 }
 
 fn place(kind: FaultKind, limits: &Limits<'_>, draw: &mut Draw<'_>, injections: &mut Vec<Injection>) {
-    let is_bold = draw.is_bold();
+    let may_break_quorum = draw.may_break_quorum();
     // An outage occupies nodes for so long that few other faults would fit.
-    if kind == FaultKind::Outage && !is_bold {
+    if kind == FaultKind::Outage && !may_break_quorum {
         return;
     }
     for _ in 0..TRIES {
-        let drawn = match is_bold {
+        let drawn = match may_break_quorum {
             true => draw.burst(kind, limits),
             false => draw.injections(kind, limits),
         };
-        if limits.admit(&drawn, injections, is_bold) {
+        if limits.admit(&drawn, injections, may_break_quorum) {
             return injections.extend(drawn);
         }
     }

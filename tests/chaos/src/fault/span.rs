@@ -1,4 +1,4 @@
-//! Spans of time in which nodes or clients are away.
+//! Spans of time in which nodes or clients are unavailable.
 
 use std::time::Duration;
 
@@ -23,16 +23,16 @@ impl Span {
     }
 }
 
-/// How many different nodes or clients are in such a span at once, at most.
+/// The most nodes or clients that are in a span at the same time.
 pub(super) fn most_at_once(spans: &[(usize, Span)]) -> usize {
     let spans: Vec<_> = spans.iter().map(|&(one, span)| (one, span, false)).collect();
     sweep(&spans).into_iter().map(|(_, count, _)| count).max().unwrap_or(0)
 }
 
-/// At each moment at which that changes: how many different ones are in a span, and how many of those are marked.
+/// Returns the time of each change, the number of targets in a span, and the number of marked ones.
 pub(super) fn sweep(spans: &[(usize, Span, bool)]) -> Vec<(Duration, usize, usize)> {
     let size = spans.iter().map(|(one, ..)| one + 1).max().unwrap_or(0);
-    // Spans that touch are at once: what begins comes first.
+    // Spans that touch count as overlapping, so a start sorts before an end.
     let begins = spans.iter().map(|&(one, span, marked)| (span.from, false, one, marked));
     let ends = spans.iter().map(|&(one, span, marked)| (span.to, true, one, marked));
     let mut changes: Vec<_> = begins.chain(ends).collect();

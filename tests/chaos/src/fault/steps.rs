@@ -3,19 +3,23 @@
 //! Each takes the first client that reaches the step. The next hold is extended, so that it is still open when
 //! the late message or the stalled client arrives.
 
-mod classify;
 mod tracker;
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-use self::tracker::{Caught, Step, Tracker};
+use self::tracker::{Caught, Role, Step, Tracker};
 use super::{FaultKind, Figures, Injection, Injector, Plan, Prolongation};
 use crate::history::{FaultId, Target};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The longest time between two checks for the end of the run.
 const SLICE: Duration = Duration::from_millis(50);
+
+/// The number of stalls before an acquire in a row. Another client can take the lock first, and so spoil one.
+const ACQUIRE_STALLS: usize = 3;
+/// The time for a release or a reply to pass the proxies.
+const ROUND_TRIP: Duration = Duration::from_millis(10);
 
 /// The part of a running schedule that a fault at a step uses.
 pub(super) trait Player {
@@ -46,14 +50,61 @@ impl<'a> Steps<'a> {
 
     /// Injects and repairs a fault. Nothing is recorded unless a client reaches the step in time.
     pub(super) fn run(&mut self, planned: &Injection, player: &mut dyn Player) {
-        let ttl = self.plan.ttl;
         let step = match planned.kind {
             FaultKind::LateGrant => Step::Grant,
             FaultKind::LateRelease => Step::Release,
             _ => Step::GrantOrCheck,
         };
+        let role = self.run_at(step, planned, player);
+        if planned.kind != FaultKind::Stall {
+            return;
+        }
+        if role != Some(Role::Renewal) && self.tracker.has_seen_renewal() {
+            let again = self.with_new_id(planned);
+            self.run_at(Step::Renewal, &again, player);
+        }
+        // Without `valid`, the stall would excuse the token.
+        if self.injector.clients.reports_valid_tokens() {
+            for _ in 0..ACQUIRE_STALLS {
+                let again = self.with_new_id(planned);
+                self.stall_before_acquire(&again, player);
+            }
+        }
+    }
+
+    fn with_new_id(&mut self, planned: &Injection) -> Injection {
+        self.next_id += 1;
+        Injection { id: self.next_id - 1, ..planned.clone() }
+    }
+
+    /// Lets a whole hold of another client pass between an acquire and the commands before it.
+    fn stall_before_acquire(&self, planned: &Injection, player: &mut dyn Player) {
+        if player.is_stopped() {
+            return;
+        }
+        let patience = self.plan.ttl / 2;
+        let trap = self.tracker.arm(Step::Acquire);
+        let Some(caught) = wait(player, Instant::now() + patience, || trap.caught()) else { return };
+        let figures = Figures::Step(caught.description.clone());
+        let injection = Injection { target: Target::Client(caught.client), figures, ..planned.clone() };
+        player.begin(&injection);
+        // The next holder may have begun its attempt before the stalled client.
+        let is_overtaken = || self.tracker.entries_since(&caught) >= 2 && self.tracker.is_free();
+        wait(player, caught.at + patience, || is_overtaken().then_some(()));
+        thread::sleep(ROUND_TRIP);
+        drop(trap);
+        // The client's timeout may be over, so its replies must be waiting when it resumes.
+        thread::sleep(ROUND_TRIP);
+        player.end(&injection);
+    }
+
+    /// Returns the role of the message at which a client was caught.
+    fn run_at(&mut self, step: Step, planned: &Injection, player: &mut dyn Player) -> Option<Role> {
+        let ttl = self.plan.ttl;
+        // A renewal needs a long hold, which may have to begin first.
+        let patience = if step == Step::Renewal { 3 * ttl } else { ttl * 3 / 2 };
         let trap = self.tracker.arm(step);
-        let Some(caught) = wait(player, Instant::now() + ttl * 3 / 2, || trap.caught()) else { return };
+        let caught = wait(player, Instant::now() + patience, || trap.caught())?;
         let figures = Figures::Step(caught.description.clone());
         let injection = Injection { target: Target::Client(caught.client), figures, ..planned.clone() };
         player.begin(&injection);
@@ -65,12 +116,12 @@ impl<'a> Steps<'a> {
             wait(player, caught.at + ttl * 9 / 8, || None::<()>);
         }
         if planned.kind == FaultKind::Stall && self.is_lock_stuck(&caught) && !player.is_stopped() {
-            let (id, kind, figures) = (self.next_id, FaultKind::ClientKill, Figures::None);
-            player.begin(&Injection { id, kind, figures, lasts: None, ..injection });
-            self.next_id += 1;
+            let (kind, figures) = (FaultKind::ClientKill, Figures::None);
+            player.begin(&Injection { kind, figures, lasts: None, ..self.with_new_id(&injection) });
         }
         drop(trap);
         player.end(&injection);
+        Some(caught.role)
     }
 
     fn wait_for_next_holder(&self, caught: &Caught, player: &mut dyn Player) {
@@ -83,7 +134,7 @@ impl<'a> Steps<'a> {
     fn is_lock_stuck(&self, caught: &Caught) -> bool {
         self.plan.kinds.contains(&FaultKind::ClientKill)
             && self.injector.clients.reports_holds()
-            && !self.tracker.has_entered_since(caught)
+            && self.tracker.entries_since(caught) == 0
     }
 }
 

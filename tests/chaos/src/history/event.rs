@@ -81,10 +81,13 @@ pub enum ClientEvent {
         hold: HoldId,
         from: u64,
     },
-    /// A program reported its hold from then until the event's time, too long after a pause to be excused.
+    /// A program reported its hold from then until the event's time, too long after a pause or an expiry to be excused.
     StillHolds {
         hold: HoldId,
         from: u64,
+        /// Whether the validity that the program had reported was over.
+        #[serde(default)]
+        is_expired: bool,
     },
     /// The tool withheld an `ok` from then until the event's time, which extended the hold.
     Delayed {
@@ -174,7 +177,11 @@ pub enum RunEvent {
     },
     /// The fault was repaired. An instant fault has no such event.
     Healed { id: FaultId },
-    /// A fault could not be done, or undone.
+    /// The fault was seen to reach a program.
+    TookEffect { id: FaultId },
+    /// The client kept working although this fault had paused or killed its processes.
+    Evaded { id: FaultId, client: usize },
+    /// A fault could not be injected or repaired.
     Failed { id: FaultId, why: String },
     /// From now on there are no faults any more: everybody must get every lock.
     #[serde(rename = "calm")]

@@ -8,7 +8,7 @@ use crate::text::count;
 
 /// The pairs of successive holds in which a lock passed to a competing client while a fault was in effect.
 pub(super) fn handovers<'s, 'h>(run: &Run, indexed: &'s IndexedHistory<'h>) -> Vec<[&'s Hold<'h>; 2]> {
-    let faults = indexed.faults.iter().filter(|fault| !fault.failed);
+    let faults = indexed.faults.iter().filter(|fault| fault.counts());
     let faults = Intervals::new(faults.map(|fault| (fault.at, end_of_effect(run, indexed, fault))).collect());
     let is_evidence = |[first, next]: &[&Hold<'_>; 2]| {
         let is_contested = first.client != next.client || next.wanted_at < first.certain_until;
@@ -61,7 +61,17 @@ pub(super) fn rules(
             ),
             (Rule::NothingLeft, indexed.faults_repaired.map_or(0, |_| run.nodes.len()), "node", "inspected"),
         ]),
-        Workload::Program(_) => rules.push((Rule::DataCheck, indexed.checks, "run", "of --check")),
+        Workload::Program(program) => {
+            if program.once_per_millis.is_some() {
+                rules.push((
+                    Rule::OncePerPeriod,
+                    figures.handovers,
+                    "start",
+                    "by another client under faults",
+                ));
+            }
+            rules.push((Rule::DataCheck, indexed.checks, "run", "of --check"));
+        }
     }
     if found.iter().any(|violation| violation.rule == Rule::WellFormed) {
         rules.push((Rule::WellFormed, figures.acquired, "hold", "recorded"));
@@ -81,7 +91,7 @@ pub(super) fn rules(
 
 /// A restart that outlasts the lock is harmless for any library. That happens on a busy machine.
 pub(super) fn was_wiped_during_hold(run: &Run, indexed: &IndexedHistory<'_>) -> bool {
-    let is_wipe = |fault: &&Fault<'_>| !fault.failed && fault.kind.parse().is_ok_and(FaultKind::loses_data);
+    let is_wipe = |fault: &&Fault<'_>| fault.counts() && fault.kind.parse().is_ok_and(FaultKind::loses_data);
     let wipes: Vec<_> = indexed.faults.iter().filter(is_wipe).collect();
     let held =
         Intervals::new(indexed.holds.iter().map(|hold| (hold.acquired_at, hold.certain_until)).collect());

@@ -1,20 +1,13 @@
-//! No two clients hold the same name at a time, and none gets what is promised to another.
-//! Only readers may overlap each other.
+//! No two clients hold the same name at a time, or acquire it within another's validity. Readers may overlap readers.
 //!
-//! A hold lasts from `Acquired` to
-//! * the last `Holds` if it was released, or lost for another reason than expiry: what came after it is not certain. Above
-//!   all, a client hears of such a loss a moment after the nodes have let others in;
-//! * a [`LEAD`] before its validity's end if that is how it was lost: the library releases nothing earlier. The client may have
-//!   been stopped all the while;
-//! * a [`LEAD`] before the last validity that was written down if its process was killed before it had come to an end. Renewals only
-//!   move the end on, so that what was written is never too late;
-//! * the last `Holds` if its end is not known yet: a loss may have to be written down still.
+//! A hold lasts from `Acquired` to:
+//! * the last `Holds`, if it was released, is still open, or was lost without an expiry. A client learns of such a
+//!   loss only after the nodes have granted the lock again;
+//! * [`LEAD`] before the end of its validity, if it expired. The library releases nothing earlier;
+//! * [`LEAD`] before the end of its last recorded validity, if its process was killed. Renewals only extend it.
 //!
-//! Every hold begins at a time when it was held for certain. So if one begins before an earlier one has ended, both were held then, or
-//! the later one was let in although the earlier one's validity had not ended.
-//!
-//! One false alarm remains: a process that is killed between a loss other than expiry and its record, which takes
-//! one thread waking another, looks like one that was killed while it held the lock.
+//! One false alarm remains: a process that is killed between a loss and the record of that loss looks like a killed
+//! holder.
 
 use super::indexed::{Hold, IndexedHistory, LEAD, holder};
 use super::{Rule, Violation};
@@ -26,7 +19,7 @@ pub(super) fn violations(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
     indexed.continued.iter().for_each(|hold| names.entry(hold.name).or_default().push(hold));
     for (name, mut holds) in names {
         holds.sort_by_key(|hold| hold.acquired_at);
-        // Of those before, the one that lasts longest.
+        // The earlier hold that ends last.
         let mut latest: Option<Lasting<'_, '_>> = None;
         let mut latest_writer = latest;
         for hold in holds.into_iter().map(|hold| Lasting { hold, end: end(indexed, hold) }) {
@@ -44,7 +37,7 @@ pub(super) fn violations(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
     violations
 }
 
-/// A hold, and when it ends: nobody else may have the lock before.
+/// A hold, and the earliest time at which another client may have its lock.
 #[derive(Clone, Copy)]
 struct Lasting<'a, 'h> {
     hold: &'a Hold<'h>,
@@ -69,9 +62,12 @@ fn violation(name: &str, earlier: Lasting<'_, '_>, later: Lasting<'_, '_>) -> Vi
             until if until > from => format!(", and both held it for at least {}", between(from, until)),
             _ => String::new(),
         };
-        let still_held = "still held it long after a pause";
-        let began = if second.is_continued { still_held } else { "acquired it" };
-        let held = if first.is_continued { still_held } else { "held it" };
+        let still_held = |hold: &Hold<'_>| match hold.is_expired {
+            true => "still worked long after its validity",
+            false => "still held it long after a pause",
+        };
+        let began = if second.is_continued { still_held(second) } else { "acquired it" };
+        let held = if first.is_continued { still_held(first) } else { "held it" };
         let (first, second) = (holder(first), holder(second));
         format!("two holders of {name}: {second} {began} while {first} {held}{both}")
     } else {

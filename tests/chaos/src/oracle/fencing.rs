@@ -1,8 +1,7 @@
 //! A later holder has a greater fencing token. The tokens of readers have no order among themselves.
 //!
-//! The order is that of `Acquired`. Where no two holds overlap, it is the order in which the lock was acquired: had the later
-//! one been acquired first, it would have been held from then on until its event, and so while the other one was held. Holds
-//! without a token (fencing is off) are passed over.
+//! Holds are ordered by `Acquired`, which is the order of their grants unless they overlap. Holds without a token are
+//! skipped.
 
 use super::indexed::{Hold, IndexedHistory, holder};
 use super::{Rule, Violation};

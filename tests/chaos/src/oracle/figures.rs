@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::indexed::{Added, IndexedHistory, Sets};
+use super::indexed::{Added, Effect, IndexedHistory, Sets};
 use super::{Figures, OwnLocks, Percentiles, Terms, Updates, evidence, late_work, liveness, majority};
 use crate::history::{ELECTION, Event, History, Write, is_own_lock};
 use crate::text::loss_reason;
@@ -14,13 +14,16 @@ pub(super) fn figures(history: &History, indexed: &IndexedHistory<'_>) -> Figure
     let lengths =
         shared().map(|hold| between(hold.acquired_at, hold.late_until.unwrap_or(hold.certain_until)));
     let uncovered = indexed.late_work.iter().filter(|work| work.is_whole_hold);
+    let effective = || indexed.faults.iter().filter(|fault| fault.effect == Effect::Seen);
     Figures {
         acquired: indexed.entries().count(),
         handovers: evidence::handovers(&history.run, indexed).len(),
         late_overlaps: late_work::overlapping(indexed).len(),
+        unexplained_overlaps: late_work::unexplained(&history.run, indexed).len(),
         given_up: indexed.given_up,
         lost: count(indexed.holds.iter().filter_map(|hold| hold.lost.map(|loss| loss_reason(loss.why)))),
-        faults: count(indexed.faults.iter().map(|fault| fault.kind)),
+        faults: count(effective().map(|fault| fault.kind)),
+        faults_without_effect: indexed.faults.iter().filter(|fault| !fault.failed && !fault.counts()).count(),
         faults_failed: indexed.faults_failed,
         waits: percentiles(shared().map(|hold| between(hold.wanted_at, hold.acquired_at))),
         holds: percentiles(lengths.chain(uncovered.map(|work| between(work.from, work.to)))),

@@ -1,19 +1,20 @@
-//! The history makes sense: nobody releases what it has not acquired.
-//!
-//! A history that does not is no evidence of anything; without this rule, one in which acquisitions are missing would be good.
+//! The events of each hold are in a possible order. Without this rule, a history with missing acquires would pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Rule, Violation};
-use crate::history::{ClientEvent, Event, History, HoldId, RunEvent, Write};
+use crate::history::{ClientEvent, Event, History, HoldId, RunEvent, Workload, Write};
 
 pub(super) fn violations(history: &History) -> Vec<Violation> {
     let mut form = Form::default();
     for event in &history.events {
         match event {
+            // A reported hold can outlive a restart if a daemon reports it.
+            Event::Client { client, what: ClientEvent::Started { .. }, .. }
+                if history.run.workload != Workload::BuiltIn && form.processes.contains_key(client) => {}
             Event::Client { at, client, what } => {
                 if *client >= history.run.clients {
-                    form.wrong(*at, *client, None, &format!("is not one of {}", history.run.clients));
+                    form.reject(*at, *client, None, &format!("is not one of {}", history.run.clients));
                 }
                 form.client(*at, *client, what);
             }
@@ -58,10 +59,10 @@ impl<'h> Form<'h> {
             return;
         }
         let Some(process) = self.processes.get_mut(&client) else {
-            return self.wrong(at, client, None, "does something before it has started");
+            return self.reject(at, client, None, "does something before it has started");
         };
         if process.ended && !matches!(what, ClientEvent::Starved { .. }) {
-            return self.wrong(at, client, None, "does something after it has ended");
+            return self.reject(at, client, None, "does something after it has ended");
         }
         let problem = match what {
             ClientEvent::Started { .. } => None,
@@ -89,22 +90,24 @@ impl<'h> Form<'h> {
             _ => what.hold().and_then(|hold| Some((Some(hold), process.step(at, hold, what)?))),
         };
         if let Some((hold, problem)) = problem {
-            self.wrong(at, client, hold, problem);
+            self.reject(at, client, hold, problem);
         }
     }
 
     fn run(&mut self, at: u64, what: &RunEvent) {
         match what {
             RunEvent::Fault { id, .. } if !self.faults.insert(*id) => {
-                self.say(at, format!("fault {id} began twice"), Vec::new());
+                self.report(at, format!("fault {id} began twice"), Vec::new());
             }
             RunEvent::Healed { id } if !self.faults.contains(id) => {
-                self.say(at, format!("fault {id} was healed and had not begun"), Vec::new());
+                self.report(at, format!("fault {id} was healed and had not begun"), Vec::new());
             }
             RunEvent::FaultsRepaired => self.faults_repaired = true,
             RunEvent::Sets { .. } => self.sets = true,
             RunEvent::Fault { .. }
             | RunEvent::Healed { .. }
+            | RunEvent::TookEffect { .. }
+            | RunEvent::Evaded { .. }
             | RunEvent::Failed { .. }
             | RunEvent::Checked { .. }
             | RunEvent::LeftKey { .. } => {}
@@ -113,7 +116,7 @@ impl<'h> Form<'h> {
 
     fn finish(mut self, at: u64) -> Vec<Violation> {
         if self.faults_repaired && !self.sets && self.accepted {
-            self.say(
+            self.report(
                 at,
                 "the resource was updated, and what it had in the end is missing".to_owned(),
                 Vec::new(),
@@ -122,19 +125,19 @@ impl<'h> Form<'h> {
         self.violations
     }
 
-    fn wrong(&mut self, at: u64, client: usize, hold: Option<HoldId>, problem: &str) {
+    fn reject(&mut self, at: u64, client: usize, hold: Option<HoldId>, problem: &str) {
         let of = hold.map_or_else(String::new, |hold| format!(" (its hold {hold})"));
         let holds = hold.map(|hold| (client, hold)).into_iter().collect();
-        self.say(at, format!("client {client} {problem}{of}"), holds);
+        self.report(at, format!("client {client} {problem}{of}"), holds);
     }
 
-    fn say(&mut self, at: u64, detail: String, holds: Vec<(usize, HoldId)>) {
+    fn report(&mut self, at: u64, detail: String, holds: Vec<(usize, HoldId)>) {
         self.violations.push(Violation { rule: Rule::WellFormed, detail, span: (at, at), holds });
     }
 }
 
 impl Process {
-    /// Takes a hold one step on; says what is wrong with that.
+    /// Applies an event to a hold, and returns its error.
     fn step(&mut self, at: u64, hold: HoldId, what: &ClientEvent) -> Option<&'static str> {
         use HoldState::{GivenUp, Held, Released, Releasing, Wanted};
         let state = self.holds.get(&hold).copied();

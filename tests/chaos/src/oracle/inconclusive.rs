@@ -1,30 +1,58 @@
 //! Explains why a run cannot pass even without a violation, and says what to change.
 
-use super::indexed::IndexedHistory;
+use super::indexed::{Effect, IndexedHistory};
 use super::{Figures, evidence, late_work, liveness};
-use crate::history::{ProgramRun, Run, Workload};
+use crate::fault::FaultKind;
+use crate::history::{ProgramRun, Run, Target, Workload};
 use crate::text::count;
 
 /// A run that only `--check` evaluates needs this many faults, and this many commands after the first of them.
 const MIN_FAULTS: usize = 3;
 const MIN_COMMANDS: usize = 10;
-/// Fewer unexplained late overlaps can come from scheduling delays that are too short to be recorded.
-const MIN_LATE_OVERLAPS: usize = 5;
 
 pub(super) fn reason(run: &Run, indexed: &IndexedHistory<'_>, figures: &Figures) -> Option<String> {
     let Workload::Program(program) = &run.workload else { return few_handovers(run, indexed, figures) };
-    let faults = indexed.faults.iter().filter(|fault| !fault.failed).count();
+    let faults = indexed.faults.iter().filter(|fault| fault.counts()).count();
     if program.connected == 0 {
         Some("the program never connected to the nodes in REDLOCK_NODES".to_owned())
     } else if program.is_check_interrupted {
         Some("the data check did not finish".to_owned())
+    } else if let Some(client) = evading_client(indexed) {
+        Some(format!(
+            "client {client} kept working while it was paused or killed, so its work runs outside the program's \
+             processes; start the service itself in the foreground, or leave client-kill, client-pause and stall \
+             out of --faults"
+        ))
+    } else if faults == 0 && figures.faults_without_effect > 0 || bypasses_nodes(indexed) {
+        Some(format!(
+            "{} had no visible effect; the program must keep sending its lock commands to the addresses in \
+             REDLOCK_NODES, and not to servers that it learns from them",
+            count(figures.faults_without_effect, "fault", "faults")
+        ))
     } else if faults == 0 {
         Some("no fault was injected; run for longer with --for".to_owned())
     } else if indexed.names.is_empty() && indexed.checks > 0 {
         without_reports(run, program, faults)
     } else {
-        with_reports(run, program, indexed, figures).or_else(|| few_handovers(run, indexed, figures))
+        with_reports(run, program, indexed).or_else(|| few_handovers(run, indexed, figures))
     }
+}
+
+fn evading_client(indexed: &IndexedHistory<'_>) -> Option<usize> {
+    indexed.faults.iter().find_map(|fault| match (fault.effect, fault.target) {
+        (Effect::Evaded, Target::Client(client)) => Some(client),
+        _ => None,
+    })
+}
+
+/// Whether several faults of nodes or proxies were injected, and none took effect. Faults of clients alone would
+/// then pass a lock that is kept elsewhere.
+fn bypasses_nodes(indexed: &IndexedHistory<'_>) -> bool {
+    let of_nodes = || {
+        let injected = indexed.faults.iter().filter(|fault| !fault.failed);
+        injected.filter(|fault| !fault.kind.parse().is_ok_and(FaultKind::signals_client))
+    };
+    of_nodes().count() >= MIN_FAULTS && !of_nodes().any(|fault| fault.counts())
 }
 
 fn without_reports(run: &Run, program: &ProgramRun, faults: usize) -> Option<String> {
@@ -47,19 +75,9 @@ fn without_reports(run: &Run, program: &ProgramRun, faults: usize) -> Option<Str
     }
 }
 
-fn with_reports(
-    run: &Run,
-    program: &ProgramRun,
-    indexed: &IndexedHistory<'_>,
-    figures: &Figures,
-) -> Option<String> {
-    let late = late_work::unexplained(run, indexed);
-    if late >= MIN_LATE_OVERLAPS && late * 3 >= figures.acquired {
-        Some(format!(
-            "{late} of {} holds overlapped another one without a pause: the work outlasts the lock's validity; \
-             renew the lock or raise the TTL",
-            figures.acquired
-        ))
+fn with_reports(run: &Run, program: &ProgramRun, indexed: &IndexedHistory<'_>) -> Option<String> {
+    if let Some(reason) = late_work::reason(run, indexed) {
+        Some(reason)
     } else if liveness::idle_since(indexed).is_some() {
         Some(
             "no client acquired a lock after the faults; a periodic job needs a period below --timeout"

@@ -1,24 +1,26 @@
 //! Indexes a history by its holds and processes.
 
+mod reader;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::fault::FaultKind;
-use crate::history::{ClientEvent, Event, FaultId, History, HoldId, RunEvent, Target, Write};
+use crate::history::{FaultId, History, HoldId, Target, Write};
 
-/// A loss by expiry is reported, and what is left on the nodes released, this much before the validity ends.
+/// The library reports an expiry, and releases its keys, this long before the validity ends.
 pub(super) const LEAD: Duration = Duration::from_millis(1);
 
 /// The input of the rules.
 #[derive(Default)]
 pub(super) struct IndexedHistory<'h> {
-    /// Every acquisition that succeeded, by the time of that.
+    /// The successful acquires, sorted by time.
     pub(super) holds: Vec<Hold<'h>>,
-    /// The parts of holds that went on too long after a pause. Only mutual exclusion applies to them.
+    /// The parts of holds that went on too long after a pause or an expiry. Only mutual exclusion applies to them.
     pub(super) continued: Vec<Hold<'h>>,
     pub(super) given_up: usize,
     pub(super) processes: Vec<Process<'h>>,
-    /// Of every client, when it did not get the CPU.
+    /// The intervals in which each client waited for a CPU.
     pub(super) starved: BTreeMap<usize, Vec<(u64, u64)>>,
     pub(super) faults: Vec<Fault<'h>>,
     pub(super) faults_failed: usize,
@@ -30,18 +32,17 @@ pub(super) struct IndexedHistory<'h> {
 }
 
 /// Work of a program that its lock did not cover.
+#[derive(Clone, Copy)]
 pub(super) struct LateWork<'h> {
     pub(super) client: usize,
     pub(super) name: &'h str,
     pub(super) shared: bool,
-    /// The start of its hold.
-    pub(super) entered: u64,
     pub(super) from: u64,
     pub(super) to: u64,
     /// Whether no part of the hold was covered.
     pub(super) is_whole_hold: bool,
-    /// Whether the tool delayed an `ok` of the hold.
-    pub(super) was_delayed: bool,
+    /// The interval in which the tool delayed an `ok` of the hold.
+    pub(super) delay: Option<(u64, u64)>,
 }
 
 /// A lock that was held.
@@ -55,15 +56,17 @@ pub(super) struct Hold<'h> {
     pub(super) wanted_at: u64,
     pub(super) acquired_at: u64,
     pub(super) token: Option<u64>,
-    /// When it was last held for certain.
+    /// The last time at which the lock was held for certain.
     pub(super) certain_until: u64,
-    /// As it was last written down.
+    /// The end of the last recorded validity.
     pub(super) valid_until: u64,
     /// The end of its late work.
     pub(super) late_until: Option<u64>,
     /// Whether this is a part of a hold after a pause, which begins at `acquired_at`.
     pub(super) is_continued: bool,
-    /// When the work of a leader went on last beyond its term.
+    /// Whether that part lies after the reported validity.
+    pub(super) is_expired: bool,
+    /// The last time at which a leader worked beyond its term.
     pub(super) worked_at: Option<u64>,
     pub(super) lost: Option<Loss<'h>>,
     pub(super) released_at: Option<u64>,
@@ -88,10 +91,10 @@ pub(super) struct Added<'h> {
 pub(super) struct Process<'h> {
     pub(super) client: usize,
     pub(super) ended_at: Option<u64>,
-    /// Another one has taken its place: it is dead.
+    /// Whether the process was killed and replaced.
     pub(super) is_replaced: bool,
     pub(super) acquired: Vec<(&'h str, u64)>,
-    /// The last that it gave up of each name, and why.
+    /// The last error for each name.
     pub(super) given_up: BTreeMap<&'h str, &'h str>,
 }
 
@@ -102,6 +105,22 @@ pub(super) struct Fault<'h> {
     pub(super) at: u64,
     pub(super) healed_at: Option<u64>,
     pub(super) failed: bool,
+    pub(super) effect: Effect,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Effect {
+    Unseen,
+    Seen,
+    /// The client kept working during this pause or kill, or during another one.
+    Evaded,
+}
+
+impl Fault<'_> {
+    /// Whether the fault was injected, and reached the clients.
+    pub(super) fn counts(&self) -> bool {
+        !self.failed && self.effect == Effect::Seen
+    }
 }
 
 /// The final content of the resource.
@@ -123,7 +142,7 @@ impl Sets<'_> {
 }
 
 impl Loss<'_> {
-    /// Whether the validity had come to its end, and nothing else had gone wrong.
+    /// Whether the lock was lost only because its validity ended.
     pub(super) fn is_expiry(&self) -> bool {
         matches!(self.why, "Expired" | "RenewLimit")
     }
@@ -131,33 +150,50 @@ impl Loss<'_> {
 
 impl<'h> IndexedHistory<'h> {
     pub(super) fn of(history: &'h History) -> Self {
-        let mut indexed = Reader::default();
-        for event in &history.events {
-            match event {
-                Event::Client { at, client, what } => indexed.client(*at, *client, what),
-                Event::Run { at, what } => indexed.run(*at, what),
+        let mut indexed = reader::read(history);
+        indexed.holds.sort_by_key(|hold| (hold.acquired_at, hold.token));
+        let evaded = indexed.faults.iter().filter(|fault| fault.effect == Effect::Evaded);
+        let evading: Vec<_> = evaded.map(|fault| fault.target).collect();
+        for fault in &mut indexed.faults {
+            if evading.contains(&fault.target) && fault.kind.parse().is_ok_and(FaultKind::signals_client) {
+                fault.effect = Effect::Evaded;
             }
         }
-        let mut indexed = indexed.indexed;
-        indexed.holds.sort_by_key(|hold| (hold.acquired_at, hold.token));
         indexed
     }
 
-    /// When a client could do at the latest what was due at `due`, and was done at `done`: then, or as soon as it got the CPU again
-    /// after that. That it did not get it, it has noted itself, or the run has noted that it stopped it.
+    /// The injected pauses of a client.
+    pub(super) fn pauses(&self, client: usize) -> impl Iterator<Item = (u64, u64)> {
+        let is_pause = move |fault: &&Fault<'_>| {
+            fault.target == Target::Client(client)
+                && fault.effect != Effect::Evaded
+                && fault.kind.parse().is_ok_and(FaultKind::pauses_client)
+        };
+        self.faults.iter().filter(is_pause).map(|fault| (fault.at, fault.healed_at.unwrap_or(u64::MAX)))
+    }
+
+    /// The time that a client waited for a CPU within an interval.
+    pub(super) fn starved_time(&self, client: usize, from: u64, to: u64) -> u64 {
+        let all = self.starved.get(&client).map_or(&[][..], Vec::as_slice);
+        // The intervals are sorted by their ends, and can overlap.
+        let ending_later = &all[all.partition_point(|&(_, end)| end <= from)..];
+        let (mut total, mut counted_from) = (0, to);
+        for &(start, end) in ending_later.iter().rev() {
+            total += end.min(counted_from).saturating_sub(start.max(from));
+            counted_from = counted_from.min(start);
+        }
+        total
+    }
+
+    /// The earliest time at which a client could run, for an action that was due at `due` and happened at `done`.
     pub(super) fn could_run_at(&self, client: usize, due: u64, done: u64) -> u64 {
         let starved = self.starved.get(&client).into_iter().flatten().copied();
-        let is_stopped = |fault: &&Fault<'_>| {
-            fault.kind.parse().is_ok_and(FaultKind::pauses_client) && fault.target == Target::Client(client)
-        };
-        let stopped = self.faults.iter().filter(is_stopped);
-        let stopped = stopped.map(|fault| (fault.at, fault.healed_at.unwrap_or(u64::MAX)));
         // The interval lasted until the due time, or began between that and the completion.
-        let hindered = starved.chain(stopped).filter(|(from, to)| *from <= done && *to >= due);
+        let hindered = starved.chain(self.pauses(client)).filter(|(from, to)| *from <= done && *to >= due);
         hindered.map(|(_, to)| to).fold(due, u64::max)
     }
 
-    /// The process that came last, of every client.
+    /// The last process of each client.
     pub(super) fn last_processes(&self) -> impl Iterator<Item = &Process<'h>> {
         let last: BTreeMap<usize, &Process<'h>> =
             self.processes.iter().map(|process| (process.client, process)).collect();
@@ -185,155 +221,10 @@ impl<'h> IndexedHistory<'h> {
     }
 }
 
-/// A history, read up to some event.
-#[derive(Default)]
-struct Reader<'h> {
-    indexed: IndexedHistory<'h>,
-    current: BTreeMap<usize, usize>,
-    /// The name and the start of each acquisition.
-    wants: BTreeMap<(usize, HoldId), (&'h str, u64)>,
-    /// The acquisitions that ask for a shared lock.
-    readers: BTreeSet<(usize, HoldId)>,
-    delayed: BTreeSet<(usize, HoldId)>,
-    holds: BTreeMap<(usize, HoldId), usize>,
-}
-
-impl<'h> Reader<'h> {
-    fn client(&mut self, at: u64, client: usize, what: &'h ClientEvent) {
-        if let ClientEvent::Started { .. } = what {
-            if let Some(before) = self.current.insert(client, self.indexed.processes.len()) {
-                self.indexed.processes[before].is_replaced = true;
-            }
-            let (acquired, given_up) = (Vec::new(), BTreeMap::new());
-            let process = Process { client, ended_at: None, is_replaced: false, acquired, given_up };
-            self.indexed.processes.push(process);
-            return;
-        }
-        // One that has not started is a matter of form.
-        let Some(&process) = self.current.get(&client) else { return };
-        match what {
-            ClientEvent::Started { .. } => {}
-            ClientEvent::Wants { hold, name, shared } => {
-                self.readers.extend(shared.then_some((process, *hold)));
-                self.indexed.names.insert(name);
-                self.wants.insert((process, *hold), (name, at));
-            }
-            ClientEvent::GaveUp { hold, why } => {
-                self.indexed.given_up += 1;
-                if let Some((name, _)) = self.wants.get(&(process, *hold)) {
-                    self.indexed.processes[process].given_up.insert(name, why);
-                }
-            }
-            ClientEvent::Acquired { hold, token, valid_until } => {
-                let Some(new) = self.new_hold(process, *hold, at) else { return };
-                self.indexed.processes[process].acquired.push((new.name, at));
-                self.holds.insert((process, *hold), self.indexed.holds.len());
-                self.indexed.holds.push(Hold { token: *token, valid_until: *valid_until, ..new });
-            }
-            ClientEvent::StillHolds { hold, from } => {
-                let Some(new) = self.new_hold(process, *hold, *from) else { return };
-                self.indexed.continued.push(Hold { certain_until: at, is_continued: true, ..new });
-            }
-            ClientEvent::Delayed { hold, .. } => {
-                self.delayed.insert((process, *hold));
-            }
-            ClientEvent::Holds { hold, valid_until } => self.with(process, *hold, |hold| {
-                hold.certain_until = hold.certain_until.max(at);
-                hold.valid_until = hold.valid_until.max(*valid_until);
-            }),
-            ClientEvent::Lost { hold, why, valid_until } => self.with(process, *hold, |hold| {
-                hold.lost = Some(Loss { at, why, valid_until: *valid_until });
-            }),
-            ClientEvent::Works { hold } => self.with(process, *hold, |hold| hold.worked_at = Some(at)),
-            ClientEvent::Releases { hold } => self.with(process, *hold, |hold| hold.released_at = Some(at)),
-            ClientEvent::Released { .. } => {}
-            ClientEvent::LateWork { hold, from } => {
-                let key = (process, *hold);
-                let Some(&(name, entered)) = self.wants.get(&key) else { return };
-                self.with(process, *hold, |hold| hold.late_until = Some(at));
-                self.indexed.late_work.push(LateWork {
-                    client,
-                    name,
-                    shared: self.readers.contains(&key),
-                    entered,
-                    from: *from,
-                    to: at,
-                    is_whole_hold: !self.holds.contains_key(&key),
-                    was_delayed: self.delayed.contains(&key),
-                });
-            }
-            ClientEvent::Added { hold, element, fenced, unfenced } => self.with(process, *hold, |hold| {
-                hold.added.push(Added { at, element, fenced: *fenced, unfenced: *unfenced });
-            }),
-            ClientEvent::Starved { from } => {
-                self.indexed.starved.entry(client).or_default().push((*from, at));
-            }
-            ClientEvent::Ended => self.indexed.processes[process].ended_at = Some(at),
-        }
-    }
-
-    fn new_hold(&self, process: usize, id: HoldId, at: u64) -> Option<Hold<'h>> {
-        let &(name, wanted_at) = self.wants.get(&(process, id))?;
-        Some(Hold {
-            client: self.indexed.processes[process].client,
-            process,
-            id,
-            name,
-            shared: self.readers.contains(&(process, id)),
-            wanted_at,
-            acquired_at: at,
-            token: None,
-            certain_until: at,
-            valid_until: at,
-            late_until: None,
-            is_continued: false,
-            worked_at: None,
-            lost: None,
-            released_at: None,
-            added: Vec::new(),
-        })
-    }
-
-    fn with(&mut self, process: usize, hold: HoldId, change: impl FnOnce(&mut Hold<'h>)) {
-        if let Some(&index) = self.holds.get(&(process, hold)) {
-            change(&mut self.indexed.holds[index]);
-        }
-    }
-
-    fn run(&mut self, at: u64, what: &'h RunEvent) {
-        match what {
-            RunEvent::Fault { id, kind, target, .. } => {
-                let fault = Fault { id: *id, kind, target: *target, at, healed_at: None, failed: false };
-                self.indexed.faults.push(fault);
-            }
-            RunEvent::Healed { id } => {
-                for fault in self.indexed.faults.iter_mut().filter(|fault| fault.id == *id) {
-                    fault.healed_at = Some(at);
-                }
-            }
-            RunEvent::Failed { id, .. } => {
-                self.indexed.faults_failed += 1;
-                self.indexed
-                    .faults
-                    .iter_mut()
-                    .filter(|fault| fault.id == *id)
-                    .for_each(|fault| fault.failed = true);
-            }
-            RunEvent::Checked { .. } => self.indexed.checks += 1,
-            RunEvent::FaultsRepaired => self.indexed.faults_repaired = Some(at),
-            RunEvent::Sets { fenced, unfenced } => {
-                let set = |elements: &'h Vec<String>| elements.iter().map(String::as_str).collect();
-                self.indexed.sets = Some(Sets { at, fenced: set(fenced), unfenced: set(unfenced) });
-            }
-            RunEvent::LeftKey { .. } => {}
-        }
-    }
-}
-
-/// How late one thread of a process may run that gets the CPU otherwise: also covers starvation too short to be noted.
+/// The tolerance for scheduling delays that are too short to be recorded.
 pub(super) const ALLOWANCE: u64 = 100_000_000;
 
-/// For people: a client's number and its token.
+/// Names the client of a hold, with its token.
 pub(super) fn holder(hold: &Hold<'_>) -> String {
     let role = if hold.shared { " as a reader" } else { "" };
     match hold.token {

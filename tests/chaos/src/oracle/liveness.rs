@@ -1,11 +1,7 @@
-//! With a majority of nodes up, every client gets its lock after two of the longest TTL at most; and after the faults, every lock.
+//! Clients acquire locks while a majority of the nodes is healthy, and after the faults.
 //!
-//! For the first part each client has a lock that nobody else wants, so that nothing but the nodes can keep it waiting. From when
-//! a majority has been up for that long ([`majority`]) it gets the lock at once: [`PROMPT`] is for a machine that is busy. So it is found
-//! too if the nodes stop to give locks although nothing has happened to them.
-//!
-//! The second part is evaluated only where the run says that there are no faults any more. The locks are all that anybody has wanted, but
-//! for those that others have for themselves.
+//! Each built-in client has an uncontested lock, so only the nodes can keep it waiting. It must acquire that lock
+//! within [`PROMPT`] once a [`majority`] has recovered. After the faults, each client must acquire every contested lock.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +11,7 @@ use super::{Rule, Violation, majority};
 use crate::history::{ClientEvent, Event, History, HoldId, Workload, is_own_lock, nanos, own_lock};
 use crate::text::between;
 
-/// How long it may take a client to get a lock that nobody else wants. Half of the longest TTL where that is more.
+/// The time limit for an uncontested acquire, unless half of the longest TTL is more.
 const PROMPT: Duration = Duration::from_secs(1);
 
 /// The round trips that a client may need on top of [`PROMPT`], although a majority is up.
@@ -32,7 +28,7 @@ pub(super) fn violations(history: &History, indexed: &IndexedHistory<'_>) -> Vec
         return nobody_enters(indexed).into_iter().collect();
     }
     let mut violations = slow_waits(history, indexed);
-    violations.extend(in_the_end(indexed));
+    violations.extend(after_faults(indexed));
     violations
 }
 
@@ -63,7 +59,7 @@ pub(super) struct Wait {
     pub(super) client: usize,
     hold: HoldId,
     pub(super) from: u64,
-    /// When it got the lock, gave up, or died; otherwise the history's end.
+    /// The time of the acquire, the failure or the kill. Otherwise the end of the history.
     pub(super) to: u64,
 }
 
@@ -78,7 +74,7 @@ pub(super) fn waits(history: &History) -> Vec<Wait> {
                 continue;
             }
             ClientEvent::Acquired { hold, .. } | ClientEvent::GaveUp { hold, .. } => Some(*hold),
-            // Another process has taken its place.
+            // The process was replaced.
             ClientEvent::Started { .. } => None,
             _ => continue,
         };
@@ -129,8 +125,8 @@ fn slow_waits(history: &History, indexed: &IndexedHistory<'_>) -> Vec<Violation>
     violations
 }
 
-/// Clients that do not get every lock, or do not end, when there are no faults any more.
-fn in_the_end(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
+/// Clients that miss a lock or do not exit after the faults.
+fn after_faults(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
     let Some(faults_repaired) = indexed.faults_repaired else { return Vec::new() };
     let mut violations = Vec::new();
     for process in indexed.last_processes() {

@@ -1,9 +1,7 @@
 //! A holder is notified of its loss before the validity ends.
 //!
-//! The time of the event is when the thread that waited for it ran. It can run late for two reasons that are no fault of the
-//! library: the whole process did not get the CPU (it noted that as `Starved`, or the run noted that it stopped it), or that one
-//! thread was not its turn yet. For the first, the time counts from when the process ran again; for the second,
-//! [`ALLOWANCE`] is granted, which also covers starvation too short to be noted.
+//! The event has the time at which the notified thread ran. For a paused or starved process, the deadline counts from
+//! its resume. [`ALLOWANCE`] covers shorter scheduling delays.
 
 use super::indexed::{ALLOWANCE, Hold, IndexedHistory, LEAD, Loss, holder};
 use super::{Rule, Violation};

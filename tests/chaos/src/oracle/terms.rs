@@ -1,8 +1,7 @@
-//! A leader's work has ended before its term has, and before the next leader begins.
+//! A leader's work ends before its term, and before the next leader begins.
 //!
-//! That terms do not overlap and that epochs rise is what the rules for locks say of the election's name. This one is about the work:
-//! whether it was told to stop, waited for, and dropped where it did not listen. A process that did not get the CPU does what it was about
-//! to do when it gets it again, as everywhere; [`IndexedHistory::could_run_at`] and [`ALLOWANCE`] are all that is granted.
+//! The rules for locks already cover the overlap of terms and the order of epochs. The tolerances are
+//! [`IndexedHistory::could_run_at`] and [`ALLOWANCE`].
 
 use super::indexed::{ALLOWANCE, Hold, IndexedHistory, holder};
 use super::{Rule, Violation};

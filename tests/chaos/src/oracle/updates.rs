@@ -1,6 +1,4 @@
-//! A resource that checks fencing tokens loses no update: whatever it accepted is there in the end.
-//!
-//! That the resource which checks nothing loses some is what fencing tokens are for, and no violation.
+//! A resource that checks fencing tokens loses no accepted update. Losses of the unfenced resource are expected.
 
 use super::indexed::{Added, Hold, IndexedHistory};
 use super::{Rule, Violation};

@@ -104,11 +104,11 @@ impl Status {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     pub rule: Rule,
-    /// For people, with clients, tokens and durations.
+    /// A description with clients, tokens and durations.
     pub detail: String,
-    /// From when to when, in nanoseconds of the history's clock; the same twice for a moment.
+    /// The start and the end, in nanoseconds of the history's clock. They are equal for an instant.
     pub span: (u64, u64),
-    /// The holds that it is about: client and acquisition.
+    /// The client and the id of each involved hold.
     pub holds: Vec<(usize, HoldId)>,
 }
 
@@ -125,6 +125,7 @@ pub enum Rule {
     NothingLeft,
     WellFormed,
     DataCheck,
+    OncePerPeriod,
 }
 
 impl Rule {
@@ -139,6 +140,7 @@ impl Rule {
             Self::NothingLeft => "cleanup",
             Self::WellFormed => "valid history",
             Self::DataCheck => "data check",
+            Self::OncePerPeriod => "once per period",
         }
     }
 
@@ -153,6 +155,7 @@ impl Rule {
             Self::NothingLeft => "No lock stays on a node after all clients have exited.",
             Self::WellFormed => "The events of each hold are in a possible order.",
             Self::DataCheck => "Your own test of the data succeeds after the run.",
+            Self::OncePerPeriod => "A job starts at most once in its period.",
         }
     }
 }
@@ -165,20 +168,24 @@ pub struct Figures {
     pub handovers: usize,
     /// The number of times that a program worked outside its validity while another holder was working.
     pub late_overlaps: usize,
+    /// The number of those overlaps that no injected pause explains.
+    pub unexplained_overlaps: usize,
     pub given_up: usize,
-    /// Locks that were lost, with the reasons and how often each.
+    /// The number of lost locks for each reason.
     pub lost: Vec<(String, usize)>,
-    /// Faults, with their kinds and how often each.
+    /// The number of faults of each kind that took effect.
     pub faults: Vec<(String, usize)>,
     pub faults_failed: usize,
-    /// How long acquiring took, of locks that several clients want.
+    /// The number of faults that were not seen to reach the program.
+    pub faults_without_effect: usize,
+    /// The durations of contested acquires.
     pub waits: Percentiles,
     pub holds: Percentiles,
-    /// The locks that one client alone wants, if there were any.
+    /// The uncontested locks, if there were any.
     pub own: Option<OwnLocks>,
     /// Updates of the set that checks fencing tokens: done, refused, lost.
     pub fenced: Updates,
-    /// Updates of the set that checks nothing. Losing some is what fencing tokens are for: no violation.
+    /// Updates of the set that checks nothing. Their loss is no violation.
     pub unfenced: Updates,
     /// From the last fault's end until every client had acquired.
     pub recovery: Option<Duration>,
@@ -186,11 +193,11 @@ pub struct Figures {
     pub terms: Option<Terms>,
 }
 
-/// The locks that one client alone wants.
+/// The statistics of the uncontested locks.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct OwnLocks {
     pub waits: Percentiles,
-    /// For what part of the run, of 1, a majority had been up for so long that a client must get its lock at once.
+    /// The share of the run, from 0 to 1, in which a majority was healthy.
     pub healthy_share: f64,
 }
 
@@ -201,13 +208,13 @@ pub struct Terms {
     pub clients: usize,
     pub lost: usize,
     pub lasted: Percentiles,
-    /// How long nobody led for certain, from one term to the next.
+    /// The gaps between two terms.
     pub between: Percentiles,
 }
 
 /// The distribution of a duration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[allow(missing_docs, reason = "they say it themselves")]
+#[allow(missing_docs, reason = "the names are sufficient")]
 pub struct Percentiles {
     pub p50: Duration,
     pub p90: Duration,
@@ -218,9 +225,9 @@ pub struct Percentiles {
 /// The outcomes of updates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Updates {
-    /// Done, and still there in the end, or lost.
+    /// The accepted updates, including the lost ones.
     pub done: usize,
     pub refused: usize,
-    /// Done, and not there in the end.
+    /// The accepted updates that are missing at the end.
     pub lost: usize,
 }

@@ -8,8 +8,8 @@ use std::{io, mem, thread};
 use super::process::{Launcher, Process};
 use super::reports::Prolong;
 use super::server::Server;
-use super::{REPORT_VARIABLE, holds, locked, now, tree};
-use crate::fault::{ClientControl, HoldWatcher, Holder, Prolongation};
+use super::{REPORT_VARIABLE, Sampler, holds, locked, now, tree};
+use crate::fault::{ClientControl, HoldWatcher, Holder, LineWatcher, Prolongation};
 use crate::history::{ClientEvent, Event};
 
 /// The least time between two starts of a copy that fails.
@@ -20,6 +20,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(5);
 pub(crate) struct Copies {
     members: Vec<Mutex<Member>>,
     server: Server,
+    starvation: Mutex<Vec<Event>>,
     ttl: Duration,
 }
 
@@ -63,7 +64,7 @@ impl Copies {
                 events,
             }));
         }
-        Ok(Self { members, server, ttl })
+        Ok(Self { members, server, starvation: Mutex::default(), ttl })
     }
 
     pub(crate) fn restart_exited(&self) {
@@ -81,6 +82,25 @@ impl Copies {
         for (client, member) in self.members.iter().enumerate() {
             locked(member).events.push(Event::Client { at: to, client, what: ClientEvent::Starved { from } });
         }
+    }
+
+    /// Records the time that each client has waited for a CPU, if a sample is due.
+    pub(crate) fn record_starvation(&self, sampler: &mut Sampler) {
+        if !sampler.is_due() {
+            return;
+        }
+        // A copy that is locked is being paused or killed. Waiting for it would look like a stall of the machine.
+        let roots = self.members.iter().map(|member| Some(member.try_lock().ok()?.process.root()));
+        let Some(roots) = roots.collect::<Option<Vec<_>>>() else { return };
+        for (client, starved) in sampler.sample(&roots).into_iter().enumerate() {
+            let event =
+                starved.map(|(from, at)| Event::Client { at, client, what: ClientEvent::Starved { from } });
+            locked(&self.starvation).extend(event);
+        }
+    }
+
+    pub(crate) fn reports_validity(&self) -> bool {
+        locked(&self.server.reports).has_validities
     }
 
     /// The first malformed report or failed restart.
@@ -109,6 +129,7 @@ impl Copies {
     pub(crate) fn add_events(&self, events: &mut Vec<Event>) {
         let reported = locked(&self.server.reports).holds.clone();
         self.members.iter().for_each(|member| events.extend_from_slice(&locked(member).events));
+        events.extend_from_slice(&locked(&self.starvation));
         holds::add_events(&reported, self.ttl, events);
     }
 
@@ -152,6 +173,16 @@ impl ClientControl for Copies {
 
     fn watch_holds(&self, watcher: HoldWatcher) {
         locked(&self.server.reports).watcher = Some(watcher);
+    }
+
+    fn watch_lines(&self, watcher: LineWatcher) -> bool {
+        locked(&self.server.reports).line_watcher = Some(watcher);
+        true
+    }
+
+    fn reports_valid_tokens(&self) -> bool {
+        let reports = locked(&self.server.reports);
+        reports.has_tokens && reports.has_validities
     }
 
     fn prolong_next_hold(&self, request: &Prolongation, timeout: Duration) -> Option<Holder> {

@@ -15,7 +15,8 @@ pub struct ReportedHold {
     pub(super) is_shared: bool,
     entered: u64,
     last_line: u64,
-    last_alive: Option<u64>,
+    /// The time of the first `valid 0`.
+    loss_reported: Option<u64>,
     has_left: bool,
     validity: Validity,
     /// The start and end of a delay by the tool. The delay may have pushed the rest of the work beyond the validity.
@@ -44,7 +45,7 @@ impl ReportedHold {
             is_shared: false,
             entered: at,
             last_line: at,
-            last_alive: None,
+            loss_reported: None,
             has_left: false,
             validity: Validity::Unreported,
             delay: None,
@@ -61,6 +62,7 @@ impl ReportedHold {
     /// Records `valid`. The program has read `remaining` between the reply at `last_ok` and `at`.
     pub fn valid(&mut self, at: u64, last_ok: u64, remaining: Duration) {
         self.last_line = at;
+        self.loss_reported = self.loss_reported.or(remaining.is_zero().then_some(at));
         self.validity = match self.validity {
             Validity::Ended(_) | Validity::Never => return,
             _ if !remaining.is_zero() => {
@@ -82,7 +84,6 @@ impl ReportedHold {
 
     pub const fn alive(&mut self, at: u64) {
         self.last_line = at;
-        self.last_alive = Some(at);
     }
 
     pub const fn leave(&mut self, at: u64) {
@@ -102,7 +103,7 @@ impl ReportedHold {
         }
     }
 
-    /// The intervals in which a hold without `valid` may have lost its lock and not have noticed yet.
+    /// The intervals in which a hold may have lost its lock and not have noticed yet.
     fn excuses(&self, pauses: &[Pause], ttl: Duration) -> impl Iterator<Item = (u64, u64)> {
         // A pause shortly before `enter` may have begun after the acquire.
         let affects = move |pause: &&Pause| {
@@ -113,15 +114,37 @@ impl ReportedHold {
         paused.chain(delayed).map(move |(from, to)| (from, to.saturating_add(nanos(time_to_stop(ttl)))))
     }
 
-    /// The intervals after an excuse in which the hold went on, as a later `alive` shows.
+    /// The end of the time to stop after `valid 0`. A later pause only interrupts that time.
+    fn stop_deadline(&self, loss_reported: u64, pauses: &[Pause], ttl: Duration) -> u64 {
+        let own =
+            pauses.iter().filter(|pause| pause.client == self.client).map(|pause| (pause.from, pause.to));
+        let mut later: Vec<_> = own.chain(self.delay).filter(|&(_, to)| to > loss_reported).collect();
+        later.sort_unstable();
+        later.into_iter().fold(
+            loss_reported.saturating_add(nanos(time_to_stop(ttl))),
+            |deadline, (from, to)| {
+                if from <= deadline { deadline.saturating_add(to.saturating_sub(from)) } else { deadline }
+            },
+        )
+    }
+
+    /// The intervals of late work that lie outside all excuses.
     fn after_excuses(&self, pauses: &[Pause], ttl: Duration) -> Vec<(u64, u64)> {
-        let Some(alive) = self.last_alive.filter(|_| self.validity == Validity::Unreported) else {
-            return Vec::new();
+        let expired = match self.validity {
+            Validity::Unreported => None,
+            Validity::Promised { until, .. } if until >= self.last_line => return Vec::new(),
+            Validity::Promised { until, .. } | Validity::Ended(until) => Some(until),
+            Validity::Never => Some(self.entered),
         };
-        let mut excuses: Vec<_> = self.excuses(pauses, ttl).filter(|&(from, _)| from < alive).collect();
+        let after_expiry = expired.map(|at| (at, at.saturating_add(nanos(time_to_stop(ttl)))));
+        let after_loss = self.loss_reported.map(|at| (at, self.stop_deadline(at, pauses, ttl)));
+        let known_until = self.loss_reported.unwrap_or(self.last_line);
+        let after_pauses = self.excuses(pauses, ttl).filter(|&(from, _)| from < known_until);
+        let mut excuses: Vec<_> = after_pauses.chain(after_expiry).chain(after_loss).collect();
         excuses.sort_unstable();
-        let next_starts = excuses.iter().skip(1).map(|&(from, _)| from).chain([alive]);
-        let mut excused_until = 0;
+        let next_starts = excuses.iter().skip(1).map(|&(from, _)| from).chain([self.last_line]);
+        // The time within the validity is covered, and needs no excuse.
+        let mut excused_until = expired.unwrap_or(0);
         let gaps = excuses.iter().zip(next_starts).map(|(&(_, to), next)| {
             excused_until = to.max(excused_until);
             (excused_until, next)
@@ -142,7 +165,10 @@ impl ReportedHold {
             add(until.min(self.last_line), ClientEvent::Delayed { hold, from });
         }
         for &(from, to) in unexcused {
-            add(to, ClientEvent::StillHolds { hold, from });
+            add(
+                to,
+                ClientEvent::StillHolds { hold, from, is_expired: self.validity != Validity::Unreported },
+            );
         }
         let Some(valid_until) = covered_until else {
             add(self.last_line, ClientEvent::LateWork { hold, from: self.entered });
@@ -162,7 +188,7 @@ impl ReportedHold {
 
 /// Adds the events of the holds to the other events of a run, which say when each client was paused.
 pub fn add_events(holds: &[ReportedHold], ttl: Duration, events: &mut Vec<Event>) {
-    let pauses = pauses(events);
+    let pauses = pauses(events, ttl);
     let with_validity = holds.iter().filter(|hold| hold.validity != Validity::Unreported);
     let with_validity: BTreeSet<_> = with_validity.map(|hold| &hold.name).collect();
     for (id, hold) in (0..).zip(holds) {

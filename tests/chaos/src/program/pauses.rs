@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::fault::FaultKind;
-use crate::history::{ClientEvent, Event, RunEvent, Target};
+use crate::history::{ClientEvent, Event, RunEvent, Target, nanos};
 
-/// The time that a client gets after a pause to notice the loss of its lock and to stop its work.
+/// The time that a client gets after a pause or an expiry to notice the loss of its lock and to stop its work.
 ///
 /// The minimum covers the scheduling delays of a busy machine, which do not shrink with the TTL.
 pub(crate) fn time_to_stop(ttl: Duration) -> Duration {
@@ -19,8 +19,9 @@ pub(super) struct Pause {
     pub(super) to: u64,
 }
 
-pub(super) fn pauses(events: &[Event]) -> Vec<Pause> {
-    let (mut injected, mut starved) = (BTreeMap::new(), Vec::new());
+/// Starvation counts from half a TTL on. The injected pauses of a client that has evaded one do not count.
+pub(super) fn pauses(events: &[Event], ttl: Duration) -> Vec<Pause> {
+    let (mut injected, mut starved, mut evading) = (BTreeMap::new(), Vec::new(), Vec::new());
     for event in events {
         match event {
             Event::Run { at, what: RunEvent::Fault { id, kind, target: Target::Client(client), .. } }
@@ -31,11 +32,14 @@ pub(super) fn pauses(events: &[Event]) -> Vec<Pause> {
             Event::Run { at, what: RunEvent::Healed { id } } => {
                 injected.entry(id).and_modify(|pause| pause.to = *at);
             }
-            Event::Client { at, client, what: ClientEvent::Starved { from } } => {
+            Event::Run { what: RunEvent::Evaded { client, .. }, .. } => evading.push(*client),
+            Event::Client { at, client, what: ClientEvent::Starved { from } }
+                if at.saturating_sub(*from) >= nanos(ttl) / 2 =>
+            {
                 starved.push(Pause { client: *client, from: *from, to: *at });
             }
             _ => {}
         }
     }
-    injected.into_values().chain(starved).collect()
+    injected.into_values().filter(|pause| !evading.contains(&pause.client)).chain(starved).collect()
 }

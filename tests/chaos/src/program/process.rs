@@ -91,12 +91,16 @@ impl Process {
     }
 
     /// The root of the tree, while its id cannot belong to another process.
-    fn root(&mut self) -> Option<Pid> {
+    pub(super) fn root(&mut self) -> Option<Pid> {
         matches!(self.keeper.try_wait(), Ok(None)).then(|| Pid::from_child(&self.keeper))
     }
 
     /// Returns when no process runs any more. Waits for a container that is still starting.
     pub(super) fn pause(&mut self) -> io::Result<()> {
+        // A pause before the keeper has started the command would miss it.
+        while self.root().is_some_and(|root| tree::descendants(root).is_empty()) {
+            thread::sleep(Duration::from_millis(2));
+        }
         self.control(tree::pause, Container::pause)
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::holds::ReportedHold;
 use super::protocol::{Line, ProtocolError};
-use crate::fault::{HoldChange, HoldWatcher, Holder, Prolongation};
+use crate::fault::{HoldChange, HoldWatcher, Holder, LineWatcher, Prolongation, ReportLine};
 
 /// Bounds the memory of a run.
 const MAX_HOLDS: usize = 500_000;
@@ -17,7 +17,9 @@ pub(super) struct Reports {
     pub(super) holders: BTreeMap<usize, Holder>,
     pub(super) prolong: Prolong,
     pub(super) watcher: Option<HoldWatcher>,
-    has_validities: bool,
+    pub(super) line_watcher: Option<LineWatcher>,
+    pub(super) has_validities: bool,
+    pub(super) has_tokens: bool,
     /// The first error, which ends the run.
     pub(super) error: Option<String>,
 }
@@ -38,16 +40,22 @@ pub(super) enum Prolong {
 pub(super) struct Task {
     pub(super) client: usize,
     pub(super) hold: Option<usize>,
+    pub(super) connected_at: u64,
     pub(super) last_ok: u64,
 }
 
 impl Reports {
     /// Records a line, and returns the delay of its reply.
     pub(super) fn record(&mut self, task: &mut Task, at: u64, line: Line) -> Result<Duration, ProtocolError> {
+        if let Some(watcher) = &self.line_watcher {
+            let Task { client, connected_at, last_ok, .. } = *task;
+            watcher(&ReportLine { client, at, connected_at, last_ok });
+        }
         match (line, task.hold) {
             (Line::Enter { .. }, Some(_)) => return Err(ProtocolError::AlreadyInside),
             (Line::Valid(_) | Line::Alive | Line::Leave, None) => return Err(ProtocolError::NotInside),
             (Line::Enter { name, token, is_shared }, None) => {
+                self.has_tokens |= token.is_some();
                 let index = *task.hold.insert(self.holds.len());
                 self.holders.insert(index, Holder { client: task.client, name: name.clone(), since: at });
                 self.notify(index, HoldChange::Entered);

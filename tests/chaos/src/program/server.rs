@@ -66,7 +66,7 @@ enum Failure {
 
 async fn serve(stream: TcpStream, client: usize, reports: Arc<Mutex<Reports>>, line_timeout: Duration) {
     let mut stream = BufReader::new(stream);
-    let (mut task, mut line) = (Task { client, hold: None, last_ok: 0 }, Vec::new());
+    let (mut task, mut line) = (Task { client, hold: None, connected_at: now(), last_ok: 0 }, Vec::new());
     let result: Result<(), Failure> = async {
         while read_line(&mut stream, &mut line, line_timeout).await? {
             let parsed = protocol::parse(&line)?;

@@ -45,15 +45,20 @@ pub(super) fn kill(root: Pid) {
 
 /// Signals children before their parents.
 pub(super) fn signal(root: Pid, signal: Signal) {
+    for pid in descendants(root).into_iter().rev() {
+        let _ = kill_process(pid, signal);
+    }
+}
+
+/// Lists parents before their children.
+pub(super) fn descendants(root: Pid) -> Vec<Pid> {
     let mut all = children(root);
     let mut next = 0;
     while let Some(&pid) = all.get(next) {
         all.extend(children(pid));
         next += 1;
     }
-    for pid in all.into_iter().rev() {
-        let _ = kill_process(pid, signal);
-    }
+    all
 }
 
 fn children(pid: Pid) -> Vec<Pid> {

@@ -166,6 +166,7 @@ impl<'a> Builder<'a> {
             RunEvent::FaultsRepaired => {
                 self.timeline.faults_repaired = self.timeline.faults_repaired.or(Some(at))
             }
+            RunEvent::TookEffect { .. } | RunEvent::Evaded { .. } => {}
             RunEvent::Sets { .. } | RunEvent::Checked { .. } => {}
             RunEvent::LeftKey { node, key } => {
                 self.make_room_for_node(*node);

@@ -31,7 +31,11 @@ pub(super) fn headline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
         @if figures.late_overlaps > 0 {
             p.notice {
                 "Late work overlapped the next holder " (count(figures.late_overlaps, "time", "times"))
-                ". No lock can stop a holder that was paused or outlasted its validity. Protect the data with fencing tokens."
+                @if figures.unexplained_overlaps > 0 {
+                    ", " (figures.unexplained_overlaps) " of them without a pause. The program must stop before its validity ends."
+                } @else {
+                    ". No lock can stop a holder that was paused. Protect the data with fencing tokens."
+                }
             }
         }
         @if !run.without.is_empty() {
@@ -104,6 +108,9 @@ pub(super) fn figures(timeline: &Timeline<'_>, figures: &Figures) -> Markup {
             @if timeline.is_built_in() { (updates(figures)) }
             @if !figures.lost.is_empty() { (counted("Locks lost, by reason", &figures.lost)) }
             @if !figures.faults.is_empty() { (counted("Faults, by kind", &figures.faults)) }
+            @if figures.faults_without_effect > 0 {
+                p.hint { (count(figures.faults_without_effect, "more fault", "more faults")) " had no visible effect, and did not count." }
+            }
             @if figures.faults_failed > 0 {
                 p.notice { (count(figures.faults_failed, "fault", "faults")) " could not be injected or repaired. The table of faults has the reasons." }
             }

@@ -2,9 +2,11 @@
 
 mod bugs;
 mod containers;
+mod effects;
 mod errors;
 mod evidence;
 mod libraries;
+mod period;
 mod postgres;
 mod processes;
 mod rules;

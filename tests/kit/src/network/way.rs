@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ pub struct Way {
     lateness: Mutex<StdRng>,
     waiting: Arc<AtomicUsize>,
     connections: Arc<AtomicUsize>,
-    was_used: AtomicBool,
+    traffic: AtomicU64,
     flooded: AtomicUsize,
     tampering: Mutex<Tampering>,
 }
@@ -89,7 +89,7 @@ impl Way {
             lateness: Mutex::new(StdRng::seed_from_u64(0)),
             waiting: Arc::default(),
             connections: Arc::default(),
-            was_used: AtomicBool::new(false),
+            traffic: AtomicU64::new(0),
             flooded: AtomicUsize::new(0),
             tampering: Mutex::default(),
         }
@@ -182,7 +182,12 @@ impl Way {
 
     /// Whether a client has ever connected.
     pub fn was_used(&self) -> bool {
-        self.was_used.load(Ordering::SeqCst)
+        self.traffic() > 0
+    }
+
+    /// The number of connections and messages that have reached the proxy so far.
+    pub fn traffic(&self) -> u64 {
+        self.traffic.load(Ordering::SeqCst)
     }
 
     /// The bytes of [`Deed::Endless`] that were sent so far.
@@ -195,7 +200,7 @@ impl Way {
     }
 
     pub(super) fn count_connection(&self) -> Counted {
-        self.was_used.store(true, Ordering::SeqCst);
+        self.traffic.fetch_add(1, Ordering::SeqCst);
         Counted::new(&self.connections)
     }
 
@@ -213,6 +218,7 @@ impl Way {
 
     /// A message that waits from now on.
     pub(super) fn count(&self) -> Counted {
+        self.traffic.fetch_add(1, Ordering::SeqCst);
         Counted::new(&self.waiting)
     }
 

@@ -1,13 +1,15 @@
 //! Follows the commands and reports of each client, and catches one at a step.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use redlock_testkit::network::{Barrier, Command, Hold, Message, Reply, Stage};
 
-use super::classify::{Access, Outcome, Signature, access, created_key, outcome};
-use crate::fault::{HoldChange, Holder, Injector};
+use crate::fault::classify::{
+    Access, Outcome, Signature, access, created_key, is_conditional_write, outcome,
+};
+use crate::fault::{HoldChange, Holder, Injector, locked};
 
 /// The most lock names that are remembered.
 const MAX_NAMES: usize = 256;
@@ -22,6 +24,32 @@ pub(super) enum Step {
     GrantOrCheck,
     /// The first write after `leave`.
     Release,
+    /// The reply that completes a majority for a renewal.
+    Renewal,
+    /// The first command of an acquire.
+    Acquire,
+}
+
+/// The meaning of a message for a lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Acquire,
+    Check,
+    Grant,
+    Renewal,
+    Release,
+}
+
+impl Role {
+    const fn description(self) -> &'static str {
+        match self {
+            Self::Acquire => "before the acquire",
+            Self::Check => "at the check",
+            Self::Grant => "at the grant",
+            Self::Renewal => "at the renewal",
+            Self::Release => "at the release",
+        }
+    }
 }
 
 /// A client at a step.
@@ -31,7 +59,10 @@ pub(super) struct Caught {
     pub(super) at: Instant,
     /// The name of the lock, if it is known.
     pub(super) lock: Option<String>,
+    pub(super) role: Role,
     pub(super) description: String,
+    /// The number of earlier holds of the lock.
+    entries: usize,
 }
 
 pub(super) struct Tracker(Arc<Mutex<State>>);
@@ -40,13 +71,14 @@ impl Tracker {
     pub(super) fn new(clients: usize, nodes: usize, ttl: Duration) -> Self {
         let client = Client { nodes: vec![Node::default(); nodes], holds: 0, left: None };
         let (clients, trap) = (vec![client; clients], TrapState::Idle);
-        let (last_entries, before_enter) = (BTreeMap::new(), vec![VecDeque::new(); nodes]);
+        let (entries, before_enter) = (BTreeMap::new(), vec![VecDeque::new(); nodes]);
         Self(Arc::new(Mutex::new(State {
             ttl,
             clients,
-            last_entries,
+            entries,
             before_enter,
             keys_have_names: false,
+            has_seen_renewal: false,
             trap,
         })))
     }
@@ -69,9 +101,18 @@ impl Tracker {
         Trap(Arc::clone(&self.0))
     }
 
-    pub(super) fn has_entered_since(&self, caught: &Caught) -> bool {
-        let is_lock = |name: &String| caught.lock.as_ref().is_none_or(|lock| lock == name);
-        locked(&self.0).last_entries.iter().any(|(name, &at)| is_lock(name) && at > caught.at)
+    /// The number of holds of the lock that have begun since a client was caught.
+    pub(super) fn entries_since(&self, caught: &Caught) -> usize {
+        locked(&self.0).entries_of(caught.lock.as_ref()) - caught.entries
+    }
+
+    /// Whether no hold is open.
+    pub(super) fn is_free(&self) -> bool {
+        locked(&self.0).clients.iter().all(|client| client.holds == 0)
+    }
+
+    pub(super) fn has_seen_renewal(&self) -> bool {
+        locked(&self.0).has_seen_renewal
     }
 }
 
@@ -108,13 +149,14 @@ enum TrapState {
 struct State {
     ttl: Duration,
     clients: Vec<Client>,
-    /// The time of the last `enter` for each lock name.
-    last_entries: BTreeMap<String, Instant>,
+    /// The number of holds of each lock name.
+    entries: BTreeMap<String, usize>,
     /// The last write before each recent `enter`, for each node. The most frequent one is the grant of a script.
     /// A script can differ between nodes, and change when its node restarts.
     before_enter: Vec<VecDeque<Signature>>,
     /// Whether a command has contained the name of a lock. Commands without a name are ignored from then on.
     keys_have_names: bool,
+    has_seen_renewal: bool,
     trap: TrapState,
 }
 
@@ -146,7 +188,7 @@ impl State {
         }
         client.holds += 1;
         // Before the first report of a name, commands for other keys cannot be told apart.
-        let is_known = self.last_entries.contains_key(&holder.name);
+        let is_known = self.entries.contains_key(&holder.name);
         for (node, recent) in client.nodes.iter_mut().zip(&mut self.before_enter) {
             node.is_at_step = false;
             if let Some(signature) = node.last_write.take()
@@ -156,8 +198,8 @@ impl State {
                 recent.push_front(signature);
             }
         }
-        if is_known || self.last_entries.len() < MAX_NAMES {
-            self.last_entries.insert(holder.name.clone(), Instant::now());
+        if is_known || self.entries.len() < MAX_NAMES {
+            *self.entries.entry(holder.name.clone()).or_default() += 1;
         }
     }
 
@@ -175,6 +217,7 @@ impl State {
         if let (Some(reply), Access::Write) = (&message.reply, access) {
             (node.is_used, node.last_write) = (true, Some(Signature::new(&message.command, reply)));
         }
+        self.has_seen_renewal |= self.matches(Step::Renewal, message).is_some();
         if let TrapState::Armed(step) = self.trap {
             let caught = self.catch(step, message)?;
             self.trap =
@@ -193,6 +236,8 @@ impl State {
         let client = &mut self.clients[message.client];
         let lock = if step == Step::Release {
             Some(client.left.clone()?)
+        } else if step == Step::Acquire {
+            self.lock_of(&message.command).cloned()
         } else {
             message.reply.as_ref()?;
             client.nodes[message.node].is_at_step = role.is_some();
@@ -203,43 +248,54 @@ impl State {
             self.lock_of(&message.command).cloned()
         };
         // The name of a command is the client's own text.
-        let description = format!("{} by {}", role?, message.command.name.escape_debug());
-        Some(Caught { client: message.client, at: Instant::now(), lock, description })
+        let description = format!("{} by {}", role?.description(), message.command.name.escape_debug());
+        let entries = self.entries_of(lock.as_ref());
+        Some(Caught { client: message.client, at: Instant::now(), lock, role: role?, description, entries })
     }
 
     /// Returns the role of a message that belongs to the step.
-    fn matches(&self, step: Step, message: &Message) -> Option<&'static str> {
+    fn matches(&self, step: Step, message: &Message) -> Option<Role> {
         let (command, is_holder) = (&*message.command, self.clients[message.client].holds > 0);
         match (step, access(command), message.reply.as_deref()) {
-            (Step::Release, Access::Write, None) => Some("at the release"),
-            (Step::Release, ..) | (_, _, None) => None,
+            (Step::Release, Access::Write, None) => Some(Role::Release),
+            (Step::Acquire, Access::Write, None) if !is_holder => {
+                let is_learned =
+                    self.learned_grant(message.node).is_some_and(|grant| grant.has_command(command));
+                (is_conditional_write(command) || is_learned).then_some(Role::Acquire)
+            }
+            (Step::Release | Step::Acquire, ..) | (_, _, None) => None,
             (_, Access::Write, Some(reply)) if self.is_grant(message.node, command, reply) => {
-                Some("at the grant")
+                (step != Step::Renewal).then_some(Role::Grant)
             }
             (_, Access::Write, Some(reply)) if is_holder && outcome(reply) == Outcome::Positive => {
-                Some("at the renewal")
+                Some(Role::Renewal)
             }
             (Step::GrantOrCheck, Access::Read, Some(reply)) if outcome(reply) == Outcome::Nothing => {
-                self.lock_of(command).map(|_| "at the check")
+                self.lock_of(command).map(|_| Role::Check)
             }
             _ => None,
         }
     }
 
     fn is_grant(&self, node: usize, command: &Command, reply: &Reply) -> bool {
+        created_key(command, reply) || self.learned_grant(node) == Some(&Signature::new(command, reply))
+    }
+
+    fn learned_grant(&self, node: usize) -> Option<&Signature> {
         let recent = &self.before_enter[node];
-        let learned = recent.iter().max_by_key(|one| recent.iter().filter(|other| other == one).count());
-        created_key(command, reply) || learned.is_some_and(|grant| *grant == Signature::new(command, reply))
+        recent.iter().max_by_key(|one| recent.iter().filter(|other| other == one).count())
+    }
+
+    /// The number of holds of a lock, or of all locks.
+    fn entries_of(&self, lock: Option<&String>) -> usize {
+        let entries = self.entries.iter().filter(|(name, _)| lock.is_none_or(|lock| lock == *name));
+        entries.map(|(_, count)| count).sum()
     }
 
     /// The longest reported name that is a part of an argument other than a script.
     fn lock_of(&self, command: &Command) -> Option<&String> {
         let arguments = || command.arguments.iter().skip(command.script.is_some().into());
-        let names = self.last_entries.keys().filter(|name| arguments().any(|word| word.contains(*name)));
+        let names = self.entries.keys().filter(|name| arguments().any(|word| word.contains(*name)));
         names.max_by_key(|name| name.len())
     }
-}
-
-fn locked(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }

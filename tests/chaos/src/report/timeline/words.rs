@@ -58,7 +58,7 @@ pub(super) fn describe(timeline: &Timeline<'_>, one: &Acquisition<'_>) -> String
         line("the validity had ended, or the client was paused within the last TTL".to_owned());
     }
     if let Some(from) = one.unexcused_from {
-        line(format!("no longer excused by the pause from {}", scale.moment(from)));
+        line(format!("no longer excused from {}", scale.moment(from)));
     }
     if let Some((from, to)) = one.delay {
         line(format!("extended by redlock-chaos: `ok` was delayed for {}", between(from, to)));

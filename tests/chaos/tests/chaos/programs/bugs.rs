@@ -30,6 +30,23 @@ fn a_stall_finds_a_validity_that_starts_too_late() {
 }
 
 #[test]
+fn a_stall_finds_a_token_that_precedes_the_lock() {
+    let mut run = start("--nodes 3 --faults stall", "token-before-lock");
+    assert_eq!(status(&run.expect(1, "failed"), "token_order"), "failed");
+}
+
+#[test]
+fn a_stall_finds_a_renewal_that_starts_too_late() {
+    let run = assert_two_holders("--nodes 1 --ttl 1s --faults stall", "renewal-from-reply");
+    assert!(run.read("stderr").contains("(at the renewal by EVAL)"));
+}
+
+#[test]
+fn a_leader_that_never_steps_down_fails() {
+    assert_two_holders("--nodes 1 --ttl 600ms --faults client-pause", "never-steps-down");
+}
+
+#[test]
 fn a_late_release_finds_get_then_del() {
     let run = assert_two_holders("--nodes 3 --faults late-release", "get-then-del");
     assert!(run.read("stderr").contains("(at the release by DEL)"));

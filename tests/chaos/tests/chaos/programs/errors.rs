@@ -30,7 +30,8 @@ fn a_malformed_or_endless_report_is_an_error() {
 
 #[test]
 fn clients_that_never_compete_are_inconclusive() {
-    let mut run = Run::script("--for 1s --faults reset", &format!("use_node; {HOLDS}"));
+    let mut run =
+        Run::script("--for 2s --clients 1 --ttl 1s --faults client-pause", &format!("use_node; {HOLDS}"));
     run.expect_reason("inconclusive", "0 handovers under faults, expected at least 20");
     assert!(run.read("report.html").contains("<h1>Inconclusive</h1>"));
 }
@@ -77,8 +78,7 @@ fn a_program_that_only_pings_does_not_pass_its_check() {
     run.signal(Signal::INT);
     let result = run.expect(2, "inconclusive");
     let reason = result["reason"].as_str().unwrap();
-    // On a very busy machine, only one client may have started.
-    assert!(reason.contains("0 lock commands") || reason.contains("only one client"), "{reason}");
+    assert!(reason.contains("had no visible effect"), "{reason}");
 }
 
 #[test]

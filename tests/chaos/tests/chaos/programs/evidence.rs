@@ -4,7 +4,7 @@ use redlock_chaos::fault::FaultKind;
 use redlock_chaos::history::{ProgramRun, RunEvent, Target, Workload};
 use redlock_chaos::oracle::Outcome;
 
-use super::rules::{hold, pause, reported};
+use super::rules::{hold, pause, program, reported};
 use crate::oracle::forge::Forge;
 
 #[track_caller]
@@ -27,30 +27,100 @@ fn checked(faults: usize, change: fn(&mut ProgramRun)) -> Forge {
     forge
 }
 
+/// Thirty holds in turn, 500 apart, with a validity of 99. The first ones work for longer.
+fn long_work(holds: u64, work: u64, add_faults: fn(&mut Forge)) -> Forge {
+    let one = |turn: u64| {
+        let enter = 500 * (turn + 1);
+        hold(turn as usize % 2, enter, &[(enter + 1, 99)], Some(enter + if turn < holds { work } else { 50 }))
+    };
+    let mut forge = reported(&(0..30).map(one).collect::<Vec<_>>(), add_faults);
+    pause_node(&mut forge, 20_000);
+    forge
+}
+
 #[test]
-fn work_that_usually_outlasts_its_validity_is_inconclusive() {
-    let run = |long_holds, add_faults: fn(&mut Forge)| {
-        let one = |turn: u64| {
-            let enter = 100 * (turn + 1);
-            let work = if turn < long_holds { 150 } else { 50 };
-            hold(turn as usize % 2, enter, &[(enter + 1, 99)], Some(enter + work))
-        };
-        let mut forge = reported(&(0..30).map(one).collect::<Vec<_>>(), add_faults);
-        pause_node(&mut forge, 4_000);
+fn one_late_overlap_without_a_pause_prevents_a_pass() {
+    assert_outcome(
+        &long_work(1, 700, |_| {}),
+        Outcome::Inconclusive,
+        "the work outlasts the lock's validity",
+    );
+    assert_outcome(&long_work(1, 450, |_| {}), Outcome::Passed, "");
+    assert_outcome(&long_work(1, 700, |forge| pause(forge, 0, &[(550, 1_100)])), Outcome::Passed, "");
+}
+
+#[test]
+fn an_old_or_late_pause_explains_nothing() {
+    let old: fn(&mut Forge) = |forge| pause(forge, 0, &[(100, 450)]);
+    let late: fn(&mut Forge) = |forge| pause(forge, 0, &[(1_150, 1_190)]);
+    for add_pause in [old, late] {
+        assert_outcome(&long_work(1, 700, add_pause), Outcome::Inconclusive, "without a pause");
+    }
+}
+
+#[test]
+fn short_late_overlaps_prevent_a_pass_if_they_repeat() {
+    assert_outcome(&long_work(4, 520, |_| {}), Outcome::Passed, "");
+    assert_outcome(&long_work(5, 520, |_| {}), Outcome::Inconclusive, "5 holds overlapped");
+}
+
+#[test]
+fn work_that_begins_after_its_validity_prevents_a_pass() {
+    let holds = [hold(0, 100, &[(101, 99)], Some(180)), hold(1, 120, &[(121, 0)], Some(170))];
+    let forge = reported(&holds, |forge| pause_node(forge, 200));
+    assert_outcome(&forge, Outcome::Inconclusive, "check the validity after the acquire");
+}
+
+#[test]
+fn late_work_of_a_starved_client_blames_the_machine() {
+    let forge = long_work(1, 700, |forge| forge.is_starved(550, 1_150, 0));
+    assert_outcome(&forge, Outcome::Inconclusive, "the machine was overloaded");
+}
+
+/// Client 0 waits for a CPU for this part of every 50 ms. No single wait counts as a pause.
+fn starve(forge: &mut Forge, part: u64) {
+    (1..40).for_each(|sample| forge.is_starved(50 * sample - part, 50 * sample, 0));
+}
+
+#[test]
+fn a_starved_client_does_not_fail_liveness() {
+    let run = |part| {
+        let holds = [hold(0, 10, &[], Some(20)), hold(0, 30, &[], Some(40))];
+        let mut forge = reported(&holds, |forge| starve(forge, part));
+        program(&mut forge).recovery_timeout_millis = 1_000;
+        forge.run(100, RunEvent::FaultsRepaired);
         forge
     };
-    assert_outcome(&run(30, |_| {}), Outcome::Inconclusive, "the work outlasts the lock's validity");
-    assert_outcome(&run(6, |_| {}), Outcome::Passed, "");
-    assert_outcome(
-        &run(30, |forge| (0..2).for_each(|client| pause(forge, client, &[(1, 4_000)]))),
-        Outcome::Passed,
-        "",
-    );
-    assert_outcome(
-        &run(30, |forge| (0..2).for_each(|client| forge.is_starved(1, 4_000, client))),
-        Outcome::Passed,
-        "",
-    );
+    assert_outcome(&run(5), Outcome::Failed, "");
+    let mut starved = run(15);
+    assert_outcome(&starved, Outcome::Inconclusive, "the machine was overloaded");
+    program(&mut starved).is_lock_stuck = true;
+    assert_outcome(&starved, Outcome::Failed, "");
+}
+
+#[test]
+fn a_starved_client_fails_only_within_a_reported_validity() {
+    let run = |part, valid: &[(u64, u64)]| {
+        let holds = [hold(0, 450, valid, Some(600)), hold(1, 500, &[], Some(510))];
+        let mut forge = reported(&holds, |forge| starve(forge, part));
+        program(&mut forge).reports_validity = !valid.is_empty();
+        forge
+    };
+    assert_outcome(&run(20, &[]), Outcome::Failed, "");
+    assert_outcome(&run(40, &[]), Outcome::Inconclusive, "the machine was overloaded");
+    assert_outcome(&run(40, &[(451, 99)]), Outcome::Failed, "");
+}
+
+#[test]
+fn a_handover_counts_only_under_a_fault_that_took_effect() {
+    let mut forge = reported(&[hold(0, 10, &[], Some(20)), hold(1, 30, &[], Some(40))], |_| {});
+    program(&mut forge).confirms_faults = true;
+    let id = forge.events.len() as u64;
+    pause_node(&mut forge, 100);
+    assert_outcome(&forge, Outcome::Inconclusive, "1 fault had no visible effect");
+    assert_eq!(forge.verdict().figures.handovers, 0);
+    forge.run(50, RunEvent::TookEffect { id });
+    assert_outcome(&forge, Outcome::Passed, "1 handover");
 }
 
 #[test]

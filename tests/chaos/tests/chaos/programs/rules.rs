@@ -37,6 +37,11 @@ pub(super) fn reported(holds: &[ReportedHold], add_faults: impl FnOnce(&mut Forg
     forge
 }
 
+pub(super) fn program(forge: &mut Forge) -> &mut ProgramRun {
+    let Workload::Program(program) = &mut forge.run.workload else { panic!("expected a program") };
+    program
+}
+
 pub(super) fn pause(forge: &mut Forge, client: usize, pauses: &[(u64, u64)]) {
     for &(from, to) in pauses {
         forge.fault(from, FaultKind::ClientPause, Target::Client(client), Some(to));
@@ -90,6 +95,13 @@ fn a_hold_without_leave_ends_at_its_last_line() {
     killed.starts(460, 0);
     killed.assert_good();
     with_competitor(hold(0, 450, &[(505, 99)], None), &[]).assert_breaks(Rule::MutualExclusion);
+}
+
+#[test]
+fn a_hold_can_outlive_a_restart() {
+    let mut forge = with_competitor(hold(0, 400, &[], Some(600)), &[]);
+    forge.starts(450, 0);
+    forge.assert_breaks(Rule::MutualExclusion);
 }
 
 #[test]
@@ -185,9 +197,40 @@ fn a_stall_or_another_pause_renews_the_excuse() {
 }
 
 #[test]
-fn a_hold_without_heartbeats_stays_excused() {
-    let holds = [hold(0, 100, &[], Some(8_000)), leader(1, 400, 9_000)];
-    assert_late_work(&reported(&holds, |forge| pause(forge, 0, &[(200, 500)])));
+fn the_excuse_of_a_hold_without_heartbeats_ends() {
+    let left_at = |leave| {
+        let holds = [hold(0, 100, &[], Some(leave)), leader(1, 400, 9_000)];
+        reported(&holds, |forge| pause(forge, 0, &[(200, 500)]))
+    };
+    assert_late_work(&left_at(2_500));
+    left_at(2_600).assert_breaks(Rule::MutualExclusion);
+}
+
+/// Client 0 reports the loss of its lock at 501, after a pause, and works until this time.
+fn deposed(until: u64, later_pauses: &[(u64, u64)]) -> Forge {
+    let holds = [hold(0, 100, &[(101, 99), (501, 0), (until, 0)], None), hold(1, 400, &[], Some(9_000))];
+    reported(&holds, |forge| pause(forge, 0, &[&[(150, 500)], later_pauses].concat()))
+}
+
+#[test]
+fn a_deposed_leader_must_stop() {
+    assert_late_work(&deposed(2_500, &[]));
+    let detail = deposed(2_600, &[]).assert_breaks(Rule::MutualExclusion);
+    assert!(detail.contains("client 0 still worked long after its validity"), "{detail}");
+}
+
+#[test]
+fn a_later_pause_only_interrupts_the_time_to_stop() {
+    deposed(2_700, &[(2_000, 2_300)]).assert_good();
+    deposed(2_900, &[(2_000, 2_300)]).assert_breaks(Rule::MutualExclusion);
+}
+
+/// The library may have renewed the lock without another `valid`.
+#[test]
+fn a_pause_after_the_last_validity_is_an_excuse() {
+    let holds = [hold(0, 100, &[(101, 99)], Some(5_600)), hold(1, 5_200, &[], Some(9_000))];
+    assert_late_work(&reported(&holds, |forge| pause(forge, 0, &[(5_000, 5_500)])));
+    reported(&holds, |_| {}).assert_breaks(Rule::MutualExclusion);
 }
 
 #[test]

@@ -58,6 +58,12 @@ impl Run {
         Self::start(&format!("--nodes 1 {options}"), &["bash", "-c", &format!("{PRELUDE}{script}")], &[])
     }
 
+    /// Runs `setup`, [`PRELUDE`] and a script in the run's directory, as a child of the test.
+    pub(super) fn start_beside(&self, setup: &str, script: &str) -> Child {
+        let script = format!("{setup}{PRELUDE}{script}");
+        Command::new("bash").args(["-c", &script]).current_dir(&self.folder).spawn().unwrap()
+    }
+
     /// The content of a file in the run's directory, or nothing if it does not exist yet.
     pub(super) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.folder.path().join(name)).unwrap_or_default()
@@ -72,8 +78,16 @@ impl Run {
     }
 
     pub(super) fn wait_for_faults(&mut self, kind: &str, count: usize) {
-        while self.read("stderr").matches(&format!("  {kind}: ")).count() < count {
-            assert!(self.is_running(), "too few faults: {}", self.read("stderr"));
+        self.wait_for_matches(&format!("  {kind}: "), count);
+    }
+
+    pub(super) fn wait_for_text(&mut self, text: &str) {
+        self.wait_for_matches(text, 1);
+    }
+
+    fn wait_for_matches(&mut self, text: &str, count: usize) {
+        while self.read("stderr").matches(text).count() < count {
+            assert!(self.is_running(), "expected {text:?} {count} times: {}", self.read("stderr"));
             thread::sleep(Duration::from_millis(100));
         }
     }

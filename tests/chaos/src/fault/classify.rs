@@ -5,9 +5,9 @@ use std::cmp::Ordering;
 use redlock_testkit::network::{Command, Reply, Value};
 
 /// Commands that neither read nor change a key.
-const HOUSEKEEPING: [&str; 21] = [
+const HOUSEKEEPING: [&str; 22] = [
     "ACL", "AUTH", "CLIENT", "CLUSTER", "COMMAND", "CONFIG", "DISCARD", "ECHO", "FUNCTION", "HELLO", "INFO",
-    "MULTI", "PING", "QUIT", "ROLE", "SCRIPT", "SELECT", "TIME", "UNWATCH", "WAIT", "WATCH",
+    "MULTI", "PING", "QUIT", "ROLE", "SCRIPT", "SELECT", "SENTINEL", "TIME", "UNWATCH", "WAIT", "WATCH",
 ];
 /// Commands that read a key, as far as locks use them.
 const READS: [&str; 13] = [
@@ -81,13 +81,20 @@ impl Signature {
         let (name, script) = (command.name.clone(), command.script);
         Self { name, script, is_aggregate: reply.is_aggregate, outcome: outcome(reply) }
     }
+
+    pub(super) fn has_command(&self, command: &Command) -> bool {
+        self.name == command.name && self.script == command.script
+    }
 }
 
-/// Whether a command succeeded that creates a key only if it is missing.
-pub(super) fn created_key(command: &Command, reply: &Reply) -> bool {
-    let is_conditional = match command.name.as_str() {
+/// Whether a command creates a key only if it is missing.
+pub(super) fn is_conditional_write(command: &Command) -> bool {
+    match command.name.as_str() {
         "SET" => command.arguments.iter().skip(2).any(|word| word.eq_ignore_ascii_case("NX")),
         name => matches!(name, "SETNX" | "HSETNX" | "MSETNX"),
-    };
-    is_conditional && outcome(reply) == Outcome::Positive
+    }
+}
+
+pub(super) fn created_key(command: &Command, reply: &Reply) -> bool {
+    is_conditional_write(command) && outcome(reply) == Outcome::Positive
 }

@@ -1,0 +1,258 @@
+//! Observes whether each fault reaches the program. Other faults are no evidence.
+//!
+//! A fault of a node or a proxy needs traffic through an affected proxy, to a node that serves lock commands.
+//! A fault of a client needs a client that has used the nodes or reported, and that stops working.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use redlock_testkit::network::{Message, Network, Protocol, Stage};
+
+use super::classify::{Access, Outcome, access, outcome};
+use super::limits::Place;
+use super::{FaultKind, Injection, Injector, Plan, ReportLine, locked};
+use crate::history::{FaultId, RunEvent, Target, nanos};
+
+/// A stopped client can have commands in buffers, but those arrive in fewer bursts.
+const BURSTS_OF_RUNNING_CLIENT: usize = 5;
+/// The least time between the starts of two bursts.
+const BURST_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) struct Effects<'a> {
+    network: &'a Network,
+    plan: &'a Plan,
+    observed: Arc<Mutex<Observed>>,
+    unconfirmed: Mutex<Vec<Unconfirmed>>,
+}
+
+struct Unconfirmed {
+    injection: Injection,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// The fault is in effect until the deadline. Its proxies had carried `traffic` at its start.
+    Waiting {
+        traffic: u64,
+        deadline: u64,
+    },
+    /// The fault has hit its target, which may still turn out to have no part in the locking.
+    Hit,
+    Missed,
+}
+
+/// The observations of the proxies and of the report server.
+struct Observed {
+    /// For each node, whether it has executed a command that reads or changes a key.
+    serves_locks: Vec<bool>,
+    clients: Vec<Client>,
+    /// The faults during which their client kept working, and that are not recorded yet.
+    evaded: Vec<RunEvent>,
+}
+
+#[derive(Clone, Default)]
+struct Client {
+    has_worked: bool,
+    /// The highest number of a connection to a proxy so far.
+    last_connection: Option<u64>,
+    /// The current pause, or the last kill.
+    stop: Option<Stop>,
+}
+
+#[derive(Clone)]
+struct Stop {
+    id: FaultId,
+    /// The time by which all processes had stopped.
+    at: u64,
+    /// `None` for a pause, which stops all connections.
+    killed: Option<Generation>,
+    bursts: usize,
+    last_burst: u64,
+}
+
+/// The limits between the connections of a killed client and those of its replacement.
+#[derive(Clone, Copy)]
+struct Generation {
+    opened_before: u64,
+    last_connection: Option<u64>,
+}
+
+impl<'a> Effects<'a> {
+    /// Returns `None` for the built-in clients, which cannot bypass a fault.
+    pub(super) fn observe(injector: &'a Injector<'a>, plan: &'a Plan) -> Option<Self> {
+        // Only RESP is parsed. Any traffic counts for other protocols.
+        let is_opaque = plan.store.protocol != Protocol::Resp || plan.nodes == 0;
+        let observed = Arc::new(Mutex::new(Observed {
+            serves_locks: vec![is_opaque; plan.nodes],
+            clients: vec![Client { has_worked: is_opaque, ..Client::default() }; plan.clients],
+            evaded: Vec::new(),
+        }));
+        let (for_lines, for_messages) = (Arc::clone(&observed), Arc::clone(&observed));
+        if !injector.clients.watch_lines(Box::new(move |line| locked(&for_lines).on_line(line))) {
+            return None;
+        }
+        injector.network.observe(move |message| {
+            locked(&for_messages).on_message(message);
+            None
+        });
+        Some(Self { network: injector.network, plan, observed, unconfirmed: Mutex::default() })
+    }
+
+    /// Runs `inject`, and watches its fault from then on.
+    pub(super) fn begin(
+        &self,
+        injection: &Injection,
+        inject: impl FnOnce() -> Result<(), String>,
+    ) -> Result<(), String> {
+        let has_connections =
+            || self.proxies(injection).any(|(client, node)| self.network.way(client, node).connections() > 0);
+        let state = match injection.kind {
+            FaultKind::Reset if has_connections() => State::Hit,
+            FaultKind::Reset => State::Missed,
+            kind if Place::of(kind) == Place::Client => State::Hit,
+            kind => {
+                let deadline = if kind.lasts() { u64::MAX } else { self.deadline(kind) };
+                State::Waiting { traffic: self.traffic(injection), deadline }
+            }
+        };
+        let stopped = stopped_client(injection);
+        let killed = stopped.filter(|_| injection.kind == FaultKind::ClientKill).map(|client| Generation {
+            opened_before: now(),
+            last_connection: locked(&self.observed).clients[client].last_connection,
+        });
+        if let Some(client) = stopped {
+            // The replacement of a stalled client runs before the stall is repaired.
+            locked(&self.observed).clients[client].stop = None;
+        }
+        inject()?;
+        if let Some(client) = stopped {
+            let stop = Stop { id: injection.id, at: now(), killed, bursts: 0, last_burst: 0 };
+            locked(&self.observed).clients[client].stop = Some(stop);
+        }
+        locked(&self.unconfirmed).push(Unconfirmed { injection: injection.clone(), state });
+        Ok(())
+    }
+
+    /// Must precede the repair of a fault.
+    pub(super) fn end(&self, injection: &Injection) {
+        if let Some(client) = stopped_client(injection) {
+            locked(&self.observed).clients[client].stop.take_if(|stop| stop.id == injection.id);
+        }
+        for fault in locked(&self.unconfirmed).iter_mut().filter(|one| one.injection.id == injection.id) {
+            self.update(fault);
+            if let State::Waiting { deadline, .. } = &mut fault.state {
+                match injection.kind.may_lose_data() {
+                    true => *deadline = self.deadline(injection.kind),
+                    false => fault.state = State::Missed,
+                }
+            }
+        }
+    }
+
+    /// Records the observations since the last call.
+    pub(super) fn record(&self, record: &dyn Fn(RunEvent)) {
+        let mut events = Vec::new();
+        locked(&self.unconfirmed).retain_mut(|fault| {
+            self.update(fault);
+            let is_confirmed = fault.state == State::Hit && self.is_used(&fault.injection);
+            events.extend(is_confirmed.then_some(RunEvent::TookEffect { id: fault.injection.id }));
+            !is_confirmed && fault.state != State::Missed
+        });
+        events.append(&mut locked(&self.observed).evaded);
+        events.into_iter().for_each(record);
+    }
+
+    fn update(&self, fault: &mut Unconfirmed) {
+        let State::Waiting { traffic, deadline } = fault.state else { return };
+        let has_lost_reply = |(client, node)| !self.network.way(client, node).is_losing_a_reply();
+        let is_hit = match fault.injection.kind {
+            FaultKind::ReplyLost => self.proxies(&fault.injection).any(has_lost_reply),
+            _ => self.traffic(&fault.injection) > traffic,
+        };
+        if is_hit {
+            fault.state = State::Hit;
+        } else if now() > deadline {
+            fault.state = State::Missed;
+        }
+    }
+
+    /// Whether the target of a fault takes part in the locking.
+    fn is_used(&self, injection: &Injection) -> bool {
+        let observed = locked(&self.observed);
+        match injection.target {
+            Target::Client(client) if Place::of(injection.kind) == Place::Client => {
+                observed.clients[client].has_worked
+            }
+            _ => self.proxies(injection).any(|(_, node)| observed.serves_locks[node]),
+        }
+    }
+
+    /// The end of the effect of a fault that is over now.
+    fn deadline(&self, kind: FaultKind) -> u64 {
+        let quarantine = if kind.may_lose_data() { self.plan.max_ttl } else { Duration::ZERO };
+        now().saturating_add(nanos(self.plan.ttl + quarantine))
+    }
+
+    fn traffic(&self, injection: &Injection) -> u64 {
+        self.proxies(injection).map(|(client, node)| self.network.way(client, node).traffic()).sum()
+    }
+
+    fn proxies(&self, injection: &Injection) -> impl Iterator<Item = (usize, usize)> {
+        injection.ways(self.network.clients(), self.network.nodes()).into_iter()
+    }
+}
+
+impl Observed {
+    fn on_line(&mut self, line: &ReportLine) {
+        let client = &mut self.clients[line.client];
+        client.has_worked = true;
+        let is_evaded = |stop: &mut Stop| match stop.killed {
+            Some(generation) => line.connected_at < generation.opened_before && line.at > stop.at,
+            // The sender has read a reply during its pause.
+            None => line.last_ok > stop.at,
+        };
+        self.evaded.extend(
+            client.stop.take_if(is_evaded).map(|stop| RunEvent::Evaded { id: stop.id, client: line.client }),
+        );
+    }
+
+    fn on_message(&mut self, message: &Message) {
+        if message.stage != Stage::Received || access(&message.command) == Access::None {
+            return;
+        }
+        let client = &mut self.clients[message.client];
+        if let Some(reply) = &message.reply {
+            let is_executed = outcome(reply) != Outcome::Error;
+            self.serves_locks[message.node] |= is_executed;
+            client.has_worked |= is_executed;
+            return;
+        }
+        let (at, connection) = (message.at.as_nanos(), Some(message.connection));
+        client.last_connection = client.last_connection.max(connection);
+        let is_evaded = |stop: &mut Stop| {
+            let is_stopped = stop.killed.is_none_or(|generation| connection <= generation.last_connection);
+            if is_stopped && at > stop.last_burst + nanos(BURST_INTERVAL) {
+                (stop.bursts, stop.last_burst) = (stop.bursts + 1, at);
+            }
+            stop.bursts >= BURSTS_OF_RUNNING_CLIENT
+        };
+        self.evaded.extend(
+            client
+                .stop
+                .take_if(is_evaded)
+                .map(|stop| RunEvent::Evaded { id: stop.id, client: message.client }),
+        );
+    }
+}
+
+fn stopped_client(injection: &Injection) -> Option<usize> {
+    match injection.target {
+        Target::Client(client) if injection.kind.signals_client() => Some(client),
+        _ => None,
+    }
+}
+
+fn now() -> u64 {
+    redlock::Instant::now().as_nanos()
+}

@@ -1,0 +1,43 @@
+//! Finds the violations that an overloaded machine can have caused. They make a run inconclusive.
+
+use super::indexed::IndexedHistory;
+use super::{Rule, Violation};
+use crate::history::{ProgramRun, Run, Workload, from_millis};
+
+/// Clients have short timeouts, so waiting for a CPU during one part in so many can fail all their attempts.
+const STARVED_SHARE: u64 = 5;
+
+pub(super) fn explains(run: &Run, indexed: &IndexedHistory<'_>, violation: &Violation) -> bool {
+    let Workload::Program(program) = &run.workload else { return false };
+    match violation.rule {
+        Rule::Liveness => !program.is_lock_stuck && prevented_recovery(run, program, indexed),
+        Rule::MutualExclusion | Rule::TokenOrder => {
+            let is_continued =
+                |hold| indexed.continued.iter().any(|continued| (continued.client, continued.id) == hold);
+            let (at, ttl) = (violation.span.0, from_millis(run.ttl_millis));
+            // A reported validity is a promise that holds on any machine.
+            violation.holds.iter().any(|&(client, id)| {
+                (!program.reports_validity || is_continued((client, id)))
+                    && indexed.starved_time(client, at.saturating_sub(ttl), at) > ttl / 2
+            })
+        }
+        _ => false,
+    }
+}
+
+fn prevented_recovery(run: &Run, program: &ProgramRun, indexed: &IndexedHistory<'_>) -> bool {
+    let timeout = from_millis(program.recovery_timeout_millis);
+    indexed.faults_repaired.is_some_and(|from| {
+        let starved = |client| indexed.starved_time(client, from, from.saturating_add(timeout));
+        (0..run.clients).any(|client| starved(client) > timeout / STARVED_SHARE)
+    })
+}
+
+/// The reason why a run with such a violation is inconclusive.
+pub(super) fn reason(violation: &Violation) -> String {
+    format!(
+        "the machine was overloaded, which can explain this: {}; use a quieter machine, or raise --ttl and the \
+         program's timeouts",
+        violation.detail
+    )
+}

@@ -1,0 +1,62 @@
+//! The rule of `--once-per`. Times of forged reports are milliseconds.
+
+use redlock_chaos::fault::FaultKind;
+use redlock_chaos::history::Target;
+use redlock_chaos::oracle::Rule;
+
+use super::rules::{hold, pause, program, reported};
+use super::run::{Run, built, status};
+use crate::oracle::forge::Forge;
+
+const OPTIONS: &str = "--for 3m --nodes 1 --clients 2 --ttl 1s --once-per 2s --faults delay";
+
+/// Two starts with a period of 1,000 and a TTL of 100.
+fn starts(first: u64, next: u64, add_faults: impl FnOnce(&mut Forge)) -> Forge {
+    let holds = [hold(0, first, &[], Some(first + 10)), hold(1, next, &[], Some(next + 10))];
+    let mut forge = reported(&holds, add_faults);
+    program(&mut forge).once_per_millis = Some(1_000);
+    forge
+}
+
+#[test]
+fn a_start_may_be_one_ttl_early() {
+    starts(2_000, 2_900, |_| {}).assert_good();
+    let detail = starts(2_000, 2_880, |_| {}).assert_breaks(Rule::OncePerPeriod);
+    assert!(detail.contains("job started twice in a period of 1.00 s"), "{detail}");
+}
+
+#[test]
+fn a_start_that_was_held_up_belongs_to_an_earlier_time() {
+    let late_grant = |client| {
+        starts(2_000, 2_700, |forge| {
+            forge.fault(1_750, FaultKind::LateGrant, Target::Client(client), Some(1_990));
+        })
+    };
+    late_grant(0).assert_good();
+    late_grant(1).assert_breaks(Rule::OncePerPeriod);
+    starts(2_000, 2_100, |forge| pause(forge, 0, &[(1_000, 1_990)])).assert_good();
+    starts(2_000, 2_700, |forge| forge.is_starved(1_500, 1_800, 0)).assert_good();
+}
+
+#[test]
+fn a_period_below_two_ttls_is_refused() {
+    Run::script("--once-per 3s", "true").expect_reason("error", "at least twice --ttl");
+}
+
+#[test]
+fn redlock_run_once_per_passes() {
+    built("redlock");
+    let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/periodic.sh");
+    let result = Run::start(&format!("{OPTIONS} --until-handovers 1"), &[client], &[]).expect(0, "passed");
+    assert_eq!(status(&result, "once_per_period"), "passed");
+    assert!(
+        include_str!("../../../../../docs/chaos.md").contains(include_str!("../../../examples/periodic.sh"))
+    );
+}
+
+#[test]
+fn a_plain_lock_runs_the_job_twice() {
+    let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
+    let mut run = Run::start(&format!("{OPTIONS} --fail-fast"), &["python3", client, "correct-job"], &[]);
+    assert_eq!(status(&run.expect(1, "failed"), "once_per_period"), "failed");
+}
