@@ -41,6 +41,28 @@ impl<'a> Aim<'a> {
         Self { injector, plan, nodes, processes, links, last: None }
     }
 
+    /// Waits for a long hold in its early part, which will probably need renewals throughout a split.
+    pub(super) fn wait_for_long_hold(&self) {
+        let (ttl, started) = (self.plan.ttl, Instant::now());
+        let is_early = |holder: &Holder| {
+            let age = redlock::Instant::now().as_nanos().saturating_sub(holder.since);
+            (ttl / 4..3 * ttl).contains(&Duration::from_nanos(age))
+        };
+        while !self.injector.clients.holders().iter().any(is_early) && started.elapsed() < 2 * ttl {
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Extends a hold on one side of a split, so that a hold on the other side would overlap it.
+    ///
+    /// The split has slowed the acquire, so only a reported validity makes that safe.
+    pub(super) fn extend_hold_in_split(&self) {
+        if self.injector.clients.reports_validity() {
+            let request = Prolongation { name: None, at_most: self.plan.ttl / 2 };
+            self.injector.clients.prolong_next_hold(&request, self.plan.ttl / 4);
+        }
+    }
+
     /// Returns the fault with its real target, and a note if that target holds or granted a lock.
     pub(super) fn redirect(&mut self, planned: &Injection) -> (Injection, Option<String>) {
         let holder = match self.last.take() {

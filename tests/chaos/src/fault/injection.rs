@@ -159,8 +159,11 @@ pub trait ClientControl: Send + Sync {
         false
     }
 
-    /// Whether the clients report both tokens and validities.
-    fn reports_valid_tokens(&self) -> bool {
+    fn reports_tokens(&self) -> bool {
+        false
+    }
+
+    fn reports_validity(&self) -> bool {
         false
     }
 

@@ -11,7 +11,7 @@ use redlock_testkit::network::Network;
 use super::FaultKind;
 use super::aim::Aim;
 use super::effects::Effects;
-use super::injection::{Injection, Injector};
+use super::injection::{Figures, Injection, Injector};
 use super::schedule::Plan;
 use super::steps::{Player, Steps};
 use crate::history::RunEvent;
@@ -57,8 +57,12 @@ pub fn play(
     let mut steps = Steps::new(injector, plan, next_id);
     let mut waiting: VecDeque<&Injection> = injections.iter().collect();
     waiting.make_contiguous().sort_by_key(|injection| injection.after);
+    let mut extensions = VecDeque::new();
     while let Some(at) =
-        [active.next_end(), waiting.front().map(|injection| injection.after)].into_iter().flatten().min()
+        [active.next_end(), extensions.front().copied(), waiting.front().map(|injection| injection.after)]
+            .into_iter()
+            .flatten()
+            .min()
     {
         let notify = |elapsed| {
             progress(Progress { elapsed, started: injections.len() - waiting.len(), of: injections.len() });
@@ -70,6 +74,9 @@ pub fn play(
         let mut due = at;
         if active.next_end() == Some(at) {
             active.end(at, record);
+        } else if extensions.front() == Some(&at) {
+            extensions.pop_front();
+            aim.extend_hold_in_split();
         } else if let Some(&injection) = waiting.front().filter(|injection| injection.kind.waits_for_step()) {
             let is_stopped = || {
                 notify(clock.started.elapsed());
@@ -79,6 +86,13 @@ pub fn play(
             due = injection.ends();
             waiting.pop_front();
         } else if let Some(injection) = waiting.pop_front() {
+            if let Figures::Reaches(_) = injection.figures {
+                if steps.has_long_holds() {
+                    aim.wait_for_long_hold();
+                }
+                // The lock from before the split has expired on both sides by then.
+                extensions.push_back(at + plan.ttl);
+            }
             let (injection, note) = aim.redirect(injection);
             active.begin(&injection, note, record);
             injected.push(injection);

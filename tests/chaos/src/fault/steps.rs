@@ -59,17 +59,21 @@ impl<'a> Steps<'a> {
         if planned.kind != FaultKind::Stall {
             return;
         }
-        if role != Some(Role::Renewal) && self.tracker.has_seen_renewal() {
+        if role != Some(Role::Renewal) && self.has_long_holds() {
             let again = self.with_new_id(planned);
             self.run_at(Step::Renewal, &again, player);
         }
         // Without `valid`, the stall would excuse the token.
-        if self.injector.clients.reports_valid_tokens() {
+        if self.injector.clients.reports_tokens() && self.injector.clients.reports_validity() {
             for _ in 0..ACQUIRE_STALLS {
                 let again = self.with_new_id(planned);
                 self.stall_before_acquire(&again, player);
             }
         }
+    }
+
+    pub(super) fn has_long_holds(&self) -> bool {
+        self.tracker.has_long_holds()
     }
 
     fn with_new_id(&mut self, planned: &Injection) -> Injection {

@@ -99,10 +99,6 @@ impl Copies {
         }
     }
 
-    pub(crate) fn reports_validity(&self) -> bool {
-        locked(&self.server.reports).has_validities
-    }
-
     /// The first malformed report or failed restart.
     pub(crate) fn error(&self) -> Option<String> {
         locked(&self.server.reports).error.clone()
@@ -180,9 +176,12 @@ impl ClientControl for Copies {
         true
     }
 
-    fn reports_valid_tokens(&self) -> bool {
-        let reports = locked(&self.server.reports);
-        reports.has_tokens && reports.has_validities
+    fn reports_tokens(&self) -> bool {
+        locked(&self.server.reports).has_tokens
+    }
+
+    fn reports_validity(&self) -> bool {
+        locked(&self.server.reports).has_validities
     }
 
     fn prolong_next_hold(&self, request: &Prolongation, timeout: Duration) -> Option<Holder> {

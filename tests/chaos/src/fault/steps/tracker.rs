@@ -15,6 +15,8 @@ use crate::fault::{HoldChange, Holder, Injector, locked};
 const MAX_NAMES: usize = 256;
 /// The number of recent holds from which the grant of a script is learned.
 const RECENT_HOLDS: usize = 8;
+/// A program with long holds has at least one renewal for so many holds.
+const HOLDS_PER_RENEWAL: usize = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
@@ -78,7 +80,7 @@ impl Tracker {
             entries,
             before_enter,
             keys_have_names: false,
-            has_seen_renewal: false,
+            renewals: 0,
             trap,
         })))
     }
@@ -111,8 +113,10 @@ impl Tracker {
         locked(&self.0).clients.iter().all(|client| client.holds == 0)
     }
 
-    pub(super) fn has_seen_renewal(&self) -> bool {
-        locked(&self.0).has_seen_renewal
+    /// Whether the program renews regularly, and not only the few holds that a fault has extended.
+    pub(super) fn has_long_holds(&self) -> bool {
+        let state = locked(&self.0);
+        state.renewals * HOLDS_PER_RENEWAL > state.entries_of(None) * state.before_enter.len()
     }
 }
 
@@ -156,7 +160,8 @@ struct State {
     before_enter: Vec<VecDeque<Signature>>,
     /// Whether a command has contained the name of a lock. Commands without a name are ignored from then on.
     keys_have_names: bool,
-    has_seen_renewal: bool,
+    /// The number of replies that have confirmed a renewal.
+    renewals: usize,
     trap: TrapState,
 }
 
@@ -217,7 +222,7 @@ impl State {
         if let (Some(reply), Access::Write) = (&message.reply, access) {
             (node.is_used, node.last_write) = (true, Some(Signature::new(&message.command, reply)));
         }
-        self.has_seen_renewal |= self.matches(Step::Renewal, message).is_some();
+        self.renewals += usize::from(self.matches(Step::Renewal, message).is_some());
         if let TrapState::Armed(step) = self.trap {
             let caught = self.catch(step, message)?;
             self.trap =
