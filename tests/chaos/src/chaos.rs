@@ -17,8 +17,9 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
 
+use crate::diagnosis::Explanations;
 use crate::history::History;
-use crate::oracle::{self, Outcome};
+use crate::oracle::{self, Outcome, Verdict};
 use crate::report;
 use session::Session;
 use summary::Summary;
@@ -27,28 +28,36 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// Performs a run, and prints its result. `tool` is the path of this command, which starts copies of itself.
 pub fn run(options: &Options, tool: &Path) -> Result<Outcome> {
-    let result = record(options, tool).and_then(|history| conclude(options, &history));
+    let result = record(options, tool)
+        .and_then(|(history, verdict, explanations)| conclude(options, &history, &verdict, &explanations));
     if let (Err(error), true) = (&result, options.json) {
         print(&format!("{}\n", json::error(&error.to_string())))?;
     }
     result
 }
 
-fn record(options: &Options, tool: &Path) -> Result<History> {
+fn record(options: &Options, tool: &Path) -> Result<(History, Verdict, Explanations)> {
     options.validate()?;
     let session = Session::start(options, tool)?;
-    if options.has_program() { external::run(&session) } else { built_in::run(&session) }
+    let history = if options.has_program() { external::run(&session) } else { built_in::run(&session) }?;
+    let verdict = oracle::evaluate(&history);
+    let explanations = session.diagnosis.explain(&history, &verdict, &session::direct_urls(&*session.fleet));
+    Ok((history, verdict, explanations))
 }
 
-fn conclude(options: &Options, history: &History) -> Result<Outcome> {
-    let verdict = oracle::evaluate(history);
+fn conclude(
+    options: &Options,
+    history: &History,
+    verdict: &Verdict,
+    explanations: &Explanations,
+) -> Result<Outcome> {
     let report = options.report.clone().unwrap_or_else(|| format!("chaos-{}.html", history.run.seed).into());
     if let Some(path) = &options.history {
         write(path, |file| history.write(file))?;
     }
-    write(&report, |file| report::write(history, &verdict, file))?;
+    write(&report, |file| report::write(history, verdict, explanations, file))?;
     let summary =
-        Summary { history, verdict: &verdict, report: &report, history_file: options.history.as_deref() };
+        Summary { history, verdict, explanations, report: &report, history_file: options.history.as_deref() };
     print(&if options.json { format!("{}\n", json::result(&summary)) } else { summary.to_string() })?;
     Ok(verdict.outcome())
 }

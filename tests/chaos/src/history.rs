@@ -46,6 +46,14 @@ pub struct History {
     pub events: Vec<Event>,
 }
 
+impl History {
+    /// The times of the first event and of the end of the run.
+    pub fn span(&self) -> (u64, u64) {
+        let last = self.events.last().map_or(0, Event::at);
+        (self.events.first().map_or(0, Event::at), last.max(self.run.ended_at.unwrap_or(0)))
+    }
+}
+
 /// The configuration of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Run {
@@ -78,6 +86,9 @@ pub struct Run {
     /// The time from the start to the signal that ended the run early, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interrupted_after_millis: Option<u64>,
+    /// The end of the run, on the clock of the events. A wait for a hold that never comes leaves no event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_at: Option<u64>,
 }
 
 /// The kind of clients in a run.

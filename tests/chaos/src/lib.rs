@@ -4,6 +4,7 @@
 
 pub mod chaos;
 pub mod command;
+pub mod diagnosis;
 pub mod fault;
 pub mod fleet;
 pub mod history;

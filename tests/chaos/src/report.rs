@@ -1,9 +1,9 @@
-//! One HTML file that shows a history: the verdict, what was run, the figures, and a timeline of locks, clients and
-//! nodes.
+//! Writes a history as one HTML file: the verdict, its explanation, the configuration, statistics and a timeline.
 //!
 //! The file contains its style, picture and script. The picture is complete without the script, which
-//! adds zooming, descriptions under the pointer and filters.
+//! adds zoom, tooltips and filters.
 
+mod explanation;
 mod model;
 mod page;
 mod summary;
@@ -14,12 +14,18 @@ mod violations;
 
 use std::io;
 
+use crate::diagnosis::Explanations;
 use crate::history::History;
 use crate::oracle::Verdict;
 use model::Timeline;
 
-pub fn write(history: &History, verdict: &Verdict, to: &mut impl io::Write) -> io::Result<()> {
+pub fn write(
+    history: &History,
+    verdict: &Verdict,
+    explanations: &Explanations,
+    to: &mut impl io::Write,
+) -> io::Result<()> {
     let timeline = Timeline::of(history);
-    to.write_all(page::page(&timeline, verdict).into_string().as_bytes())?;
+    to.write_all(page::page(&timeline, verdict, explanations).into_string().as_bytes())?;
     to.flush()
 }

@@ -37,6 +37,27 @@ pub(crate) fn grouped(number: usize) -> String {
     text
 }
 
+/// Shortens a random value, because a few digits tell it from others. An empty word becomes visible.
+pub(crate) fn abbreviate(word: &str) -> String {
+    const LONGEST_NUMBER: usize = 20;
+    let is_digit = |character: char| character.is_ascii_hexdigit() || "-\"".contains(character);
+    match word {
+        "" => "\"\"".to_owned(),
+        _ if word.len() > LONGEST_NUMBER && word.chars().all(is_digit) => shorten(word, 9),
+        _ => word.to_owned(),
+    }
+}
+
+/// Keeps the start and the end of a text, because owner values often differ only at one of them.
+pub(crate) fn shorten(text: &str, limit: usize) -> String {
+    let characters: Vec<_> = text.chars().collect();
+    if characters.len() <= limit {
+        return text.to_owned();
+    }
+    let (start, end) = (&characters[..limit * 2 / 3], &characters[characters.len() - limit / 4..]);
+    start.iter().chain(&['…']).chain(end).collect()
+}
+
 /// A `LostReason` in words. The history has the name of the variant.
 pub(crate) fn loss_reason(variant: &str) -> &str {
     match variant {

@@ -53,7 +53,8 @@ pub(super) fn run(session: &Session<'_>) -> Result<History> {
         }
         session.inject_faults(program)?;
         program.wait_for_recovery()?;
-        program.wait_for_stale_holders()
+        program.wait_for_stale_holders()?;
+        session.save_explanations(program)
     })?;
     // The shutdown is not evaluated: SIGTERM reaches the holder and its work in no certain order.
     let mut observed = program.observed();
@@ -173,6 +174,9 @@ impl Program<'_> {
         let timeout = self.recovery_timeout();
         while before > 0 && self.copies.hold_count() == before && started.elapsed() < timeout {
             self.check_health()?;
+            if session.diagnosis.needs_saving() {
+                session.save_explanations(self)?;
+            }
             let is_kept = started.elapsed() > 2 * session.plan.ttl && !self.copies.holders().is_empty();
             if session.is_interrupted() || is_kept && self.copies.hold_count() == before {
                 return Ok(());

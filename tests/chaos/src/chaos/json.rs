@@ -5,23 +5,27 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::summary::Summary;
+use crate::diagnosis::main_causes;
 use crate::oracle::Violation;
 
 pub(super) fn result(summary: &Summary<'_>) -> Value {
     let (run, verdict, figures) = (&summary.history.run, summary.verdict, &summary.verdict.figures);
-    let violation = |violation: &Violation| {
+    let violation = |(index, violation): (usize, &Violation)| {
         json!({
             "rule": violation.rule,
             "detail": violation.detail,
             "at_seconds": summary.seconds(violation.span.0),
             "clients": violation.holds.iter().map(|(client, _)| client).collect::<Vec<_>>(),
+            "explanation": summary.explanations.get(&index),
         })
     };
     json!({
         "outcome": verdict.outcome(),
         "reason": verdict.reason(),
+        "cause": main_causes(summary.explanations).first().map(|(_, cause)| cause),
+        "duration_seconds": summary.seconds(summary.history.span().1),
         "rules": verdict.rules,
-        "violations": verdict.violations.iter().map(violation).collect::<Vec<_>>(),
+        "violations": verdict.violations.iter().enumerate().map(violation).collect::<Vec<_>>(),
         "holds": figures.acquired,
         "handovers": figures.handovers,
         "late_overlaps": figures.late_overlaps,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::history::{RunEvent, Target};
+use crate::history::RunEvent;
 use crate::text::count;
 
 pub(super) struct Progress {
@@ -54,7 +54,7 @@ impl Progress {
         match event {
             RunEvent::Fault { kind, target, detail, .. } => {
                 let detail = if detail.is_empty() { String::new() } else { format!(" ({detail})") };
-                self.show(&format!("{kind}: {}{detail}", name(*target)));
+                self.show(&format!("{kind}: {target}{detail}"));
             }
             RunEvent::Failed { why, .. } => self.show(&format!("injection failed: {why}")),
             RunEvent::Evaded { client, .. } => {
@@ -84,13 +84,5 @@ impl Progress {
 impl Drop for Progress {
     fn drop(&mut self) {
         self.bar.finish_and_clear();
-    }
-}
-
-fn name(target: Target) -> String {
-    match target {
-        Target::Node(node) => format!("node {node}"),
-        Target::Client(client) => format!("client {client}"),
-        Target::Way { client, node } => format!("client {client} to node {node}"),
     }
 }

@@ -14,6 +14,7 @@ use tempfile::TempDir;
 
 use super::progress::Progress;
 use super::{Options, Result, stop};
+use crate::diagnosis::Diagnosis;
 use crate::fault::{self, ClientControl, Injection, Injector, Plan, Store};
 use crate::fleet::{self, Fleet, Servers};
 use crate::history::{Event, History, Recorder, Run, RunEvent, Workload};
@@ -44,6 +45,7 @@ pub(super) struct Session<'a> {
     pub(super) folder: TempDir,
     pub(super) recorder: Recorder,
     pub(super) progress: Progress,
+    pub(super) diagnosis: Diagnosis,
     interrupted: Arc<OnceLock<Duration>>,
 }
 
@@ -74,8 +76,12 @@ impl<'a> Session<'a> {
             interval: options.fault_interval(),
         };
         let recorder = Recorder::default();
+        let diagnosis = Diagnosis::new(plan.clients, &direct_urls(&*fleet));
+        if protocol == Protocol::Resp {
+            diagnosis.observe(&network);
+        }
         let mut session =
-            Self { options, tool, plan, network, fleet, folder, recorder, progress, interrupted };
+            Self { options, tool, plan, network, fleet, folder, recorder, progress, diagnosis, interrupted };
         if !options.uses_existing_servers() {
             // New nodes have no locks, so they need no quarantine.
             let addresses = fleet::direct_addresses(&*session.fleet);
@@ -133,12 +139,18 @@ impl<'a> Session<'a> {
     fn evaluate(&self, clients: &dyn Clients, due: &Cell<Instant>) -> Result<bool> {
         let Options { fail_fast, until_handovers, .. } = *self.options;
         let started = Instant::now();
-        if started < due.get() || !(fail_fast || until_handovers.is_some() || self.progress.has_bar()) {
+        let needs_saving = self.diagnosis.needs_saving();
+        let is_needed = fail_fast || until_handovers.is_some() || self.progress.has_bar() || needs_saving;
+        if started < due.get() || !is_needed {
             return Ok(false);
         }
-        let verdict = oracle::evaluate(&clients.history()?);
+        let history = clients.history()?;
+        let verdict = oracle::evaluate(&history);
         // A long history takes long to check, and the next fault must wait for that.
         due.set(Instant::now() + EVALUATION_INTERVAL.max(started.elapsed() * 30));
+        if needs_saving {
+            self.diagnosis.save(&history, &verdict, &direct_urls(&*self.fleet));
+        }
         // Events that are not written yet may still excuse a violation of the other rules.
         let is_final = |rule| matches!(rule, Rule::MutualExclusion | Rule::TokenOrder | Rule::OncePerPeriod);
         let violations = verdict.violations.iter().filter(|violation| is_final(violation.rule)).count();
@@ -146,6 +158,13 @@ impl<'a> Session<'a> {
         self.progress.evidence(handovers, violations);
         let has_enough = until_handovers.is_some_and(|enough| handovers >= enough);
         Ok(fail_fast && violations > 0 || has_enough && verdict.missing_evidence.is_none())
+    }
+
+    /// Explains the violations so far, before their traffic is dropped or their keys are released.
+    pub(super) fn save_explanations(&self, clients: &dyn Clients) -> Result<()> {
+        let history = clients.history()?;
+        self.diagnosis.save(&history, &oracle::evaluate(&history), &direct_urls(&*self.fleet));
+        Ok(())
     }
 
     pub(super) fn history(&self, workload: Workload, events: Vec<Event>) -> History {
@@ -166,6 +185,7 @@ impl<'a> Session<'a> {
             workload,
             min_handovers: options.min_handovers(),
             interrupted_after_millis: self.interrupted.get().copied().map(millis),
+            ended_at: Some(redlock::Instant::now().as_nanos()),
         };
         History::new(run, events)
     }
@@ -173,4 +193,9 @@ impl<'a> Session<'a> {
 
 pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The current URLs of Redis nodes, without a proxy. Other stores have none.
+pub(super) fn direct_urls(fleet: &dyn Fleet) -> Vec<String> {
+    fleet.redis_urls(&fleet.addresses()).unwrap_or_default()
 }

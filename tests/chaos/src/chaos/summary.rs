@@ -1,20 +1,27 @@
 //! The result of a run as text.
 
+mod explanation;
+
 use std::fmt;
 use std::path::Path;
+use std::time::Duration;
 
 use console::style;
 
+use crate::diagnosis::{Explanations, main_causes};
 use crate::history::{Event, History, ProgramRun, Workload};
 use crate::oracle::{Outcome, Percentiles, Status, Terms, Updates, Verdict};
 use crate::text::{count, grouped, readable};
 
 /// The number of violations that are printed for each rule.
 const MAX_EXAMPLES: usize = 3;
+/// The number of violations whose commands are printed. Each has another kind of cause.
+const MAX_EXPLAINED: usize = 2;
 
 pub(super) struct Summary<'a> {
     pub(super) history: &'a History,
     pub(super) verdict: &'a Verdict,
+    pub(super) explanations: &'a Explanations,
     pub(super) report: &'a Path,
     pub(super) history_file: Option<&'a Path>,
 }
@@ -28,9 +35,14 @@ impl fmt::Display for Summary<'_> {
             Outcome::Failed => title.red(),
             Outcome::Inconclusive => title.yellow(),
         };
-        writeln!(f, "{title}: {}\n", self.verdict.reason())?;
+        writeln!(f, "{title}: {}", self.verdict.reason())?;
+        if let Some((_, cause)) = main_causes(self.explanations).first() {
+            writeln!(f, "{} {}", style("Cause:").bold(), explanation::wrap(&cause.text, "Cause: ".len()))?;
+        }
+        writeln!(f)?;
         self.rules(f)?;
         writeln!(f)?;
+        self.explanations(f)?;
         self.statistics(f)?;
         line(f, "repeat", &self.history.run.command)?;
         if let Some(path) = self.history_file {
@@ -74,8 +86,29 @@ impl Summary<'_> {
         Ok(())
     }
 
+    fn explanations(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut shown: Vec<_> = main_causes(self.explanations).iter().map(|(index, _)| *index).collect();
+        shown.truncate(MAX_EXPLAINED);
+        // Each violated rule gets an explanation, even without a cause.
+        let rule = |index: usize| self.verdict.violations[index].rule;
+        for &index in self.explanations.keys() {
+            if shown.iter().all(|&other| rule(other) != rule(index)) {
+                shown.push(index);
+            }
+        }
+        for index in shown {
+            let (title, at) = (rule(index).title(), self.seconds(self.verdict.violations[index].span.0));
+            writeln!(f, "{}", style(format!("Violation of {title} at {at:.3} s")).bold())?;
+            explanation::write(f, &self.explanations[&index])?;
+            writeln!(f)?;
+        }
+        Ok(())
+    }
+
     fn statistics(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (run, figures) = (&self.history.run, &self.verdict.figures);
+        let (start, end) = self.history.span();
+        line(f, "duration", readable(Duration::from_nanos(end - start)))?;
         line(f, "nodes", format!("{} ({}, {})", run.nodes.len(), run.fleet, run.server))?;
         line(f, "faults", counts(&figures.faults))?;
         if !self.not_injected().is_empty() {

@@ -163,6 +163,16 @@ pub enum Target {
     Way { client: usize, node: usize },
 }
 
+impl std::fmt::Display for Target {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Node(node) => write!(f, "node {node}"),
+            Self::Client(client) => write!(f, "client {client}"),
+            Self::Way { client, node } => write!(f, "client {client} to node {node}"),
+        }
+    }
+}
+
 /// An event of the tool itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -3,7 +3,7 @@
 mod acquisition;
 mod fault;
 
-pub(super) use acquisition::{Acquisition, Fate};
+pub(super) use acquisition::{Acquisition, Outcome};
 pub(super) use fault::Fault;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ use crate::history::{
 pub(super) struct Timeline<'a> {
     pub(super) run: &'a Run,
     pub(super) scale: Scale,
-    /// Since when there were no faults any more.
+    /// The time at which all faults were repaired.
     pub(super) faults_repaired: Option<u64>,
     pub(super) names: Vec<&'a str>,
     pub(super) clients: Vec<Client>,
@@ -24,7 +24,7 @@ pub(super) struct Timeline<'a> {
     pub(super) nodes: Vec<String>,
     pub(super) acquisitions: Vec<Acquisition<'a>>,
     pub(super) faults: Vec<Fault<'a>>,
-    /// Keys that were left: node and key.
+    /// The node and the name of each leftover key.
     pub(super) left: Vec<(usize, &'a str)>,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Timeline<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Client {
     pub(super) processes: Vec<Process>,
-    /// When its threads did not get the CPU.
+    /// The intervals in which its threads got no CPU time.
     pub(super) starved: Vec<(u64, u64)>,
 }
 
@@ -48,9 +48,8 @@ pub(super) struct Process {
 
 impl<'a> Timeline<'a> {
     pub(super) fn of(history: &'a History) -> Self {
-        let ats = || history.events.iter().map(Event::at);
-        let from = ats().min().unwrap_or(0);
-        let to = ats().max().unwrap_or(0).max(from.saturating_add(1_000_000));
+        let (from, to) = history.span();
+        let to = to.max(from.saturating_add(1_000_000));
         let mut builder = Builder::new(&history.run, Scale { from, to });
         for event in &history.events {
             match event {
@@ -65,8 +64,8 @@ impl<'a> Timeline<'a> {
         self.run.workload == Workload::BuiltIn
     }
 
-    /// Those of the names that several clients want.
-    pub(super) fn shared(&self) -> impl Iterator<Item = usize> {
+    /// The indices of the contested locks.
+    pub(super) fn contested(&self) -> impl Iterator<Item = usize> {
         (0..self.names.len()).filter(|&name| !is_own_lock(self.names[name]))
     }
 
@@ -82,13 +81,13 @@ impl<'a> Timeline<'a> {
         self.nodes.get(node).map_or_else(|| format!("node {node}"), |name| format!("node {node}, {name}"))
     }
 
-    /// The name that an acquisition is about.
+    /// The lock name of an acquisition.
     pub(super) fn name(&self, acquisition: &Acquisition<'a>) -> &'a str {
         acquisition.name.map_or("?", |name| self.names[name])
     }
 
-    /// The acquisitions that a violation is about. A hold's number says only which one of a process it is.
-    pub(super) fn concerned(&self, holds: &[(usize, HoldId)], span: (u64, u64)) -> BTreeSet<usize> {
+    /// The acquisitions of a violation. The id of a hold is unique only within its process.
+    pub(super) fn involved(&self, holds: &[(usize, HoldId)], span: (u64, u64)) -> BTreeSet<usize> {
         let meets = |one: &Acquisition<'_>| one.begin <= span.1 && one.end >= span.0;
         let all = self.acquisitions.iter().enumerate();
         all.filter(|(_, one)| holds.contains(&(one.client, one.hold)) && meets(one))
@@ -101,8 +100,8 @@ impl<'a> Timeline<'a> {
 struct Builder<'a> {
     timeline: Timeline<'a>,
     names: BTreeMap<&'a str, usize>,
-    /// The acquisitions of each client's present process.
-    present: BTreeMap<(usize, HoldId), usize>,
+    /// The acquisitions of each client's current process.
+    current: BTreeMap<(usize, HoldId), usize>,
     faults: BTreeMap<FaultId, usize>,
 }
 
@@ -119,18 +118,18 @@ impl<'a> Builder<'a> {
             faults: Vec::new(),
             left: Vec::new(),
         };
-        Self { timeline, names: BTreeMap::new(), present: BTreeMap::new(), faults: BTreeMap::new() }
+        Self { timeline, names: BTreeMap::new(), current: BTreeMap::new(), faults: BTreeMap::new() }
     }
 
     fn client(&mut self, at: u64, client: usize, what: &'a ClientEvent) {
-        self.make_room(client);
+        self.ensure_client(client);
         match what {
             ClientEvent::Started { pid } => {
-                self.ends(client, at);
+                self.end_process(client, at);
                 let to = self.timeline.scale.to;
                 self.timeline.clients[client].processes.push(Process { pid: *pid, from: at, to, open: true });
             }
-            ClientEvent::Ended => self.ends(client, at),
+            ClientEvent::Ended => self.end_process(client, at),
             ClientEvent::Starved { from } => self.timeline.clients[client].starved.push((*from, at)),
             ClientEvent::Wants { hold, name, shared } => {
                 let next = self.names.len();
@@ -142,7 +141,7 @@ impl<'a> Builder<'a> {
             }
             _ => {
                 if let Some(hold) = what.hold() {
-                    self.acquisition(at, client, hold).takes(at, what);
+                    self.acquisition(at, client, hold).apply(at, what);
                 }
             }
         }
@@ -154,14 +153,14 @@ impl<'a> Builder<'a> {
                 self.faults.insert(*id, self.timeline.faults.len());
                 self.timeline.faults.push(Fault::new(*id, at, kind, *target, detail));
                 match *target {
-                    Target::Client(client) | Target::Way { client, .. } => self.make_room(client),
+                    Target::Client(client) | Target::Way { client, .. } => self.ensure_client(client),
                     Target::Node(_) => {}
                 }
                 if let Target::Node(node) | Target::Way { node, .. } = *target {
-                    self.make_room_for_node(node);
+                    self.ensure_node(node);
                 }
             }
-            RunEvent::Healed { id } => self.fault(*id, |fault| fault.healed = Some(at)),
+            RunEvent::Healed { id } => self.fault(*id, |fault| fault.repaired = Some(at)),
             RunEvent::Failed { id, why } => self.fault(*id, |fault| fault.failed = Some(why)),
             RunEvent::FaultsRepaired => {
                 self.timeline.faults_repaired = self.timeline.faults_repaired.or(Some(at))
@@ -169,7 +168,7 @@ impl<'a> Builder<'a> {
             RunEvent::TookEffect { .. } | RunEvent::Evaded { .. } => {}
             RunEvent::Sets { .. } | RunEvent::Checked { .. } => {}
             RunEvent::LeftKey { node, key } => {
-                self.make_room_for_node(*node);
+                self.ensure_node(*node);
                 self.timeline.left.push((*node, key));
             }
         }
@@ -181,37 +180,37 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// The acquisition of the present process; a new one if the history never said that it began.
+    /// Returns an acquisition of the current process, and creates it if the history lacks its start.
     fn acquisition(&mut self, at: u64, client: usize, hold: HoldId) -> &mut Acquisition<'a> {
         let all = &mut self.timeline.acquisitions;
-        let index = *self.present.entry((client, hold)).or_insert_with(|| {
+        let index = *self.current.entry((client, hold)).or_insert_with(|| {
             all.push(Acquisition::new(client, hold, at));
             all.len() - 1
         });
         &mut all[index]
     }
 
-    /// The client's present process is no more.
-    fn ends(&mut self, client: usize, at: u64) {
+    /// Ends the current process of a client.
+    fn end_process(&mut self, client: usize, at: u64) {
         if let Some(process) = self.timeline.clients[client].processes.last_mut().filter(|last| last.open) {
             process.to = at;
             process.open = false;
         }
         let holds: Vec<_> =
-            self.present.range((client, 0)..=(client, HoldId::MAX)).map(|(&hold, &at)| (hold, at)).collect();
+            self.current.range((client, 0)..=(client, HoldId::MAX)).map(|(&hold, &at)| (hold, at)).collect();
         for (hold, index) in holds {
             self.timeline.acquisitions[index].process_ends(at);
-            self.present.remove(&hold);
+            self.current.remove(&hold);
         }
     }
 
-    fn make_room(&mut self, client: usize) {
+    fn ensure_client(&mut self, client: usize) {
         while self.timeline.clients.len() <= client {
             self.timeline.clients.push(Client::default());
         }
     }
 
-    fn make_room_for_node(&mut self, node: usize) {
+    fn ensure_node(&mut self, node: usize) {
         while self.timeline.nodes.len() <= node {
             let next = self.timeline.nodes.len();
             self.timeline.nodes.push(format!("node {next}"));
@@ -223,7 +222,7 @@ impl<'a> Builder<'a> {
         for one in &mut self.timeline.acquisitions {
             one.run_ends(to);
         }
-        // Names in their order, `chaos-2` before `chaos-10`; first those that several clients want.
+        // Contested locks come first, and `chaos-2` precedes `chaos-10`.
         let mut order: Vec<_> = self.names.into_iter().collect();
         order.sort_by_key(|(name, _)| (is_own_lock(name), name.len(), *name));
         let places: BTreeMap<usize, usize> =

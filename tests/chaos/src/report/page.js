@@ -1,5 +1,5 @@
 'use strict';
-// Zooming, descriptions under the pointer, filters. The picture is complete without any of it.
+// Zoom, tooltips and filters. The timeline is complete without them.
 (() => {
   const root = document.documentElement;
   root.classList.add('script');
@@ -18,7 +18,7 @@
   // The whole run is as wide as the view, and wider where that is narrow.
   const base = () => Math.max(view(), parseFloat(getComputedStyle(chart).minWidth) - left());
 
-  // A zoom is a width. Browsers have a longest one, and nothing is to be seen below a microsecond.
+  // A zoom sets the width. Browsers limit that, and a microsecond is the finest useful step.
   let zoom = 1;
   const most = () => Math.max(1, Math.min(4e6, span * 400) / base());
   const zoomTo = (wanted, time, pixel) => {
@@ -33,7 +33,7 @@
     zoomTo(span / wide * view() / base(), middle, view() / 2);
   };
 
-  // The axis, the grid and the texts of what is in view.
+  // The axis, the grid and the visible labels.
   const holds = all('.row .stretch').map((stretch) => ({
     stretch,
     bars: all('rect[data-t]', stretch).map((rect) => ({
@@ -76,7 +76,7 @@
   scroller.addEventListener('scroll', later, { passive: true });
   addEventListener('resize', later);
 
-  // Means of control.
+  // Controls.
   scroller.addEventListener('wheel', (event) => {
     if (!event.ctrlKey && !event.metaKey) return;
     event.preventDefault();
@@ -119,7 +119,7 @@
     });
   }
 
-  // Descriptions: what a browser would show late, at once, and in the locks' rows too.
+  // Tooltips. They appear without the browser's delay, and in the rows of the locks too.
   const tip = document.createElement('div'), hair = document.createElement('div');
   tip.className = 'tip';
   hair.className = 'hair';

@@ -1,15 +1,16 @@
-//! The page around it all.
+//! The layout of the page.
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::model::Timeline;
 use super::{summary, tables, timeline, violations};
+use crate::diagnosis::Explanations;
 use crate::oracle::Verdict;
 
 const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = include_str!("page.js");
 
-pub(super) fn page(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
+pub(super) fn page(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Explanations) -> Markup {
     let word = verdict.outcome().title();
     html! {
         (DOCTYPE)
@@ -25,8 +26,9 @@ pub(super) fn page(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
                 (shapes())
                 (summary::headline(timeline, verdict))
                 section #rules { (violations::rules(verdict)) }
+                (violations::main(timeline, verdict, explanations))
                 (timeline::timeline(timeline, verdict))
-                @if !verdict.is_good() { (violations::list(timeline, verdict)) }
+                @if !verdict.is_good() { (violations::list(timeline, verdict, explanations)) }
                 div.cards {
                     (summary::run(timeline))
                     (summary::figures(timeline, &verdict.figures))

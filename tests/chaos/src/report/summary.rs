@@ -1,4 +1,4 @@
-//! The verdict, what was run, and what happened in numbers.
+//! The verdict, the configuration and the statistics.
 
 use maud::{Markup, html};
 
@@ -7,7 +7,7 @@ use crate::history::ELECTION;
 use crate::oracle::{Figures, Outcome, Percentiles, Updates, Verdict};
 use crate::text::{between, count, grouped, readable};
 
-/// The verdict, big and clear, in words as well as in colour.
+/// The banner with the verdict.
 pub(super) fn headline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
     let (figures, run) = (&verdict.figures, timeline.run);
     let faults: usize = figures.faults.iter().map(|(_, count)| count).sum();

@@ -1,16 +1,16 @@
-//! Tables of what is too much for the eye in the picture: faults, losses, the longest waits.
+//! The tables of faults, lost locks and the longest waits.
 
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
 
-use super::model::{Acquisition, Fate, Timeline};
+use super::model::{Acquisition, Outcome, Timeline};
 use crate::text::{between, count, loss_reason};
 
-/// So many of the longest waits are shown.
-const WAITS: usize = 30;
+/// The number of waits in the table.
+const MAX_WAITS: usize = 30;
 
-const LOSSES: usize = 1_000;
+const MAX_LOSSES: usize = 1_000;
 
 pub(super) fn tables(timeline: &Timeline<'_>) -> Markup {
     html! {
@@ -37,7 +37,7 @@ fn faults(timeline: &Timeline<'_>) -> Markup {
                             (fault.detail)
                             @if let Some(why) = fault.failed { " " span.failed { "✖ failed: " (why) } }
                         }
-                        td { @if fault.healed.is_some() { (between(fault.at, fault.end())) } @else { "instant" } }
+                        td { @if fault.repaired.is_some() { (between(fault.at, fault.end())) } @else { "instant" } }
                     }
                 }
             } }
@@ -46,22 +46,21 @@ fn faults(timeline: &Timeline<'_>) -> Markup {
 }
 
 fn losses(timeline: &Timeline<'_>) -> Markup {
-    let lost: Vec<_> = timeline
-        .acquisitions
-        .iter()
-        .enumerate()
-        .filter_map(
-            |(index, one)| {
-                if let Fate::Lost(at, why) = one.fate { Some((index, one, at, why)) } else { None }
-            },
-        )
-        .collect();
+    let lost: Vec<_> =
+        timeline
+            .acquisitions
+            .iter()
+            .enumerate()
+            .filter_map(|(index, one)| {
+                if let Outcome::Lost(at, why) = one.outcome { Some((index, one, at, why)) } else { None }
+            })
+            .collect();
     html! {
         details {
             summary { (count(lost.len(), "lock lost", "locks lost")) }
             div.wide { table {
                 tr { th { "notified at" } th { "client" } th { "lock" } th { "fencing token" } th { "validity ended" } th { "reason" } }
-                @for &(index, one, at, why) in lost.iter().take(LOSSES) {
+                @for &(index, one, at, why) in lost.iter().take(MAX_LOSSES) {
                     tr {
                         td { (place(timeline, &format!("a{index}"), at, (one.begin, one.drawn_to()))) }
                         td { (one.client) } td { (timeline.name(one)) } td { (token(one)) }
@@ -73,7 +72,7 @@ fn losses(timeline: &Timeline<'_>) -> Markup {
                     }
                 }
             } }
-            @if lost.len() > LOSSES { p.hint { "The first " (LOSSES) " of them." } }
+            @if lost.len() > MAX_LOSSES { p.hint { "The first " (MAX_LOSSES) " of them." } }
         }
     }
 }
@@ -83,7 +82,7 @@ fn waits(timeline: &Timeline<'_>) -> Markup {
     let mut longest: Vec<_> =
         timeline.acquisitions.iter().enumerate().filter(|(_, one)| one.wants.is_some()).collect();
     longest.sort_by_key(|(_, one)| Reverse(length(one)));
-    longest.truncate(WAITS);
+    longest.truncate(MAX_WAITS);
     html! {
         details {
             summary { "Longest waits" }
@@ -95,8 +94,8 @@ fn waits(timeline: &Timeline<'_>) -> Markup {
                         td { (one.client) } td { (timeline.name(one)) }
                         td { (between(0, length(one))) }
                         td {
-                            @match one.fate {
-                                Fate::GaveUp(why) => { "it gave up: " (why) }
+                            @match one.outcome {
+                                Outcome::GaveUp(why) => { "it gave up: " (why) }
                                 _ if one.acquired.is_some() => { "it acquired, with fencing token " (token(one)) }
                                 _ if one.died() => "its process ended",
                                 _ => "the end of the run",
@@ -109,11 +108,11 @@ fn waits(timeline: &Timeline<'_>) -> Markup {
     }
 }
 
-/// The way to a place in the timeline; the script shows that much of it.
+/// A link to the timeline. The script zooms to the interval.
 fn place(timeline: &Timeline<'_>, id: &str, at: u64, (from, to): (u64, u64)) -> Markup {
     let scale = timeline.scale;
     html! {
-        a.place href={ "#" (id) } data-from=(scale.x(from)) data-to=(scale.x(to)) { (scale.moment(at)) }
+        a.place href={ "#" (id) } data-from=(scale.x(from)) data-to=(scale.x(to)) { (scale.time(at)) }
     }
 }
 

@@ -1,8 +1,7 @@
 //! The timeline: a row for each lock, client and node, under one axis.
 //!
-//! Each row is a picture of its own, so that a row that is switched off leaves no gap. What may be stretched as the time
-//! is zoomed lies in a `viewBox` of milliseconds; what must keep its shape has its place in percent. Zooming is nothing
-//! but making the pictures wider.
+//! Each row is its own SVG, so a hidden row leaves no gap. Scaled shapes lie in a `viewBox` of milliseconds, and
+//! unscaled shapes have positions in percent. A zoom only widens the rows.
 
 mod clients;
 mod faults;
@@ -20,8 +19,7 @@ use super::model::Timeline;
 use crate::oracle::Verdict;
 use words::Tokens;
 
-/// More holds than this are drawn as one shape a row, but for those that are remarkable: a file must stay one that a
-/// browser opens at once.
+/// With more holds, the ordinary ones of a row share one shape, so that a browser still opens the file quickly.
 const DESCRIBED_HOLDS: usize = 8_000;
 
 /// Further locks get no row and no switch. The rows of the clients still show them.
@@ -38,7 +36,7 @@ struct View<'a, 'b> {
 impl View<'_, '_> {
     fn is_single(&self, index: usize) -> bool {
         let one = &self.timeline.acquisitions[index];
-        let is_lost = matches!(one.fate, super::model::Fate::Lost(..));
+        let is_lost = matches!(one.outcome, super::model::Outcome::Lost(..));
         self.describes_all || self.bad.contains(&index) || is_lost || one.died() || one.refused > 0
     }
 }
@@ -51,14 +49,14 @@ struct Row {
     picture: Markup,
 }
 
-/// The timeline, with its legend and its means of control.
+/// The timeline, with its legend and its controls.
 pub(super) fn timeline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
     let holds = timeline.acquisitions.iter().filter(|one| one.acquired.is_some()).count();
-    let concerned =
-        super::violations::shown(verdict).iter().map(|one| timeline.concerned(&one.holds, one.span));
+    let involved =
+        super::violations::shown(verdict).iter().map(|one| timeline.involved(&one.holds, one.span));
     let view = View {
         timeline,
-        bad: concerned.flatten().collect(),
+        bad: involved.flatten().collect(),
         tokens: Tokens::of(timeline),
         describes_all: holds <= DESCRIBED_HOLDS,
     };

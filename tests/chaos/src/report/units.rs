@@ -1,6 +1,6 @@
 //! Converts times to positions in the timeline.
 
-/// The run's time, and where it is in the picture.
+/// The time range of the timeline.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Scale {
     pub(super) from: u64,
@@ -9,14 +9,14 @@ pub(super) struct Scale {
 }
 
 impl Scale {
-    /// So many pixels does the picture have at least, for the text in it.
+    /// The minimum width of the timeline, which decides whether a label fits.
     const PIXELS: f64 = 820.0;
 
-    pub(super) fn moment(self, at: u64) -> String {
+    pub(super) fn time(self, at: u64) -> String {
         format!("{:.3} s", self.since(at) as f64 / 1e9)
     }
 
-    /// Milliseconds since the beginning: the coordinates of what is stretched.
+    /// Milliseconds since the start, which are the coordinates of scaled shapes.
     pub(super) fn x(self, at: u64) -> String {
         trimmed(format!("{:.2}", self.since(at) as f64 / 1e6))
     }
@@ -26,23 +26,23 @@ impl Scale {
         trimmed(format!("{:.2}", self.since(to).saturating_sub(self.since(from)) as f64 / 1e6))
     }
 
-    /// The coordinates of what is stretched, for `viewBox`.
+    /// The `viewBox` of scaled shapes.
     pub(super) fn view_box(self, height: usize) -> String {
         format!("0 0 {} {height}", self.x(self.to))
     }
 
-    /// The place of what keeps its shape.
+    /// The position of an unscaled shape.
     pub(super) fn percent(self, at: u64) -> String {
         trimmed(format!("{:.4}", self.share(self.since(at)))) + "%"
     }
 
-    /// The width of a span of what keeps its shape.
-    pub(super) fn percent_wide(self, from: u64, to: u64) -> String {
+    /// The width of an unscaled shape.
+    pub(super) fn percent_width(self, from: u64, to: u64) -> String {
         trimmed(format!("{:.4}", self.share(self.since(to).saturating_sub(self.since(from))))) + "%"
     }
 
-    /// How long a time it takes to have room for a text.
-    pub(super) fn room(self, text: &str) -> u64 {
+    /// The duration that is as wide as a text.
+    pub(super) fn text_width(self, text: &str) -> u64 {
         let pixels = text.chars().count() as f64 * 5.8 + 10.0;
         (pixels / Self::PIXELS * (self.to - self.from) as f64) as u64
     }

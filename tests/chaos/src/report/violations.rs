@@ -1,8 +1,10 @@
-//! The rules, and what broke them.
+//! The rules and their violations.
 
 use maud::{Markup, html};
 
+use super::explanation::explanation;
 use super::model::Timeline;
+use crate::diagnosis::{Explanations, main_causes};
 use crate::oracle::{Status, Verdict, Violation};
 use crate::text::{between, count};
 
@@ -39,33 +41,52 @@ pub(super) fn rules(verdict: &Verdict) -> Markup {
     }
 }
 
-/// Every violation, with the way to its place in the timeline.
-pub(super) fn list(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
-    let scale = timeline.scale;
+/// The explanation of the violation with the most frequent cause, or else of the first one.
+pub(super) fn main(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Explanations) -> Markup {
+    let index = main_causes(explanations).first().map(|(index, _)| *index);
+    let Some(index) = index.or_else(|| explanations.keys().next().copied()) else { return html! {} };
+    let violation = &verdict.violations[index];
+    html! {
+        section #explanation {
+            h2 { "Why it failed" }
+            (heading(timeline, index, violation))
+            (explanation(&explanations[&index], true))
+        }
+    }
+}
+
+/// Lists the violations. The first ones of each rule have an explanation.
+pub(super) fn list(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Explanations) -> Markup {
+    let listed = |(index, _): &(usize, _)| *index < MAX_SHOWN || explanations.contains_key(index);
     html! {
         section #violations {
             h2 { "Violations" }
             @if verdict.violations.len() > MAX_SHOWN { p.hint { "The first " (MAX_SHOWN) " are shown." } }
             ol {
-                @for (index, one) in shown(verdict).iter().enumerate() {
-                    li id={ "violation-" (index + 1) } {
-                        strong { (one.rule.title()) } " "
-                        a.place href={ "#place-" (index + 1) } data-from=(scale.x(one.span.0)) data-to=(scale.x(one.span.1)) {
-                            "at " (scale.moment(one.span.0))
-                            @if one.span.1 > one.span.0 { " for " (between(one.span.0, one.span.1)) }
-                        }
-                        div.detail { (one.detail) }
-                        @if !one.holds.is_empty() {
-                            div.hint {
-                                @for (place, (client, hold)) in one.holds.iter().enumerate() {
-                                    @if place > 0 { "; " }
-                                    "client " (client) ", hold " (hold)
-                                }
-                            }
-                        }
+                @for (index, one) in verdict.violations.iter().enumerate().filter(listed) {
+                    li id={ "violation-" (index + 1) } value=(index + 1) {
+                        (heading(timeline, index, one))
+                        @if let Some(one) = explanations.get(&index) { (explanation(one, false)) }
                     }
                 }
             }
         }
+    }
+}
+
+/// The rule and the description of a violation, with a link to its place in the timeline.
+fn heading(timeline: &Timeline<'_>, index: usize, violation: &Violation) -> Markup {
+    let (scale, (from, to)) = (timeline.scale, violation.span);
+    let place = if index < MAX_SHOWN { format!("#place-{}", index + 1) } else { "#timeline".to_owned() };
+    html! {
+        strong { (violation.rule.title()) } " "
+        a.place href=(place) data-from=(scale.x(from)) data-to=(scale.x(to)) {
+            "at " (scale.time(from))
+            @if to > from { " for " (between(from, to)) }
+        }
+        @if !violation.holds.is_empty() {
+            span.hint { @for (client, hold) in &violation.holds { " · client " (client) ", hold " (hold) } }
+        }
+        div.detail { (violation.detail) }
     }
 }

@@ -1,6 +1,7 @@
 //! The chaos command, its parts and its scenarios.
 
 mod chaos_command;
+mod diagnosis;
 mod fault_schedule;
 mod fleets;
 mod oracle;

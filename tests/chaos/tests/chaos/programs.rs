@@ -5,6 +5,7 @@ mod containers;
 mod effects;
 mod errors;
 mod evidence;
+mod explanations;
 mod libraries;
 mod period;
 mod postgres;

@@ -88,10 +88,14 @@ fn excerpts_are_short_and_have_no_passwords() {
     fixture.send(format!("MGET{}\r\n", " none".repeat(1_000)));
     fixture.send("AUTH secret\r\nauth user secret\r\nHELLO 2 AUTH user secret\r\nHELLO 2 secret\r\n");
     fixture.send("CONFIG SET masterauth secret\r\nCONFIG GET masterauth\r\nACL SETUSER user >secret\r\n");
+    fixture.send(
+        encoded(&["AUTH secret"]) + "HELLO secret\r\nMIGRATE 127.0.0.1 1 key 0 0 AUTH2 user secret\r\n",
+    );
+    fixture.send("MULTI\r\nCONFIG GET masterauth\r\nEXEC\r\n");
     let replies = fixture.replies();
-    assert_eq!(replies.len(), 10);
+    assert_eq!(replies.len(), 16);
     for text in replies.iter().map(|reply| format!("{reply:?}")) {
-        assert!(text.len() < 1_000 && !text.contains("secret"), "{text}");
+        assert!(text.len() < 1_000 && !text.to_lowercase().contains("secret"), "{text}");
     }
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use crate::oracle::forge::{Forge, MILLI};
 use html::{attributes, elements};
+use redlock_chaos::diagnosis::Explanations;
 use redlock_chaos::fault::FaultKind;
 use redlock_chaos::history::{ClientEvent, History, RunEvent, Target, own_lock};
 use redlock_chaos::oracle::evaluate;
@@ -15,7 +16,8 @@ use redlock_chaos::report;
 pub(crate) fn page(forge: &Forge) -> String {
     let history = History::new(forge.run.clone(), forge.events.clone());
     let mut page = Vec::new();
-    report::write(&history, &evaluate(&history), &mut page).expect("memory takes everything");
+    report::write(&history, &evaluate(&history), &Explanations::new(), &mut page)
+        .expect("memory takes everything");
     String::from_utf8(page).expect("a page is text")
 }
 

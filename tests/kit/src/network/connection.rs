@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::held::{Inlet, Mark, Part, queue};
 use super::leg::{Leg, Pending, Reader};
 use super::observer::Tap;
-use super::resp::Command;
+use super::resp::{Command, script_source};
 use super::route::Route;
 use super::scanner::Scanner;
 use super::tamper::{Deed, request};
@@ -123,7 +123,10 @@ async fn read_requests(client: &TcpStream, way: &Way, inlet: &Inlet, is_opaque: 
                 words @ [name, arguments @ ..] if scanned.ends && scanner.is_command() => {
                     let deed = way.tampering().behaviour.map_or(Deed::Pass, |choose| choose(&request(words)));
                     let command = tap.is_active().then(|| Arc::new(Command::new(name, arguments)));
-                    let observed = command.map(|command| tap.received(command, None));
+                    let observed = command.map(|command| {
+                        let source = script_source(&command.name, arguments);
+                        tap.received(command, None, source)
+                    });
                     (Mark::EndsCommand(name.to_ascii_uppercase(), deed), observed)
                 }
                 _ => (Mark::Nothing, None),

@@ -168,7 +168,7 @@ async fn read_replies(
             if deed == Deed::Pass {
                 let observed = answered.map(|command| {
                     let reply = scanner.reply(&command);
-                    tap.received(command, Some(reply))
+                    tap.received(command, Some(reply), None)
                 });
                 inlet.put(part.to_vec(), begins, mark, observed).await;
             } else {

@@ -23,6 +23,8 @@ pub struct Message {
     pub command: Arc<Command>,
     /// `None` if the message is a command.
     pub reply: Option<Arc<Reply>>,
+    /// The first 64 KiB of the script of `EVAL` or `SCRIPT LOAD`. Only the first stage of the command has it.
+    pub source: Option<Arc<str>>,
 }
 
 /// The progress of a message. A fault can delay the second stage, or prevent it.
@@ -95,11 +97,18 @@ impl Tap {
         !self.observers.all.read().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    pub(super) fn received(&self, command: Arc<Command>, reply: Option<Reply>) -> Box<Observed> {
+    pub(super) fn received(
+        &self,
+        command: Arc<Command>,
+        reply: Option<Reply>,
+        source: Option<&str>,
+    ) -> Box<Observed> {
         let Self { client, node, connection, .. } = *self;
         let (at, stage, reply) = (Instant::now(), Stage::Received, reply.map(Arc::new));
-        let message = Message { client, node, connection, at, stage, command, reply };
+        let source = source.map(Arc::from);
+        let mut message = Message { client, node, connection, at, stage, command, reply, source };
         let holds = self.observers.notify(&message);
+        message.source = None;
         Box::new(Observed { observers: Arc::clone(&self.observers), message, holds })
     }
 }

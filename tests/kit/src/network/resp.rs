@@ -10,10 +10,23 @@ pub(super) const MAX_ITEMS: usize = 12;
 const MAX_TEXT: usize = 96;
 /// Stands for omitted text.
 const ELLIPSIS: &str = "…";
+/// The start of an error that goes on to quote the command and its arguments.
+const UNKNOWN_COMMAND: &str = "ERR unknown command";
 
 /// Commands whose arguments or replies can contain a password, and the number of their harmless arguments.
-const SENSITIVE: [(&str, usize); 6] =
-    [("AUTH", 0), ("HELLO", 1), ("MIGRATE", 0), ("ACL", 1), ("CONFIG", 1), ("SENTINEL", 1)];
+///
+/// The reply to `EXEC` contains those of the other commands.
+const SENSITIVE: [(&str, usize); 9] = [
+    ("AUTH", 0),
+    ("HELLO", 0),
+    ("MIGRATE", 0),
+    ("ACL", 1),
+    ("CONFIG", 1),
+    ("SENTINEL", 1),
+    ("SLOWLOG", 1),
+    ("MONITOR", 0),
+    ("EXEC", 0),
+];
 
 /// An excerpt of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,8 +41,13 @@ pub struct Command {
 
 impl Command {
     pub(super) fn new(name: &str, arguments: &[String]) -> Self {
-        let name = excerpt(name).to_ascii_uppercase();
-        let shown = harmless_arguments(&name).unwrap_or(MAX_ITEMS);
+        // A client can send a whole line, such as `AUTH password`, as the name.
+        let (name, shown) = match name.trim_start().split_once(char::is_whitespace) {
+            Some((first, _)) => (format!("{first} {ELLIPSIS}"), Some(0)),
+            None => (name.trim_start().to_owned(), None),
+        };
+        let name = excerpt(&name).to_ascii_uppercase();
+        let shown = shown.or_else(|| harmless_arguments(&name)).unwrap_or(MAX_ITEMS);
         let omitted = (arguments.len() > shown).then(|| ELLIPSIS.to_owned());
         let runs_script = name.starts_with("EVAL") || name.starts_with("FCALL");
         let script = arguments.first().filter(|_| runs_script).map(|script| {
@@ -39,6 +57,15 @@ impl Command {
         });
         let arguments = arguments.iter().take(shown).map(|word| excerpt(word)).chain(omitted).collect();
         Self { name, arguments, script }
+    }
+}
+
+/// Returns the Lua source that `EVAL` or `SCRIPT LOAD` carries.
+pub(super) fn script_source<'a>(name: &str, arguments: &'a [String]) -> Option<&'a str> {
+    match (name, arguments) {
+        ("EVAL" | "EVAL_RO", [source, ..]) => Some(source),
+        ("SCRIPT", [action, source]) if action.eq_ignore_ascii_case("LOAD") => Some(source),
+        _ => None,
     }
 }
 
@@ -60,9 +87,17 @@ impl Reply {
             Value::Error(text) if is_sensitive => {
                 Value::Error(text.split(' ').next().unwrap_or_default().to_owned())
             }
+            Value::Error(text) if text.starts_with(UNKNOWN_COMMAND) => {
+                Value::Error(UNKNOWN_COMMAND.to_owned())
+            }
             value => value.clone(),
         };
         Self { is_aggregate, values: values.iter().map(hide).collect() }
+    }
+
+    /// Whether the server does not know the command. Its arguments may then be anything, even a password.
+    pub fn is_unknown_command(&self) -> bool {
+        matches!(&self.values[..], [Value::Error(text)] if text == UNKNOWN_COMMAND)
     }
 }
 

@@ -1,4 +1,4 @@
-//! One acquisition, from wanting a lock to having let go of it.
+//! One acquisition, from the request to the release.
 
 use crate::history::{ClientEvent, HoldId, Write};
 
@@ -13,15 +13,15 @@ pub(in crate::report) struct Acquisition<'a> {
     pub(in crate::report) acquired: Option<u64>,
     pub(in crate::report) shared: bool,
     pub(in crate::report) token: Option<u64>,
-    /// Held until here for certain.
+    /// The last time at which the lock was certainly held.
     pub(in crate::report) certain_to: u64,
-    /// The last promise of the library.
+    /// The last validity that the library reported.
     pub(in crate::report) valid_until: u64,
-    pub(in crate::report) fate: Fate<'a>,
+    pub(in crate::report) outcome: Outcome<'a>,
     pub(in crate::report) begin: u64,
     /// The time of the last event, or the end of the process.
     pub(in crate::report) end: u64,
-    /// Writes under it that were refused for its token.
+    /// The number of writes that were refused for its token.
     pub(in crate::report) refused: usize,
     pub(in crate::report) late_work: Option<(u64, u64)>,
     /// The time in which the tool withheld an `ok`.
@@ -34,7 +34,7 @@ pub(in crate::report) struct Acquisition<'a> {
 
 /// The outcome of an acquisition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::report) enum Fate<'a> {
+pub(in crate::report) enum Outcome<'a> {
     Open,
     GaveUp(&'a str),
     Lost(u64, &'a str),
@@ -54,7 +54,7 @@ impl<'a> Acquisition<'a> {
             token: None,
             certain_to: at,
             valid_until: at,
-            fate: Fate::Open,
+            outcome: Outcome::Open,
             begin: at,
             end: at,
             refused: 0,
@@ -66,10 +66,10 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    pub(super) fn takes(&mut self, at: u64, what: &'a ClientEvent) {
+    pub(super) fn apply(&mut self, at: u64, what: &'a ClientEvent) {
         self.end = self.end.max(at);
         match what {
-            ClientEvent::GaveUp { why, .. } => self.fate = Fate::GaveUp(why),
+            ClientEvent::GaveUp { why, .. } => self.outcome = Outcome::GaveUp(why),
             ClientEvent::Acquired { token, valid_until, .. } => {
                 (self.acquired, self.token) = (Some(at), *token);
                 (self.certain_to, self.valid_until) = (at, *valid_until);
@@ -79,16 +79,16 @@ impl<'a> Acquisition<'a> {
                 (self.certain_to, self.valid_until) = (at, *valid_until);
             }
             ClientEvent::Lost { why, valid_until, .. } => {
-                self.fate = Fate::Lost(at, why);
+                self.outcome = Outcome::Lost(at, why);
                 self.valid_until = *valid_until;
             }
             ClientEvent::LateWork { from, .. } => self.late_work = Some((*from, at)),
             ClientEvent::Delayed { from, .. } => self.delay = Some((*from, at)),
             ClientEvent::StillHolds { from, .. } => self.unexcused_from = self.unexcused_from.or(Some(*from)),
             ClientEvent::Releases { .. } => self.releases = Some(at),
-            // A lost lock is let go of as well, and remains a lost one.
-            ClientEvent::Released { outcome, .. } if !matches!(self.fate, Fate::Lost(..)) => {
-                self.fate = Fate::Released(outcome);
+            // A lost lock is released too, and still counts as lost.
+            ClientEvent::Released { outcome, .. } if !matches!(self.outcome, Outcome::Lost(..)) => {
+                self.outcome = Outcome::Released(outcome);
             }
             ClientEvent::Added { fenced: Write::Refused, .. } => self.refused += 1,
             _ => {}
@@ -109,7 +109,7 @@ impl<'a> Acquisition<'a> {
     }
 
     fn is_open(&self) -> bool {
-        self.fate == Fate::Open && self.releases.is_none()
+        self.outcome == Outcome::Open && self.releases.is_none()
     }
 
     /// Whether its process ended before it did.
@@ -121,21 +121,20 @@ impl<'a> Acquisition<'a> {
         Some((self.wants?, self.acquired.unwrap_or(self.end)))
     }
 
-    /// While it held the lock for certain.
+    /// The interval in which the lock was certainly held.
     pub(in crate::report) fn certain(&self) -> Option<(u64, u64)> {
         Some((self.acquired?, self.certain_to))
     }
 
-    /// From the last time that it held the lock for certain until it let go, was lost, or was valid no more. A process
-    /// that dies leaves the promise standing, for nobody else gets the lock before.
+    /// The remaining validity, up to the release or the loss. It outlasts a dead process, because the lock does too.
     pub(in crate::report) fn promised(&self) -> Option<(u64, u64)> {
         self.acquired?;
-        let lost = if let Fate::Lost(at, _) = self.fate { Some(at) } else { None };
+        let lost = if let Outcome::Lost(at, _) = self.outcome { Some(at) } else { None };
         let to = [self.releases, lost].into_iter().flatten().fold(self.valid_until, u64::min);
         (to > self.certain_to).then_some((self.certain_to, to))
     }
 
-    /// Until when anything of it is drawn.
+    /// The end of its last shape.
     pub(in crate::report) fn drawn_to(&self) -> u64 {
         self.promised().map_or(self.end, |(_, to)| to.max(self.end))
     }

@@ -1,4 +1,4 @@
-//! One fault, from when to when.
+//! One fault, with its start and end.
 
 use std::str::FromStr;
 
@@ -13,26 +13,26 @@ pub(in crate::report) struct Fault<'a> {
     pub(in crate::report) kind: &'a str,
     pub(in crate::report) target: Target,
     pub(in crate::report) detail: &'a str,
-    /// When it was undone; `None` if it lasted a moment.
-    pub(in crate::report) healed: Option<u64>,
-    /// Why it could not be done, or undone.
+    /// The time of the repair. `None` for an instant fault.
+    pub(in crate::report) repaired: Option<u64>,
+    /// The error of its injection or repair.
     pub(in crate::report) failed: Option<&'a str>,
 }
 
 impl<'a> Fault<'a> {
     pub(super) const fn new(id: FaultId, at: u64, kind: &'a str, target: Target, detail: &'a str) -> Self {
-        Self { id, at, kind, target, detail, healed: None, failed: None }
+        Self { id, at, kind, target, detail, repaired: None, failed: None }
     }
 
     pub(in crate::report) fn end(&self) -> u64 {
-        self.healed.unwrap_or(self.at).max(self.at)
+        self.repaired.unwrap_or(self.at).max(self.at)
     }
 
-    /// Which pattern it is drawn with.
-    pub(in crate::report) fn look(&self) -> &'static str {
+    /// The CSS class of its pattern.
+    pub(in crate::report) fn css_class(&self) -> &'static str {
         use FaultKind as Kind;
         match FaultKind::from_str(self.kind) {
-            _ if self.failed.is_some() && self.healed.is_none() => "undone",
+            _ if self.failed.is_some() && self.repaired.is_none() => "undone",
             Ok(Kind::Kill | Kind::Amnesia | Kind::Power | Kind::Outage | Kind::ClientKill) => "down",
             Ok(Kind::Pause | Kind::ClientPause | Kind::Stall) => "paused",
             Ok(Kind::Partition | Kind::ReplyLost | Kind::Reset) => "cut",
@@ -50,7 +50,7 @@ impl<'a> Fault<'a> {
         }
     }
 
-    /// Whether its node has another memory, or another process, afterwards, and so grants nothing new for a while.
+    /// Whether its node may have lost data, and so grants nothing for a while.
     pub(in crate::report) fn is_followed_by_quarantine(&self) -> bool {
         self.failed.is_none() && FaultKind::from_str(self.kind).is_ok_and(FaultKind::may_lose_data)
     }

@@ -1,4 +1,4 @@
-//! A row for each client: its processes, what it waits for and holds, and what is done to it and to its ways.
+//! A row for each client: its processes, waits and holds, and the faults of its process and network.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,13 +9,13 @@ use super::faults::{self, Drawn};
 use super::lanes::Lanes;
 use super::{Row, View};
 use crate::history::{Target, is_own_lock};
-use crate::report::model::{Acquisition, Fate};
+use crate::report::model::{Acquisition, Outcome};
 use crate::report::units::Scale;
 use crate::text::between;
 
 const LANE: usize = 18;
 
-/// How many colours there are for names.
+/// The number of colours for lock names.
 pub(super) const COLOURS: usize = 6;
 
 pub(super) fn rows(view: &View<'_, '_>) -> Vec<Row> {
@@ -33,7 +33,7 @@ pub(super) fn late_work(view: &View<'_, '_>, one: &Acquisition<'_>, y: usize, he
     let scale = view.timeline.scale;
     html! {
         @if let Some((from, to)) = one.late_work {
-            rect.late-work x=(scale.percent(from)) y=(y) width=(scale.percent_wide(from, to)) height=(height) {
+            rect.late-work x=(scale.percent(from)) y=(y) width=(scale.percent_width(from, to)) height=(height) {
                 title { (super::words::describe(view.timeline, one)) }
             }
         }
@@ -45,7 +45,7 @@ pub(super) fn wide(scale: Scale, from: u64, to: u64) -> String {
     scale.width(from, to.max(from + 10_000))
 }
 
-/// An acquisition, and where it is drawn.
+/// An acquisition with its position.
 struct Placed<'a, 'b> {
     index: usize,
     one: &'b Acquisition<'a>,
@@ -102,11 +102,11 @@ fn of_name(view: &View<'_, '_>, placed: &[&Placed<'_, '_>], name: Option<usize>)
     let (mut waits, mut promised, mut merged) = (String::new(), String::new(), String::new());
     for placed in placed {
         let one = placed.one;
-        if let (Some((from, to)), false) = (one.wait(), matches!(one.fate, Fate::GaveUp(_))) {
+        if let (Some((from, to)), false) = (one.wait(), matches!(one.outcome, Outcome::GaveUp(_))) {
             let _ = write!(waits, "M{} {}h{}", scale.x(from), placed.y + 7, scale.width(from, to));
         }
         if let Some((from, to)) = one.promised() {
-            // A dead process holds nothing, whatever it was promised: the lock's row has the rest.
+            // A dead process holds nothing. The row of the lock shows its remaining validity.
             let width = scale.width(from, if one.died() { to.min(one.end) } else { to });
             let _ = write!(promised, "M{} {}h{width}v6h-{width}z", scale.x(from), placed.y + 4);
         }
@@ -129,7 +129,7 @@ fn of_name(view: &View<'_, '_>, placed: &[&Placed<'_, '_>], name: Option<usize>)
                         title { (super::words::describe(view.timeline, one)) }
                     }
                 }
-                @if matches!(one.fate, Fate::GaveUp(_)) {
+                @if matches!(one.outcome, Outcome::GaveUp(_)) {
                     @if let Some((from, to)) = one.wait() {
                         path.failed-attempt id={ "a" (placed.index) } d={ "M" (scale.x(from)) " " (placed.y + 7) "h" (scale.width(from, to)) } {
                             title { (super::words::describe(view.timeline, one)) }
@@ -149,12 +149,12 @@ fn marks(view: &View<'_, '_>, placed: &[Placed<'_, '_>]) -> Markup {
             @let one = placed.one;
             @if let (Some((from, to)), Some(token)) = (one.certain(), one.token) {
                 @let label = view.tokens.short(token);
-                @if to - from >= scale.room(&label) {
+                @if to - from >= scale.text_width(&label) {
                     text.(colour(view, one.name)) x=(scale.percent(from)) dx="3" y=(placed.y + 11) { (label) }
                 }
             }
             (late_work(view, one, placed.y, 14))
-            @if let Fate::Lost(at, _) = one.fate {
+            @if let Outcome::Lost(at, _) = one.outcome {
                 use.lost href="#mark-lost" x=(scale.percent(at)) y=(placed.y) {
                     title { (super::words::describe(view.timeline, one)) }
                 }
@@ -167,10 +167,10 @@ fn processes(view: &View<'_, '_>, client: usize, height: usize) -> Markup {
     let scale = view.timeline.scale;
     html! {
         @for process in &view.timeline.clients[client].processes {
-            rect.up x=(scale.percent(process.from)) y="0" width=(scale.percent_wide(process.from, process.to)) height=(height) {
+            rect.up x=(scale.percent(process.from)) y="0" width=(scale.percent_width(process.from, process.to)) height=(height) {
                 title {
                     "client " (client) ", process " (process.pid) "\n"
-                    (scale.moment(process.from)) " to " (scale.moment(process.to))
+                    (scale.time(process.from)) " to " (scale.time(process.to))
                 }
             }
         }
@@ -181,10 +181,10 @@ fn starved(view: &View<'_, '_>, client: usize, height: usize) -> Markup {
     let scale = view.timeline.scale;
     html! {
         @for &(from, to) in &view.timeline.clients[client].starved {
-            rect.starved x=(scale.percent(from)) y=(height - 3) width=(scale.percent_wide(from, to)) height="3" {
+            rect.starved x=(scale.percent(from)) y=(height - 3) width=(scale.percent_width(from, to)) height="3" {
                 title {
                     "client " (client) " got no CPU time for " (between(from, to)) "\n"
-                    (scale.moment(from)) " to " (scale.moment(to))
+                    (scale.time(from)) " to " (scale.time(to))
                 }
             }
         }

@@ -10,10 +10,10 @@ use crate::text::between;
 
 const LANE: usize = 13;
 
-/// More faults than this in a row are not given room for their texts.
-const LABELLED: usize = 60;
+/// A row with more faults has no labels.
+const MAX_LABELLED: usize = 60;
 
-/// A fault, and where it is drawn.
+/// A fault with its position.
 pub(super) struct Drawn<'a, 'b> {
     pub(super) fault: &'b Fault<'a>,
     pub(super) y: usize,
@@ -34,13 +34,13 @@ pub(super) fn place<'a, 'b>(
     is_target: impl Fn(Target) -> bool,
 ) -> Placed<'a, 'b> {
     let mine: Vec<_> = view.timeline.faults.iter().filter(|fault| is_target(fault.target)).collect();
-    let is_labelled = mine.len() <= LABELLED;
+    let is_labelled = mine.len() <= MAX_LABELLED;
     let mut lanes = Lanes::default();
     let scale = view.timeline.scale;
     let drawn = mine
         .into_iter()
         .map(|fault| {
-            let room = if is_labelled { scale.room(&fault.label()) } else { 0 };
+            let room = if is_labelled { scale.text_width(&fault.label()) } else { 0 };
             // A label that does not fit into its bar stands beside it.
             let beside = if fault.end() - fault.at >= room { 0 } else { room };
             let lane = lanes.put(fault.at, fault.end().saturating_add(beside));
@@ -68,10 +68,10 @@ fn node_row(view: &View<'_, '_>, node: usize) -> Row {
         picture: html! {
             rect.up x="0" y="0" width="100%" height=(height) {}
             @for (from, to) in quarantines(view, node) {
-                rect.quarantine x=(scale.percent(from)) y="0" width=(scale.percent_wide(from, to)) height=(height) {
+                rect.quarantine x=(scale.percent(from)) y="0" width=(scale.percent_width(from, to)) height=(height) {
                     title {
                         (view.timeline.node(node)) "\nin quarantine, because it may have lost locks\n"
-                        (scale.moment(from)) " to " (scale.moment(to)) " (expected)"
+                        (scale.time(from)) " to " (scale.time(to)) " (expected)"
                     }
                 }
             }
@@ -80,7 +80,7 @@ fn node_row(view: &View<'_, '_>, node: usize) -> Row {
     }
 }
 
-/// When a node is expected to grant nothing new, those that overlap as one.
+/// The expected quarantines of a node. Overlapping ones are merged.
 fn quarantines(view: &View<'_, '_>, node: usize) -> Vec<(u64, u64)> {
     let run = view.timeline.run;
     if !view.timeline.is_built_in()
@@ -103,17 +103,17 @@ fn quarantines(view: &View<'_, '_>, node: usize) -> Vec<(u64, u64)> {
     spans
 }
 
-/// A bar for a fault that lasted, a mark for one of a moment.
+/// A bar for a lasting fault, or a mark for an instant one.
 pub(super) fn draw(view: &View<'_, '_>, drawn: &Drawn<'_, '_>) -> Markup {
     let (fault, scale) = (drawn.fault, view.timeline.scale);
     let x = scale.percent(fault.at);
     let label = fault.label();
-    let fits = fault.end() - fault.at >= scale.room(&label);
+    let fits = fault.end() - fault.at >= scale.text_width(&label);
     html! {
-        g.fault.(fault.look()) id={ "fault-" (fault.id) } {
+        g.fault.(fault.css_class()) id={ "fault-" (fault.id) } {
             title { (describe(view, fault)) }
             @if fault.end() > fault.at {
-                rect x=(x) y=(drawn.y) width=(scale.percent_wide(fault.at, fault.end())) height=(drawn.height) {}
+                rect x=(x) y=(drawn.y) width=(scale.percent_width(fault.at, fault.end())) height=(drawn.height) {}
             } @else {
                 use href="#mark-moment" x=(x) y=(drawn.y) {}
             }
@@ -125,21 +125,21 @@ pub(super) fn draw(view: &View<'_, '_>, drawn: &Drawn<'_, '_>) -> Markup {
     }
 }
 
-/// Everything about a fault, a line each.
+/// The tooltip of a fault.
 fn describe(view: &View<'_, '_>, fault: &Fault<'_>) -> String {
     let scale = view.timeline.scale;
     let mut text = format!("fault {}: {} of {}", fault.id, fault.kind, view.timeline.target(fault.target));
     if !fault.detail.is_empty() {
         text += &format!("\n{}", fault.detail);
     }
-    text += &match fault.healed {
+    text += &match fault.repaired {
         Some(_) => format!(
             "\n{} to {} ({})",
-            scale.moment(fault.at),
-            scale.moment(fault.end()),
+            scale.time(fault.at),
+            scale.time(fault.end()),
             between(fault.at, fault.end())
         ),
-        None => format!("\nat {}", scale.moment(fault.at)),
+        None => format!("\nat {}", scale.time(fault.at)),
     };
     if let Some(why) = fault.failed {
         text += &format!("\nfailed: {why}");

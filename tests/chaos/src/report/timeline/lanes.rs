@@ -1,19 +1,19 @@
-//! Lanes within a row, so that what overlaps in time does not in the picture.
+//! Lanes within a row, which keep concurrent intervals apart.
 
-/// Lanes that spans are put into, in the order of their beginnings.
+/// Takes intervals in the order of their starts.
 #[derive(Default)]
 pub(super) struct Lanes {
     ends: Vec<u64>,
 }
 
 impl Lanes {
-    /// More lanes than this are no picture any more: what comes then shares the last one.
-    const MOST: usize = 12;
+    /// Further intervals share the last lane.
+    const MAX: usize = 12;
 
-    /// The first lane that is free from here, taken until there.
+    /// Reserves the first lane that is free for an interval.
     pub(super) fn put(&mut self, from: u64, to: u64) -> usize {
         let free = self.ends.iter().position(|&end| end <= from);
-        let lane = free.unwrap_or(self.ends.len()).min(Self::MOST - 1);
+        let lane = free.unwrap_or(self.ends.len()).min(Self::MAX - 1);
         if lane == self.ends.len() {
             self.ends.push(0);
         }

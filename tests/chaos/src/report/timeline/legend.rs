@@ -35,9 +35,9 @@ pub(super) fn legend(view: &View<'_, '_>) -> Markup {
                 li { svg width="34" height="14" { rect.starved x="1" y="9" width="32" height="4" {} } "no CPU time" }
             }
             @for (look, text) in FAULTS {
-                @if timeline.faults.iter().any(|fault| fault.look() == look) { li { (swatch(look)) (text) } }
+                @if timeline.faults.iter().any(|fault| fault.css_class() == look) { li { (swatch(look)) (text) } }
             }
-            @if timeline.faults.iter().any(|fault| fault.healed.is_none()) {
+            @if timeline.faults.iter().any(|fault| fault.repaired.is_none()) {
                 li { svg.mark width="14" height="14" { g.fault.other { use href="#mark-moment" x="7" y="1" {} } } "instant fault" }
             }
             li { (bar("repaired")) "after the faults" }
@@ -51,7 +51,7 @@ fn swatch(look: &str) -> Markup {
     html! { svg width="34" height="14" { g.fault.(look) { rect x="1" y="1" width="32" height="12" {} } } }
 }
 
-/// The means of control; the colours of the names are among them. Without the script only the colours are left.
+/// The controls, with the colour of each lock. Without the script only the colours remain.
 pub(super) fn controls(view: &View<'_, '_>) -> Markup {
     html! {
         div.controls {
@@ -63,14 +63,14 @@ pub(super) fn controls(view: &View<'_, '_>) -> Markup {
             @for (class, text) in [("lock", "locks"), ("client", "clients"), ("node", "nodes"), ("fault", "faults")] {
                 label.needs-script { input type="checkbox" checked data-hides=(class); (text) }
             }
-            @for (place, name) in view.timeline.shared().take(super::MAX_NAMES).map(|place| (place, view.timeline.names[place])) {
+            @for (place, name) in view.timeline.contested().take(super::MAX_NAMES).map(|place| (place, view.timeline.names[place])) {
                 label.name-switch {
                     input.needs-script type="checkbox" checked data-hides={ "name" (place) };
                     svg width="14" height="14" { g.(colour(view, Some(place))) { rect x="1" y="1" width="12" height="12" {} } }
                     (name)
                 }
             }
-            @if view.timeline.shared().count() > COLOURS { span.hint { "Colours repeat after " (COLOURS) " names." } }
+            @if view.timeline.contested().count() > COLOURS { span.hint { "Colours repeat after " (COLOURS) " names." } }
             span.hint.needs-script { "Zoom: Ctrl and wheel, or + − 0. Move: drag, or scroll." }
         }
     }

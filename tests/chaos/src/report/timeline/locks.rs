@@ -1,5 +1,4 @@
-//! A row for each lock: who holds it. Each client has a line of its own in it, so that a change of holders is a change
-//! of lines, and two holders at a time stand above one another.
+//! A row for each lock, with a line for each client. Two holders at once appear above each other.
 
 use std::fmt::Write as _;
 
@@ -8,7 +7,7 @@ use maud::{Markup, html};
 use super::{Row, View};
 use crate::report::model::Acquisition;
 
-/// A row for each lock that several clients want.
+/// A row for each contested lock.
 pub(super) fn rows(view: &View<'_, '_>) -> Vec<Row> {
     let count = view.timeline.clients.len();
     let line = match count {
@@ -16,7 +15,7 @@ pub(super) fn rows(view: &View<'_, '_>) -> Vec<Row> {
         9..=16 => 6,
         _ => 3,
     };
-    view.timeline.shared().take(super::MAX_NAMES).map(|name| row(view, name, line)).collect()
+    view.timeline.contested().take(super::MAX_NAMES).map(|name| row(view, name, line)).collect()
 }
 
 fn row(view: &View<'_, '_>, name: usize, line: usize) -> Row {
@@ -87,7 +86,7 @@ fn picture(view: &View<'_, '_>, name: usize, line: usize, height: usize) -> Mark
         @if line >= 12 {
             @for &(index, one) in &holds {
                 @if let (Some((from, to)), true) = (one.certain(), view.is_single(index)) {
-                    @if to - from >= scale.room(&label(view, one)) {
+                    @if to - from >= scale.text_width(&label(view, one)) {
                         text.(class) x=(scale.percent(from)) dx="3" y=(y(one) + 9) { (label(view, one)) }
                     }
                 }

@@ -11,7 +11,7 @@ pub(super) fn behind(timeline: &Timeline<'_>) -> Markup {
     html! {
         svg.behind aria-hidden="true" {
             @if let Some(faults_repaired) = timeline.faults_repaired {
-                rect.repaired x=(scale.percent(faults_repaired)) y="0" width=(scale.percent_wide(faults_repaired, scale.to)) height="100%" {}
+                rect.repaired x=(scale.percent(faults_repaired)) y="0" width=(scale.percent_width(faults_repaired, scale.to)) height="100%" {}
             }
             g.grid {
                 @for at in ticks(timeline) {
@@ -33,7 +33,7 @@ pub(super) fn axis(timeline: &Timeline<'_>) -> Markup {
                 g.ticks {
                     @for at in ticks(timeline) {
                         @let label = format!("{:.digits$}", (at - scale.from) as f64 / 1e9);
-                        @if scale.to - at >= scale.room(&label) { text x=(scale.percent(at)) dx="3" y="14" { (label) } }
+                        @if scale.to - at >= scale.text_width(&label) { text x=(scale.percent(at)) dx="3" y="14" { (label) } }
                     }
                 }
             }
@@ -41,7 +41,7 @@ pub(super) fn axis(timeline: &Timeline<'_>) -> Markup {
     }
 }
 
-/// A mark for each violation, which leads to what is said about it.
+/// A mark for each violation, which links to its description.
 pub(super) fn violations_row(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
     let scale = timeline.scale;
     html! {
@@ -51,7 +51,7 @@ pub(super) fn violations_row(timeline: &Timeline<'_>, verdict: &Verdict) -> Mark
                 @for (index, one) in shown(verdict).iter().enumerate() {
                     a href={ "#violation-" (index + 1) } id={ "place-" (index + 1) } {
                         title { (index + 1) ": " (one.rule.title()) "\n" (one.detail) }
-                        rect x=(scale.percent(one.span.0)) y="2" width=(scale.percent_wide(one.span.0, one.span.1)) height="14" {}
+                        rect x=(scale.percent(one.span.0)) y="2" width=(scale.percent_width(one.span.0, one.span.1)) height="14" {}
                         line x1=(scale.percent(one.span.0)) x2=(scale.percent(one.span.0)) y1="2" y2="16" {}
                     }
                 }
@@ -65,7 +65,7 @@ pub(super) fn before(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
     html! {
         svg.before aria-hidden="true" {
             @for one in shown(verdict) {
-                rect x=(scale.percent(one.span.0)) y="0" width=(scale.percent_wide(one.span.0, one.span.1)) height="100%" {}
+                rect x=(scale.percent(one.span.0)) y="0" width=(scale.percent_width(one.span.0, one.span.1)) height="100%" {}
                 line x1=(scale.percent(one.span.0)) x2=(scale.percent(one.span.0)) y1="0" y2="100%" {}
             }
         }

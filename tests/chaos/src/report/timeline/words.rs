@@ -1,9 +1,9 @@
 //! The labels and tooltips of holds.
 
-use crate::report::model::{Acquisition, Fate, Timeline};
+use crate::report::model::{Acquisition, Outcome, Timeline};
 use crate::text::{between, loss_reason};
 
-/// How fencing tokens are written where there is little room: without the digits that all of them begin with.
+/// Abbreviates fencing tokens by dropping their common prefix.
 pub(super) struct Tokens {
     pub(super) common: String,
 }
@@ -31,7 +31,7 @@ impl Tokens {
     }
 }
 
-/// Everything about an acquisition, a line each.
+/// The tooltip of an acquisition.
 pub(super) fn describe(timeline: &Timeline<'_>, one: &Acquisition<'_>) -> String {
     let scale = timeline.scale;
     let mut text = format!("client {}, {}, hold {}", one.client, timeline.name(one), one.hold);
@@ -41,35 +41,37 @@ pub(super) fn describe(timeline: &Timeline<'_>, one: &Acquisition<'_>) -> String
     };
     if let Some((from, to)) = one.wait().filter(|_| timeline.is_built_in()) {
         let what = if one.acquired.is_some() { "waited" } else { "failed after waiting" };
-        line(format!("{what} {} since {}", between(from, to), scale.moment(from)));
+        line(format!("{what} {} since {}", between(from, to), scale.time(from)));
     }
     if let Some(from) = one.acquired {
         if one.shared {
             line("shared: other readers may overlap".to_owned());
         }
         line(one.token.map_or("no fencing token".to_owned(), |token| format!("fencing token {token}")));
-        let (to, until) = (scale.moment(one.certain_to), scale.moment(one.valid_until));
-        line(format!("held from {} to {to} ({})", scale.moment(from), between(from, one.certain_to)));
+        let (to, until) = (scale.time(one.certain_to), scale.time(one.valid_until));
+        line(format!("held from {} to {to} ({})", scale.time(from), between(from, one.certain_to)));
         let beyond = if one.valid_until > scale.to { ", beyond the run's end" } else { "" };
         line(format!("valid until {until}{beyond}"));
     }
     if let Some((from, to)) = one.late_work {
-        line(format!("late work for {} from {}", between(from, to), scale.moment(from)));
+        line(format!("late work for {} from {}", between(from, to), scale.time(from)));
         line("the validity had ended, or the client was paused within the last TTL".to_owned());
     }
     if let Some(from) = one.unexcused_from {
-        line(format!("no longer excused from {}", scale.moment(from)));
+        line(format!("no longer excused from {}", scale.time(from)));
     }
     if let Some((from, to)) = one.delay {
         line(format!("extended by redlock-chaos: `ok` was delayed for {}", between(from, to)));
     }
-    match one.fate {
-        Fate::Open if one.died() => line("the process exited during the hold".to_owned()),
-        Fate::Open => {}
-        Fate::GaveUp(why) if one.late_work.is_some() => line(format!("the whole hold is late work: {why}")),
-        Fate::GaveUp(why) => line(format!("not held: {why}")),
-        Fate::Lost(at, why) => line(format!("lost at {}: {}", scale.moment(at), loss_reason(why))),
-        Fate::Released(outcome) => line(format!("end: {outcome}")),
+    match one.outcome {
+        Outcome::Open if one.died() => line("the process exited during the hold".to_owned()),
+        Outcome::Open => {}
+        Outcome::GaveUp(why) if one.late_work.is_some() => {
+            line(format!("the whole hold is late work: {why}"))
+        }
+        Outcome::GaveUp(why) => line(format!("not held: {why}")),
+        Outcome::Lost(at, why) => line(format!("lost at {}: {}", scale.time(at), loss_reason(why))),
+        Outcome::Released(outcome) => line(format!("end: {outcome}")),
     }
     if one.refused > 0 {
         line(format!("{} refused for the fencing token", crate::text::count(one.refused, "write", "writes")));

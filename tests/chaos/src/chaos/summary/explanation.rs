@@ -1,0 +1,112 @@
+//! The explanation of a violation as text.
+
+use std::fmt;
+
+use console::{Alignment, measure_text_width, pad_str, style};
+
+use crate::diagnosis::{Explanation, Step};
+use crate::text::{abbreviate, shorten};
+
+/// The width at which sentences wrap.
+const WIDTH: usize = 110;
+const LABEL_WIDTH: usize = 8;
+/// The most characters of a word of a command, of a whole command, of a reply and of a script.
+const MAX_WORD: usize = 28;
+const MAX_COMMAND: usize = 60;
+const MAX_REPLY: usize = 12;
+const MAX_SCRIPT: usize = 300;
+
+pub(super) fn write(f: &mut fmt::Formatter<'_>, explanation: &Explanation) -> fmt::Result {
+    let Explanation { cause, notes, faults, blocking_keys, steps, scripts } = explanation;
+    let unknown = (!steps.is_empty()).then_some("the traffic does not show it");
+    list(f, "cause", cause.as_ref().map(|cause| cause.text.as_str()).or(unknown))?;
+    list(f, "notes", notes)?;
+    list(
+        f,
+        "faults",
+        faults.iter().map(|fault| fault.describe()).chain(faults.is_empty().then(|| "none".to_owned())),
+    )?;
+    let keys = blocking_keys.iter().map(|key| {
+        let value = key
+            .value
+            .as_ref()
+            .map_or_else(String::new, |value| format!(" = {}", shorten(&abbreviate(value), MAX_WORD)));
+        format!("node {}: {}{value}, {}", key.node, key.key, key.ttl())
+    });
+    list(f, "keys", keys)?;
+    if !steps.is_empty() {
+        writeln!(f)?;
+        table(f, steps, explanation.nodes())?;
+    }
+    if !scripts.is_empty() {
+        writeln!(f)?;
+    }
+    scripts.iter().try_for_each(|script| list(f, &script.name, [shorten(&script.source, MAX_SCRIPT)]))
+}
+
+fn list(
+    f: &mut fmt::Formatter<'_>,
+    label: &str,
+    items: impl IntoIterator<Item = impl AsRef<str>>,
+) -> fmt::Result {
+    for (index, item) in items.into_iter().enumerate() {
+        let label = if index == 0 { label } else { "" };
+        writeln!(f, "  {label:<LABEL_WIDTH$} {}", wrap(item.as_ref(), LABEL_WIDTH + 3))?;
+    }
+    Ok(())
+}
+
+/// Breaks a text that starts at a column into lines with that indent.
+pub(super) fn wrap(text: &str, indent: usize) -> String {
+    let (mut wrapped, mut column) = (String::new(), indent);
+    for word in text.split(' ') {
+        let width = measure_text_width(word);
+        if column > indent && column + 1 + width > WIDTH {
+            wrapped += &format!("\n{:indent$}", "");
+            column = indent;
+        } else if column > indent {
+            wrapped.push(' ');
+            column += 1;
+        }
+        wrapped += word;
+        column += width;
+    }
+    wrapped
+}
+
+fn table(f: &mut fmt::Formatter<'_>, steps: &[Step], nodes: usize) -> fmt::Result {
+    let header = ["command".to_owned()].into_iter().chain((0..nodes).map(|node| format!("node {node}")));
+    let header: Vec<_> = header.collect();
+    let rows: Vec<_> = steps.iter().map(|step| cells(step, nodes)).collect();
+    let width =
+        |column: usize| rows.iter().chain([&header]).map(|row| measure_text_width(&row[column])).max();
+    let widths: Vec<_> = (0..=nodes).map(|column| width(column).unwrap_or(0)).collect();
+    let join = |row: &[String]| {
+        let cells = row.iter().zip(&widths).map(|(cell, &width)| pad_str(cell, width, Alignment::Left, None));
+        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+    };
+    writeln!(f, "{}", style(format!("    {:>8}  client  {}", "seconds", join(&header))).dim())?;
+    for (step, row) in steps.iter().zip(&rows) {
+        let start = format!("{:>8.3}  {:<6}", step.at_seconds, step.client);
+        let note = step.note.as_deref().unwrap_or_default();
+        if step.command.is_empty() {
+            writeln!(f, "    {start}  {}", style(note).cyan())?;
+            continue;
+        }
+        let line = format!("{start}  {}", join(row));
+        if step.is_evidence { writeln!(f, "  > {}", style(line).bold()) } else { writeln!(f, "    {line}") }?;
+        if !note.is_empty() {
+            writeln!(f, "{:24}{}", "", style(format!("* {note}")).yellow())?;
+        }
+    }
+    Ok(())
+}
+
+fn cells(step: &Step, nodes: usize) -> Vec<String> {
+    let words: Vec<_> = step.command.iter().map(|word| shorten(&abbreviate(word), MAX_WORD)).collect();
+    let reply = |node| match step.replies.iter().find(|reply| reply.node == node) {
+        Some(reply) => shorten(&abbreviate(reply.text()), MAX_REPLY) + if reply.is_late { "*" } else { "" },
+        None => "-".to_owned(),
+    };
+    [shorten(&words.join(" "), MAX_COMMAND)].into_iter().chain((0..nodes).map(reply)).collect()
+}

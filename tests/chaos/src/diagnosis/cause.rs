@@ -1,0 +1,69 @@
+//! Finds the cause of a violation in the trace.
+
+mod expiry;
+mod liveness;
+mod overlap;
+mod period;
+mod quorum;
+mod token;
+
+use std::collections::BTreeSet;
+
+use super::keys::Key;
+use super::timeline::Hold;
+use super::trace::{Access, Trace};
+use super::{Cause, CauseKind};
+use crate::history::Workload;
+use crate::oracle::{Rule, Violation};
+
+#[derive(Default)]
+pub(super) struct Finding {
+    pub(super) cause: Option<Cause>,
+    pub(super) notes: Vec<String>,
+    /// The indices of the exchanges that the cause rests on.
+    pub(super) evidence: BTreeSet<usize>,
+}
+
+impl Finding {
+    fn new<'t>(kind: CauseKind, text: String, evidence: impl IntoIterator<Item = &'t Access<'t>>) -> Self {
+        let evidence = evidence.into_iter().map(|access| access.index).collect();
+        Self { cause: Some(Cause { kind, text }), notes: Vec::new(), evidence }
+    }
+}
+
+pub(super) fn find<'t>(
+    trace: &'t Trace<'t>,
+    violation: &Violation,
+    holds: &[Hold<'t>],
+    keys: &[Key],
+) -> Finding {
+    let at = violation.span.0;
+    if trace.exchanges.is_empty() {
+        return Finding::default();
+    }
+    let finding = match (violation.rule, holds) {
+        (Rule::Liveness, []) if trace.timeline.run.workload != Workload::BuiltIn => {
+            liveness::find(trace, at, keys)
+        }
+        // A missing command could be the cause.
+        (_, [_, _]) if !trace.is_complete_since(at.saturating_sub(trace.timeline.ttl)) => {
+            let note = "the clients sent too many commands to keep those of this time".to_owned();
+            Some(Finding { notes: vec![note], ..Finding::default() })
+        }
+        (Rule::MutualExclusion, &[first, second]) => overlap::find(trace, [first, second], at),
+        (Rule::OncePerPeriod, &[first, second]) => period::find(trace, first, second),
+        (Rule::TokenOrder, &[earlier, later]) => token::find(trace, earlier, later),
+        _ => None,
+    };
+    finding.unwrap_or_default()
+}
+
+/// Names the nodes of some accesses, such as `nodes 0, 1 and 3`.
+fn nodes(nodes: impl IntoIterator<Item = usize>) -> String {
+    let numbers: Vec<_> = nodes.into_iter().collect::<BTreeSet<_>>().iter().map(usize::to_string).collect();
+    match numbers.split_last() {
+        Some((last, [])) => format!("node {last}"),
+        Some((last, others)) => format!("nodes {} and {last}", others.join(", ")),
+        None => "no node".to_owned(),
+    }
+}

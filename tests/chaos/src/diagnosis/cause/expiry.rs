@@ -1,0 +1,264 @@
+//! The reason why a client still worked after its key had expired.
+
+use super::{Finding, nodes};
+use crate::diagnosis::CauseKind;
+use crate::diagnosis::attempt::{Acquisition, Round, Votes, applied, rounds};
+use crate::diagnosis::operation::{Effect, Ttl};
+use crate::diagnosis::ownership::{End, Loss};
+use crate::diagnosis::trace::{Access, Status, Trace};
+use crate::text::{between, count};
+
+pub(super) fn ttl(access: &Access<'_>) -> Option<u64> {
+    if let Some(Ttl::Nanos(ttl)) = access.operation.ttl() { Some(ttl) } else { None }
+}
+
+/// Whether an access asks for the lock anew. A script with the holder's value can be a renewal.
+fn is_new_attempt(holder: &Acquisition<'_>, access: &Access<'_>) -> bool {
+    let is_renewal = access.is_script() && access.operation.value == holder.value();
+    matches!(access.operation.effect, Effect::Create(_)) && !is_renewal
+}
+
+/// A holder whose key has expired on too many nodes.
+struct Expiry<'a, 't> {
+    trace: &'t Trace<'t>,
+    holder: &'a Acquisition<'t>,
+    /// The command that started the last TTL.
+    last_write: &'t Access<'t>,
+    ttl: u64,
+    at: u64,
+    /// The holder's writes after that command.
+    renewals: Vec<Round<'t>>,
+}
+
+pub(super) fn find<'t>(
+    trace: &'t Trace<'t>,
+    holder: &Acquisition<'t>,
+    loss: &Loss<'t>,
+    violated: u64,
+) -> Option<Finding> {
+    let End::Expired(last_write) = loss.end else { return None };
+    let (hold, ttl) = (holder.hold, ttl(last_write)?);
+    let is_renewal = |access: &&Access<'_>| {
+        let is_write = access.operation.ttl().is_some() || access.operation.effect == Effect::Unknown;
+        access.client == hold.client
+            && is_write
+            && !is_new_attempt(holder, access)
+            && access.key() == holder.key
+    };
+    // Later renewals cannot have led to this violation, unless the client was paused until then.
+    let resumed =
+        trace.timeline.pause(hold.client, loss.at, violated).map_or(violated, |(_, to)| to.max(violated));
+    let until = hold.ended.min(resumed.saturating_add(3 * trace.timeline.ttl));
+    let mut renewals = rounds(trace.between(hold.entered, until).iter().filter(is_renewal));
+    renewals.retain(|round| {
+        round.iter().all(|access| access.index != last_write.index) && round[0].sent > last_write.sent
+    });
+    if renewals.iter().flatten().any(|access| access.status == Status::Unknown) {
+        return None;
+    }
+    let expiry = Expiry { trace, holder, last_write, ttl, at: loss.at, renewals };
+    let mut finding = expiry
+        .late_grant()
+        .or_else(|| expiry.write_after_expiry())
+        .or_else(|| expiry.second_acquire())
+        .or_else(|| expiry.late_renewal())
+        .or_else(|| expiry.failed_renewal())
+        .unwrap_or_else(|| expiry.no_renewal());
+    finding.evidence.insert(last_write.index);
+    if hold.valid_until < hold.ended && hold.valid_until <= loss.at {
+        let (client, late) = (hold.client, between(hold.valid_until, hold.ended));
+        finding.notes.push(format!("client {client} worked on for {late} after the end of its own validity"));
+    }
+    Some(finding)
+}
+
+impl<'t> Expiry<'_, 't> {
+    /// The time at which the holder could first read a reply.
+    fn seen(&self, access: &Access<'_>) -> Option<u64> {
+        let delivered = access.delivered?;
+        Some(self.trace.timeline.pause(access.client, delivered, delivered).map_or(delivered, |(_, to)| to))
+    }
+
+    /// The time at which the holder could first see a majority in a round.
+    fn majority_seen(&self, round: &[&'t Access<'t>]) -> Option<u64> {
+        let mut times: Vec<_> = applied(round).into_iter().filter_map(|access| self.seen(access)).collect();
+        times.sort_unstable();
+        times.get(self.holder.majority() - 1).copied()
+    }
+
+    /// Whether the holder's validity reaches as far as a TTL that started at this time.
+    fn counts_from(&self, time: u64) -> bool {
+        self.holder.hold.valid_until >= time.saturating_add(self.ttl / 8 * 7)
+    }
+
+    fn late_grant(&self) -> Option<Finding> {
+        let Acquisition { hold, key, grants, .. } = self.holder;
+        let (client, sent, ttl) = (hold.client, self.last_write.sent, between(0, self.ttl));
+        let delay = between(sent, hold.entered);
+        let is_slow =
+            sent < hold.entered && hold.entered - sent > self.ttl / 4 && self.counts_from(hold.entered);
+        let text = if hold.entered >= self.at {
+            let is_reply_late = self.majority_seen(grants).is_some_and(|seen| seen >= self.at);
+            let event = if is_reply_late { "got its grants and entered" } else { "entered" };
+            format!(
+                "client {client} {event} {delay} after it had set {key}, when the TTL of {ttl} had already ended"
+            )
+        } else if is_slow && self.renewals.is_empty() {
+            format!(
+                "client {client} entered {delay} after it had set {key}, but counted the TTL of {ttl} from its entry"
+            )
+        } else {
+            return None;
+        };
+        Some(Finding::new(CauseKind::LateGrant, text, grants.iter().copied()))
+    }
+
+    /// A write that succeeded although the key was no longer the holder's.
+    fn write_after_expiry(&self) -> Option<Finding> {
+        let (client, key) = (self.holder.hold.client, self.holder.key);
+        let succeeds = |round: &&Round<'t>| {
+            let late = applied(round).into_iter().filter(|access| access.executed() > self.at);
+            late.count() >= self.holder.majority()
+        };
+        let round = self.renewals.iter().find(succeeds)?;
+        let write = applied(round)[0];
+        let (means, late) = (write.means(), between(self.at, write.executed()));
+        let owner =
+            |access: &&Access<'_>| access.node == write.node && access.key() == key && access.is_grant();
+        let owner = self
+            .trace
+            .between(self.last_write.sent, write.executed())
+            .iter()
+            .filter(|one| one.index != write.index)
+            .rfind(owner);
+        let owner = owner.filter(|owner| owner.client != client);
+        let place = nodes(applied(round).iter().map(|access| access.node));
+        let (kind, text) = match (write.operation.effect, owner) {
+            (Effect::Expire(_), Some(owner)) if !write.operation.checks_owner => (
+                CauseKind::RenewalWithoutCheck,
+                format!(
+                    "client {client} renewed with {means} and no owner check {late} after its key had expired, which extended client {}'s key {key} on {place}",
+                    owner.client
+                ),
+            ),
+            (Effect::Expire(_), Some(owner)) if owner.operation.value == write.operation.value => (
+                CauseKind::SameValue,
+                format!(
+                    "clients {client} and {0} use the same value, so client {client} renewed client {0}'s key {key} on {place}",
+                    owner.client
+                ),
+            ),
+            (Effect::Overwrite(_), _) => (
+                CauseKind::RenewalOverwrites,
+                format!(
+                    "client {client} renewed with {means} and no owner check {late} after its key had expired, which set {key} again on {place}"
+                ),
+            ),
+            (Effect::Create(_), _) => (
+                CauseKind::Reacquired,
+                format!(
+                    "client {client} acquired {key} again {late} after it had expired, and continued the same hold"
+                ),
+            ),
+            _ => return None,
+        };
+        Some(Finding::new(kind, text, round.iter().copied().chain(owner)))
+    }
+
+    fn second_acquire(&self) -> Option<Finding> {
+        let Acquisition { hold, key, .. } = self.holder;
+        let (client, timeline) = (hold.client, &self.trace.timeline);
+        let is_attempt = |access: &&Access<'_>| {
+            access.client == client && access.key() == *key && is_new_attempt(self.holder, access)
+        };
+        let attempts = rounds(self.trace.between(self.at, hold.ended).iter().filter(is_attempt));
+        let round = attempts.into_iter().find(|round| applied(round).len() >= self.holder.majority())?;
+        // Another task of the process may have acquired the lock for a hold of its own.
+        let is_only_hold =
+            timeline.hold_before(client, hold.ended).is_some_and(|last| last.entered == hold.entered);
+        (is_only_hold && hold.valid_until > round[0].sent).then(|| {
+            let late = between(self.at, round[0].sent);
+            let text = format!("client {client} acquired {key} again {late} after it had expired, and continued the same hold");
+            Finding::new(CauseKind::Reacquired, text, round)
+        })
+    }
+
+    fn late_renewal(&self) -> Option<Finding> {
+        let (hold, write) = (self.holder.hold, self.last_write);
+        let is_same = |access: &&Access<'_>| {
+            access.client == hold.client && access.key() == write.key() && access.operation.ttl().is_some()
+        };
+        let all = rounds(self.trace.between(hold.entered, hold.ended).iter().filter(is_same));
+        let round = all.into_iter().find(|round| round.iter().any(|access| access.index == write.index))?;
+        let seen = self.majority_seen(&round).filter(|&seen| seen > write.sent + self.ttl / 4)?;
+        // The failure of a later renewal explains more, if the validity grew after it.
+        let is_renewed_later = self
+            .renewals
+            .iter()
+            .any(|round| round[0].sent > seen + self.ttl / 8 && self.counts_from(round[0].sent));
+        (self.counts_from(seen) && !is_renewed_later).then(|| {
+            let (client, delay, ttl) = (hold.client, between(write.sent, seen), between(0, self.ttl));
+            let text = format!("client {client} got the replies to its renewal {delay} after it had sent it, and counted the TTL of {ttl} from the replies");
+            Finding::new(CauseKind::LateRenewal, text, round)
+        })
+    }
+
+    fn failed_renewal(&self) -> Option<Finding> {
+        let Acquisition { hold, key, voters, .. } = self.holder;
+        let failed = || self.renewals.iter().filter(|round| applied(round).len() < self.holder.majority());
+        // The validity shows which renewals the client took for a success.
+        let trusted =
+            failed().filter(|round| self.counts_from(round[0].sent)).min_by_key(|round| applied(round).len());
+        // A client that claims a longer validity has another bug: it did not notice the expiry.
+        let ignored = || failed().next().filter(|_| hold.valid_until <= self.at);
+        let round = trusted.or_else(ignored)?;
+        let (client, renewed, time) =
+            (hold.client, applied(round).len(), self.trace.timeline.time(round[0].sent));
+        let timeout = round[0].sent.saturating_add(self.ttl / 4);
+        let others = Votes::count(self.trace, round, *voters, timeout).others();
+        let work = between(round[0].sent, hold.ended);
+        let (kind, text) = match (trusted, renewed) {
+            (Some(_), 1..) => (
+                CauseKind::MinorityRenewal,
+                format!(
+                    "client {client} took its renewal at {time} for a success, although only {renewed} of {voters} nodes renewed {key} ({others})"
+                ),
+            ),
+            (Some(_), 0) => (
+                CauseKind::FailedRenewal,
+                format!(
+                    "client {client} took its renewal at {time} for a success, although no node renewed {key} ({others})"
+                ),
+            ),
+            (None, _) => (
+                CauseKind::FailedRenewal,
+                format!(
+                    "client {client} worked on for {work} after its renewal of {key} had failed at {time} ({others})"
+                ),
+            ),
+        };
+        Some(Finding::new(kind, text, round.iter().copied()))
+    }
+
+    fn no_renewal(&self) -> Finding {
+        let Acquisition { hold, key, .. } = self.holder;
+        let (client, ttl, timeline) = (hold.client, between(0, self.ttl), &self.trace.timeline);
+        let (set, expired) = (timeline.time(self.last_write.sent), timeline.time(self.at));
+        let pause = timeline.pause(client, self.last_write.sent, self.at).filter(|(_, to)| *to > self.at);
+        let failures = self.renewals.iter().filter(|round| round[0].sent < self.at).count();
+        let reason = match (pause, failures) {
+            (Some((from, to)), _) => format!("during a pause of {}", between(from, to)),
+            (None, 0) => "without a renewal".to_owned(),
+            (None, _) => format!("after {}", count(failures, "failed renewal", "failed renewals")),
+        };
+        let claim = if hold.valid_until > self.at {
+            format!("took it for valid until {}", timeline.time(hold.valid_until))
+        } else {
+            format!("worked on until {}", timeline.time(hold.ended))
+        };
+        let text = format!(
+            "client {client}'s key {key} (TTL {ttl} from {set}) expired at {expired} {reason}, but the client {claim}"
+        );
+        Finding::new(CauseKind::NoRenewal, text, [])
+    }
+}
