@@ -22,6 +22,7 @@ mod identity;
 mod keys;
 mod link;
 mod list;
+mod loading;
 mod log;
 mod login;
 mod marking;
@@ -149,6 +150,7 @@ impl RedisNode {
             env,
             clock: Mutex::new(NodeClock::default()),
             judged: Mutex::new(Instant::from_nanos(0)),
+            loader: loading::Loader::default(),
             state: Connectivity::new(),
             telemetry: telemetry::Link::new(&address),
         });

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::connection::Connection;
 use super::identity::{Server, field};
-use super::link::{self, Core, Marker};
+use super::link::{Core, Marker};
+use super::loading;
 use super::marking::arguments;
 use super::scripts::{Guard, Script};
 use super::{log, reply, roster};
@@ -47,7 +48,7 @@ pub(super) async fn carry_over(
         _ => return Ok(false),
     };
     let mark = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &core.protections));
-    let hash = link::load(connection, mark).await?;
+    let hash = loading::load(connection, mark).await?;
     let texts = [
         stored.clone(),
         marker_text::head(text.marker.incarnation, &text.marker.charter),

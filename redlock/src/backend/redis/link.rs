@@ -4,15 +4,15 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use fred::bytes_utils::Str;
-use futures::future::{Either, FutureExt as _, join, join3, pending, select, try_join_all};
+use futures::future::{Either, FutureExt as _, join, join3, pending, select};
 
 use super::carry_over::carry_over;
 use super::config::RedisConfig;
 use super::connection::{self, Connection, Outcome, Peer, Reader};
 use super::failure::not_redis;
 use super::identity::Server;
-use super::scripts::{Guard, Hashes, Script};
+use super::loading::Loader;
+use super::scripts::Hashes;
 use super::topology::Topology;
 use super::{acl, keys, log, login, reply, sentinel};
 use crate::backend::common::credentials::Credentials;
@@ -40,6 +40,7 @@ pub(super) struct Core {
     pub(super) clock: Mutex<NodeClock>,
     /// When the server was asked last who it is.
     pub(super) judged: Mutex<Instant>,
+    pub(super) loader: Loader,
     pub(super) state: Connectivity<Session>,
     pub(super) telemetry: telemetry::Link,
 }
@@ -221,43 +222,9 @@ async fn set_up(core: &Core, config: &RedisConfig, connection: &Arc<Connection>)
         core.dialer.step(update, log::sign(connection, &server).map(Ok::<_, Failure>)).await?;
     }
     connection.allow_batches(server.accepts_batches());
-    let load = |script: Script| {
-        let text = script.render(&server.run_id, Guard::of(&marker), &core.protections);
-        load(connection, server.bind(text))
-    };
-    let again = connection.command("INFO", vec!["server".into()]);
-    let loading = join(try_join_all(Script::ALL.map(load)), again).map(Ok::<_, Failure>);
-    let (hashes, again) = core.dialer.step("SCRIPT LOAD", loading).await?;
-    // A proxy may have led the connection to another server meanwhile, and that one would know the scripts.
-    if !reply::text(&again?).is_some_and(|info| server.is_described_by(info)) {
-        let detail = "another server took over while the connection was being set up";
-        return Err(Failure::new(NodeErrorKind::NotReady, detail));
-    }
-    let hashes = hashes?.try_into().map_err(|_| not_redis("it has lost a script"))?;
+    let hashes = core.loader.hashes(core, connection, &server, &marker).await?;
     let (connection, config) = (Arc::clone(connection), config.clone());
-    Ok(Session {
-        connection,
-        config,
-        server,
-        hashes: Hashes::new(hashes, core.config.restart_guard),
-        marker,
-        durable,
-    })
-}
-
-/// Loads a script and returns its hash. A full server may refuse it (Valkey after 9.1), but still runs
-/// scripts that it knows. So locks can be renewed and released over a new connection.
-pub(super) async fn load(connection: &Arc<Connection>, text: String) -> Result<Str, Failure> {
-    let text = Str::from(text);
-    let reply = connection.command("SCRIPT", vec!["LOAD".into(), text.clone().into()]).await;
-    let refusal = reply.as_ref().err().filter(|failure| failure.kind == NodeErrorKind::ReadOnly);
-    connection.note_script(refusal.cloned());
-    if refusal.is_some() {
-        return Ok(sha1_smol::Sha1::from(&*text).digest().to_string().into());
-    }
-    let frame = reply?;
-    let hash = reply::text(&frame).filter(|hash| hash.len() == 40);
-    hash.map(Str::from).ok_or_else(|| not_redis("its reply to SCRIPT LOAD is not a hash"))
+    Ok(Session { connection, config, server, hashes, marker, durable })
 }
 
 /// Reads the server's clock, however many requests wait. A failure shows with the next request.
@@ -358,10 +325,13 @@ async fn watch_over(
                 let detail = "the connection was closed after a malformed reply";
                 return Failure::new(NodeErrorKind::Protocol, detail);
             }
-            Either::Left((ControlRequest::SetUp, _)) => match set_up(core, config, connection).await {
-                Ok(session) => core.state.set(ConnectionState::Connected(Arc::new(session))),
-                Err(failure) => return failure,
-            },
+            Either::Left((ControlRequest::SetUp, _)) => {
+                core.loader.forget();
+                match set_up(core, config, connection).await {
+                    Ok(session) => core.state.set(ConnectionState::Connected(Arc::new(session))),
+                    Err(failure) => return failure,
+                }
+            }
             Either::Right((reason, _)) => return reason,
         }
     }

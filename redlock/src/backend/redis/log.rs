@@ -21,7 +21,8 @@ use futures::future::{FutureExt, join, join3, pending};
 
 use super::connection::Connection;
 use super::identity::{Server, field};
-use super::link::{Core, Session, load};
+use super::link::{Core, Session};
+use super::loading::load;
 use super::{keys, reply};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::Text;

@@ -6,7 +6,7 @@ use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 
 use super::failure::not_redis;
-use super::{RedisNode, acl, keys, link};
+use super::{RedisNode, acl, keys, loading};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::period::parse;
 use crate::id::millis_up;
@@ -34,7 +34,7 @@ impl RedisNode {
             None => session.connection.command("GET", vec![Value::from(&key[..])]).await,
             Some(write) => {
                 // Few clients need this script, so it is loaded only now.
-                let hash = link::load(&session.connection, include_str!("period.lua").to_owned()).await?;
+                let hash = loading::load(&session.connection, include_str!("period.lua").to_owned()).await?;
                 let mut arguments = vec![
                     hash.into(),
                     Value::Integer(1),

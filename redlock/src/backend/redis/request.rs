@@ -9,7 +9,8 @@ use tokio::sync::oneshot;
 use super::callback::{Callback, Origin};
 use super::connection::Request;
 use super::decode::{Decoded, Decoder};
-use super::link::{self, Session};
+use super::link::Session;
+use super::loading;
 use super::operation::{Count, Least, Operation, Queued, Terms};
 use super::readers::Action;
 use super::reply::Returned;
@@ -230,7 +231,7 @@ impl RedisNode {
         let fence = Least { description, ..least(ttl, &Raise::new(0, retention)) };
         let text =
             Script::Revoke.render(&session.server.run_id, Guard::of(&session.marker), &self.core.protections);
-        let hash = link::load(&session.connection, session.server.bind(text)).await;
+        let hash = loading::load(&session.connection, session.server.bind(text)).await;
         let hash = hash.map_err(|failure| failure.to_error(&self.address))?;
         let guard_keys = session.hashes.guard_keys(Script::Revoke);
         // The script takes the arguments of a raise.

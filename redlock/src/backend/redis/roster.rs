@@ -7,7 +7,7 @@ use fred::types::Value;
 
 use super::connection::Connection;
 use super::failure::not_redis;
-use super::{keys, link};
+use super::{keys, loading};
 use crate::backend::common::failure::Failure;
 use crate::node::{Effect, NodeErrorKind};
 
@@ -27,7 +27,7 @@ pub(super) async fn swap(
     new: &[u8],
 ) -> Result<Vec<u8>, Failure> {
     // The roster rarely changes, so its script is loaded only now.
-    let hash = link::load(connection, include_str!("roster.lua").to_owned()).await?;
+    let hash = loading::load(connection, include_str!("roster.lua").to_owned()).await?;
     let arguments = vec![
         hash.into(),
         2.into(),

@@ -306,7 +306,7 @@ fn quoted(text: &str) -> String {
 }
 
 /// The hashes under which one server process knows the scripts.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Hashes {
     hashes: [Str; Script::ALL.len()],
     is_guarded: bool,

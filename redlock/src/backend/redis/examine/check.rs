@@ -10,7 +10,8 @@ use fred::types::Value;
 use super::judge::Unread;
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::failure::is_for;
-use crate::backend::redis::link::{Session, load};
+use crate::backend::redis::link::Session;
+use crate::backend::redis::loading::load;
 use crate::backend::redis::reply;
 use crate::node::NodeErrorKind;
 

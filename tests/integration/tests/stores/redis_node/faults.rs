@@ -4,6 +4,7 @@ use futures::FutureExt;
 use redlock::node::{Effect, NodeErrorKind};
 use redlock::testing::servers::free_port;
 use redlock_testkit::asking::acquisition;
+use redlock_testkit::hostile::{Deed, HostileServer};
 use redlock_testkit::support::eventually;
 
 use super::*;
@@ -45,6 +46,30 @@ fn a_connection_that_the_server_closes_is_made_anew() {
     assert_eq!(say(&server, &["CLIENT", "KILL", "TYPE", "normal"]), "1");
     eventually("it is connected again", || acquire(&node, "a", 1, 60_000).is_ok());
     eventually("one connection is left", || connections(&server).len() == 1);
+}
+
+#[test]
+fn a_new_connection_loads_scripts_only_if_they_are_missing() {
+    let (server, node) = server();
+    say(&server, &["CONFIG", "RESETSTAT"]);
+    say(&server, &["CLIENT", "KILL", "TYPE", "normal"]);
+    eventually("it is connected again", || acquire(&node, "a", 1, 60_000).is_ok());
+    assert!(!say(&server, &["INFO", "commandstats"]).contains("cmdstat_script"));
+    say(&server, &["SCRIPT", "FLUSH"]);
+    say(&server, &["CLIENT", "KILL", "TYPE", "normal"]);
+    eventually("the scripts are loaded", || acquire(&node, "b", 1, 60_000).is_ok());
+}
+
+#[test]
+fn a_server_that_loads_scripts_slowly_gets_more_time() {
+    let server = RedisServer::start().unwrap();
+    let way = HostileServer::before(&server);
+    // All scripts together take longer than the timeout.
+    way.on("SCRIPT LOAD", Deed::Late(millis(50)));
+    let node = start(RedisConfig::from_url(&way.url()).unwrap().connect_timeout(millis(500)));
+    let first = block_on(Arc::clone(&node).probe()).unwrap_err();
+    assert!(first.to_string().contains("connectTimeout"), "{first}");
+    eventually("it is connected", || acquire(&node, "a", 1, 60_000).is_ok());
 }
 
 #[test]

@@ -70,7 +70,9 @@ fn locks_are_renewed_and_released_where_it_takes_no_scripts_either(redis: RedisK
     assert!(is_granted(&fenced(&node, "a", 1, 1, 1)));
     fill(&server);
     takes_no_scripts(&server, &way);
-    renew_and_release(&server, &node);
+    // A new client has not loaded the scripts itself.
+    drop(node);
+    renew_and_release(&server, &connected(RedisConfig::from_url(&way.url()).unwrap()));
 }
 
 fn a_server_that_does_not_know_our_scripts_and_takes_none_says_so(redis: RedisKind) {
