@@ -140,7 +140,8 @@ impl Lock {
     ///
     /// An acquisition with a limit of retries does not wait in the FIFO queue of this process. It asks the
     /// nodes about every [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval), and does
-    /// not wait for their notifications.
+    /// not wait for their notifications. If more than 128 tasks retry one name, each skips some of its
+    /// attempts, but never the last.
     pub fn retries(self, retries: u32) -> Self {
         self.with(|lock| lock.max_retries = Some(retries))
     }

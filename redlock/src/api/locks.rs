@@ -17,6 +17,7 @@ use crate::engine::driver::Driver;
 use crate::engine::look::{self, Holding, ListError, LockView};
 use crate::engine::period::{self, Period, PeriodError};
 use crate::engine::preflight::{self, Criteria, Report};
+use crate::engine::queries::QuerySize;
 use crate::engine::readiness::{Obstacle, Readiness};
 use crate::engine::revoke::revoke;
 use crate::engine::settings::Settings;
@@ -155,6 +156,7 @@ impl Locks {
     ///
     /// Returns as soon as no further reply could change [`LockView::holder`] or [`LockView::is_free`], at
     /// the latest after [`LocksBuilder::node_timeout`]. To wait for all nodes, use [`LocksBuilder::view`].
+    /// In a burst of more than 64 queries, it first waits for its turn.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     ///
@@ -167,7 +169,7 @@ impl Locks {
         let (core, name) = (Arc::clone(&self.core), LockName::new(name));
         async move {
             let settings = &core.settings;
-            Ok(look::look(&core.driver, name?, settings.node_timeout(settings.ttl)).await)
+            Ok(core.queries.look(name?, settings.node_timeout(settings.ttl)).await)
         }
     }
 
@@ -183,7 +185,9 @@ impl Locks {
     /// [`ListError`] if a lock could be missing, or if its holder is unknown. The error has what was found.
     pub fn list(&self) -> impl Future<Output = Result<Vec<LockView>, ListError>> + Send + use<> {
         let core = Arc::clone(&self.core);
-        async move { look::list(&core.driver, core.settings.node_timeout(core.settings.ttl)).await }
+        let timeout = core.settings.node_timeout(core.settings.ttl);
+        let list = move |driver: Arc<Driver>| async move { look::list(&driver, timeout).await };
+        async move { core.queries.run(QuerySize::List, list).await }
     }
 
     /// The running [period](Lock::once_per) of a name: who started the job, and when it is due. `None` if it is
@@ -196,7 +200,14 @@ impl Locks {
         name: N,
     ) -> impl Future<Output = Result<Option<Period>, PeriodError>> + Send + use<N> {
         let (core, name) = (Arc::clone(&self.core), LockName::new(name));
-        async move { period::look(&core.driver, name?, core.settings.node_timeout(core.settings.ttl)).await }
+        async move {
+            let (name, timeout) = (name?, core.settings.node_timeout(core.settings.ttl));
+            let look = move |driver: Arc<Driver>| {
+                let name = name.clone();
+                async move { period::look(&driver, name, timeout).await }
+            };
+            core.queries.run(QuerySize::OneName, look).await
+        }
     }
 
     /// All running [periods](Lock::once_per), sorted by name. Needs the same stores and permissions as
@@ -206,7 +217,9 @@ impl Locks {
     /// [`PeriodError::Unavailable`] if too few nodes reply.
     pub fn periods(&self) -> impl Future<Output = Result<Vec<Period>, PeriodError>> + Send + use<> {
         let core = Arc::clone(&self.core);
-        async move { period::list(&core.driver, core.settings.node_timeout(core.settings.ttl)).await }
+        let timeout = core.settings.node_timeout(core.settings.ttl);
+        let list = move |driver: Arc<Driver>| async move { period::list(&driver, timeout).await };
+        async move { core.queries.run(QuerySize::List, list).await }
     }
 
     /// Tells the holder of a lock to stop, wherever it runs, and waits until the lock has ended. For a holder that

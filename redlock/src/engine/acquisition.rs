@@ -206,6 +206,9 @@ impl<'a> Acquisition<'a> {
             RoundOutcome::Granted(lease) => {
                 member.into_iter().for_each(Member::granted);
                 let key = &self.request.key;
+                if self.waiter.has_met_rivals() {
+                    core.hot_names.record(&key.name, self.env().now());
+                }
                 if key.kind == LockKind::Shared {
                     lease.lease.keep_slot(core.readers.granted(&key.name, self.reader.take().as_ref()));
                 }
@@ -255,6 +258,12 @@ impl<'a> Acquisition<'a> {
             ended: self.env().now(),
             is_permanent: failure.is_permanent(),
         };
+        if self.failure.is_none()
+            && !self.core.has_wait_queue
+            && self.core.hot_names.contains(&self.request.key.name, round.ended)
+        {
+            self.waiter.expect_rivals();
+        }
         let step = self.waiter.on_failure(&round, self.env().jitter());
         let step = if step == Step::GiveUp { step } else { self.requeue_reader(&failure).unwrap_or(step) };
         if failure.cause == RoundFailure::Unreachable && !failure.cut_short {

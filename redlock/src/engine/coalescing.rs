@@ -29,6 +29,8 @@ struct State {
     /// A key is present while it has a caller.
     groups: HashMap<Key, Group, RandomState>,
     next_id: u64,
+    /// The number of callers that sleep between two attempts. A key is present while it has one.
+    sleepers: HashMap<Key, usize, RandomState>,
 }
 
 #[derive(Debug)]
@@ -64,6 +66,32 @@ impl Coalescer {
         let Group { line, width } = state.groups.entry(key.clone()).or_insert_with(new);
         let turn = if line.join(id, *width) { None } else { line.subscribe(id, &mut Wakeups::new()) };
         (Member { coalescer: self, key, id, sent_before: id }, turn)
+    }
+
+    /// Counts a caller while it sleeps between two attempts. Also returns the number of the others.
+    pub(crate) fn sleep(&self, name: &LockName, mode: LockMode) -> (Sleeper<'_>, usize) {
+        let key = (name.clone(), mode);
+        let mut state = self.state();
+        let count = state.sleepers.entry(key.clone()).or_default();
+        *count += 1;
+        (Sleeper { coalescer: self, key }, *count - 1)
+    }
+}
+
+/// Drop guard: ends the count of a sleeping caller.
+#[derive(Debug)]
+pub(crate) struct Sleeper<'a> {
+    coalescer: &'a Coalescer,
+    key: Key,
+}
+
+impl Drop for Sleeper<'_> {
+    fn drop(&mut self) {
+        let mut state = self.coalescer.state();
+        match state.sleepers.get_mut(&self.key) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(state.sleepers.remove(&self.key)),
+        }
     }
 }
 

@@ -10,8 +10,10 @@ use crate::engine::coalescing::Coalescer;
 use crate::engine::deadline::before;
 use crate::engine::driver::Driver;
 use crate::engine::holder::HolderInfo;
+use crate::engine::hot_names::HotNames;
 use crate::engine::monitor::NodeMonitor;
 use crate::engine::open_leases::OpenLeases;
+use crate::engine::queries::Queries;
 use crate::engine::queue::LocalQueue;
 use crate::engine::readers::Readers;
 use crate::engine::renewal::Renewal;
@@ -32,10 +34,12 @@ pub(crate) struct Core {
     pub(crate) queue: Arc<LocalQueue>,
     pub(crate) readers: Arc<Readers>,
     pub(crate) coalescer: Coalescer,
+    pub(super) hot_names: HotNames,
     pub(crate) throttle: Arc<Throttle>,
     /// Whether waiters use the wait queue of the nodes.
     pub(crate) has_wait_queue: bool,
     pub(crate) surveys: Arc<Surveys>,
+    pub(crate) queries: Queries,
     pub(crate) open_leases: Arc<OpenLeases>,
     closed: AtomicBool,
     closing: Notify,
@@ -54,10 +58,12 @@ impl Core {
         }
         let by = settings.describe_holder.then(|| HolderInfo::of_process(settings.holder_pid()));
         let limit = RoundLimit::new(settings.steps, settings.max_rounds);
+        let surveys = Surveys::new(&driver);
         Arc::new(Self {
             throttle: Throttle::new(Arc::clone(&driver.env), driver.meters.clone(), limit),
             has_wait_queue: settings.wait_queue && driver.has_queue(),
-            surveys: Surveys::new(&driver),
+            queries: Queries::new(&driver, &surveys, settings.max_rounds),
+            surveys,
             driver,
             settings,
             by,
@@ -65,6 +71,7 @@ impl Core {
             queue: Arc::default(),
             readers: Arc::default(),
             coalescer: Coalescer::default(),
+            hot_names: HotNames::default(),
             open_leases: OpenLeases::new(),
             closed: AtomicBool::new(false),
             closing: Notify::new(),

@@ -1,6 +1,8 @@
 //! The waits between rounds. Each method carries out the [`Step`] of its name, and returns the next one.
 
-use futures::future::{BoxFuture, select_all};
+use std::time::Duration;
+
+use futures::future::{BoxFuture, OptionFuture, select_all};
 
 use super::Acquisition;
 use crate::engine::deadline::before;
@@ -9,6 +11,10 @@ use crate::engine::lease::RoundError;
 use crate::engine::queue::QueueTicket;
 use crate::id::Instant;
 use crate::protocol::{RoundFailure, Step};
+
+/// A waiter sleeps this much longer while too few nodes are connected. Their return wakes it, and rounds would only
+/// keep the others busy.
+const PAUSE_WITHOUT_QUORUM: Duration = Duration::from_secs(2);
 
 impl Acquisition<'_> {
     pub(super) async fn back_off(&mut self, until: Instant) -> Step {
@@ -25,14 +31,27 @@ impl Acquisition<'_> {
         if has_connected { Step::Round } else { Step::GiveUp }
     }
 
-    pub(super) async fn sleep(&mut self, until: Instant) -> Step {
+    pub(super) async fn sleep(&mut self, mut until: Instant) -> Step {
         self.watching.clear();
+        let _sleeper = self.request.max_retries.map(|_| {
+            let (sleeper, others) =
+                self.core.coalescer.sleep(&self.request.key.name, self.request.options.mode());
+            until = until.saturating_add(self.waiter.skip_attempts(others));
+            sleeper
+        });
         let lacks_nodes =
             self.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable);
+        let disconnected = lacks_nodes.then(|| self.core.driver.disconnected());
+        if self.request.max_retries.is_none()
+            && disconnected.as_ref().is_some_and(|nodes| nodes.block_quorum())
+        {
+            until = until.saturating_add(PAUSE_WITHOUT_QUORUM);
+        }
+        let reconnected = OptionFuture::from(disconnected.map(|nodes| nodes.until_reconnected()));
         tokio::select! {
             biased;
             _ = before(self.env(), Some(until), released_here(self.head.as_ref())) => {}
-            () = self.core.driver.until_reconnected(), if lacks_nodes => {}
+            Some(()) = reconnected => {}
         }
         Step::Attempt
     }

@@ -10,7 +10,8 @@ use futures::{FutureExt, StreamExt};
 use super::Driver;
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::id::{Instant, MemoryStatus};
-use crate::node::{Identity, NodeError, NodeErrorKind, RefusalReason};
+use crate::node::{Identity, NodeError, NodeErrorKind, NodeFuture, RefusalReason};
+use crate::protocol::Quorum;
 
 /// A node that is not usable after this time counts as down.
 const MAX_WAIT: Duration = Duration::from_secs(2);
@@ -53,25 +54,41 @@ enum Awaited {
     Abandoned,
 }
 
+/// The nodes that were disconnected at one moment, and that report their return.
+pub(crate) struct Disconnected {
+    quorum: Quorum,
+    attempts: FuturesUnordered<NodeFuture<()>>,
+}
+
+impl Disconnected {
+    pub(crate) fn block_quorum(&self) -> bool {
+        self.quorum.blocked_by(self.attempts.len())
+    }
+
+    /// Asks for early attempts, until one node has connected and the rest cannot block a quorum. Never completes if
+    /// there is no node.
+    pub(crate) async fn until_reconnected(mut self) {
+        while let Some(outcome) = self.attempts.next().await {
+            if outcome.is_ok() && !self.block_quorum() {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+}
+
 impl Driver {
     /// Asks the disconnected nodes for an early attempt to connect.
     pub(crate) fn hasten_connections(&self) {
         self.nodes.iter().for_each(|node| drop(node.reconnect()));
     }
 
-    /// Asks the disconnected nodes for early attempts, until one has connected and the rest cannot block a quorum.
-    /// Never completes if none is disconnected.
-    pub(crate) async fn until_reconnected(&self) {
+    /// As [`hasten_connections`](Self::hasten_connections), and returns those nodes.
+    pub(crate) fn disconnected(&self) -> Disconnected {
         let attempts = self.nodes.iter().filter_map(|node| node.reconnect());
-        let mut missing: FuturesUnordered<_> = attempts
-            .filter_map(|mut attempt| (&mut attempt).now_or_never().is_none().then_some(attempt))
-            .collect();
-        while let Some(outcome) = missing.next().await {
-            if outcome.is_ok() && !self.quorum.blocked_by(missing.len()) {
-                return;
-            }
-        }
-        std::future::pending().await
+        let attempts =
+            attempts.filter_map(|mut attempt| (&mut attempt).now_or_never().is_none().then_some(attempt));
+        Disconnected { quorum: self.quorum, attempts: attempts.collect() }
     }
 
     /// Waits for the nodes that gave no vote because they are connecting or being checked. Returns whether a

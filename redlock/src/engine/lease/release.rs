@@ -8,6 +8,7 @@ use super::subscription::{Subscriber, Subscription, Topic};
 use crate::engine::deadline::before;
 use crate::engine::error::{ReleaseError, release_end};
 use crate::engine::report::{NodeVote, Nodes};
+use crate::id::Instant;
 use crate::node::{Refusal, RefusalReason};
 use crate::protocol::safety::lease::{Event, Outcome, State};
 use crate::protocol::safety::session::ReleaseState;
@@ -16,6 +17,10 @@ use crate::telemetry::events;
 
 /// The first pause before a failed release is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of repetitions at a lease's own pace.
+const EARLY_RETRIES: u32 = 4;
+/// Later ones come at multiples of this time. An outage leaves many releases, which so share a timer and a batch.
+const TICK_NANOS: u64 = 500_000_000;
 
 impl Lease {
     /// Sends the releases at once. The future completes when a quorum has confirmed, or no longer can. The rest goes
@@ -73,10 +78,16 @@ impl Lease {
     pub(super) async fn retry_release(self: Arc<Self>) {
         let env = &*self.driver.env;
         let mut backoff = Backoff::new(RETRY_INTERVAL);
+        let mut early_retries = 0..EARLY_RETRIES;
         while self.inner().machine.session().release_state() != ReleaseState::Settled {
-            let pause = backoff.pause(RoundFailure::Unreachable, env.jitter());
+            let retry_at = match early_retries.next() {
+                Some(_) => env.now().saturating_add(backoff.pause(RoundFailure::Unreachable, env.jitter())),
+                None => {
+                    Instant::from_nanos((env.now().as_nanos() / TICK_NANOS + 1).saturating_mul(TICK_NANOS))
+                }
+            };
             // A restarted server may still have the key, which keeps others from a quorum.
-            before(env, Some(env.now().saturating_add(pause)), self.driver.until_reconnected()).await;
+            before(env, Some(retry_at), self.driver.disconnected().until_reconnected()).await;
             self.step(Event::RetryReleases);
         }
     }

@@ -26,6 +26,8 @@ pub(crate) use turn::{NodeTurn, Turn};
 
 /// The most split rounds that the last attempt repeats.
 const MAX_SPLIT_RETRIES: u32 = 16;
+/// The callers of one process that may poll one name at the full rate. More would use up the CPU that the holder needs.
+const MAX_POLLERS: usize = 128;
 
 /// The next action of an acquisition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -161,6 +163,16 @@ impl<O: Copy + Eq> Waiter<O> {
         self.queueing == Queueing::On
     }
 
+    /// Makes the waiter poll after its first failure, as if it had lost after a notification.
+    pub(crate) fn expect_rivals(&mut self) {
+        self.rivalry = Rivalry::Notified;
+    }
+
+    /// Whether the lock has changed hands quickly during this wait.
+    pub(crate) fn has_met_rivals(&self) -> bool {
+        self.attempts > 2 && matches!(self.rivalry, Rivalry::Changing(_))
+    }
+
     /// Begins an attempt. The first one guesses a slot that this process does not hold.
     pub(crate) fn begin_attempt(&mut self, is_held_here: impl Fn(usize) -> bool, random: u64) -> Step {
         self.attempts = self.attempts.saturating_add(1);
@@ -267,6 +279,19 @@ impl<O: Copy + Eq> Waiter<O> {
         } else {
             Step::Watch { poll_at }
         }
+    }
+
+    /// Skips attempts if many `others` in this process poll the same name, but never the last attempt. Returns the time
+    /// that the skipped ones would have taken, by which [`Step::Sleep`] is longer.
+    pub(crate) fn skip_attempts(&mut self, others: usize) -> Duration {
+        let (Some(retries), Some(RoundFailure::Held { .. })) = (self.policy.max_retries, self.failure) else {
+            return Duration::ZERO;
+        };
+        let skipped = u32::try_from(others / MAX_POLLERS)
+            .unwrap_or(u32::MAX)
+            .min(retries.saturating_sub(self.attempts));
+        self.attempts += skipped;
+        (self.policy.poll_interval / 2).saturating_mul(skipped)
     }
 
     /// Ends [`Step::AwaitTurn`]. The engine leaves the queue if the next round carries no ticket.

@@ -126,3 +126,16 @@ fn a_loser_polls_until_it_meets_one_holder_twice() {
     assert!(matches!(fail(&mut waiter, "ff.", 3), Step::Watch { .. }));
     assert!(matches!(waiter.on_notified(0, at(4), RANDOM), Step::Sleep { .. }));
 }
+
+#[test]
+fn a_waiter_that_expects_rivals_polls_first() {
+    let mut waiter = Waiter::new(WaitPolicy { entry_lifetime: None, ..begin(3, 1, None).policy });
+    waiter.expect_rivals();
+    waiter.begin_attempt(|_| false, RANDOM);
+    for (replies, has_met_rivals) in [("aa.", false), ("bb.", true)] {
+        assert!(matches!(fail(&mut waiter, replies, 0), Step::Sleep { .. }));
+        waiter.begin_attempt(|_| false, RANDOM);
+        assert_eq!(waiter.has_met_rivals(), has_met_rivals);
+    }
+    assert!(matches!(fail(&mut waiter, "bb.", 1), Step::Watch { .. }) && !waiter.has_met_rivals());
+}

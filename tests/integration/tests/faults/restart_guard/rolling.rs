@@ -10,7 +10,7 @@ use futures::executor::block_on;
 use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{MemoryStatus, Node, NodeFuture};
 use redlock::testing::servers::RedisFleet;
-use redlock::{Locks, LocksBuilder};
+use redlock::{AcquireError, Locks, LocksBuilder};
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::rivals::builder_of;
 use redlock_testkit::support::{LONG, eventually};
@@ -57,6 +57,15 @@ fn sleeping_waiter_wakes_when_a_quorum_returns() {
     assert!((&mut waiter).now_or_never().is_none());
     (0..2).for_each(|node| fleet.server(node).restart().unwrap());
     assert!(block_on(waiter).unwrap().is_valid());
+}
+
+#[test]
+fn waiter_without_a_quorum_leaves_the_last_node_alone() {
+    let (fleet, builder) = start();
+    let locks = block_on(builder.init()).unwrap();
+    (0..2).for_each(|node| stop(&fleet, &locks, node));
+    let error = block_on(locks.lock("job").wait_at_most(Duration::from_millis(1_500)).acquire()).unwrap_err();
+    assert!(matches!(error, AcquireError::Unavailable { attempts: ..=2, .. }), "{error}");
 }
 
 /// Counts the requests for an early attempt.

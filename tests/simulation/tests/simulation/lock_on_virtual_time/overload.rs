@@ -245,3 +245,79 @@ fn a_long_line_keeps_its_lock_busy() {
         assert!(turns.get() >= 55, "{}", turns.get());
     }
 }
+
+#[test]
+fn a_burst_of_looks_shares_requests() {
+    let world = World::new(1);
+    let (_held, client) = (world.acquire(&world.client(), "a", 10 * SECOND), client(&world, 10 * MS, None));
+    let views = world.within(40 * MS, join_all((0..5_000).map(|_| client.locks.look("a"))));
+    assert!(views.into_iter().all(|view| view.unwrap().holder().is_some()));
+    assert!(client.requests() < 80, "{}", client.requests());
+}
+
+#[test]
+fn a_burst_of_queries_is_sent_in_portions() {
+    let world = World::new(1);
+    let client = client(&world, 10 * MS, None);
+    let looks =
+        (0..1_000).map(|index| client.locks.look(format!("name-{index}")).map(|view| view.is_ok()).boxed());
+    let periods = (0..1_000).map(|_| client.locks.period("job").map(|period| period.is_ok()).boxed());
+    let lists = (0..10).map(|_| client.locks.list().map(|list| list.is_ok()).boxed());
+    let first_portion = async {
+        world.sim.sleep(9 * MS).await;
+        client.requests()
+    };
+    let (results, sent) =
+        world.within(SECOND, join(join_all(looks.chain(periods).chain(lists)), first_portion));
+    assert!(results.iter().all(|&is_ok| is_ok));
+    assert!(sent < 300, "{sent}");
+}
+
+#[test]
+fn idle_queries_block_nobody() {
+    let world = World::new(1);
+    let client = client(&world, 10 * MS, None);
+    let mut idle: Vec<_> = (0..200).map(|_| client.locks.period("job").boxed()).collect();
+    assert!(idle.iter_mut().all(|future| future.now_or_never().is_none()));
+    assert!(world.within(SECOND, client.locks.period("job")).unwrap().is_none());
+}
+
+#[test]
+fn a_crowd_with_retries_skips_attempts_but_not_the_last() {
+    let world = World::new(1);
+    let (_held, client) = (world.acquire(&world.client(), "a", 10 * SECOND), client(&world, MS, None));
+    let polls = Cell::new(0);
+    let results = offer(&world, 3_000, Duration::ZERO, async |_| {
+        let mut call = std::pin::pin!(client.locks.lock("a").retries(20).acquire());
+        std::future::poll_fn(|context| {
+            polls.set(polls.get() + 1);
+            call.as_mut().poll(context)
+        })
+        .await
+    });
+    for result in results {
+        assert!(matches!(result, Err(AcquireError::Busy { attempts: 21, waited, .. }) if waited > 100 * MS));
+    }
+    assert!(polls.get() < 3_000 * 21, "each attempt takes two polls: {}", polls.get());
+}
+
+#[test]
+fn failed_releases_are_repeated_together() {
+    let world = World::new(1);
+    let client = client(&world, MS, None);
+    let guards = offer(&world, 50, 7 * MS, async |index| {
+        named(&client, index).ttl(10 * SECOND).acquire().await.unwrap()
+    });
+    client.meets(&Fault::drop_request());
+    for guard in guards {
+        drop(guard);
+        world.within(SECOND, world.sim.sleep(7 * MS));
+    }
+    world.within(HOUR, world.sim.sleep(4 * SECOND));
+    client.meets(&delay(MS));
+    world.within(HOUR, world.sim.sleep(2 * SECOND));
+    let mut arrivals = client.arrivals(Op::Release);
+    assert!(arrivals.len() >= 50, "{arrivals:?}");
+    arrivals.dedup();
+    assert!(arrivals.len() <= 4, "{arrivals:?}");
+}
