@@ -41,7 +41,7 @@ pub struct Effort {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(2..))]
     pub crowd: u16,
     /// How long those contend in a block who want it all the time, in milliseconds
-    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub contend_millis: u64,
     /// Numbers of processes that always want the lock
     #[arg(long, value_delimiter = ',', default_value = "8,50", value_parser = clap::value_parser!(u16).range(2..))]
@@ -49,6 +49,9 @@ pub struct Effort {
     /// Processes in the largest queue; the benchmark needs two file descriptors for each
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u16).range(2..))]
     pub flood: u16,
+    /// The time between the arrivals in that queue
+    #[arg(long, default_value = "10ms", value_parser = humantime::parse_duration)]
+    pub arrival_gap: Duration,
     /// Cycles a block on a free lock, with nodes half a millisecond away
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..))]
     pub cycles: u32,
@@ -67,8 +70,8 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let section = Section::new("Contention between processes").text(format!(
         "Each client is a process with connections to {NODES} Redis. \"Queue\" is the library with its defaults. \"No queue\" has \
          `waitQueue = false`, and \"polling\" also lacks the permission to be notified. rslock pauses for 0 to 20 ms between \
-         rounds. The figures are medians of {} blocks.",
-        effort.blocks
+         rounds. Those that always want the lock contend for {:?}, which limits their longest wait. The figures are medians of {} blocks.",
+        Duration::from_millis(effort.contend_millis), effort.blocks
     ));
     let ratios = WAYS.chunks(2).map(|pair| format!("{} / {}", pair[0].1, pair[1].1));
     let mut table = Table::new(
@@ -236,6 +239,8 @@ impl<'a> Stage<'a> {
         self.blocks("always", &mut crowds, |index, crowd, random| {
             let name = format!("always-{:x}", random.random::<u64>());
             let hold_micros = u64::try_from(HOLD.as_micros())?;
+            // The connections for notifications may have closed since the last block.
+            crowd.all(&Order::Always { name: name.clone(), lasts_millis: 1, hold_micros })?;
             let before = Served::by_all(&self.fleet)?;
             let started = Instant::now();
             let accounts = crowd.all(&Order::Always { name, lasts_millis, hold_micros })?;
@@ -304,8 +309,12 @@ struct Crowd(Vec<Asked>);
 impl Crowd {
     /// Returns when all are connected.
     fn start(way: Way, count: usize, urls: &[String]) -> Result<Self> {
+        Self::start_with(way, &[], count, urls)
+    }
+
+    fn start_with(way: Way, options: &[&str], count: usize, urls: &[String]) -> Result<Self> {
         let way = way.to_possible_value().ok_or("every way has a name")?;
-        let words = ["contention-client", way.get_name()];
+        let words = [&["contention-client", way.get_name()], options].concat();
         let mut members = Vec::with_capacity(count);
         // One at a time: hundreds of starting processes would leave the servers no CPU time.
         for _ in 0..count {

@@ -3,13 +3,15 @@
 pub mod bystander;
 mod load;
 
+use std::sync::mpsc;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum as _;
 use futures::future::{join_all, try_join_all};
 use redlock::Locks;
 use redlock::node::ReaderEntry;
-use redlock::testing::servers::RedisFleet;
+use redlock::testing::servers::{RedisFleet, RedisServer};
 use tokio::runtime::Runtime;
 
 use super::Result;
@@ -46,6 +48,10 @@ const NODES: usize = 3;
 const FACTORS: [f64; 3] = [1.0, 2.0, 10.0];
 /// The time for which each reader of the burst holds the lock.
 const READ_TIME: Duration = Duration::from_millis(200);
+
+/// Slow nodes run and stop in turn for these times.
+const RUN_TIME: Duration = Duration::from_micros(500);
+const STOP_TIME: Duration = Duration::from_millis(5);
 
 /// One load at all rates.
 struct Block {
@@ -114,7 +120,8 @@ pub fn run(effort: &Effort) -> Result<Section> {
         .text(format!(
             "One process calls at 1, 2 and 10 times the capacity, for {lasts:?} each, on {NODES} Redis. The capacity is what tasks get that call \
              again as soon as they are served. Each call waits for at most {wait:?}. The peak is the best of the three rates. \
-             \"Really offered\" is below 10 where the machine cannot start calls any faster. Rates are medians of {blocks} block{}.",
+             \"Really offered\" is below 10 where the machine cannot start calls any faster: the callers then take the CPU of the servers. \
+             Slow nodes are stopped for {STOP_TIME:?} after each {RUN_TIME:?}, so that they are the limit. Rates are medians of {blocks} block{}.",
             if *blocks == 1 { "" } else { "s" }
         ))
         .text(format!(
@@ -142,12 +149,36 @@ fn row(load: Load, blocks: &[Block], [same, other]: &[Seen; 2]) -> Vec<String> {
     cells
 }
 
+/// Stops the servers for most of the time, until the channel closes.
+fn slow_down(fleet: &RedisFleet, ended: &mpsc::Receiver<()>) -> Result<()> {
+    while ended.recv_timeout(RUN_TIME) == Err(mpsc::RecvTimeoutError::Timeout) {
+        fleet.iter().try_for_each(RedisServer::pause)?;
+        thread::sleep(STOP_TIME);
+        fleet.iter().try_for_each(RedisServer::resume)?;
+    }
+    Ok(())
+}
+
 impl Bench<'_> {
     fn bystanders(&self) -> Result<Bystanders> {
         Bystanders::start(&self.runtime, &self.clients[0], &self.fleet.admin_urls())
     }
 
     fn block(&self, load: Load) -> Result<Block> {
+        let (measuring, ended) = mpsc::channel::<()>();
+        thread::scope(|scope| {
+            let fleet = &self.fleet;
+            let slowing = load.has_slow_nodes().then(|| scope.spawn(move || slow_down(fleet, &ended)));
+            let block = self.measure(load);
+            drop(measuring);
+            slowing
+                .map(|thread| thread.join().map_err(|_| "the thread that slows the nodes panicked")?)
+                .transpose()?;
+            block
+        })
+    }
+
+    fn measure(&self, load: Load) -> Result<Block> {
         let Effort { lasts, wait, .. } = *self.effort;
         let capacity = self.runtime.block_on(load.capacity(&self.clients, lasts / 2))?;
         let (mut offered, mut commands) = (Vec::new(), 0.0);

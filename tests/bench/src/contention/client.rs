@@ -42,6 +42,9 @@ pub enum Way {
 pub struct Options {
     /// How it waits
     pub way: Way,
+    /// Leave the CPU to other processes
+    #[arg(long)]
+    pub low_priority: bool,
     /// The servers, as a user that may do everything
     pub urls: Vec<String>,
 }
@@ -79,12 +82,25 @@ pub(super) struct Account {
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    let orders = orders();
+    if options.low_priority {
+        // Threads inherit it, so this comes before the first.
+        rustix::process::nice(19)?;
+    }
     let rounds = Rounds::count()?;
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?
-        .block_on(serve(options, orders, rounds))
+    let (mut lines, (forward, orders)) = (orders(), mpsc::unbounded_channel());
+    // A client must end with its benchmark, even while it waits for a lock.
+    let until_input_ends = async {
+        while let Some(line) = lines.recv().await {
+            forward.send(line)?;
+        }
+        Ok(())
+    };
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        tokio::select! {
+            result = serve(options, orders, rounds) => result,
+            result = until_input_ends => result,
+        }
+    })
 }
 
 async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, rounds: Rounds) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures::FutureExt as _;
 use futures::executor::block_on;
 use redlock::Locks;
 
@@ -48,7 +49,9 @@ impl Stage<'_> {
     /// Compares the time of a turn in a usual queue and in a very long one.
     fn flood(&self, locks: &Locks) -> Result<String> {
         let counts = [self.usual_count().min(self.effort.flood), self.effort.flood];
-        let mut crowd = Crowd::start(Way::Queue, self.effort.flood.into(), &self.urls)?;
+        // At the same priority, each server would get the share of one client: too little to reply in time.
+        let mut crowd =
+            Crowd::start_with(Way::Queue, &["--low-priority"], self.effort.flood.into(), &self.urls)?;
         let bystander = block_on(locks.lock("bystander").ttl(Duration::from_secs(3)).acquire())?;
         let (mut millis, mut scripts) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
         let mut progress = Progress::start("long queue", self.effort.blocks);
@@ -64,12 +67,18 @@ impl Stage<'_> {
         let [millis, scripts] = [millis, scripts].map(|sides| sides.map(|blocks| median(&blocks)));
         Ok(format!(
             "A turn took {:.2} ms when {few} of {many} connected processes waited, and {:.2} ms when all did: {ratio} times as long. \
-             It cost a node {:.1} and {:.1} script calls. Another lock with a TTL of 3 s was {} meanwhile.",
+             It cost a node {:.1} and {:.1} script calls. Another lock with a TTL of 3 s was {} meanwhile. The waiters arrived {:?} apart, \
+             and ran at a lower priority than the servers and that holder.",
             millis[0],
             millis[1],
             scripts[0],
             scripts[1],
-            if bystander.is_valid() { "kept" } else { "lost" }
+            bystander
+                .lost()
+                .now_or_never()
+                .flatten()
+                .map_or("kept".to_owned(), |reason| format!("lost ({reason})")),
+            self.effort.arrival_gap
         ))
     }
 
@@ -77,9 +86,12 @@ impl Stage<'_> {
     fn drain(&self, locks: &Locks, waiters: &mut [Asked]) -> Result<TurnCost> {
         let guard = block_on(locks.lock("flood").acquire())?;
         let order = Order::Together { name: "flood".into(), tasks: 1, counter: self.reset_counter()? };
-        waiters.iter_mut().try_for_each(|waiter| waiter.tell(&order))?;
+        for waiter in &mut *waiters {
+            waiter.tell(&order)?;
+            std::thread::sleep(self.effort.arrival_gap);
+        }
         let count = waiters.len() as f64;
-        std::thread::sleep(SETTLE.mul_f64(count / 200.0));
+        std::thread::sleep(SETTLE.mul_f64(count / 500.0));
         let before = Served::by_all(&self.fleet)?;
         let released = Instant::now();
         block_on(guard.release())?;

@@ -12,6 +12,8 @@ use crate::Result;
 
 /// The number of `Locks` in the load that has several. The nodes see each as a process.
 pub(super) const CLIENTS: usize = 8;
+/// Distinct names repeat after this many calls. Otherwise their counters would slow the nodes down from rate to rate.
+const NAMES: u64 = 100_000;
 const PERMITS: u32 = 8;
 const RETRIES: u32 = 20;
 /// The number of tasks that find the capacity.
@@ -26,6 +28,8 @@ const MAX_LAG: Duration = Duration::from_millis(20);
 pub enum Load {
     Names,
     NamesTry,
+    SlowNames,
+    SlowNamesTry,
     OneName,
     OneNameTry,
     OneNameRetries,
@@ -58,6 +62,8 @@ impl Load {
         match self {
             Self::Names => "distinct names".to_owned(),
             Self::NamesTry => "distinct names, `try_acquire`".to_owned(),
+            Self::SlowNames => "distinct names, slow nodes".to_owned(),
+            Self::SlowNamesTry => "the same, `try_acquire`".to_owned(),
             Self::OneName => format!("one name, held {hold:?}"),
             Self::OneNameTry => "one name, `try_acquire`".to_owned(),
             Self::OneNameRetries => format!("one name, `retries({RETRIES})`"),
@@ -67,9 +73,13 @@ impl Load {
         }
     }
 
+    pub(super) fn has_slow_nodes(self) -> bool {
+        matches!(self, Self::SlowNames | Self::SlowNamesTry)
+    }
+
     fn hold(self) -> Duration {
         Duration::from_millis(match self {
-            Self::Names | Self::NamesTry => 0,
+            Self::Names | Self::NamesTry | Self::SlowNames | Self::SlowNamesTry => 0,
             Self::OneName | Self::OneNameTry | Self::OneNameRetries => 1,
             Self::Permits => 10,
             Self::Readers | Self::ReadersOfClients => 100,
@@ -84,11 +94,11 @@ impl Load {
     async fn call(self, locks: &Locks, wait: Duration, counts: &Counts) {
         static NEXT_NAME: AtomicU64 = AtomicU64::new(0);
         let lock = |name: &str| locks.lock(name).wait_at_most(wait);
-        let distinct = || lock(&format!("name:{}", NEXT_NAME.fetch_add(1, Ordering::Relaxed)));
+        let distinct = || lock(&format!("name:{}", NEXT_NAME.fetch_add(1, Ordering::Relaxed) % NAMES));
         let guard = match self {
-            Self::NamesTry => distinct().try_acquire().await,
+            Self::NamesTry | Self::SlowNamesTry => distinct().try_acquire().await,
             Self::OneNameTry => lock("one").try_acquire().await,
-            Self::Names => distinct().acquire().await.map(Some),
+            Self::Names | Self::SlowNames => distinct().acquire().await.map(Some),
             Self::OneName => lock("one").acquire().await.map(Some),
             Self::OneNameRetries => lock("one").retries(RETRIES).acquire().await.map(Some),
             Self::Readers | Self::ReadersOfClients => lock("read").shared().acquire().await.map(Some),
@@ -112,7 +122,7 @@ impl Load {
     /// The calls a second that are served if each task calls again at once. Tasks that wait set it for all loads.
     pub(super) async fn capacity(self, clients: &[Locks], lasts: Duration) -> Result<f64> {
         let load = match self {
-            Self::NamesTry => Self::Names,
+            Self::NamesTry | Self::SlowNamesTry => Self::Names,
             Self::OneNameTry | Self::OneNameRetries => Self::OneName,
             Self::ReadersOfClients => Self::Readers,
             load => load,
