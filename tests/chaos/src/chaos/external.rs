@@ -145,17 +145,21 @@ impl Program<'_> {
 
     /// Adds the last exit code and output of the first client to an error, and advice if no client has connected.
     fn explain(&self, problem: &str) -> String {
-        let problem = match self.connected() {
-            0 => &format!("{problem}\n{}", self.connection_advice()),
-            _ => problem,
-        };
-        let (state, output) = match self.copies.exits().swap_remove(0).last {
+        let last = self.copies.exits().swap_remove(0).last;
+        // Shells and Docker use these codes for a program that they could not start.
+        let has_started = !matches!(last, Some((125..=127, _)));
+        let (state, output) = match last {
             Some((code, output)) => (format!("exited with code {code}"), output),
             None => ("was still running".to_owned(), self.copies.output(0)),
         };
-        match output.as_str() {
+        let text = match output.as_str() {
             "" => format!("{problem}\nClient 0 {state}, and printed nothing."),
             _ => format!("{problem}\nClient 0 {state}. Its output:\n  {}", output.replace('\n', "\n  ")),
+        };
+        if has_started && self.connected() == 0 {
+            format!("{text}\n{}", self.connection_advice())
+        } else {
+            text
         }
     }
 

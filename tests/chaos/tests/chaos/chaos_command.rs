@@ -94,7 +94,7 @@ fn built_in_clients_survive_a_sentinel_failover() {
     let folder = tempfile::tempdir().unwrap();
     let arguments =
         ["--fleet", "sentinel", "--faults", "promote", "--clients", "2", "--for", "3s", "--ttl", "2s"];
-    let (code, stdout, stderr) = run(&arguments, folder.path());
+    let (code, stdout, stderr) = run(&[&arguments[..], &["--seed", "1"]].concat(), folder.path());
     assert_eq!(code, Some(0));
     assert!(stdout.contains("3 sentinels") && stdout.contains("1 promote"), "{stdout}");
     assert!(!stderr.contains("injection failed"));

@@ -28,9 +28,7 @@ const LONG_FLAGS: [&str; 19] = [
 ];
 const SHORT_FLAGS: [char; 6] = ['D', 'P', 'd', 'i', 'q', 't'];
 
-/// The advice for a container that has a network of its own.
-const LISTEN_ADVICE: &str = "pass the address of this machine in the container's network as --listen; \
-     `docker network inspect bridge --format '{{(index .IPAM.Config 0).Gateway}}'` prints it";
+const GATEWAY_COMMAND: &str = "docker network inspect bridge --format '{{(index .IPAM.Config 0).Gateway}}'";
 
 #[derive(Debug, Clone)]
 pub(crate) struct DockerRun {
@@ -82,7 +80,8 @@ impl DockerRun {
         match self.network() {
             Some(network) if network != "host" && listen.is_loopback() => Err(format!(
                 "a container in the network {network:?} cannot reach the proxies on {listen}; remove --network \
-                 from `docker run`, or {LISTEN_ADVICE}"
+                 from `docker run`, or pass that network's gateway as --listen.\nFor the default network, \
+                 this prints it: {GATEWAY_COMMAND}"
             )),
             _ => Ok(()),
         }
@@ -92,8 +91,8 @@ impl DockerRun {
     pub(crate) fn connection_advice(listen: Ipv4Addr) -> String {
         if listen.is_loopback() {
             format!(
-                "The container shares the engine's network, and must reach the proxies on {listen}. If the engine \
-                 has another loopback interface, as a rootless one has, {LISTEN_ADVICE}."
+                "The container must connect to the addresses in its environment, which are on {listen}. That needs \
+                 a Docker engine that shares this machine's network; rootless engines and Docker Desktop do not."
             )
         } else {
             format!(
