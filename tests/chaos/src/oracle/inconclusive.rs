@@ -13,20 +13,26 @@ const MIN_COMMANDS: usize = 10;
 pub(super) fn reason(run: &Run, indexed: &IndexedHistory<'_>, figures: &Figures) -> Option<String> {
     let Workload::Program(program) = &run.workload else { return few_handovers(run, indexed, figures) };
     let faults = indexed.faults.iter().filter(|fault| fault.counts()).count();
+    let (servers, destination) = match run.fleet.as_str() {
+        "sentinel" => ("the sentinels in CHAOS_SENTINELS", "the master that CHAOS_SENTINELS name"),
+        _ => (
+            "the nodes in REDLOCK_NODES",
+            "the addresses in REDLOCK_NODES, and not to servers that it learns from them",
+        ),
+    };
     if program.connected == 0 {
-        Some("the program never connected to the nodes in REDLOCK_NODES".to_owned())
+        Some(format!("the program never connected to {servers}"))
     } else if program.is_check_interrupted {
         Some("the data check did not finish".to_owned())
     } else if let Some(client) = evading_client(indexed) {
         Some(format!(
             "client {client} kept working while it was paused or killed, so its work runs outside the program's \
-             processes; start the service itself in the foreground, or leave client-kill, client-pause and stall \
-             out of --faults"
+             processes; start the service itself in the foreground or as `docker run IMAGE`, or leave client-kill, \
+             client-pause and stall out of --faults"
         ))
     } else if faults == 0 && figures.faults_without_effect > 0 || bypasses_nodes(indexed) {
         Some(format!(
-            "{} had no visible effect; the program must keep sending its lock commands to the addresses in \
-             REDLOCK_NODES, and not to servers that it learns from them",
+            "{} had no visible effect; the program must keep sending its lock commands to {destination}",
             count(figures.faults_without_effect, "fault", "faults")
         ))
     } else if faults == 0 {

@@ -90,7 +90,7 @@ impl Copies {
             return;
         }
         // A copy that is locked is being paused or killed. Waiting for it would look like a stall of the machine.
-        let roots = self.members.iter().map(|member| Some(member.try_lock().ok()?.process.root()));
+        let roots = self.members.iter().map(|member| Some(member.try_lock().ok()?.process.measured_root()));
         let Some(roots) = roots.collect::<Option<Vec<_>>>() else { return };
         for (client, starved) in sampler.sample(&roots).into_iter().enumerate() {
             let event =

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -72,8 +72,9 @@ impl Launcher {
         // Ctrl-C on the terminal is for the tool alone. A new session would do that too, but Linux would give
         // each copy as much CPU time as all nodes and proxies together.
         command.process_group(0);
+        let container_parent = container.as_ref().map(Container::search_parent).transpose()?;
         let keeper = command.stdin(Stdio::piped()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
-        Ok(Process { keeper, container, reader, output })
+        Ok(Process { keeper, container, container_parent, reader, output })
     }
 }
 
@@ -81,6 +82,7 @@ impl Launcher {
 pub(crate) struct Process {
     keeper: Child,
     container: Option<Container>,
+    container_parent: Option<Arc<OnceLock<Pid>>>,
     reader: JoinHandle<io::Result<u64>>,
     output: Output,
 }
@@ -91,8 +93,14 @@ impl Process {
     }
 
     /// The root of the tree, while its id cannot belong to another process.
-    pub(super) fn root(&mut self) -> Option<Pid> {
+    fn root(&mut self) -> Option<Pid> {
         matches!(self.keeper.try_wait(), Ok(None)).then(|| Pid::from_child(&self.keeper))
+    }
+
+    /// The parent of the processes that do the work. It serves for measurements only, not for signals.
+    pub(super) fn measured_root(&mut self) -> Option<Pid> {
+        let keeper = self.root()?;
+        self.container_parent.as_ref().map_or(Some(keeper), |parent| parent.get().copied())
     }
 
     /// Returns when no process runs any more. Waits for a container that is still starting.

@@ -15,7 +15,7 @@ fn a_plain_lock_fails_the_default_failover() {
     let program = [python.to_str().unwrap(), concat!(env!("CARGO_MANIFEST_DIR"), "/examples/sentinel.py")];
     let result = Run::start(&format!("{OPTIONS} --fail-fast"), &program, &[]).expect(1, "failed");
     assert_eq!(status(&result, "mutual_exclusion"), "failed");
-    assert!(result["faults"]["promote"].as_u64() >= Some(1));
+    assert!(result["cause"].to_string().contains("a failover"), "{}", result["cause"]);
 }
 
 #[test]
