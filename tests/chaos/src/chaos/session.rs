@@ -197,5 +197,8 @@ pub(super) fn millis(duration: Duration) -> u64 {
 
 /// The current URLs of Redis nodes, without a proxy. Other stores have none.
 pub(super) fn direct_urls(fleet: &dyn Fleet) -> Vec<String> {
-    fleet.redis_urls(&fleet.addresses()).unwrap_or_default()
+    match fleet.sentinels() {
+        Some(_) => fleet.addresses().iter().map(|master| format!("redis://{master}")).collect(),
+        None => fleet.redis_urls(&fleet.addresses()).unwrap_or_default(),
+    }
 }
