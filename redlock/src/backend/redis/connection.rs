@@ -57,6 +57,8 @@ pub(super) struct Connection {
     pub(super) peer: Peer,
     /// The server has accepted a login, so NOAUTH means that the login has expired.
     is_logged_in: AtomicBool,
+    /// The server has refused a script with keys of several slots.
+    is_sharded: AtomicBool,
     output: Mutex<Output>,
     flusher: Flusher,
     /// Tells the reader that a request has an earlier timeout than all others.
@@ -112,6 +114,7 @@ impl Connection {
             env: Arc::clone(&dialer.env),
             peer,
             is_logged_in: AtomicBool::new(false),
+            is_sharded: AtomicBool::new(false),
             output: Mutex::new(Output::new(stream)),
             flusher: Flusher::new(connection.clone()),
             timer_needed: Notify::new(),
@@ -202,7 +205,12 @@ impl Connection {
 
     /// Sets whether requests may be sent in batches. A member of a Cluster only accepts keys of one slot.
     pub(super) fn allow_batches(&self, allow: bool) {
-        lock(&self.output).queue.allow_batches(allow);
+        lock(&self.output).queue.allow_batches(allow && !self.is_sharded());
+    }
+
+    /// Whether the server is known to refuse scripts with keys of several slots.
+    pub(super) fn is_sharded(&self) -> bool {
+        self.is_sharded.load(Ordering::Acquire)
     }
 
     /// Sets the connection up again, or closes it, if a reply requires that.
@@ -213,7 +221,10 @@ impl Connection {
                 self.control.ask(ControlRequest::SetUp);
             }
             // A proxy had hidden that this is a Cluster.
-            ScriptReply::Refused(text) if is_for(text, "CROSSSLOT") => self.allow_batches(false),
+            ScriptReply::Refused(text) if is_for(text, "CROSSSLOT") => {
+                self.is_sharded.store(true, Ordering::Release);
+                self.allow_batches(false);
+            }
             ScriptReply::Returned(returned) if returned.is_unmarked() => {
                 self.control.ask(ControlRequest::SetUp)
             }

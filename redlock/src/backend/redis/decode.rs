@@ -47,6 +47,11 @@ impl RedisNode {
                 {
                     return why.about(UNKNOWN_SCRIPTS).to_error(&self.address);
                 }
+                // Only the guard's keys still lie in other slots once the connection knows of the shards.
+                if is_for(&text, "CROSSSLOT") && !self.core.config.restart_guard {
+                    let detail = "the server is sharded (CROSSSLOT); further requests use one slot each";
+                    return NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail);
+                }
                 let rights = || acl::rule(&self.core.config);
                 refused_by_server(&self.address, script.name(), &text, rights)
             }

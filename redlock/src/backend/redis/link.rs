@@ -12,7 +12,7 @@ use super::connection::{self, Connection, Outcome, Peer, Reader};
 use super::failure::not_redis;
 use super::identity::Server;
 use super::loading::Loader;
-use super::scripts::Hashes;
+use super::scripts::{Hashes, Script};
 use super::topology::Topology;
 use super::{acl, keys, log, login, reply, sentinel};
 use crate::backend::common::credentials::Credentials;
@@ -223,8 +223,19 @@ async fn set_up(core: &Core, config: &RedisConfig, connection: &Arc<Connection>)
     }
     connection.allow_batches(server.accepts_batches());
     let hashes = core.loader.hashes(core, connection, &server, &marker).await?;
+    if server.missing_id().is_some() {
+        let detection = detect_shards(connection, &hashes).map(Ok::<_, Failure>);
+        core.dialer.step("the test for shards", detection).await?;
+    }
     let (connection, config) = (Arc::clone(connection), config.clone());
     Ok(Session { connection, config, server, hashes, marker, durable })
+}
+
+/// Reads keys of several slots, so that the connection learns of a sharding proxy before a lock is refused.
+async fn detect_shards(connection: &Connection, hashes: &Hashes) {
+    let keys = [b"0", b"1", b"2"].map(|name| keys::auxiliary(name)[..].into());
+    let arguments = [hashes.of(Script::Inspect).clone().into(), 3.into()].into_iter().chain(keys);
+    connection.call_script(arguments.collect()).await;
 }
 
 /// Reads the server's clock, however many requests wait. A failure shows with the next request.

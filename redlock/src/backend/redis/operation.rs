@@ -275,9 +275,9 @@ const SHORT_TEXT: u8 = 0xa0;
 const LONG_TEXT: u8 = 0xda;
 
 impl Packed<'_> {
-    /// Lua would read a value above half of the range as negative.
+    /// Limits the value, so that adding a counter to it cannot overflow an integer of Lua 5.4.
     fn number(&mut self, value: u64) {
-        let value = value.min(i64::MAX as u64);
+        let value = value.min(1 << 62);
         match u8::try_from(value) {
             Ok(small @ ..0x80) => self.bytes.push(small),
             _ => {

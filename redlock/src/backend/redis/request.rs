@@ -181,7 +181,10 @@ impl RedisNode {
             let last = fence.hint.min(FencingToken::MAX).saturating_add(fence.span.max(1) - 1);
             Count { keep: keep(ttl, fence.retention), last, span: fence.span.max(1), description }
         });
-        let queue = request.place.as_ref().map(|place| Queued {
+        // The queue of a semaphore and its permits lie in different slots.
+        let is_reachable =
+            |place: &&QueuePlace| !session.connection.is_sharded() || place.queue.permit().is_none();
+        let queue = request.place.as_ref().filter(is_reachable).map(|place| Queued {
             other_key: (place.queue != request.name).then(|| self.key(&place.queue)),
             ticket: place.ticket,
         });

@@ -3,6 +3,10 @@
 //! Each script is one file in `scripts/`. Shared constants and functions are in `scripts/lib/`; see [`assemble`].
 //! A batch calls the same files as functions.
 //!
+//! The scripts must behave alike in Lua 5.1 (Redis, Valkey) and 5.4 (Dragonfly). In 5.4, `math.min` and `math.max`
+//! convert no strings, `unpack` is `table.unpack`, and `/` gives a float, which no reply may contain. The test
+//! `hosting::lua` runs every line in both versions, so a new line needs a request there that reaches it.
+//!
 //! Every call declares all keys that its script may touch. The keys of the restart guard come last.
 //!
 //! A success replies with the server's clock in microseconds. Any other reply is `{code, clock}` with up to
@@ -168,7 +172,7 @@ impl Script {
             Self::ReleaseAndLeave => "KEYS[1], KEYS[2], KEYS[3], KEYS[4], cmsgpack.unpack(ARGV[1])",
             Self::Overflow => "KEYS[1], KEYS[2], ARGV[1]",
             Self::Inspect => "KEYS[1], KEYS[2], KEYS[3]",
-            Self::Mark => "KEYS[1], KEYS[2], unpack(ARGV)",
+            Self::Mark => "KEYS[1], KEYS[2], (table.unpack or unpack)(ARGV)",
             Self::Batch => "KEYS, ARGV",
             Self::Look => "",
         }

@@ -1,16 +1,22 @@
 //! The services of `docs/hosting.md`, imitated on a real Redis by their documented restrictions.
 
 mod imitation;
+mod lua;
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::executor::block_on;
 use futures::future::{join, try_join_all};
+use redlock::backend::redis::RedisNode;
 use redlock::config::Config;
+use redlock::node::{Node, QueuePlace, RefusalReason, Ticket};
 use redlock::preflight::Severity;
+use redlock::testing::real_env;
 use redlock::testing::servers::{RedisCluster, RedisSentinels};
-use redlock::{Locks, LocksBuilder};
+use redlock::{Locks, LocksBuilder, Protections};
+use redlock_testkit::asking::{acquisition, is_granted, name, refusal};
 use redlock_testkit::support::eventually;
 
 use Expected::{Refused, Works};
@@ -91,6 +97,35 @@ fn a_sentinel_is_refused_as_a_node() {
     check(configured(&sentinels.sentinel_addresses()[0], ""), &Refused("masterName"));
 }
 
+/// A proxy that reports ids is known to be sharded only after it has refused a request.
+#[test]
+fn permit_ignores_the_queue_only_behind_a_sharding_proxy() {
+    let with_ids = Service { is_sharded: true, ..REDIS };
+    for (service, refusals, waiters) in
+        [(UPSTASH, 0, 1), (Service { is_sharded: true, ..UPSTASH }, 0, 0), (with_ids, 1, 0)]
+    {
+        let imitation = service.start();
+        let config = imitation.config().restart_guard(false);
+        let node = RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap();
+        block_on(Arc::clone(&node).probe()).unwrap();
+        let [permit, queue] = [0, 1].map(|slot| name("s").with_slot(slot).unwrap());
+        let ask = |owner| {
+            let mut request = acquisition("s", owner, 60_000);
+            request.name = permit.clone();
+            request.place = Some(QueuePlace::new(queue.clone(), Ticket::new(owner.into(), 0)));
+            block_on(Arc::clone(&node).acquire(request))
+        };
+        for _ in 0..refusals {
+            assert!(ask(1).unwrap_err().kind.is_transient());
+        }
+        assert!(is_granted(&ask(1)));
+        eventually("the waiter is refused, and queues if it can", || {
+            refusal(ask(2), RefusalReason::Held);
+            block_on(Arc::clone(&node).inspect(queue.clone())).unwrap().waiters == waiters
+        });
+    }
+}
+
 #[test]
 fn servers_without_ids_form_no_quorum() {
     let servers = [UPSTASH, UPSTASH, REDIS].map(Service::start);
@@ -152,7 +187,8 @@ fn check(builder: LocksBuilder, expected: &Expected) {
 
 async fn use_locks(builder: LocksBuilder) {
     let locks = builder.clone().init().await.unwrap();
-    let other = builder.build().await.unwrap().lock("a");
+    let rival = builder.build().await.unwrap();
+    let other = rival.lock("a");
     let guard = locks.lock("a").acquire().await.unwrap();
     assert!(other.try_acquire().await.unwrap().is_none());
     guard.extend().await.unwrap();
@@ -166,4 +202,31 @@ async fn use_locks(builder: LocksBuilder) {
     let many: Vec<_> = (0..20).map(|number| locks.lock(format!("many:{number}"))).collect();
     let guards = try_join_all(many.iter().map(|lock| lock.try_acquire())).await.unwrap();
     assert!(guards.iter().all(Option::is_some));
+
+    let readers =
+        try_join_all([&locks, &rival].map(|locks| locks.lock("b").shared().acquire())).await.unwrap();
+    assert!(locks.lock("b").try_acquire().await.unwrap().is_none());
+    for reader in readers {
+        reader.extend().await.unwrap();
+        reader.release().await.unwrap();
+    }
+    wait_for_permit(&locks, &rival).await;
+    let job = locks.lock("d").once_per(Duration::from_secs(3_600));
+    job.acquire().await.unwrap().release().await.unwrap();
+    assert!(job.try_acquire().await.unwrap().is_none());
+    locks.election("e").campaign().await.unwrap().resign().await.unwrap();
+}
+
+/// Takes both permits of a semaphore, and lets `rival` wait for each of them.
+async fn wait_for_permit(locks: &Locks, rival: &Locks) {
+    let [own, other] = [locks, rival].map(|locks| locks.semaphore("c", 2));
+    let permits = [own.acquire().await.unwrap(), own.acquire().await.unwrap()];
+    let error = other.clone().wait_at_most(Duration::from_millis(200)).acquire().await.unwrap_err();
+    assert!(!error.to_string().contains("CROSSSLOT"), "{error}");
+    let mut taken = Vec::new();
+    for permit in permits {
+        let (next, released) = join(other.acquire(), permit.release()).await;
+        released.unwrap();
+        taken.push(next.unwrap());
+    }
 }

@@ -17,7 +17,7 @@ end
 local at = 1
 while redis.acl_check_cmd and ARGV[at] do
     local words = tonumber(ARGV[at])
-    local exists, is_allowed = pcall(redis.acl_check_cmd, unpack(ARGV, at + 1, at + words))
+    local exists, is_allowed = pcall(redis.acl_check_cmd, (table.unpack or unpack)(ARGV, at + 1, at + words))
     reply[#reply + 1] = not exists and NO_SUCH_COMMAND or is_allowed and ALLOWED or DENIED
     at = at + words + 1
 end

@@ -85,5 +85,5 @@ if action ~= RAISE then
 end
 if not keep then return now end
 -- The counter must outlast every reader, not only this one.
-write_counter(counter_key, counter, math.max(keep, call('PTTL', counter_key)), token, token_text, '')
+write_counter(counter_key, counter, math.max(keep + 0, call('PTTL', counter_key)), token, token_text, '')
 return granted(counter, token)

@@ -1,7 +1,13 @@
 //! A real Redis behind a proxy that applies the restrictions of a service.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use redlock::Protections;
+use redlock::backend::redis::{RedisConfig, RedisNode};
+use redlock::testing::conformance::{self, Report, Subject};
+use redlock::testing::real_env;
 use redlock::testing::servers::{RedisCluster, RedisServer, Reply};
 use redlock_testkit::hostile::{Deed, HostileServer, Request};
 
@@ -18,6 +24,8 @@ pub(super) struct Service {
     /// A command, or the library `cmsgpack`.
     pub(super) forbidden_in_scripts: &'static str,
     pub(super) has_numeric_time: bool,
+    /// Scripts are recorded by `record.lua` instead of being restricted.
+    pub(super) is_recorded: bool,
 }
 
 pub(super) const REDIS: Service = Service {
@@ -28,6 +36,7 @@ pub(super) const REDIS: Service = Service {
     info: &[],
     forbidden_in_scripts: "",
     has_numeric_time: false,
+    is_recorded: false,
 };
 
 enum Backing {
@@ -47,8 +56,34 @@ impl Backing {
 pub(super) struct Imitation {
     pub(super) address: String,
     _proxy: HostileServer,
-    _backing: Arc<Backing>,
+    backing: Arc<Backing>,
 }
+
+impl Imitation {
+    /// The real server.
+    pub(super) fn server(&self) -> &RedisServer {
+        self.backing.server()
+    }
+
+    /// A node for the default user, with the restart guard.
+    pub(super) fn config(&self) -> RedisConfig {
+        let config = RedisConfig::from_url(&format!("redis://{}", self.address)).unwrap();
+        config.connect_timeout(Duration::from_secs(20)).restart_guard(true)
+    }
+
+    /// Runs the conformance suite.
+    pub(super) fn conformance(&self) -> Report {
+        let (config, env, backing) = (self.config(), real_env().unwrap(), Arc::clone(&self.backing));
+        let subject = Subject::new(Arc::clone(&env), move |namespace| {
+            RedisNode::start(config.clone().prefix(namespace), Arc::clone(&env), Protections::default())
+                .unwrap()
+        });
+        conformance::run(&subject.forgetting(move || drop(backing.server().command(&["FLUSHDB"]).unwrap())))
+    }
+}
+
+/// The hash of the changed script for each script that a client has loaded.
+type Hashes = Mutex<HashMap<String, String>>;
 
 impl Service {
     pub(super) fn start(self) -> Imitation {
@@ -60,30 +95,31 @@ impl Service {
         });
         let proxy = HostileServer::before(backing.server());
         let port: u16 = proxy.url().rsplit(':').next().unwrap().parse().unwrap();
-        let weak = Arc::downgrade(&backing);
+        let (weak, hashes) = (Arc::downgrade(&backing), Hashes::default());
         proxy.behave(move |request| {
-            let reply = weak.upgrade().and_then(|backing| self.reply(backing.server(), port, request));
+            let reply =
+                weak.upgrade().and_then(|backing| self.reply(backing.server(), port, &hashes, request));
             reply.map_or(Deed::Pass, |reply| Deed::Replace(reply.into_bytes()))
         });
-        Imitation { address: format!("127.0.0.1:{port}"), _proxy: proxy, _backing: backing }
+        Imitation { address: format!("127.0.0.1:{port}"), _proxy: proxy, backing }
     }
 
     /// The service's reply, if it differs from that of Redis.
-    fn reply(&self, server: &RedisServer, port: u16, request: &Request) -> Option<String> {
+    fn reply(&self, server: &RedisServer, port: u16, hashes: &Hashes, request: &Request) -> Option<String> {
         let bulk = |text: &str| format!("${}\r\n{text}\r\n", text.len());
         let words: Vec<&str> = request.iter().map(String::as_str).collect();
         Some(match words[..] {
             [command, ..] if self.unknown_commands.contains(&command) => {
                 format!("-ERR unknown command '{command}'\r\n")
             }
-            ["INFO", ..] => bulk(&self.edit_info(server.command(&words).unwrap().text().unwrap())),
+            ["INFO", ..] if !self.info.is_empty() => {
+                bulk(&self.edit_info(server.command(&words).unwrap().text().unwrap()))
+            }
             // The client gets the hash of the restricted script, and calls that one.
             ["SCRIPT", "LOAD", script] => {
-                let Self { forbidden_in_scripts, is_sharded, .. } = self;
-                let settings =
-                    format!("local FORBIDDEN, IS_SHARDED = '{forbidden_in_scripts}', {is_sharded}");
-                let script = [&settings, include_str!("restricted.lua"), script].join("\n");
-                bulk(server.command(&["SCRIPT", "LOAD", &script]).unwrap().text().unwrap())
+                let load = || server.command(&["SCRIPT", "LOAD", &self.edit_script(script)]).unwrap();
+                let mut hashes = hashes.lock().unwrap();
+                bulk(hashes.entry(script.to_owned()).or_insert_with(|| load().text().unwrap().to_owned()))
             }
             ["CLUSTER", "SLOTS"] if self.is_cluster => {
                 format!("*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n{}:{port}\r\n", bulk("127.0.0.1"))
@@ -94,6 +130,17 @@ impl Service {
             }
             _ => return None,
         })
+    }
+
+    fn edit_script(&self, script: &str) -> String {
+        if self.is_recorded {
+            let source = format!("local SOURCE = [====[{script}]====]");
+            let function = format!("local function script(redis, cmsgpack)\n{script}\nend");
+            return [&source, &function, include_str!("record.lua")].join("\n");
+        }
+        let Self { forbidden_in_scripts, is_sharded, .. } = self;
+        let settings = format!("local FORBIDDEN, IS_SHARDED = '{forbidden_in_scripts}', {is_sharded}");
+        [&settings, include_str!("restricted.lua"), script].join("\n")
     }
 
     fn edit_info(&self, info: &str) -> String {

@@ -50,7 +50,7 @@ end
 -- Stores the entry of `ticket` between `earlier` and `later`. A server that is full still sends its refusal.
 local function write_entry(queue_key, earlier, ticket, later, ttl, state)
     if #earlier >= MAX_ENTRIES * ENTRY_LENGTH then return end
-    local ends = math.floor(now / MICROS_PER_MILLI) + math.min(MAX_ENTRY_MILLIS, ttl)
+    local ends = math.floor(now / MICROS_PER_MILLI) + math.min(MAX_ENTRY_MILLIS, ttl + 0)
     local queue = earlier .. string.format(ENTRY_FORMAT, ticket, ends, state) .. later
     redis.pcall('SET', queue_key, string.sub(queue, 1, MAX_ENTRIES * ENTRY_LENGTH), 'PX', MAX_ENTRY_MILLIS)
 end

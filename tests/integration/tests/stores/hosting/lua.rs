@@ -1,0 +1,198 @@
+//! Every line of every script does the same in Lua 5.4, which Dragonfly uses, as in the Lua 5.1 of Redis.
+//!
+//! A real Redis runs the scripts and records them (`record.lua`). A real Lua 5.4 repeats each run (`replay.lua`).
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use futures::FutureExt;
+use futures::executor::block_on;
+use futures::future::{join, join_all};
+use redlock::backend::redis::{RedisConfig, RedisNode};
+use redlock::node::{
+    AcquireRequest, Blocker, Fence, Incarnation, LockMode, Mark, MarkRequest, Node, NodeSetConfig,
+    QueuePlace, ReaderEntry, Ticket,
+};
+use redlock::testing::real_env;
+use redlock::{Locks, Protections};
+use redlock_testkit::asking::{RETENTION, acquire, acquisition, extension, is_granted, look, millis, name};
+use redlock_testkit::support::eventually;
+
+use super::imitation::{Imitation, REDIS, Service};
+
+const RECORDED: Service = Service { is_recorded: true, ..REDIS };
+
+#[test]
+fn scripts_do_the_same_in_lua_5_4() {
+    let (usual, rare) = (RECORDED.start(), RECORDED.start());
+    // Other tests judge these replies.
+    usual.conformance();
+    run_rare_paths(&rare);
+
+    let executed = replay(&[usual, rare]);
+    let backend = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../redlock/src/backend/redis");
+    let files = lua_files(&backend);
+    assert!(!files.is_empty());
+    let mut missed = Vec::new();
+    for file in files.iter().filter(|file| !file.ends_with("constants.lua")) {
+        let text = fs::read_to_string(file).unwrap();
+        let lines = text.lines().filter_map(statement);
+        let lines = lines.filter(|line| !executed.lines().any(|assembled| is_source_of(line, assembled)));
+        missed.extend(lines.map(|line| format!("{}: {line}", file.file_name().unwrap().display())));
+    }
+    assert!(missed.is_empty(), "add requests that reach these lines to run_rare_paths: {missed:#?}");
+}
+
+/// Returns the lines that Lua 5.4 has run.
+fn replay(imitations: &[Imitation]) -> String {
+    let runs = imitations.iter().flat_map(|imitation| {
+        let read = "redis.call('SELECT', 1) return redis.call('LRANGE', 'runs', 0, -1)";
+        imitation.server().command(&["EVAL", read, "0"]).unwrap().texts()
+    });
+    let input = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&input, runs.collect::<Vec<_>>().join("\n")).unwrap();
+    let is_5_4 = |program: &&str| {
+        Command::new(program).arg("-v").output().is_ok_and(|output| output.stdout.starts_with(b"Lua 5.4"))
+    };
+    let program = ["lua5.4", "lua"].into_iter().find(is_5_4).expect("Lua 5.4: ./run-tests --install");
+    let output = Command::new(program)
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores/hosting/replay.lua"))
+        .stdin(File::open(&input).unwrap())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn lua_files(folder: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let files = paths.flat_map(|path| if path.is_dir() { lua_files(&path) } else { vec![path] });
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "lua")).collect()
+}
+
+/// The code of a line, unless Lua has no instruction for it.
+fn statement(line: &str) -> Option<&str> {
+    let code = line.trim().split("-- ").next()?.trim_end();
+    let is_declaration =
+        code.starts_with("local function ") || code.starts_with("local ") && !code.contains('=');
+    Some(code).filter(|code| !is_declaration && !["", "--", "end", "else"].contains(code))
+}
+
+/// Whether a line of a script comes from this line of a file. The assembly replaces constants and `...`.
+fn is_source_of(line: &str, assembled: &str) -> bool {
+    let mut rest = assembled;
+    let mut parts = line.split(|letter: char| letter.is_ascii_uppercase() || ['_', '.'].contains(&letter));
+    parts.all(|part| rest.split_once(part).map(|(_, after)| rest = after).is_some())
+}
+
+/// Reaches the lines that the conformance suite does not.
+fn run_rare_paths(imitation: &Imitation) {
+    let node = connect(imitation.config());
+    let incarnation = Incarnation::new(7);
+    for mark in
+        [Mark::Quarantine { incarnation, lasts: millis(60_000) }, Mark::Init { incarnation, floor: 1 }]
+    {
+        let settings = NodeSetConfig::new(1, 0, 1, 1, millis(60_000));
+        block_on(Arc::clone(&node).mark(MarkRequest::new(settings, mark))).unwrap();
+        block_on(Arc::clone(&node).probe()).unwrap();
+        for mode in [LockMode::Exclusive, LockMode::Shared] {
+            propose_used_token(imitation, &node, mode);
+        }
+    }
+    block_on(Arc::clone(&node).examine()).unwrap();
+    block_on(Arc::clone(&node).swap_roster(Vec::new(), b"roster".into())).unwrap();
+    fill_queue(&node);
+    fill_shared_lock(imitation, &node);
+    release_and_leave(imitation);
+    for (setting, value) in [("appendonly", "yes"), ("appendfsync", "always")] {
+        imitation.server().command(&["CONFIG", "SET", setting, value]).unwrap();
+    }
+    // Signs the log.
+    connect(imitation.config().trust_aof(true));
+}
+
+fn connect(config: RedisConfig) -> Arc<RedisNode> {
+    let node = RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap();
+    block_on(Arc::clone(&node).probe()).unwrap();
+    node
+}
+
+fn request(lock: &str, owner: u8, mode: LockMode) -> AcquireRequest {
+    let mut request = acquisition(lock, owner, 60_000);
+    request.mode = mode;
+    request
+}
+
+/// Makes the fast path undo its writes. It is taken only for a token within a second of the server's time.
+fn propose_used_token(imitation: &Imitation, node: &Arc<RedisNode>, mode: LockMode) {
+    let now = || u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros()).unwrap();
+    eventually("a request arrives in time", || {
+        let (sent, mut request) = (now(), request("used", 1, mode));
+        imitation.server().command(&["DEL", "redlock:used"]).unwrap();
+        imitation.server().command(&["SET", "#redlock:aux:{redlock:used}", &sent.to_string()]).unwrap();
+        request.fence = Some(Fence::new(sent, 1, RETENTION));
+        block_on(Arc::clone(node).acquire(request)).unwrap();
+        now() - sent < 1_000_000
+    });
+}
+
+/// Lists three tickets behind a full queue, and removes them.
+fn fill_queue(node: &Arc<RedisNode>) {
+    let place = |rank: usize| QueuePlace::new(name("queue"), Ticket::new(rank as u64, 0));
+    let behind = [100, 102, 101].map(place);
+    assert!(is_granted(&acquire(node, "queue", 1, 60_000)));
+    eventually("the tickets are listed before the entries expire", || {
+        let entries = (0..QueuePlace::MAX_ENTRIES).map(|rank| {
+            let mut request = request("queue", 2, LockMode::Exclusive);
+            request.place = Some(place(rank));
+            Arc::clone(node).acquire(request)
+        });
+        block_on(join_all(entries));
+        for place in &behind {
+            drop(block_on(Arc::clone(node).watch_blocker(Blocker::FullQueue(place.clone()))).unwrap());
+        }
+        look(node, "queue").waiters == QueuePlace::MAX_ENTRIES
+    });
+    behind.into_iter().for_each(|place| block_on(Arc::clone(node).leave_queue(place)).unwrap());
+}
+
+/// Asks beyond the limit of readers. Then renews one as after a move to another clock, and on a full server.
+fn fill_shared_lock(imitation: &Imitation, node: &Arc<RedisNode>) {
+    let owners = (0..=ReaderEntry::MAX_PER_NAME as u8).chain([0]);
+    block_on(join_all(
+        owners.map(|owner| Arc::clone(node).acquire(request("full", owner, LockMode::Shared))),
+    ));
+    for command in [&["PEXPIRE", "redlock:full", "90000"][..], &["CONFIG", "SET", "maxmemory", "1"]] {
+        imitation.server().command(command).unwrap();
+        let mut renewal = extension("full", 0, 60_000);
+        renewal.mode = LockMode::Shared;
+        assert!(is_granted(&block_on(Arc::clone(node).extend(renewal))));
+    }
+    imitation.server().command(&["CONFIG", "SET", "maxmemory", "0"]).unwrap();
+}
+
+/// Releases a lock that was waited for: alone, and in a batch.
+fn release_and_leave(imitation: &Imitation) {
+    for backlog in [0, 400] {
+        let node = connect(imitation.config().restart_guard(false));
+        let builder = Locks::builder().node(node.clone()).restart_guard(false);
+        let locks = block_on(builder.ttl(millis(60_000)).node_timeout(millis(20_000)).build()).unwrap();
+        let lock = format!("turn-{backlog}");
+        assert!(is_granted(&acquire(&node, &lock, 1, 60_000)));
+        let guard = std::thread::scope(|scope| {
+            let waiter = scope.spawn(|| block_on(locks.lock(&lock).acquire()));
+            eventually("it waits", || look(&node, &lock).waiters == 1);
+            imitation.server().command(&["DEL", &format!("redlock:{lock}")]).unwrap();
+            waiter.join().unwrap().unwrap()
+        });
+        imitation.server().pause().unwrap();
+        for _ in 0..backlog {
+            Arc::clone(&node).inspect(name(&lock)).now_or_never();
+        }
+        let (released, ()) = block_on(join(guard.release(), async { imitation.server().resume().unwrap() }));
+        released.unwrap();
+    }
+}
