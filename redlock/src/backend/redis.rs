@@ -26,6 +26,7 @@ mod loading;
 mod log;
 mod login;
 mod marking;
+mod opened;
 mod operation;
 mod overflow;
 mod period;
@@ -146,6 +147,7 @@ impl RedisNode {
         let core = Arc::new(Core {
             config,
             dialer,
+            queries: ask::Queries::default(),
             protections,
             env,
             clock: Mutex::new(NodeClock::default()),

@@ -1,52 +1,79 @@
-//! One query to one server, on a connection that lives no longer.
+//! Queries to sentinels and Cluster members, each on a connection of its own.
 
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::sync::Mutex;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::{RespVersion, Value};
 
 use super::client::Running;
 use super::config::RedisConfig;
-use super::connection::{Connection, Peer, Reader};
+use super::connection::Peer;
 use super::login;
+use super::opened::Opened;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
-use crate::backend::common::task::Task;
-use crate::node::NodeErrorKind;
+use crate::backend::common::lock;
 
-/// Connects, logs in, sends the command and closes. An error reply is a failure.
-pub(super) async fn ask(
-    config: &RedisConfig,
-    dialer: &Dialer,
-    name: &'static str,
-    arguments: Vec<Value>,
-) -> Result<Resp3Frame, Failure> {
-    let addresses = dialer.resolve(&config.endpoint()).await?;
-    let credentials = login::credentials(dialer, config).await?;
-    let address = match (&credentials, &addresses[..]) {
-        (Some(credentials), _) => {
-            let (stream, address) = dialer.open_at(&config.endpoint(), addresses).await?;
-            try_login(dialer, Connection::new(dialer, stream, Peer::Tcp(address)), credentials).await?;
-            address
-        }
-        (None, &[only]) => only,
-        // fred would never get past an address that drops packets.
-        (None, _) => dialer.open_tcp(addresses).await?.1,
-    };
-    let running =
-        Running::connect_as(config, dialer, &Peer::Tcp(address), RespVersion::RESP2, credentials).await?;
-    dialer.step(name, running.client.command(name, arguments)).await
+/// The most logins that are remembered. Servers that have moved are never asked again.
+const MAX_LOGINS: usize = 64;
+
+/// Sends queries.
+///
+/// fred logs the reply to a refused login, which may repeat the password. So a login is first tried on our own
+/// connection, unless the latest query to that server has succeeded with it.
+#[derive(Default)]
+pub(super) struct Queries {
+    /// The logins of those queries, oldest first.
+    accepted: Mutex<VecDeque<(SocketAddr, Credentials)>>,
 }
 
-/// Tries the password on our own connection, so that fred logs no refusal that repeats it.
-async fn try_login(
-    dialer: &Dialer,
-    (connection, reader): (Arc<Connection>, Reader),
-    credentials: &Credentials,
-) -> Result<(), Failure> {
-    let _reader = Task::start(&*dialer.env, reader.run(|_, _| ()));
-    let result = login::log_in(dialer, credentials, |arguments| connection.command("AUTH", arguments)).await;
-    connection.close(Failure::new(NodeErrorKind::Disconnected, "the login was tried"));
-    result
+impl Queries {
+    /// Connects, logs in, sends the command and closes. An error reply is a failure.
+    pub(super) async fn ask(
+        &self,
+        config: &RedisConfig,
+        dialer: &Dialer,
+        name: &'static str,
+        arguments: Vec<Value>,
+    ) -> Result<Resp3Frame, Failure> {
+        let server = config.endpoint();
+        let addresses = dialer.resolve(&server).await?;
+        let credentials = login::credentials(dialer, config).await?;
+        // With several addresses, fred would never get past one that drops packets.
+        let address = match (&credentials, &addresses[..]) {
+            (None, &[only]) => only,
+            (None, _) => dialer.open_tcp(addresses).await?.1,
+            (Some(credentials), &[only]) if self.take_login(only, credentials) => only,
+            (Some(credentials), _) => Opened::connect(dialer, &server, addresses, Some(credentials)).await?.1,
+        };
+        let peer = Peer::Tcp(address);
+        let running =
+            Running::connect_as(config, dialer, &peer, RespVersion::RESP2, credentials.clone()).await?;
+        let reply = dialer.step(name, running.client.command(name, arguments)).await?;
+        if let Some(credentials) = credentials {
+            self.store_login(address, credentials);
+        }
+        Ok(reply)
+    }
+
+    /// Forgets the login at this address, and says whether it had these credentials.
+    fn take_login(&self, address: SocketAddr, credentials: &Credentials) -> bool {
+        let mut accepted = lock(&self.accepted);
+        let index = accepted.iter().position(|(known, _)| *known == address);
+        index.and_then(|index| accepted.remove(index)).is_some_and(|(_, known)| {
+            known.username == credentials.username && known.password == credentials.password
+        })
+    }
+
+    fn store_login(&self, address: SocketAddr, credentials: Credentials) {
+        let mut accepted = lock(&self.accepted);
+        accepted.retain(|(known, _)| *known != address);
+        if accepted.len() == MAX_LOGINS {
+            accepted.pop_front();
+        }
+        accepted.push_back((address, credentials));
+    }
 }

@@ -98,7 +98,9 @@ impl Running {
                 None => connected.await,
             };
             result.map_err(|error| match &credentials {
-                Some(credentials) => failure::of_login(&error, config.has_tls()).of_login(Some(credentials)),
+                Some(credentials) => {
+                    failure::of_attempt_with_password(&error, config.has_tls()).of_login(Some(credentials))
+                }
                 None => failure::of_attempt(&error, config.has_tls()),
             })?;
             if version == RespVersion::RESP3 {

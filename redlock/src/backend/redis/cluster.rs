@@ -67,6 +67,7 @@ impl RedisClusterNode {
         let core = Arc::new(Core {
             config,
             dialer,
+            queries: super::ask::Queries::default(),
             protections,
             env,
             seeds,

@@ -34,7 +34,7 @@ pub(super) fn of_attempt(error: &Error, tls: bool) -> Failure {
 }
 
 /// As [`of_attempt`], for an attempt that has sent a password.
-pub(super) fn of_login(error: &Error, tls: bool) -> Failure {
+pub(super) fn of_attempt_with_password(error: &Error, tls: bool) -> Failure {
     match error.kind() {
         ErrorKind::Timeout | ErrorKind::IO | ErrorKind::Canceled => of_attempt(error, tls),
         #[cfg(feature = "_tls")]
@@ -391,7 +391,7 @@ mod tests {
             "WRONGPASS zebra is not the password",
             "ERR proxy: cannot route AUTH zebra",
         ] {
-            let by_fred = of_login(&Error::new(ErrorKind::Unknown, text), false);
+            let by_fred = of_attempt_with_password(&Error::new(ErrorKind::Unknown, text), false);
             let own = refused_command("AUTH", text);
             assert!(!own.detail.contains("zebra") && !by_fred.detail.contains("zebra"), "{own}; {by_fred}");
             assert_eq!(own.kind, server_error(text).unwrap_or(NodeErrorKind::Protocol));

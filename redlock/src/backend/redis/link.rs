@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use futures::future::{Either, FutureExt as _, join, join3, pending, select};
 
+use super::ask::Queries;
 use super::carry_over::carry_over;
 use super::config::RedisConfig;
-use super::connection::{self, Connection, Outcome, Peer, Reader};
+use super::connection::{self, Connection, Outcome, Peer};
 use super::failure::not_redis;
 use super::identity::Server;
 use super::loading::Loader;
+use super::opened::Opened;
 use super::scripts::{Hashes, Script};
 use super::topology::Topology;
 use super::{acl, keys, log, login, reply, sentinel};
-use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::lock;
@@ -23,7 +24,6 @@ use crate::backend::common::marker_text::{self, MarkerState, Text};
 use crate::backend::common::reconnect::{
     ConnectionState, Connectivity, ControlRequest, keep_connected, until_silent,
 };
-use crate::backend::common::task::Task;
 use crate::env::Env;
 use crate::id::{Incarnation, Instant};
 use crate::node::NodeErrorKind;
@@ -35,6 +35,7 @@ use crate::telemetry;
 pub(super) struct Core {
     pub(super) config: RedisConfig,
     pub(super) dialer: Arc<Dialer>,
+    pub(super) queries: Queries,
     pub(super) protections: Protections,
     pub(super) env: Arc<dyn Env>,
     pub(super) clock: Mutex<NodeClock>,
@@ -110,9 +111,10 @@ async fn live(core: &Arc<Core>) -> Failure {
         let (connection, reader) = connection::open(&config, &core.dialer).await?;
         core.state.on_opened();
         let noted = Arc::clone(core);
-        let opened = Opened::start(core, connection, reader, move |micros, sent| noted.sample(micros, sent));
+        let opened =
+            Opened::start(&core.dialer, connection, reader, move |micros, sent| noted.sample(micros, sent));
         let session = async {
-            opened.log_in(core, credentials.as_ref()).await?;
+            opened.log_in(&core.dialer, credentials.as_ref()).await?;
             set_up(core, &config, &opened.connection).await
         };
         let session = session.await.map_err(|failure| match opened.connection.end() {
@@ -143,34 +145,6 @@ async fn live(core: &Arc<Core>) -> Failure {
     failure
 }
 
-/// Closes the connection when it is dropped.
-struct Opened {
-    connection: Arc<Connection>,
-    _reader: Task,
-}
-
-impl Opened {
-    fn start(
-        core: &Core,
-        connection: Arc<Connection>,
-        reader: Reader,
-        on_clock: impl Fn(u64, Instant) + Send + 'static,
-    ) -> Self {
-        Self { connection, _reader: Task::start(&*core.env, reader.run(on_clock)) }
-    }
-
-    async fn log_in(&self, core: &Core, credentials: Option<&Credentials>) -> Result<(), Failure> {
-        let Some(credentials) = credentials else { return Ok(()) };
-        login::log_in(&core.dialer, credentials, |arguments| self.connection.command("AUTH", arguments)).await
-    }
-}
-
-impl Drop for Opened {
-    fn drop(&mut self) {
-        self.connection.close(Failure::new(NodeErrorKind::Disconnected, "the node was dropped"));
-    }
-}
-
 /// Completes when the host name means another server than the one of this connection.
 async fn until_moved(core: &Core, config: &RedisConfig, connection: &Connection) -> Failure {
     let Peer::Tcp(address) = connection.peer else { return pending().await };
@@ -184,10 +158,8 @@ async fn is_current_server(
     addresses: Vec<SocketAddr>,
 ) -> Result<bool, Failure> {
     let credentials = login::credentials(&core.dialer, config).await?;
-    let (stream, address) = core.dialer.open_at(&config.endpoint(), addresses).await?;
-    let (connection, reader) = Connection::new(&core.dialer, stream, Peer::Tcp(address));
-    let opened = Opened::start(core, connection, reader, |_, _| ());
-    opened.log_in(core, credentials.as_ref()).await?;
+    let (opened, _) =
+        Opened::connect(&core.dialer, &config.endpoint(), addresses, credentials.as_ref()).await?;
     let server = judge(&opened.connection).await?;
     // Servers without ids all look the same.
     Ok(server.missing_id().is_none()

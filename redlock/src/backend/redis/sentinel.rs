@@ -10,7 +10,6 @@ use futures::StreamExt;
 use futures::future::{FutureExt, pending};
 use futures::stream::FuturesUnordered;
 
-use super::ask::ask;
 use super::config::RedisConfig;
 use super::failure::not_redis;
 use super::link::Core;
@@ -90,12 +89,14 @@ async fn ask_all(core: &Core, master_name: &str, sentinels: &[Endpoint]) -> Repl
 async fn ask_one(core: &Core, master_name: &str, sentinel: &Endpoint) -> Result<Option<Endpoint>, Failure> {
     let arguments = vec!["get-master-addr-by-name".into(), master_name.into()];
     let config = core.config.at_sentinel(sentinel);
-    let frame = ask(&config, &core.dialer, "SENTINEL", arguments).await.map_err(|mut failure| {
-        if failure.kind == NodeErrorKind::Denied {
-            failure.detail += " (sentinels have their own login: sentinelPassword or sentinelPasswordFile)";
-        }
-        failure
-    })?;
+    let frame =
+        core.queries.ask(&config, &core.dialer, "SENTINEL", arguments).await.map_err(|mut failure| {
+            if failure.kind == NodeErrorKind::Denied {
+                failure.detail +=
+                    " (sentinels have their own login: sentinelPassword or sentinelPasswordFile)";
+            }
+            failure
+        })?;
     read(&frame)
 }
 

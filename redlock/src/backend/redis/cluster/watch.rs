@@ -7,7 +7,7 @@ use futures::future::{join, join_all, pending, select, select_all};
 use tokio::sync::{Notify, watch};
 
 use super::super::RedisNode;
-use super::super::ask::ask;
+use super::super::ask::Queries;
 use super::super::config::RedisConfig;
 use super::map::{Map, Range, View, read};
 use crate::backend::common::dial::Dialer;
@@ -26,6 +26,7 @@ use crate::protections::Protections;
 pub(super) struct Core {
     pub(super) config: RedisConfig,
     pub(super) dialer: Arc<Dialer>,
+    pub(super) queries: Queries,
     pub(super) protections: Protections,
     pub(super) env: Arc<dyn Env>,
     pub(super) seeds: Vec<Endpoint>,
@@ -181,7 +182,8 @@ async fn ask_members(core: &Core) -> Result<Vec<Range<Endpoint>>, Failure> {
 }
 
 async fn read_slots(core: &Core, member: &Endpoint) -> Result<Vec<Range<Endpoint>>, Failure> {
-    let frame = ask(&core.config.at(member), &core.dialer, "CLUSTER", vec!["SLOTS".into()]).await?;
+    let frame =
+        core.queries.ask(&core.config.at(member), &core.dialer, "CLUSTER", vec!["SLOTS".into()]).await?;
     let ranges = read(&frame, member)?;
     #[cfg(feature = "_tls")]
     if let Some(tls) = &core.dialer.tls {

@@ -1,5 +1,9 @@
 //! A master that sentinels name, and what follows when they name another.
 
+use std::sync::Mutex;
+
+use redlock_testkit::hostile::{Deed, HostileServer};
+
 use super::*;
 
 #[test]
@@ -110,6 +114,25 @@ fn no_connection_is_left_to_master_or_sentinels() {
     });
     drop(node);
     eventually("it is closed", || connections(sentinels.server(0)) == 0);
+}
+
+#[test]
+fn repeated_query_logs_in_once() {
+    let sentinel = RedisServer::options().arg("--requirepass", "pw").start().unwrap();
+    let (proxy, requests) = (HostileServer::before(&sentinel), Arc::new(Mutex::new(Vec::new())));
+    let seen = Arc::clone(&requests);
+    proxy.behave(move |request| {
+        seen.lock().unwrap().push(request[0].clone());
+        // It knows no master, so the node keeps asking.
+        if request[0] == "SENTINEL" { Deed::Replace(b"*-1\r\n".into()) } else { Deed::Pass }
+    });
+    let address = proxy.url().rsplit(['@', '/']).next().unwrap().to_owned();
+    let _node = start(RedisConfig::sentinel("master", [address]).unwrap().sentinel_password("pw"));
+    eventually("one login follows a query, and serves the next", || {
+        let mut requests = requests.lock().unwrap().clone();
+        requests.retain(|command| ["AUTH", "SENTINEL"].contains(&command.as_str()));
+        requests.windows(3).any(|commands| commands == ["SENTINEL", "AUTH", "SENTINEL"])
+    });
 }
 
 #[test]

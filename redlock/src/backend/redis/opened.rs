@@ -1,0 +1,60 @@
+//! A connection together with the task that reads its replies.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::connection::{Connection, Peer, Reader};
+use super::login;
+use crate::backend::common::credentials::Credentials;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::Task;
+use crate::id::Instant;
+use crate::node::NodeErrorKind;
+
+/// Closes the connection when it is dropped.
+pub(super) struct Opened {
+    pub(super) connection: Arc<Connection>,
+    _reader: Task,
+}
+
+impl Opened {
+    pub(super) fn start(
+        dialer: &Dialer,
+        connection: Arc<Connection>,
+        reader: Reader,
+        on_clock: impl Fn(u64, Instant) + Send + 'static,
+    ) -> Self {
+        Self { connection, _reader: Task::start(&*dialer.env, reader.run(on_clock)) }
+    }
+
+    /// Connects to one of the addresses of `server`, and logs in. Also returns the address that was reached.
+    pub(super) async fn connect(
+        dialer: &Dialer,
+        server: &Endpoint,
+        addresses: Vec<SocketAddr>,
+        credentials: Option<&Credentials>,
+    ) -> Result<(Self, SocketAddr), Failure> {
+        let (stream, address) = dialer.open_at(server, addresses).await?;
+        let (connection, reader) = Connection::new(dialer, stream, Peer::Tcp(address));
+        let opened = Self::start(dialer, connection, reader, |_, _| ());
+        opened.log_in(dialer, credentials).await?;
+        Ok((opened, address))
+    }
+
+    pub(super) async fn log_in(
+        &self,
+        dialer: &Dialer,
+        credentials: Option<&Credentials>,
+    ) -> Result<(), Failure> {
+        let Some(credentials) = credentials else { return Ok(()) };
+        login::log_in(dialer, credentials, |arguments| self.connection.command("AUTH", arguments)).await
+    }
+}
+
+impl Drop for Opened {
+    fn drop(&mut self) {
+        self.connection.close(Failure::new(NodeErrorKind::Disconnected, "the node was dropped"));
+    }
+}
