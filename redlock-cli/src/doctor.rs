@@ -4,6 +4,7 @@ mod attempt;
 mod memory;
 mod restart;
 mod text;
+mod trial;
 
 use std::io;
 use std::process::ExitCode;
@@ -47,7 +48,8 @@ pub(crate) struct Args {
     /// The least severity that makes the command fail. Clients refuse to start on errors
     #[arg(long, value_name = "SEVERITY", value_enum, default_value_t = Threshold::Warning)]
     fail_on: Threshold,
-    /// Also acquire and release a lock, under a name of its own
+    /// Also acquire and release a lock under a name of its own, and try wake-ups, the wait queue and the renewal of a
+    /// shared lock on each node
     #[arg(long = "try")]
     tries: bool,
 }
@@ -105,16 +107,16 @@ impl Args {
         findings.retain(|finding| finding.severity() == Severity::Good || !is_unusable(&finding.node));
         findings.extend(readiness.obstacles.iter().filter_map(|obstacle| lost_vote(obstacle, &report)));
         findings.into_iter().for_each(|finding| report.add(finding));
+        let attempt = if self.tries { Some(Attempt::make(builder, &report).await) } else { None };
+        attempt.iter().flat_map(Attempt::findings).for_each(|finding| report.add(finding));
         let verdict = verdict(&report, &readiness, self.fail_on.into());
-        let attempt = if self.tries { Some(Attempt::make(builder).await) } else { None };
         let out = io::stdout();
         if self.json {
             output::line(format_args!("{:#}", to_json(&report, &readiness, verdict, attempt.as_ref())));
         } else {
             let (colours, width) = (Colours::of(&out), terminal::width(&out));
             let report_text = text::report(&report, colours, width);
-            let has_failed = attempt.as_ref().and_then(Attempt::error).is_some();
-            let summary = text::summary(&report, &readiness, has_failed, colours, width);
+            let summary = text::summary(&report, &readiness, attempt.as_ref(), colours, width);
             let attempt =
                 attempt.as_ref().map(|attempt| terminal::wrap(&attempt.sentence(), width, "") + "\n");
             output::print(format_args!("{report_text}\n{summary}\n{}", attempt.unwrap_or_default()));

@@ -1,10 +1,13 @@
-//! `--try`: takes and releases a lock under a name of its own.
+//! `--try`: takes and releases a lock under a name of its own, and tries the other features of each node.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use redlock::{Instant, LocksBuilder};
+use redlock::preflight::{Finding, FindingKind, Report};
+use redlock::{Instant, Locks, LocksBuilder};
 use serde_json::{Value, json};
 
+use super::trial::{self, Feature, Outcome};
 use crate::exit::CliError;
 
 /// A lock that was tried.
@@ -12,24 +15,56 @@ pub(super) struct Attempt {
     name: String,
     /// How long it took to acquire and to release the lock.
     times: Result<[Duration; 2], CliError>,
+    /// Empty unless the lock has worked.
+    outcomes: Vec<Outcome>,
 }
 
 impl Attempt {
     /// Takes the lock as any client does, and releases it.
-    pub(super) async fn make(builder: LocksBuilder) -> Self {
+    pub(super) async fn make(builder: LocksBuilder, report: &Report) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let name = format!("redlock-doctor:{}:{}", std::process::id(), now.as_nanos());
-        Self { times: try_lock(builder, &name).await, name }
+        let locks = match builder.build().await {
+            Ok(locks) => locks,
+            Err(error) => return Self { name, times: Err(error.into()), outcomes: Vec::new() },
+        };
+        let times = try_lock(&locks, &name).await;
+        let outcomes = if times.is_ok() { try_features(&locks, &name, report).await } else { Vec::new() };
+        locks.shutdown(Duration::from_secs(1)).await;
+        Self { name, times, outcomes }
     }
 
     pub(super) fn error(&self) -> Option<&CliError> {
         self.times.as_ref().err()
     }
 
+    pub(super) fn findings(&self) -> impl Iterator<Item = Finding> {
+        self.outcomes.iter().filter_map(Outcome::finding)
+    }
+
+    /// The features that have failed on any node.
+    pub(super) fn failed(&self) -> Vec<Feature> {
+        Feature::ALL.into_iter().filter(|&feature| self.has_passed(feature) == Some(false)).collect()
+    }
+
+    fn passed(&self) -> Vec<Feature> {
+        Feature::ALL.into_iter().filter(|&feature| self.has_passed(feature) == Some(true)).collect()
+    }
+
+    /// `None`: no node has tried it.
+    fn has_passed(&self, feature: Feature) -> Option<bool> {
+        let outcomes = self.outcomes.iter().filter(|outcome| outcome.feature == feature);
+        outcomes.map(|outcome| outcome.result.is_ok()).min()
+    }
+
     pub(super) fn sentence(&self) -> String {
         match &self.times {
             Ok([acquired, released]) => {
-                format!("Tried: a lock was taken in {acquired:.1?} and released in {released:.1?}.")
+                let passed = match &self.passed()[..] {
+                    [] => String::new(),
+                    features => format!(" Also passed: {}.", names(features)),
+                };
+                format!("Tried: a lock was taken in {acquired:.1?} and released in {released:.1?}.{passed}")
             }
             Err(error) => format!("Tried: {}", error.message()),
         }
@@ -37,6 +72,7 @@ impl Attempt {
 
     pub(super) fn json(&self) -> Value {
         let millis = |time: &Duration| time.as_secs_f64() * 1_000.0;
+        let keys = |features: Vec<Feature>| features.into_iter().map(Feature::key).collect::<Vec<_>>();
         let times = self.times.as_ref().ok();
         json!({
             "name": self.name,
@@ -44,21 +80,43 @@ impl Attempt {
             "acquire_ms": times.map(|[acquired, _]| millis(acquired)),
             "release_ms": times.map(|[_, released]| millis(released)),
             "error": self.error().map(CliError::message),
+            "passed": keys(self.passed()),
+            "failed": keys(self.failed()),
         })
     }
 }
 
-async fn try_lock(builder: LocksBuilder, name: &str) -> Result<[Duration; 2], CliError> {
-    let locks = builder.build().await?;
+pub(super) fn names(features: &[Feature]) -> String {
+    features.iter().map(|feature| feature.name()).collect::<Vec<_>>().join(", ")
+}
+
+async fn try_lock(locks: &Locks, name: &str) -> Result<[Duration; 2], CliError> {
     let started = Instant::now();
-    let guard = locks.lock(name).description("redlock doctor --try").try_acquire().await;
+    let guard = locks.lock(name).description("redlock doctor --try").try_acquire().await?;
     let acquired = Instant::now();
-    let result = match guard {
-        Ok(Some(guard)) => guard.release().await.map_err(|error| CliError::Unavailable(error.to_string())),
-        Ok(None) => Err(CliError::Unavailable(format!("{name} is held by somebody else"))),
-        Err(error) => Err(error.into()),
+    let guard = guard.ok_or_else(|| CliError::Unavailable(format!("{name} is held by somebody else")))?;
+    guard.release().await.map_err(|error| CliError::Unavailable(error.to_string()))?;
+    Ok([acquired.saturating_since(started), Instant::now().saturating_since(acquired)])
+}
+
+/// Tries all nodes at once, except those that the report has found to be of no use.
+async fn try_features(locks: &Locks, name: &str, report: &Report) -> Vec<Outcome> {
+    let is_out = |address: &str| {
+        let mut findings = report.findings().iter().filter(|found| found.node.as_deref() == Some(address));
+        findings.any(|found| {
+            matches!(
+                found.kind,
+                FindingKind::Unreachable { .. }
+                    | FindingKind::Unusable { .. }
+                    | FindingKind::RefusesWrites { .. }
+            )
+        })
     };
-    let released = Instant::now();
-    locks.shutdown(Duration::from_secs(1)).await;
-    result.map(|()| [acquired.saturating_since(started), released.saturating_since(acquired)])
+    let nodes = locks.nodes().iter().filter(|node| !is_out(node.address()));
+    let trials = nodes.map(|node| tokio::spawn(trial::run(Arc::clone(node), name.to_owned(), locks.ttl())));
+    let mut outcomes = Vec::new();
+    for trial in trials.collect::<Vec<_>>() {
+        outcomes.extend(trial.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic())));
+    }
+    outcomes
 }

@@ -3,6 +3,7 @@
 use redlock::Readiness;
 use redlock::preflight::{Report, Severity};
 
+use super::attempt::{self, Attempt};
 use super::restart;
 use crate::readiness;
 use crate::terminal::{Colours, Tone, wrap};
@@ -51,10 +52,11 @@ fn tone(word: &str) -> Option<Tone> {
 pub(super) fn summary(
     report: &Report,
     readiness: &Readiness,
-    attempt_failed: bool,
+    attempt: Option<&Attempt>,
     colours: Colours,
     width: Option<usize>,
 ) -> String {
+    let failed = attempt.map(Attempt::failed).unwrap_or_default();
     let (tone, text) = match report.worst() {
         Severity::Error if readiness.start_error.is_some() || readiness.is_new() => {
             (Tone::Bad, "Not fit for locks: see the errors.".to_owned())
@@ -63,7 +65,13 @@ pub(super) fn summary(
         Severity::Warning if readiness.is_new() => {
             (Tone::Warning, "Ready for `redlock init`; see the warnings.".to_owned())
         }
-        _ if attempt_failed => (Tone::Bad, "The nodes look ready, but the trial lock has failed.".to_owned()),
+        _ if attempt.and_then(Attempt::error).is_some() => {
+            (Tone::Bad, "The nodes look ready, but the trial lock has failed.".to_owned())
+        }
+        _ if !failed.is_empty() => (
+            Tone::Bad,
+            format!("A plain lock can be acquired, but these have failed: {}.", attempt::names(&failed)),
+        ),
         Severity::Error => {
             (Tone::Bad, "Locks can be acquired, but not every node can be used: see the errors.".to_owned())
         }

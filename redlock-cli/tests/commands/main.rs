@@ -5,6 +5,7 @@ mod advice;
 mod demo;
 mod demo_view;
 mod doctor;
+mod doctor_try;
 mod init;
 mod json;
 mod list;

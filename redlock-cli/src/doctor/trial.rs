@@ -1,0 +1,241 @@
+//! Tries the features that can fail although a plain lock works.
+//!
+//! A client hides such failures: waiters poll, and a quorum outvotes one node. So each node is asked directly.
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock::node::{
+    AcquireRequest, Blocker, ExtendRequest, Fence, Grant, LockMode, Node, NodeError, NodeFuture, QueuePlace,
+    Raise, RefusalReason, ReleaseRequest, Reply, Ticket, Watch,
+};
+use redlock::preflight::{Finding, FindingKind, Severity};
+use redlock::{Instant, LockName, OwnerToken, Ttl};
+
+/// The longest wait for a reply or a notification.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A feature that is tried.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Feature {
+    Wakeups,
+    Queue,
+    Shared,
+}
+
+impl Feature {
+    pub(super) const ALL: [Self; 3] = [Self::Wakeups, Self::Queue, Self::Shared];
+
+    /// The name in JSON.
+    pub(super) fn key(self) -> &'static str {
+        match self {
+            Self::Wakeups => "wakeups",
+            Self::Queue => "queue",
+            Self::Shared => "shared",
+        }
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Wakeups => "wake-ups",
+            Self::Queue => "the wait queue",
+            Self::Shared => "shared locks",
+        }
+    }
+
+    fn is_offered_by(self, node: &dyn Node) -> bool {
+        match self {
+            Self::Wakeups => node.abilities().notification,
+            Self::Queue => node.has_queue(),
+            Self::Shared => node.can_share(),
+        }
+    }
+}
+
+/// The result of one feature on one node.
+pub(super) struct Outcome {
+    pub(super) feature: Feature,
+    node: Arc<str>,
+    pub(super) result: Result<(), String>,
+}
+
+impl Outcome {
+    /// The finding for a failure.
+    pub(super) fn finding(&self) -> Option<Finding> {
+        let why = self.result.as_ref().err()?;
+        let (severity, effect, otherwise) = match self.feature {
+            Feature::Wakeups => {
+                (Severity::Warning, "wake-ups failed, so waiters poll", "accept slower handovers")
+            }
+            Feature::Queue => (
+                Severity::Warning,
+                "the wait queue failed, so waiters can fail or lose their turn",
+                "set waitQueue = false",
+            ),
+            Feature::Shared => {
+                (Severity::Error, "a shared lock failed, so readers can lose theirs", "use no shared locks")
+            }
+        };
+        let advice =
+            format!("check the user's permissions, the server and any proxy before it, or {otherwise}");
+        let kind = FindingKind::Other { severity, what: format!("{effect}: {why}"), advice: Some(advice) };
+        Some(Finding::new(Some(Arc::clone(&self.node)), kind))
+    }
+}
+
+/// Tries all features of a node, under names that begin with `lock`. Tries none if the node is down or in quarantine,
+/// which the report says already.
+pub(super) async fn run(node: Arc<dyn Node>, lock: String, ttl: Duration) -> Vec<Outcome> {
+    // The entries on a node with a queue must outlast a slow trial. Other stores may refuse such a TTL.
+    let ttl = if node.has_queue() { TIMEOUT * 3 } else { ttl };
+    let mut outcomes = Vec::new();
+    for feature in Feature::ALL.into_iter().filter(|feature| feature.is_offered_by(&*node)) {
+        let (Ok(name), Ok(ttl)) = (LockName::new(format!("{lock}:{}", feature.key())), Ttl::new(ttl)) else {
+            break;
+        };
+        let trial = Trial { node: Arc::clone(&node), name, ttl, owners: [(); 3].map(|()| random_owner()) };
+        let result = match trial.hold().await {
+            Ok(true) => trial.run(feature).await,
+            Ok(false) if outcomes.is_empty() => break,
+            Ok(false) => Err("the node stopped granting locks".to_owned()),
+            Err(error) => Err(error.detail),
+        };
+        trial.clean_up(feature).await;
+        outcomes.push(Outcome { feature, node: node.address().into(), result });
+    }
+    outcomes
+}
+
+/// One name on one node. The first owner holds it at the start.
+struct Trial {
+    node: Arc<dyn Node>,
+    name: LockName,
+    ttl: Ttl,
+    owners: [OwnerToken; 3],
+}
+
+impl Trial {
+    /// Gives the name to the first owner. `false`: the node cannot grant now.
+    async fn hold(&self) -> Result<bool, NodeError> {
+        match tokio::time::timeout(TIMEOUT, self.node().acquire(self.request(0))).await {
+            Ok(Err(error)) if !error.kind.is_transient() => Err(error),
+            reply => Ok(matches!(reply, Ok(Ok(Reply::Granted(_))))),
+        }
+    }
+
+    async fn run(&self, feature: Feature) -> Result<(), String> {
+        match feature {
+            Feature::Wakeups => self.wakeups().await,
+            Feature::Queue => self.queue().await,
+            Feature::Shared => self.shared().await,
+        }
+    }
+
+    async fn wakeups(&self) -> Result<(), String> {
+        let released = reply(self.node().watch(self.name.clone())).await?;
+        self.release(0, LockMode::Exclusive).await?;
+        notification(released).await?;
+        if !self.node.has_queue() {
+            return Ok(());
+        }
+        // The watch of a lock also polls, so only this one shows that notifications arrive.
+        let left = reply(self.node().watch_blocker(Blocker::Waiter(self.place(1)))).await?;
+        reply(self.node().leave_queue(self.place(1))).await?;
+        notification(left).await
+    }
+
+    async fn queue(&self) -> Result<(), String> {
+        let wait = |owner| {
+            let mut request = self.request(owner);
+            request.place = Some(self.place(owner));
+            reply(self.node().acquire(request))
+        };
+        // Both are sent at once, because an entry expires soon.
+        let (first, second) = tokio::join!(biased; wait(1), wait(2));
+        match (first?, second?) {
+            (Reply::Refused(first), Reply::Refused(second))
+                if first.reason == RefusalReason::Held && second.ahead == Some(self.place(1).ticket) => {}
+            _ => return Err("the second waiter was not placed behind the first".to_owned()),
+        }
+        for owner in [1, 2] {
+            reply(self.node().leave_queue(self.place(owner))).await?;
+        }
+        Ok(())
+    }
+
+    async fn shared(&self) -> Result<(), String> {
+        self.release(0, LockMode::Exclusive).await?;
+        for owner in [1, 2] {
+            let mut request = self.request(owner);
+            request.mode = LockMode::Shared;
+            request.fence = self.node.abilities().fencing.then(|| Fence::new(0, 1, Duration::ZERO));
+            let grant = granted("a reader", reply(self.node().acquire(request)).await?)?;
+            let mut renewal = ExtendRequest::new(self.name.clone(), self.owners[owner], self.ttl, deadline());
+            renewal.mode = LockMode::Shared;
+            renewal.fence = grant.counter.map(|counter| Raise::new(counter, Duration::ZERO));
+            granted("the renewal", reply(self.node().extend(renewal)).await?)?;
+        }
+        for owner in [1, 2] {
+            if !self.release(owner, LockMode::Shared).await? {
+                return Err("a reader was gone after its renewal".to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    /// Releases what a trial may have left. Whatever stays expires.
+    async fn clean_up(&self, feature: Feature) {
+        let others = if feature == Feature::Shared { LockMode::Shared } else { LockMode::Exclusive };
+        let _ = tokio::join!(
+            self.release(0, LockMode::Exclusive),
+            self.release(1, others),
+            self.release(2, others)
+        );
+    }
+
+    /// Says whether the owner had the name.
+    async fn release(&self, owner: usize, mode: LockMode) -> Result<bool, String> {
+        let mut request = ReleaseRequest::new(self.name.clone(), self.owners[owner], None);
+        request.mode = mode;
+        Ok(reply(self.node().release(request)).await?.was_held)
+    }
+
+    fn request(&self, owner: usize) -> AcquireRequest {
+        AcquireRequest::new(self.name.clone(), self.owners[owner], self.ttl, deadline())
+    }
+
+    fn place(&self, owner: usize) -> QueuePlace {
+        QueuePlace::new(self.name.clone(), Ticket::new(owner as u64, 0))
+    }
+
+    fn node(&self) -> Arc<dyn Node> {
+        Arc::clone(&self.node)
+    }
+}
+
+fn random_owner() -> OwnerToken {
+    let state = RandomState::new();
+    OwnerToken::from_bytes(std::array::from_fn(|index| state.hash_one(index) as u8))
+}
+
+fn deadline() -> Instant {
+    Instant::now().saturating_add(TIMEOUT)
+}
+
+async fn reply<T>(request: NodeFuture<T>) -> Result<T, String> {
+    let reply = tokio::time::timeout(TIMEOUT, request).await;
+    reply.map_err(|_| format!("no reply within {TIMEOUT:?}"))?.map_err(|error| error.detail)
+}
+
+async fn notification(watch: Watch) -> Result<(), String> {
+    let notified = tokio::time::timeout(TIMEOUT, watch).await;
+    notified.map_err(|_| format!("no notification within {TIMEOUT:?}"))?.map_err(|error| error.detail)
+}
+
+fn granted(what: &str, reply: Reply) -> Result<Grant, String> {
+    match reply {
+        Reply::Granted(grant) => Ok(grant),
+        Reply::Refused(refusal) => Err(format!("{what} was refused: {}", refusal.reason)),
+    }
+}
