@@ -80,7 +80,7 @@ use crate::telemetry;
 ///
 /// | when | rights |
 /// |---|---|
-/// | always | `~redlock:*` `~#redlock:aux:*` `+info` `+script\|load` `+evalsha` `+time` `+get` `+set` `+del` `+pttl` `+pexpire` `+client\|tracking` `+client\|id` |
+/// | always | `~redlock:*` `~#redlock:aux:*` `+info` `+script\|load` `+evalsha` `+time` `+get` `+set` `+del` `+pttl` `+pexpire` `+client\|tracking` `+client\|id` `+hello` |
 /// | with the restart guard, which is on by default | `~#redlock:marker` `~#redlock:top` |
 /// | with `trustAof` | `+config\|get` |
 /// | in another database than 0 | `+select` |
@@ -89,13 +89,13 @@ use crate::telemetry;
 /// of all patterns. This is the usual user, on each node:
 ///
 /// ```text
-/// ACL SETUSER locker reset on >PASSWORD ~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top +info +script|load +evalsha +time +get +set +del +pttl +pexpire +client|tracking +client|id
+/// ACL SETUSER locker reset on >PASSWORD ~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top +info +script|load +evalsha +time +get +set +del +pttl +pexpire +client|tracking +client|id +hello
 /// ```
 ///
 /// [`preflight`](crate::preflight) finds out more if the user also has `+config|get` and `+acl|getuser`.
-/// Without `+client|tracking` waiters poll. A connection for wake-ups begins with `CLIENT ID`; without
-/// `+client|id` each one leaves an entry in the server's `ACL LOG`. A user at sentinels needs
-/// `+sentinel|get-master-addr-by-name`, `+client|id` and `+info`. A user of a Cluster also needs
+/// Without `+client|tracking` waiters poll, and on Redis 6.0 also without `+hello`. A connection for wake-ups
+/// begins with `CLIENT ID`; without `+client|id` each one leaves an entry in the server's `ACL LOG`. A user at
+/// sentinels needs `+sentinel|get-master-addr-by-name`, `+client|id` and `+info`. A user of a Cluster also needs
 /// `+cluster|slots`.
 ///
 /// # Wake-ups

@@ -5,7 +5,7 @@ use super::keys;
 use crate::backend::common::failure::Failure;
 
 /// The commands that every node needs.
-const COMMANDS: [&str; 11] = [
+const COMMANDS: [&str; 12] = [
     "+info",
     "+script|load",
     "+evalsha",
@@ -18,6 +18,8 @@ const COMMANDS: [&str; 11] = [
     "+client|tracking",
     // fred uses it on each connection for wake-ups. It works without, but leaves an entry in the server's `ACL LOG`.
     "+client|id",
+    // Wake-ups use it. Redis 6.0 and early releases of 6.2 need the permission. Later ones accept and ignore it.
+    "+hello",
 ];
 /// Needed to check that the server writes through to its append only file.
 const TRUST_AOF: &str = "+config|get";

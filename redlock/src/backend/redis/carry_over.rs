@@ -86,7 +86,7 @@ async fn may_have_followed(
     if let Some(bytes) = received {
         return Ok(bytes != "0");
     }
-    // Redis 6.2 does not count these bytes. It forgets the id of a former master `repl-backlog-ttl` after its
+    // Redis 6 does not count these bytes. It forgets the id of a former master `repl-backlog-ttl` after its
     // last replica has left (0: never).
     let ttl = match connection.command("CONFIG", vec!["GET".into(), "repl-backlog-ttl".into()]).await {
         Ok(frame) => reply::second(&frame).and_then(|seconds| seconds.parse().ok()),

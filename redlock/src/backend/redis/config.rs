@@ -251,8 +251,8 @@ impl RedisConfig {
         Self { trust_aof, ..self }
     }
 
-    /// The rights that the ACL user needs on this node, as words for `ACL SETUSER`. See
-    /// [`RedisNode`](super::RedisNode#rights).
+    /// The rights that the ACL user needs on this node, as words for `ACL SETUSER`. They suit every version from
+    /// Redis 6.0 on. See [`RedisNode`](super::RedisNode#rights).
     ///
     /// ```
     /// # use redlock::backend::redis::RedisConfig;

@@ -51,6 +51,9 @@ fn without_echo(text: &str) -> &'static str {
         Some(("DENIED", _)) => "DENIED the server runs in protected mode",
         Some(("max number of clients", _)) => "max number of clients reached",
         Some((lead, _)) => lead,
+        None if text.contains("wrong number of arguments") => {
+            "it accepts no user name, like Redis before 6.0 and Sentinel before 6.2; give only a password"
+        }
         None => {
             "an unknown error, which is not shown because it may repeat the password; see the server's log"
         }

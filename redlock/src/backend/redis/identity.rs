@@ -9,7 +9,7 @@ use crate::backend::common::failure::Failure;
 use crate::node::{Identity, NodeErrorKind};
 
 /// The oldest version that is accepted.
-const OLDEST: (u32, u32) = (6, 2);
+const OLDEST: (u32, u32) = (6, 0);
 
 /// Stands for an id that the server does not report.
 const NO_ID: &str = "";
@@ -37,6 +37,8 @@ pub(super) struct Server {
     is_member: bool,
     /// The server hands scripts on to its log and its replicas, as Redis does before 7.0.
     shares_scripts: bool,
+    /// SET lacks the options PXAT and GET, as in Redis before 6.2.
+    lacks_set_options: bool,
     /// For how long the process has been running, as it says itself.
     pub(super) uptime: Duration,
 }
@@ -56,7 +58,7 @@ impl Server {
         }
         let compatible = field(server, "redis_version").ok_or_else(|| missing("redis_version"))?;
         if !is_at_least(compatible, OLDEST) {
-            let detail = format!("the server is version {compatible}; 6.2 or later is needed");
+            let detail = format!("the server is version {compatible}; 6.0 or later is needed");
             return Err(unsupported(detail));
         }
         let run_id = id(server, "run_id")?;
@@ -70,6 +72,7 @@ impl Server {
                     history: id(replication, "master_replid")?,
                     is_member: mode == Some("cluster"),
                     shares_scripts: !is_at_least(compatible, (7, 0)),
+                    lacks_set_options: !is_at_least(compatible, (6, 2)),
                     was_promoted: previous.bytes().any(|byte| byte != b'0'),
                     uptime: Duration::from_secs(uptime.unwrap_or(0)),
                 })
@@ -121,22 +124,26 @@ impl Server {
         field(info, "run_id").unwrap_or(NO_ID) == self.run_id
     }
 
-    /// Makes a script refuse to run in any other process.
+    /// Adapts a script to this process. From Redis 7.0 on it stays as it is.
     ///
     /// Behind a proxy a client can stay connected while another process takes over. Usually that process does
-    /// not know the scripts. Before Redis 7.0 it may know them, because they were handed on.
+    /// not know the scripts. Before Redis 7.0 it may know them, because they were handed on. So there a script
+    /// refuses to run in any other process.
     pub(super) fn bind(&self, script: String) -> String {
+        let mut prelude = String::from("\n");
         // Services without ids hide their failovers anyway, and forbid INFO in scripts.
-        if !self.shares_scripts || self.missing_id().is_some() {
-            return script;
+        if self.shares_scripts && self.missing_id().is_none() {
+            prelude += &format!(
+                "if not string.find(redis.call('INFO','server'),'run_id:{}',1,true) then \
+                 return redis.error_reply('NOSCRIPT The script is for another process') end\n",
+                self.run_id
+            );
         }
-        let check = format!(
-            "\nif not string.find(redis.call('INFO','server'),'run_id:{}',1,true) then \
-             return redis.error_reply('NOSCRIPT The script is for another process') end ",
-            self.run_id
-        );
+        if self.lacks_set_options {
+            prelude += include_str!("scripts/lib/redis_6_0.lua");
+        }
         // The first line is a comment.
-        script.replacen('\n', &check, 1)
+        script.replacen('\n', &prelude, 1)
     }
 
     pub(super) fn identity(&self) -> Identity {
@@ -164,7 +171,7 @@ fn unsupported(detail: impl Into<String>) -> Failure {
 
 fn missing(name: &str) -> Failure {
     let detail =
-        format!("the server's INFO has no usable {name}; is it Redis or Valkey, version 6.2 or later?");
+        format!("the server's INFO has no usable {name}; is it Redis or Valkey, version 6.0 or later?");
     Failure::new(NodeErrorKind::Protocol, detail)
 }
 
@@ -194,16 +201,26 @@ mod tests {
     }
 
     #[test]
-    fn a_master_from_6_2_on_can_be_a_node() {
-        for version in ["6.2.0", "7.0.15", "7.2.4", "10.0.0-rc1", "255.255.255"] {
+    fn a_master_from_6_0_on_can_be_a_node() {
+        for version in ["6.0.16", "6.2.0", "7.0.15", "7.2.4", "10.0.0-rc1", "255.255.255"] {
             let judged = Server::judge(&server(version), MASTER).unwrap();
             let (run_id, history) = ("0a1b".to_owned(), "77aa".to_owned());
             let uptime = Duration::from_secs(7);
             let version = version.to_owned();
-            let (is_member, was_promoted, shares_scripts) = (false, false, version == "6.2.0");
+            let (is_member, was_promoted, shares_scripts) = (false, false, version.starts_with('6'));
+            let lacks_set_options = version == "6.0.16";
             assert_eq!(
                 judged,
-                Server { run_id, version, history, was_promoted, is_member, shares_scripts, uptime }
+                Server {
+                    run_id,
+                    version,
+                    history,
+                    was_promoted,
+                    is_member,
+                    shares_scripts,
+                    lacks_set_options,
+                    uptime
+                }
             );
         }
     }
@@ -223,7 +240,7 @@ mod tests {
         assert_eq!(bound("7.0.0"), "-- redlock\nreturn 1");
         let old = bound("6.2.5");
         assert!(old.starts_with("-- redlock\nif not ") && old.contains("'run_id:0a1b'"), "{old}");
-        assert!(old.ends_with(" end return 1"), "{old}");
+        assert!(old.ends_with("process') end\nreturn 1"), "{old}");
     }
 
     #[test]
@@ -234,7 +251,7 @@ mod tests {
 
     #[test]
     fn an_old_server_is_refused_by_its_version() {
-        for version in ["6.0.16", "5.0.14", "x", "6", "6.x"] {
+        for version in ["5.9.103", "5.0.14", "x", "6", "6.x"] {
             let failure = Server::judge(&server(version), MASTER).unwrap_err();
             assert_eq!(failure.kind, NodeErrorKind::Unsupported);
             assert!(failure.detail.contains(version), "{}", failure.detail);

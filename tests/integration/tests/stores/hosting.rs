@@ -2,6 +2,7 @@
 
 mod imitation;
 mod lua;
+mod redis_6_0;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,18 +10,16 @@ use std::time::Duration;
 
 use futures::executor::block_on;
 use futures::future::{join, try_join_all};
-use redlock::backend::redis::RedisNode;
 use redlock::config::Config;
 use redlock::node::{Node, QueuePlace, RefusalReason, Ticket};
 use redlock::preflight::Severity;
-use redlock::testing::real_env;
 use redlock::testing::servers::{RedisCluster, RedisSentinels};
-use redlock::{Locks, LocksBuilder, Protections};
+use redlock::{Locks, LocksBuilder};
 use redlock_testkit::asking::{acquisition, is_granted, name, refusal};
 use redlock_testkit::support::eventually;
 
 use Expected::{Refused, Works};
-use imitation::{REDIS, Service};
+use imitation::{REDIS, REDIS_6_0, Service, connect};
 
 const ELASTICACHE: Service = Service { unknown_commands: &["CONFIG"], policy: "volatile-lru", ..REDIS };
 const CLUSTER: Service = Service { is_cluster: true, policy: "noeviction", ..ELASTICACHE };
@@ -32,6 +31,12 @@ const REDIS_CLOUD: Service = Service {
 };
 const AZURE_MANAGED: Service =
     Service { info: &[("master_replid", ""), ("maxmemory", "")], is_sharded: true, ..REDIS_CLOUD };
+const AZURE_CACHE: Service = Service {
+    info: &[("redis_version", "6.0.14"), ("master_replid", ""), ("master_replid2", ""), ("aof_enabled", "")],
+    unknown_commands: &["CONFIG", "ACL"],
+    is_6_0: true,
+    ..ELASTICACHE
+};
 const UPSTASH: Service = Service { info: &[("run_id", "")], ..REDIS };
 const DRAGONFLY: Service = Service { has_numeric_time: true, ..UPSTASH };
 
@@ -65,8 +70,12 @@ cases! {
     memorydb_works: Service { info: UPSTASH.info, ..CLUSTER }, "cluster = true" => Works("no run_id");
     elasticache_serverless_is_refused:
         Service { forbidden_in_scripts: "TIME", ..CLUSTER }, "cluster = true" => Refused("need TIME");
-    azure_cache_is_too_old:
-        Service { info: &[("redis_version", "6.0.14")], ..ELASTICACHE }, "" => Refused("6.2 or later");
+    redis_5_is_refused: Service { info: &[("redis_version", "5.0.14")], ..REDIS }, "" => Refused("6.0 or later");
+    redis_6_0_works: REDIS_6_0, GUARD => Works("6.0.16");
+    azure_cache_is_refused_as_delivered: AZURE_CACHE, "" => Refused("volatile-lru");
+    azure_cache_is_refused_with_the_guard: AZURE_CACHE, GUARD => Refused("restartGuard = false");
+    azure_cache_works_with_noeviction:
+        Service { policy: "noeviction", ..AZURE_CACHE }, "" => Works("no master_replid");
     azure_managed_is_refused_as_delivered: AZURE_MANAGED, "" => Refused("volatile-lru");
     azure_managed_works_with_eviction_allowed: AZURE_MANAGED, "allowEviction = true" => Works("second holder");
     redis_cloud_works_without_the_guard: REDIS_CLOUD, "" => Works("does not report its eviction policy");
@@ -105,9 +114,7 @@ fn permit_ignores_the_queue_only_behind_a_sharding_proxy() {
         [(UPSTASH, 0, 1), (Service { is_sharded: true, ..UPSTASH }, 0, 0), (with_ids, 1, 0)]
     {
         let imitation = service.start();
-        let config = imitation.config().restart_guard(false);
-        let node = RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap();
-        block_on(Arc::clone(&node).probe()).unwrap();
+        let node = connect(imitation.config().restart_guard(false));
         let [permit, queue] = [0, 1].map(|slot| name("s").with_slot(slot).unwrap());
         let ask = |owner| {
             let mut request = acquisition("s", owner, 60_000);

@@ -31,7 +31,7 @@ pub(super) enum May {
 pub(super) struct Checked {
     /// The error reply to a write that would have changed nothing.
     pub(super) refusal: Option<String>,
-    /// In the order of the commands; `None`: it cannot tell (Redis 6.2).
+    /// In the order of the commands; `None`: it cannot tell (Redis 6).
     pub(super) may: Option<Vec<May>>,
 }
 

@@ -125,7 +125,7 @@ impl Judgement<'_> {
                 let setting = refusing_setting(text).map(str::to_owned);
                 self.found.push(FindingKind::RefusesWrites { reason: text.to_owned(), setting });
             }
-            // INFO has this line only while the setting is in force. Redis 6.2 lets scripts write all the
+            // INFO has this line only while the setting is in force. Redis 6 lets scripts write all the
             // same.
             None if self.number("min_slaves_good_slaves") == Some(0) => {
                 self.found.push(FindingKind::LacksReplicas { setting: NEEDED_REPLICAS.to_owned() });
@@ -210,7 +210,7 @@ impl Judgement<'_> {
         }
     }
 
-    /// Redis 6.2 does not count what it received as a replica. Only a setting shows there whether a replica
+    /// Redis 6 does not count what it received as a replica. Only a setting shows there whether a replica
     /// was attached.
     fn replicas(&mut self, readings: &Readings, client: &Client<'_>) {
         if client.has_guard

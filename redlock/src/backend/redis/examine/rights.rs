@@ -101,7 +101,7 @@ pub(super) fn may_ask(
 }
 
 fn cannot_tell() -> Unread {
-    Unread::new("Redis 6.2 cannot test permissions, and would record a refusal in its ACL LOG")
+    Unread::new("Redis 6 cannot test permissions, and would record a refusal in its ACL LOG")
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ const CLAIM_TTL_MILLIS: i64 = 3_000;
 pub(super) async fn watch(core: &Core) -> Infallible {
     let env = &*core.env;
     let client = random_number(env);
-    // The number of forks before this watcher's latest signature.
+    // The last fork before this watcher's latest signature.
     let mut signed_after = None;
     loop {
         let session =
@@ -38,10 +38,10 @@ pub(super) async fn watch(core: &Core) -> Infallible {
         match session {
             Ok(session) if claim(&session, client).await == Ok(true) => {
                 while env.now() < next_claim {
-                    let forks = count_forks(&session).await;
-                    if forks.is_some() && forks != signed_after {
+                    let fork = latest_fork(&session).await;
+                    if fork.is_some() && fork != signed_after {
                         sign(&session.connection, &session.server).await;
-                        signed_after = forks;
+                        signed_after = fork;
                     }
                     env.sleep_until(next_multiple(env.now(), POLL_INTERVAL)).await;
                 }
@@ -70,8 +70,10 @@ async fn claim(session: &Session, client: u64) -> Result<bool, Failure> {
     session.connection.command("SET", arguments).await.map(|_| true)
 }
 
-/// Snapshots count too. Redis 6.2 has no counter for rewrites alone.
-async fn count_forks(session: &Session) -> Option<u64> {
+/// A number that changes with each fork. Snapshots count too, because Redis 6 has no counter for rewrites alone.
+/// Redis 6.0 counts no forks, but two rarely take the same number of microseconds.
+async fn latest_fork(session: &Session) -> Option<u64> {
     let stats = session.connection.command("INFO", vec!["stats".into()]).await.ok()?;
-    field(reply::text(&stats)?, "total_forks")?.parse().ok()
+    let stats = reply::text(&stats)?;
+    field(stats, "total_forks").or(field(stats, "latest_fork_usec"))?.parse().ok()
 }

@@ -87,14 +87,14 @@ fn a_password_that_is_wrong_on_one_node_names_that_node_and_no_password() {
 #[test]
 fn a_server_that_is_too_old_is_refused_by_its_version() {
     let fleet = RedisFleet::start(2).unwrap();
-    let (old, info) = (HostileServer::before(fleet.server(1)), "redis_version:6.0.16\r\nrole:master\r\n");
+    let (old, info) = (HostileServer::before(fleet.server(1)), "redis_version:5.0.14\r\nrole:master\r\n");
     let info = format!("{info}run_id:{}\r\n", "0a".repeat(20));
     old.on("INFO SERVER", Deed::Replace(format!("${}\r\n{info}\r\n", info.len()).into_bytes()));
     let error = refused(urls([&fleet.server(0).url(), &old.url()]));
     let BuildError::Misconfigured { nodes } = &error else { panic!("{error}") };
     assert_eq!((nodes.len(), nodes[0].kind), (1, NodeErrorKind::Unsupported), "{error}");
     let text = error.to_string();
-    assert!(text.contains("6.0.16") && text.contains("6.2"), "{text}");
+    assert!(text.contains("5.0.14") && text.contains("6.0"), "{text}");
 }
 
 #[test]

@@ -4,8 +4,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::executor::block_on;
 use redlock::Protections;
 use redlock::backend::redis::{RedisConfig, RedisNode};
+use redlock::node::Node;
 use redlock::testing::conformance::{self, Report, Subject};
 use redlock::testing::real_env;
 use redlock::testing::servers::{RedisCluster, RedisServer, Reply};
@@ -24,6 +26,8 @@ pub(super) struct Service {
     /// A command, or the library `cmsgpack`.
     pub(super) forbidden_in_scripts: &'static str,
     pub(super) has_numeric_time: bool,
+    /// SET lacks PXAT and GET, and HELLO needs a permission.
+    pub(super) is_6_0: bool,
     /// Scripts are recorded by `record.lua` instead of being restricted.
     pub(super) is_recorded: bool,
 }
@@ -36,8 +40,12 @@ pub(super) const REDIS: Service = Service {
     info: &[],
     forbidden_in_scripts: "",
     has_numeric_time: false,
+    is_6_0: false,
     is_recorded: false,
 };
+
+pub(super) const REDIS_6_0: Service =
+    Service { info: &[("redis_version", "6.0.16"), ("total_forks", "")], is_6_0: true, ..REDIS };
 
 enum Backing {
     Single(Box<RedisServer>),
@@ -121,6 +129,10 @@ impl Service {
                 let mut hashes = hashes.lock().unwrap();
                 bulk(hashes.entry(script.to_owned()).or_insert_with(|| load().text().unwrap().to_owned()))
             }
+            ["HELLO", ..] if self.is_6_0 && !may_say_hello(server) => {
+                "-NOPERM this user has no permissions to run the 'hello' command or its subcommand\r\n"
+                    .to_owned()
+            }
             ["CLUSTER", "SLOTS"] if self.is_cluster => {
                 format!("*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n{}:{port}\r\n", bulk("127.0.0.1"))
             }
@@ -138,8 +150,9 @@ impl Service {
             let function = format!("local function script(redis, cmsgpack)\n{script}\nend");
             return [&source, &function, include_str!("record.lua")].join("\n");
         }
-        let Self { forbidden_in_scripts, is_sharded, .. } = self;
-        let settings = format!("local FORBIDDEN, IS_SHARDED = '{forbidden_in_scripts}', {is_sharded}");
+        let Self { forbidden_in_scripts, is_sharded, is_6_0, .. } = self;
+        let settings =
+            format!("local FORBIDDEN, IS_SHARDED, IS_6_0 = '{forbidden_in_scripts}', {is_sharded}, {is_6_0}");
         [&settings, include_str!("restricted.lua"), script].join("\n")
     }
 
@@ -149,4 +162,15 @@ impl Service {
         let added = added.map(|(field, value)| format!("{field}:{value}\r\n"));
         info.lines().filter(is_kept).map(|line| format!("{line}\r\n")).chain(added).collect()
     }
+}
+
+/// Whether the rule of the lock's user includes HELLO.
+fn may_say_hello(server: &RedisServer) -> bool {
+    server.command(&["ACL", "GETUSER", "locker"]).unwrap().texts().iter().any(|rule| rule.contains("+hello"))
+}
+
+pub(super) fn connect(config: RedisConfig) -> Arc<RedisNode> {
+    let node = RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap();
+    block_on(Arc::clone(&node).probe()).unwrap();
+    node
 }

@@ -11,28 +11,29 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use futures::FutureExt;
 use futures::executor::block_on;
 use futures::future::{join, join_all};
-use redlock::backend::redis::{RedisConfig, RedisNode};
+use redlock::Locks;
+use redlock::backend::redis::RedisNode;
 use redlock::node::{
     AcquireRequest, Blocker, Fence, Incarnation, LockMode, Mark, MarkRequest, Node, NodeSetConfig,
     QueuePlace, ReaderEntry, Ticket,
 };
-use redlock::testing::real_env;
-use redlock::{Locks, Protections};
 use redlock_testkit::asking::{RETENTION, acquire, acquisition, extension, is_granted, look, millis, name};
 use redlock_testkit::support::eventually;
 
-use super::imitation::{Imitation, REDIS, Service};
+use super::imitation::{Imitation, REDIS, REDIS_6_0, Service, connect};
 
 const RECORDED: Service = Service { is_recorded: true, ..REDIS };
 
 #[test]
 fn scripts_do_the_same_in_lua_5_4() {
-    let (usual, rare) = (RECORDED.start(), RECORDED.start());
+    let [usual, rare, old] =
+        [RECORDED, RECORDED, Service { is_recorded: true, ..REDIS_6_0 }].map(Service::start);
     // Other tests judge these replies.
     usual.conformance();
     run_rare_paths(&rare);
+    run_set_options(&old);
 
-    let executed = replay(&[usual, rare]);
+    let executed = replay(&[usual, rare, old]);
     let backend = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../redlock/src/backend/redis");
     let files = lua_files(&backend);
     assert!(!files.is_empty());
@@ -114,10 +115,10 @@ fn run_rare_paths(imitation: &Imitation) {
     connect(imitation.config().trust_aof(true));
 }
 
-fn connect(config: RedisConfig) -> Arc<RedisNode> {
-    let node = RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap();
-    block_on(Arc::clone(&node).probe()).unwrap();
-    node
+/// Reaches the lines for Redis 6.0.
+fn run_set_options(imitation: &Imitation) {
+    let node = connect(imitation.config().restart_guard(false));
+    propose_used_token(imitation, &node, LockMode::Shared);
 }
 
 fn request(lock: &str, owner: u8, mode: LockMode) -> AcquireRequest {

@@ -1,4 +1,4 @@
--- Goes before a script, and applies a service's restrictions to it. FORBIDDEN and IS_SHARDED are set above.
+-- Goes before a script, and applies a service's restrictions to it. The constants are set above.
 if #KEYS == 0 then return redis.error_reply('ERR Lua scripts without any input keys are not supported') end
 
 local function hash_tag(key) return string.match(key, '{(.-)}') or key end
@@ -15,6 +15,9 @@ local function restrict(call)
         if command == FORBIDDEN then error('This Redis command is not allowed from script') end
         local key = command ~= 'INFO' and ...
         if key and not is_declared[key] then error('script tried accessing undeclared key ' .. key) end
+        for _, option in ipairs(IS_6_0 and command == 'SET' and {select(3, ...)} or {}) do
+            if option == 'PXAT' or option == 'GET' then return call('SET', key, '', 'UNKNOWN') end
+        end
         return call(command, ...)
     end
 end

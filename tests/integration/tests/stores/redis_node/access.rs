@@ -15,7 +15,7 @@ fn a_probe_says_which_process_it_is_and_of_which_version(redis: RedisKind) {
     let (version, run_id) = (identity.version.unwrap(), identity.instance.unwrap());
     let expected = match redis {
         RedisKind::Installed => "",
-        RedisKind::Redis6_2 => "6.2.",
+        RedisKind::Redis6_2 => "6.",
         RedisKind::Redis8_8 => "8.8.",
         RedisKind::Valkey9_1 => "9.1.",
     };

@@ -79,6 +79,8 @@ fn in_preflights_words(right: &str) -> String {
 
 /// Without it locks work as well.
 const FOR_THE_LOG: &str = "+client|id";
+/// `hosting::redis_6_0` shows that it is needed.
+const FOR_REDIS_6_0: &str = "+hello";
 
 on_every_redis!(
     the_documented_rights_are_enough_and_nothing_is_asked_for_beyond_them,
@@ -103,7 +105,7 @@ fn without_any_one_of_the_documented_rights_an_error_names_it(redis: RedisKind) 
     let server = redis.options().start().unwrap();
     for config in settings() {
         let rule = config.acl_rule();
-        for right in rule.split(' ') {
+        for right in rule.split(' ').filter(|right| *right != FOR_REDIS_6_0) {
             allow(&server, rule.split(' ').filter(|other| *other != right));
             server.command(&["FLUSHALL"]).unwrap();
             let used = use_everything(&as_user(&config, &server));
@@ -123,8 +125,10 @@ fn preflight_names_the_missing_right_alone(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     for config in settings() {
         let rule = config.acl_rule();
-        // Waiters poll without the second.
-        for right in rule.split(' ').filter(|right| ![FOR_THE_LOG, "+client|tracking"].contains(right)) {
+        // Waiters poll without the last two.
+        for right in
+            rule.split(' ').filter(|right| ![FOR_THE_LOG, FOR_REDIS_6_0, "+client|tracking"].contains(right))
+        {
             allow(&server, rule.split(' ').filter(|other| *other != right));
             match missing(&as_user(&config, &server)) {
                 // It cannot tell.
