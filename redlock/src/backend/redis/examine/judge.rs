@@ -125,8 +125,8 @@ impl Judgement<'_> {
                 let setting = refusing_setting(text).map(str::to_owned);
                 self.found.push(FindingKind::RefusesWrites { reason: text.to_owned(), setting });
             }
-            // INFO has this line only while the setting is in force. Redis 6 lets scripts write all the
-            // same.
+            // INFO has this line only while the setting is in force. Early releases of Redis 6 let scripts
+            // write all the same.
             None if self.number("min_slaves_good_slaves") == Some(0) => {
                 self.found.push(FindingKind::LacksReplicas { setting: NEEDED_REPLICAS.to_owned() });
             }

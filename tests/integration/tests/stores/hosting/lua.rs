@@ -10,14 +10,16 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::FutureExt;
 use futures::executor::block_on;
-use futures::future::{join, join_all};
+use futures::future::join;
 use redlock::Locks;
 use redlock::backend::redis::RedisNode;
 use redlock::node::{
     AcquireRequest, Blocker, Fence, Incarnation, LockMode, Mark, MarkRequest, Node, NodeSetConfig,
-    QueuePlace, ReaderEntry, Ticket,
+    QueuePlace, ReaderEntry, ReleaseRequest, Ticket,
 };
-use redlock_testkit::asking::{RETENTION, acquire, acquisition, extension, is_granted, look, millis, name};
+use redlock_testkit::asking::{
+    RETENTION, acquire, acquisition, extend, extension, is_granted, look, millis, name, owner, raise,
+};
 use redlock_testkit::support::eventually;
 
 use super::imitation::{Imitation, REDIS, REDIS_6_0, Service, connect};
@@ -77,8 +79,8 @@ fn lua_files(folder: &Path) -> Vec<PathBuf> {
 /// The code of a line, unless Lua has no instruction for it.
 fn statement(line: &str) -> Option<&str> {
     let code = line.trim().split("-- ").next()?.trim_end();
-    let is_declaration =
-        code.starts_with("local function ") || code.starts_with("local ") && !code.contains('=');
+    let is_declaration = ["local function ", "return function"].iter().any(|start| code.starts_with(start))
+        || code.starts_with("local ") && !code.contains('=');
     Some(code).filter(|code| !is_declaration && !["", "--", "end", "else"].contains(code))
 }
 
@@ -105,7 +107,8 @@ fn run_rare_paths(imitation: &Imitation) {
     }
     block_on(Arc::clone(&node).examine()).unwrap();
     block_on(Arc::clone(&node).swap_roster(Vec::new(), b"roster".into())).unwrap();
-    fill_queue(&node);
+    send_alone(imitation, &node);
+    fill_queue(imitation, &node);
     fill_shared_lock(imitation, &node);
     release_and_leave(imitation);
     for (setting, value) in [("appendonly", "yes"), ("appendfsync", "always")] {
@@ -127,9 +130,13 @@ fn request(lock: &str, owner: u8, mode: LockMode) -> AcquireRequest {
     request
 }
 
+/// The server's time in microseconds.
+fn now() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros().try_into().unwrap()
+}
+
 /// Makes the fast path undo its writes. It is taken only for a token within a second of the server's time.
 fn propose_used_token(imitation: &Imitation, node: &Arc<RedisNode>, mode: LockMode) {
-    let now = || u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros()).unwrap();
     eventually("a request arrives in time", || {
         let (sent, mut request) = (now(), request("used", 1, mode));
         imitation.server().command(&["DEL", "redlock:used"]).unwrap();
@@ -140,18 +147,28 @@ fn propose_used_token(imitation: &Imitation, node: &Arc<RedisNode>, mode: LockMo
     });
 }
 
+/// The conformance suite may have sent these only in batches. A damaged counter makes some of them fail.
+fn send_alone(imitation: &Imitation, node: &Arc<RedisNode>) {
+    imitation.server().command(&["SET", "#redlock:aux:{redlock:alone}", "no number"]).unwrap();
+    assert!(is_granted(&acquire(node, "alone", 1, 60_000)));
+    assert!(is_granted(&extend(node, "alone", 1, 60_000)));
+    raise(node, "alone", 1, 1).unwrap_err();
+    for mode in [LockMode::Shared, LockMode::Exclusive] {
+        let mut request = ReleaseRequest::new(name("alone"), owner(1), None);
+        request.mode = mode;
+        block_on(Arc::clone(node).release(request)).unwrap();
+    }
+}
+
 /// Lists three tickets behind a full queue, and removes them.
-fn fill_queue(node: &Arc<RedisNode>) {
+fn fill_queue(imitation: &Imitation, node: &Arc<RedisNode>) {
     let place = |rank: usize| QueuePlace::new(name("queue"), Ticket::new(rank as u64, 0));
     let behind = [100, 102, 101].map(place);
-    assert!(is_granted(&acquire(node, "queue", 1, 60_000)));
     eventually("the tickets are listed before the entries expire", || {
-        let entries = (0..QueuePlace::MAX_ENTRIES).map(|rank| {
-            let mut request = request("queue", 2, LockMode::Exclusive);
-            request.place = Some(place(rank));
-            Arc::clone(node).acquire(request)
-        });
-        block_on(join_all(entries));
+        let ends = now() / 1_000 + 1_900;
+        let entry = |rank| format!("{}{ends}?", place(rank).ticket.as_bytes().escape_ascii());
+        let entries: String = (0..QueuePlace::MAX_ENTRIES).map(entry).collect();
+        imitation.server().command(&["SET", "#redlock:aux:queue:{redlock:queue}", &entries]).unwrap();
         for place in &behind {
             drop(block_on(Arc::clone(node).watch_blocker(Blocker::FullQueue(place.clone()))).unwrap());
         }
@@ -162,13 +179,18 @@ fn fill_queue(node: &Arc<RedisNode>) {
 
 /// Asks beyond the limit of readers. Then renews one as after a move to another clock, and on a full server.
 fn fill_shared_lock(imitation: &Imitation, node: &Arc<RedisNode>) {
-    let owners = (0..=ReaderEntry::MAX_PER_NAME as u8).chain([0]);
-    block_on(join_all(
-        owners.map(|owner| Arc::clone(node).acquire(request("full", owner, LockMode::Shared))),
-    ));
+    let ends = (now() / 1_000 + 60_000).to_string();
+    let readers =
+        (1..=ReaderEntry::MAX_PER_NAME as u8).map(|number| format!("{} {ends} \n", owner(number).to_hex()));
+    let value = format!("{:63}\n{}", "#redlock:shared:1", readers.collect::<String>());
+    imitation.server().command(&["SET", "redlock:full", &value, "PXAT", &ends]).unwrap();
+    for (reader, has_entry) in [(200, false), (1, true)] {
+        let reply = block_on(Arc::clone(node).acquire(request("full", reader, LockMode::Shared)));
+        assert_eq!(is_granted(&reply), has_entry, "{reply:?}");
+    }
     for command in [&["PEXPIRE", "redlock:full", "90000"][..], &["CONFIG", "SET", "maxmemory", "1"]] {
         imitation.server().command(command).unwrap();
-        let mut renewal = extension("full", 0, 60_000);
+        let mut renewal = extension("full", 1, 60_000);
         renewal.mode = LockMode::Shared;
         assert!(is_granted(&block_on(Arc::clone(node).extend(renewal))));
     }
@@ -177,7 +199,7 @@ fn fill_shared_lock(imitation: &Imitation, node: &Arc<RedisNode>) {
 
 /// Releases a lock that was waited for: alone, and in a batch.
 fn release_and_leave(imitation: &Imitation) {
-    for backlog in [0, 400] {
+    for backlog in [0, 140] {
         let node = connect(imitation.config().restart_guard(false));
         let builder = Locks::builder().node(node.clone()).restart_guard(false);
         let locks = block_on(builder.ttl(millis(60_000)).node_timeout(millis(20_000)).build()).unwrap();
@@ -191,7 +213,9 @@ fn release_and_leave(imitation: &Imitation) {
         });
         imitation.server().pause().unwrap();
         for _ in 0..backlog {
-            Arc::clone(&node).inspect(name(&lock)).now_or_never();
+            Arc::clone(&node).acquire(request("busy", 1, LockMode::Exclusive)).now_or_never();
+            Arc::clone(&node).extend(extension("busy", 1, 60_000)).now_or_never();
+            Arc::clone(&node).release(ReleaseRequest::new(name("busy"), owner(1), None)).now_or_never();
         }
         let (released, ()) = block_on(join(guard.release(), async { imitation.server().resume().unwrap() }));
         released.unwrap();

@@ -19,7 +19,8 @@ fn wakeups_need_hello() {
     let config = imitation.config().restart_guard(false).login("locker", "pw");
     let watch = |change| {
         imitation.server().command(&["ACL", "SETUSER", "locker", change]).unwrap();
-        block_on(connect(config.clone()).watch(name("a"))).map(drop)
+        let node = connect(config.clone());
+        block_on(Arc::clone(&node).watch(name("a"))).map(drop)
     };
     watch(">pw").unwrap();
     let error = watch("-hello").unwrap_err();
