@@ -15,6 +15,8 @@ const MAX_WORD: usize = 28;
 const MAX_COMMAND: usize = 60;
 const MAX_REPLY: usize = 12;
 const MAX_SCRIPT: usize = 300;
+/// The number of scripts that are printed.
+const MAX_SCRIPTS: usize = 4;
 
 pub(super) fn write(f: &mut fmt::Formatter<'_>, explanation: &Explanation) -> fmt::Result {
     let Explanation { cause, notes, faults, blocking_keys, steps, scripts } = explanation;
@@ -41,7 +43,10 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, explanation: &Explanation) -> fm
     if !scripts.is_empty() {
         writeln!(f)?;
     }
-    scripts.iter().try_for_each(|script| list(f, &script.name, [shorten(&script.source, MAX_SCRIPT)]))
+    for script in scripts.iter().take(MAX_SCRIPTS) {
+        list(f, &script.name, [shorten(&script.source, MAX_SCRIPT)])?;
+    }
+    list(f, "", (scripts.len() > MAX_SCRIPTS).then_some("the report has the other scripts"))
 }
 
 fn list(
