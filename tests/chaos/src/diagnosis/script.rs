@@ -274,7 +274,7 @@ mod tests {
                  redis.call('hincrby', KEYS[1], ARGV[1], 1); redis.call('pexpire', KEYS[1], ARGV[2]); return nil end",
                 Effect::Create(ttl), me(), true,
             ),
-            ("redis.call('set', KEYS[1], ARGV[1], unpack(options))", Effect::Unknown, me(), false),
+            ("redis.call('set', KEYS[1], ARGV[1], unpack(options))", Effect::Unknown, None, false),
         ];
         for (source, expected, value, checks_owner) in cases {
             assert_eq!(effect(source), Some((expected, value, checks_owner)), "{source}");
