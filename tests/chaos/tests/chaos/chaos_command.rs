@@ -172,7 +172,7 @@ fn what_cannot_be_done_is_said_and_nothing_is_started() {
         (&["--faults", "earthquake"][..], "expected one of kill"),
         (
             &["--fleet", "elsewhere"],
-            "expected one of process, docker, memcached, etcd, zookeeper, file, or URLs",
+            "expected one of process, docker, sentinel, memcached, etcd, zookeeper, file, or URLs",
         ),
         (&["--faults", "stall"], "the fault `stall` needs a PROGRAM"),
         (&["--fleet", "file", "--nodes", "2"], "expected --nodes 1"),
