@@ -17,6 +17,7 @@ use crate::fault::{ClientControl, Refusals, Scope};
 use crate::fleet;
 use crate::history::{Event, History, ProgramRun, RunEvent, Workload};
 use crate::program::{Copies, DockerRun, Invocation, Launcher, Sampler, time_to_stop};
+use crate::text::readable;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The faults begin this long after the first sign of life, even if some clients have shown none.
@@ -114,10 +115,13 @@ impl Program<'_> {
                     0 => &format!("connect to {}", self.servers()),
                     _ => "send `enter NAME` to CHAOS_REPORT and wait for `ok`; otherwise use --check",
                 };
-                let timeout = format_duration(options.timeout);
-                return Err(self
-                    .explain(&format!("no hold within {timeout}: the program must {expected}"))
-                    .into());
+                let (timeout, starved) = (format_duration(options.timeout), self.copies.starved_time(0));
+                let mut problem = format!("no hold within {timeout}: the program must {expected}");
+                if starved > options.timeout / 5 {
+                    let starved = readable(starved);
+                    problem += &format!("\nThe machine is overloaded: client 0 waited {starved} for a CPU.");
+                }
+                return Err(self.explain(&problem).into());
             }
             thread::sleep(POLL_INTERVAL);
         }

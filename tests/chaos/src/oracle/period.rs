@@ -1,8 +1,8 @@
 //! A job starts at most once in the period of `--once-per`.
 //!
 //! The period begins with the acquire, but the tool sees only the later `enter`. So the earlier start may be older by
-//! a TTL, by a fault that held it up, and by the time that its client waited for a CPU. Holds that begin as late
-//! work are ignored, because they can belong to any earlier period.
+//! a TTL, and by a fault that held it up. Holds that begin as late work are ignored, because they can belong to any
+//! earlier period.
 
 use super::indexed::{Fault, Hold, IndexedHistory, holder};
 use super::{Rule, Violation};
@@ -20,7 +20,7 @@ pub(super) fn violations(run: &Run, indexed: &IndexedHistory<'_>) -> Vec<Violati
     for (name, mut holds) in indexed.by_name() {
         holds.retain(|hold| !hold.shared);
         for (first, next) in holds.iter().zip(holds.iter().skip(1)) {
-            if next.acquired_at - earliest_acquire(run, indexed, first, period) < period - period / DRIFT {
+            if next.acquired_at - earliest_acquire(run, indexed, first) < period - period / DRIFT {
                 violations.push(Violation {
                     rule: Rule::OncePerPeriod,
                     detail: format!(
@@ -40,7 +40,7 @@ pub(super) fn violations(run: &Run, indexed: &IndexedHistory<'_>) -> Vec<Violati
     violations
 }
 
-fn earliest_acquire(run: &Run, indexed: &IndexedHistory<'_>, hold: &Hold<'_>, period: u64) -> u64 {
+fn earliest_acquire(run: &Run, indexed: &IndexedHistory<'_>, hold: &Hold<'_>) -> u64 {
     let (entered, ttl) = (hold.acquired_at, from_millis(run.ttl_millis));
     let held_it_up = |fault: &&Fault<'_>| {
         let affects_client = match fault.target {
@@ -51,6 +51,5 @@ fn earliest_acquire(run: &Run, indexed: &IndexedHistory<'_>, hold: &Hold<'_>, pe
         affects_client && fault.healed_at.is_some_and(|healed| just_before.contains(&healed))
     };
     let unhindered = indexed.faults.iter().filter(held_it_up).map(|fault| fault.at).fold(entered, u64::min);
-    let starved = indexed.starved_time(hold.client, entered.saturating_sub(period), entered);
-    unhindered.saturating_sub(ttl).saturating_sub(starved)
+    unhindered.saturating_sub(ttl)
 }

@@ -21,8 +21,18 @@ pub(super) fn explains(run: &Run, indexed: &IndexedHistory<'_>, violation: &Viol
                     && indexed.starved_time(client, at.saturating_sub(ttl), at) > ttl / 2
             })
         }
+        Rule::OncePerPeriod => delayed_first_start(program, indexed, violation),
         _ => false,
     }
+}
+
+/// Whether the earlier of two starts can have been reported so late that it belongs to the previous period.
+fn delayed_first_start(program: &ProgramRun, indexed: &IndexedHistory<'_>, violation: &Violation) -> bool {
+    let first = indexed.holds.iter().find(|hold| violation.holds.first() == Some(&(hold.client, hold.id)));
+    first.zip(program.once_per_millis).is_some_and(|(first, period)| {
+        let due = violation.span.0.saturating_sub(from_millis(period));
+        indexed.starved_time(first.client, due, first.acquired_at) > first.acquired_at.saturating_sub(due) / 2
+    })
 }
 
 fn prevented_recovery(run: &Run, program: &ProgramRun, indexed: &IndexedHistory<'_>) -> bool {

@@ -99,6 +99,18 @@ impl Copies {
         }
     }
 
+    /// The time that a client has waited for a CPU so far.
+    pub(crate) fn starved_time(&self, of: usize) -> Duration {
+        let starvation = locked(&self.starvation);
+        let waits = starvation.iter().filter_map(|event| match *event {
+            Event::Client { at, client, what: ClientEvent::Starved { from } } if client == of => {
+                Some(at - from)
+            }
+            _ => None,
+        });
+        Duration::from_nanos(waits.sum())
+    }
+
     /// The first malformed report or failed restart.
     pub(crate) fn error(&self) -> Option<String> {
         locked(&self.server.reports).error.clone()

@@ -8,7 +8,7 @@ use super::rules::{hold, pause, program, reported};
 use super::run::{Run, built, status};
 use crate::oracle::forge::Forge;
 
-const OPTIONS: &str = "--for 3m --nodes 1 --clients 2 --ttl 1s --once-per 2s --faults delay";
+const OPTIONS: &str = "--for 3m --nodes 1 --clients 2 --timeout 2m --once-per 4s --faults delay";
 
 /// Two starts with a period of 1,000 and a TTL of 100.
 fn starts(first: u64, next: u64, add_faults: impl FnOnce(&mut Forge)) -> Forge {
@@ -35,7 +35,16 @@ fn a_start_that_was_held_up_belongs_to_an_earlier_time() {
     late_grant(0).assert_good();
     late_grant(1).assert_breaks(Rule::OncePerPeriod);
     starts(2_000, 2_100, |forge| pause(forge, 0, &[(1_000, 1_990)])).assert_good();
-    starts(2_000, 2_700, |forge| forge.is_starved(1_500, 1_800, 0)).assert_good();
+}
+
+#[test]
+fn an_early_start_after_starvation_is_inconclusive() {
+    let starved = |forge: &mut Forge| {
+        (0..5).for_each(|sample| forge.is_starved(1_700 + 50 * sample, 1_740 + 50 * sample, 0));
+        forge.fault(0, FaultKind::Pause, Target::Node(0), Some(3_000));
+    };
+    assert!(starts(2_000, 2_700, starved).verdict().reason().contains("the machine was overloaded"));
+    starts(2_000, 2_100, starved).assert_breaks(Rule::OncePerPeriod);
 }
 
 #[test]
