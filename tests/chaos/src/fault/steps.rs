@@ -16,9 +16,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The longest time between two checks for the end of the run.
 const SLICE: Duration = Duration::from_millis(50);
 
-/// The number of stalls before an acquire in a row. Another client can take the lock first, and so spoil one.
-const ACQUIRE_STALLS: usize = 3;
-/// The time for a release or a reply to pass the proxies.
+/// The most stalls before an acquire in a row. They end when two have let the stalled client enter.
+const ACQUIRE_STALLS: u32 = 6;
+const ACQUIRE_HITS: usize = 2;
+/// The time for a release or a reply to pass the proxies. Each further stall allows more, for a busy machine.
 const ROUND_TRIP: Duration = Duration::from_millis(10);
 
 /// The part of a running schedule that a fault at a step uses.
@@ -65,9 +66,16 @@ impl<'a> Steps<'a> {
         }
         // Without `valid`, the stall would excuse the token.
         if self.injector.clients.reports_tokens() && self.injector.clients.reports_validity() {
-            for _ in 0..ACQUIRE_STALLS {
+            let mut hits = 0;
+            for attempt in 1..=ACQUIRE_STALLS {
+                if hits == ACQUIRE_HITS || player.is_stopped() {
+                    break;
+                }
                 let again = self.with_new_id(planned);
-                self.stall_before_acquire(&again, player);
+                let Some(is_hit) = self.stall_before_acquire(&again, ROUND_TRIP * attempt, player) else {
+                    break;
+                };
+                hits += usize::from(is_hit);
             }
         }
     }
@@ -81,25 +89,33 @@ impl<'a> Steps<'a> {
         Injection { id: self.next_id - 1, ..planned.clone() }
     }
 
-    /// Lets a whole hold of another client pass between an acquire and the commands before it.
-    fn stall_before_acquire(&self, planned: &Injection, player: &mut dyn Player) {
-        if player.is_stopped() {
-            return;
-        }
-        let patience = self.plan.ttl / 2;
+    /// Lets whole holds of other clients pass between an acquire and the commands before it.
+    ///
+    /// Returns whether they did, and the stalled client entered next. Returns `None` if no client acquires.
+    fn stall_before_acquire(
+        &self,
+        planned: &Injection,
+        round_trip: Duration,
+        player: &mut dyn Player,
+    ) -> Option<bool> {
+        let ttl = self.plan.ttl;
         let trap = self.tracker.arm(Step::Acquire);
-        let Some(caught) = wait(player, Instant::now() + patience, || trap.caught()) else { return };
+        let caught = wait(player, Instant::now() + ttl / 2, || trap.caught())?;
         let figures = Figures::Step(caught.description.clone());
         let injection = Injection { target: Target::Client(caught.client), figures, ..planned.clone() };
         player.begin(&injection);
         // The next holder may have begun its attempt before the stalled client.
         let is_overtaken = || self.tracker.entries_since(&caught) >= 2 && self.tracker.is_free();
-        wait(player, caught.at + patience, || is_overtaken().then_some(()));
-        thread::sleep(ROUND_TRIP);
+        wait(player, caught.at + ttl * 3 / 4, || is_overtaken().then_some(()));
+        thread::sleep(round_trip);
+        let overtakers = self.tracker.entries_since(&caught);
         drop(trap);
         // The client's timeout may be over, so its replies must be waiting when it resumes.
-        thread::sleep(ROUND_TRIP);
+        thread::sleep(round_trip);
         player.end(&injection);
+        let next_holder =
+            || self.tracker.last_holder().filter(|_| self.tracker.entries_since(&caught) > overtakers);
+        Some(wait(player, Instant::now() + ttl / 4, next_holder) == Some(caught.client) && overtakers >= 2)
     }
 
     /// Returns the role of the message at which a client was caught.

@@ -81,6 +81,7 @@ impl Tracker {
             before_enter,
             keys_have_names: false,
             renewals: 0,
+            last_holder: None,
             trap,
         })))
     }
@@ -106,6 +107,10 @@ impl Tracker {
     /// The number of holds of the lock that have begun since a client was caught.
     pub(super) fn entries_since(&self, caught: &Caught) -> usize {
         locked(&self.0).entries_of(caught.lock.as_ref()) - caught.entries
+    }
+
+    pub(super) fn last_holder(&self) -> Option<usize> {
+        locked(&self.0).last_holder
     }
 
     /// Whether no hold is open.
@@ -162,6 +167,8 @@ struct State {
     keys_have_names: bool,
     /// The number of replies that have confirmed a renewal.
     renewals: usize,
+    /// The client of the last `enter`.
+    last_holder: Option<usize>,
     trap: TrapState,
 }
 
@@ -192,6 +199,7 @@ impl State {
             return;
         }
         client.holds += 1;
+        self.last_holder = Some(holder.client);
         // Before the first report of a name, commands for other keys cannot be told apart.
         let is_known = self.entries.contains_key(&holder.name);
         for (node, recent) in client.nodes.iter_mut().zip(&mut self.before_enter) {
