@@ -85,7 +85,12 @@ impl<'a> Session<'a> {
         if !options.uses_existing_servers() {
             // New nodes have no locks, so they need no quarantine.
             let addresses = fleet::direct_addresses(&*session.fleet);
-            let config = Config::from_file(session.write_config("init", &addresses)?)?;
+            let path = session.write_config("init", &addresses)?;
+            if protocol == Protocol::Resp {
+                // The default is too short for an overloaded machine.
+                fs::write(&path, fs::read_to_string(&path)? + "connectTimeout = \"30s\"\n")?;
+            }
+            let config = Config::from_file(path)?;
             let locks = block_on(config.into_builder()?.init())?;
             let granularities = locks.nodes().iter().map(|node| node.abilities().ttl_granularity);
             session.plan.store.granularity = granularities.max().unwrap_or_default();

@@ -110,7 +110,7 @@ pub fn schedule(plan: &Plan) -> Vec<Injection> {
     }
     place_at_steps(&at_steps, is_mixed, plan, &limits, &mut draw, &mut injections);
     if kinds.contains(&FaultKind::Partition) && plan.nodes > 1 && plan.clients > 1 {
-        place_splits(wanted(plan) / kinds.len() / 2, plan, &limits, &mut draw, &mut injections);
+        place_splits(wanted(plan) / kinds.len() * 2 / 3, plan, &limits, &mut draw, &mut injections);
     }
     // Paused holders cause the late writes that test fencing, so they keep their share among many kinds.
     let extra_pauses = if kinds.contains(&FaultKind::ClientPause) { kinds.len() / 6 } else { 0 };
