@@ -30,11 +30,11 @@ missed! {
     mixed ["Forget"]: marker_check 100 @ 5 quarantine 100 @ 5 quarantine_from_marker 100 @ 5;
     mixed ["BadNetwork"]: stale_deadline 100 @ 8 fence_once 100 @ 13;
     mixed ["BadNetwork", "LongTtl", "Break"]:
-        fresh_owner 200 @ 128 release_unknown 100 @ 128 adopt_stragglers 100 @ 17;
+        fresh_owner 200 @ 913 release_unknown 100 @ 1488 adopt_stragglers 100 @ 17;
     mixed ["PauseRenewing", "Stall"]: validity_check 500 @ 2 extend_in_time 500 @ 2;
-    mixed ["Tasks"]: handoff_hold 100 @ 35 handoff_validity 500 @ 345 handoff_token 100 @ 51 handoff_bound 100 @ 12;
+    mixed ["Tasks"]: handoff_hold 100 @ 0 handoff_validity 500 @ 345 handoff_token 100 @ 51 handoff_bound 100 @ 12;
     mixed ["Elect", "Stall"]: campaign_recheck 500 @ 268;
-    mixed ["Elect", "Partition"]: await_work 100 @ 15 stop_in_time 200 @ 50;
+    mixed ["Elect", "Partition"]: await_work 100 @ 20 stop_in_time 200 @ 50;
     mixed ["TakeoverDelay", "Crash"]: takeover_delay 200 @ 80;
     mixed ["HoldAtLeast"]: at_least 100 @ 10;
     mixed ["Revoke"]: revoke_seen 500 @ 155;
@@ -51,7 +51,7 @@ missed! {
     returns []: returned_server 40 @ 79;
     rates []: drift_allowance 40 @ 99 lost_ahead 10 @ 29;
     deletions []: extend_owner_check 10 @ 39 lost_on_majority 10 @ 39 restore_new_only 100 @ 39;
-    clocks []: never_shorten 100 @ 234 fence_clamp 100 @ 94 clock_guard 100 @ 234 own_clock 300 @ 1424;
+    clocks []: never_shorten 100 @ 164 fence_clamp 100 @ 94 clock_guard 100 @ 374 own_clock 300 @ 3104;
     erosion []: fence_extend 100 @ 34 restore 100 @ 34;
     setback []: fence_floor 100 @ 324;
     absences []: late_admission 40 @ 64 provisional_floor 40 @ 274 near_clocks 40 @ 694;
