@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
 use tokio::sync::watch;
 
 use crate::api::builder::LocksBuilder;
@@ -16,7 +15,7 @@ use crate::engine::core::Core;
 use crate::engine::driver::Driver;
 use crate::engine::look::{self, Holding, ListError, LockView};
 use crate::engine::period::{self, Period, PeriodError};
-use crate::engine::preflight::{self, Criteria, Report};
+use crate::engine::preflight::{Criteria, Report};
 use crate::engine::queries::QuerySize;
 use crate::engine::readiness::{Obstacle, Readiness};
 use crate::engine::revoke::revoke;
@@ -113,26 +112,7 @@ impl Locks {
     /// Cancel safe: a dropped future leaves nothing behind.
     pub fn preflight(&self) -> impl Future<Output = Report> + Send + use<> {
         let core = Arc::clone(&self.core);
-        async move {
-            let driver = &core.driver;
-            let criteria = Criteria::new(driver.quorum, &core.settings);
-            let (env, nodes) = (&driver.env, driver.nodes());
-            let report = if driver.was_left_by_fork() {
-                let failed = (0..nodes.len()).map(|node| Err(driver.left_with_parent(node))).collect();
-                preflight::run_on_probed(env, nodes, failed, criteria).await
-            } else {
-                // On the I/O thread: if the caller polled the replies late, the nodes' clocks would seem wrong.
-                let (runner, nodes) = (Arc::clone(env), nodes.to_vec());
-                let (task, report) =
-                    async move { preflight::run(&runner, &nodes, criteria).await }.remote_handle();
-                env.spawn(Box::pin(task));
-                report.await
-            };
-            match &driver.health {
-                Some(health) => report.hindered_by(health.assess(&**env, nodes).await),
-                None => report,
-            }
-        }
+        async move { core.queries.preflight(Criteria::new(core.driver.quorum, &core.settings)).await }
     }
 
     /// Whether a quorum of nodes would grant a free lock now, and otherwise what prevents it. Made for health
@@ -156,7 +136,7 @@ impl Locks {
     ///
     /// Returns as soon as no further reply could change [`LockView::holder`] or [`LockView::is_free`], at
     /// the latest after [`LocksBuilder::node_timeout`]. To wait for all nodes, use [`LocksBuilder::view`].
-    /// In a burst of more than 64 queries, it first waits for its turn.
+    /// In a burst of more than 16 queries, it first waits for its turn.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     ///

@@ -9,6 +9,7 @@ use tokio::sync::{Notify, watch};
 use crate::engine::coalescing::Coalescer;
 use crate::engine::deadline::before;
 use crate::engine::driver::Driver;
+use crate::engine::feeds::Feeds;
 use crate::engine::holder::HolderInfo;
 use crate::engine::hot_names::HotNames;
 use crate::engine::monitor::NodeMonitor;
@@ -20,6 +21,7 @@ use crate::engine::renewal::Renewal;
 use crate::engine::settings::Settings;
 use crate::engine::surveys::Surveys;
 use crate::engine::throttle::Throttle;
+use crate::id::slot;
 use crate::protocol::RoundLimit;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
@@ -39,6 +41,7 @@ pub(crate) struct Core {
     /// Whether waiters use the wait queue of the nodes.
     pub(crate) has_wait_queue: bool,
     pub(crate) surveys: Arc<Surveys>,
+    pub(crate) feeds: Feeds,
     pub(crate) queries: Queries,
     pub(crate) open_leases: Arc<OpenLeases>,
     closed: AtomicBool,
@@ -58,12 +61,12 @@ impl Core {
         }
         let by = settings.describe_holder.then(|| HolderInfo::of_process(settings.holder_pid()));
         let limit = RoundLimit::new(settings.steps, settings.max_rounds);
-        let surveys = Surveys::new(&driver);
         Arc::new(Self {
             throttle: Throttle::new(Arc::clone(&driver.env), driver.meters.clone(), limit),
             has_wait_queue: settings.wait_queue && driver.has_queue(),
-            queries: Queries::new(&driver, &surveys, settings.max_rounds),
-            surveys,
+            feeds: Feeds::default(),
+            queries: Queries::new(&driver, settings.max_rounds),
+            surveys: Surveys::new(&driver, 2 * slot::MOST),
             driver,
             settings,
             by,

@@ -1,44 +1,50 @@
 //! Bounds the queries that a `Locks` has in flight, so that a burst of them delays no renewal.
 //!
-//! A few run on their callers' tasks. Further ones run in order in the background, where a caller that is not polled
-//! holds up nobody.
+//! A few run on their callers' tasks. Further ones wait in the background, where a caller that is not polled holds up
+//! nobody.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::engine::driver::Driver;
 use crate::engine::look::{LockView, look};
+use crate::engine::preflight::{self, Criteria, Report};
 use crate::engine::queue::{LockKind, QueueKey};
 use crate::engine::surveys::Surveys;
 use crate::id::LockName;
 
 /// The names that are read at a time, on the callers' tasks and again in the background.
-const MAX_NAMES: u32 = 64;
+const MAX_NAMES: u32 = 16;
 
-/// The number of names that a query reads at a time.
+/// The share of the limit that a query takes: one name, or all of it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum QuerySize {
     OneName,
     List,
 }
 
+/// The callers of the next preflight. `None` while none runs.
+type NextPreflight = Mutex<Option<Vec<oneshot::Sender<Arc<Report>>>>>;
+
 #[derive(Debug)]
 pub(crate) struct Queries {
     driver: Arc<Driver>,
     surveys: Arc<Surveys>,
+    preflights: Arc<NextPreflight>,
     direct: Semaphore,
     background: Arc<Semaphore>,
 }
 
 impl Queries {
     /// `max_direct` replaces the default limit on the callers' tasks.
-    pub(crate) fn new(driver: &Arc<Driver>, surveys: &Arc<Surveys>, max_direct: Option<usize>) -> Self {
+    pub(crate) fn new(driver: &Arc<Driver>, max_direct: Option<usize>) -> Self {
         let max = MAX_NAMES as usize;
         Self {
             driver: Arc::clone(driver),
-            surveys: Arc::clone(surveys),
+            surveys: Surveys::new(driver, MAX_NAMES),
+            preflights: Arc::default(),
             direct: Semaphore::new(max_direct.map_or(max, |direct| direct.min(max))),
             background: Arc::new(Semaphore::new(max)),
         }
@@ -55,6 +61,28 @@ impl Queries {
             }
         }
         look(&self.driver, name, timeout).await
+    }
+
+    /// Examines the nodes. Callers that arrive during one run share the next.
+    pub(crate) async fn preflight(&self, criteria: Criteria) -> Report {
+        if !self.driver.was_left_by_fork() {
+            let (reply, report) = oneshot::channel();
+            let is_idle = {
+                let mut next = self.preflights.lock().unwrap_or_else(PoisonError::into_inner);
+                let is_idle = next.is_none();
+                next.get_or_insert_default().push(reply);
+                is_idle
+            };
+            if is_idle {
+                // On the I/O thread: if a caller polled the replies late, the nodes' clocks would seem wrong.
+                let (driver, next) = (Arc::clone(&self.driver), Arc::clone(&self.preflights));
+                self.driver.env.spawn(Box::pin(serve_preflights(driver, next, criteria)));
+            }
+            if let Ok(report) = report.await {
+                return Arc::unwrap_or_clone(report);
+            }
+        }
+        examine(&self.driver, criteria).await
     }
 
     /// Runs a query when there is room for it. Dropping the future cancels the query.
@@ -86,5 +114,33 @@ impl Queries {
             }
         }
         query(Arc::clone(&self.driver)).await
+    }
+}
+
+async fn serve_preflights(driver: Arc<Driver>, next: Arc<NextPreflight>, criteria: Criteria) {
+    let take_callers = || {
+        let mut next = next.lock().unwrap_or_else(PoisonError::into_inner);
+        let callers = next.take().filter(|callers| callers.iter().any(|caller| !caller.is_closed()))?;
+        *next = Some(Vec::new());
+        Some(callers)
+    };
+    while let Some(callers) = take_callers() {
+        let report = Arc::new(examine(&driver, criteria).await);
+        // The send fails if the caller has gone.
+        callers.into_iter().for_each(|caller| drop(caller.send(Arc::clone(&report))));
+    }
+}
+
+async fn examine(driver: &Driver, criteria: Criteria) -> Report {
+    let (env, nodes) = (&driver.env, driver.nodes());
+    let report = if driver.was_left_by_fork() {
+        let failed = (0..nodes.len()).map(|node| Err(driver.left_with_parent(node))).collect();
+        preflight::run_on_probed(env, nodes, failed, criteria).await
+    } else {
+        preflight::run(env, nodes, criteria).await
+    };
+    match &driver.health {
+        Some(health) => report.hindered_by(health.assess(&**env, nodes).await),
+        None => report,
     }
 }

@@ -16,9 +16,6 @@ use crate::engine::look::{Holding, LockView, look};
 use crate::engine::queue::QueueKey;
 use crate::id::{LockName, slot};
 
-/// The most names that are inspected at a time. A renewal waits behind no more requests than these.
-const MAX_IN_FLIGHT: u32 = 2 * slot::MOST;
-
 /// A survey that has met more readers on a node is followed by a pause. Comparing them keeps the I/O thread busy.
 const FEW_READERS: usize = 8;
 
@@ -55,8 +52,9 @@ struct Caller {
 }
 
 impl Surveys {
-    pub(crate) fn new(driver: &Arc<Driver>) -> Arc<Self> {
-        let in_flight = Semaphore::new(MAX_IN_FLIGHT as usize);
+    /// Inspects at most `max_names` at a time, which must cover the slots of any key. A renewal waits behind these.
+    pub(crate) fn new(driver: &Arc<Driver>, max_names: u32) -> Arc<Self> {
+        let in_flight = Semaphore::new(max_names as usize);
         Arc::new(Self { driver: Arc::clone(driver), callers: Mutex::default(), in_flight })
     }
 
@@ -85,8 +83,7 @@ impl Surveys {
 
     async fn serve(self: Arc<Self>, key: QueueKey, names: Vec<LockName>) {
         loop {
-            let permits =
-                self.in_flight.acquire_many(u32::try_from(names.len()).unwrap_or(MAX_IN_FLIGHT)).await;
+            let permits = self.in_flight.acquire_many(u32::try_from(names.len()).unwrap_or(slot::MOST)).await;
             let Some(mut callers) = self.take_callers(&key) else { return };
             callers.retain(|caller| !caller.reply.is_closed());
             let Some(timeout) = callers.iter().map(|caller| caller.timeout).min() else { continue };

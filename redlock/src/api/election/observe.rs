@@ -2,17 +2,21 @@
 
 use std::fmt;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::{Either, select};
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{Stream, StreamExt};
+use tokio::sync::watch;
 
 use super::Election;
 use super::view::{Disconnected, Leader, LeaderStatus};
+use crate::engine::core::Core;
+use crate::engine::feeds::{self, Feed};
 use crate::node::OwnerId;
-use crate::{InvalidName, LockName, Locks};
+use crate::{Instant, InvalidName, LockName, LockView, Locks};
 
 /// The pause before the first look after a change. It doubles with every further look.
 const FIRST_PAUSE: Duration = Duration::from_millis(4);
@@ -143,22 +147,18 @@ impl Election {
     /// shorter than a look at the nodes may be missed.
     ///
     /// The observer looks when a node reports that the leader's lock is free, and every
-    /// [`poll_interval`](Election::poll_interval) in any case.
+    /// [`poll_interval`](Election::poll_interval) in any case. If a `Locks` has more than 8 observers of one
+    /// election, the later ones share their looks.
     ///
     /// # Errors
     /// [`InvalidName`] for a name that no lock can have.
     pub fn observe(&self) -> Result<Observer, InvalidName> {
-        let state = ObserverState {
-            locks: self.locks.clone(),
-            name: self.name.clone()?,
-            poll: self.poll_interval,
-            latest: None,
-            reported: None,
-            unclear_looks: 0,
-            pause: FIRST_PAUSE,
-            has_looked: false,
-            idle_notifications: 0,
-        };
+        let name = self.name.clone()?;
+        let (feed, is_surplus) = self.locks.core.feeds.join(&name, self.poll_interval);
+        let new = || ObserverState::new(self.locks.clone(), name.clone(), self.poll_interval);
+        let start = |sender| self.locks.env().spawn(Box::pin(new().publish(sender)));
+        let followed = is_surplus.then(|| feed.subscribe(start));
+        let state = ObserverState { followed, _feed: Some(feed), ..new() };
         let stream = futures::stream::unfold(state, |mut state| async move {
             let observation = state.next().await;
             Some((observation, state))
@@ -188,34 +188,92 @@ struct ObserverState {
     unclear_looks: u32,
     /// The pause before the next look, unless a node notifies earlier.
     pause: Duration,
-    has_looked: bool,
+    /// The time of the latest look.
+    looked_at: Option<Instant>,
     /// How many notifications came since the last change.
     idle_notifications: u32,
+    /// The looks of a background task, which a surplus observer takes after its first.
+    followed: Option<watch::Receiver<feeds::Latest>>,
+    _feed: Option<Arc<Feed>>,
 }
 
 impl ObserverState {
+    fn new(locks: Locks, name: LockName, poll: Duration) -> Self {
+        Self {
+            locks,
+            name,
+            poll,
+            latest: None,
+            reported: None,
+            unclear_looks: 0,
+            pause: FIRST_PAUSE,
+            looked_at: None,
+            idle_notifications: 0,
+            followed: None,
+            _feed: None,
+        }
+    }
+
     async fn next(&mut self) -> Observation {
         loop {
-            if std::mem::replace(&mut self.has_looked, true) {
-                self.wait().await;
-            }
-            let Some(found) = self.look().await else { continue };
-            if self.reported.as_ref().is_none_or(|reported| !reported.is_same(&found)) {
-                // More changes may follow soon.
-                self.idle_notifications = 0;
-                self.pause = FIRST_PAUSE;
-                self.reported = Some(found.clone());
+            let view = self.next_view().await;
+            if let Some(found) = self.on_view(&view) {
                 return found;
             }
         }
     }
 
-    /// Looks once. `None` if there is nothing new to report yet.
-    async fn look(&mut self) -> Option<Observation> {
-        // The name was checked in `observe`.
-        let view = self.locks.look(self.name.as_bytes()).await.ok()?;
+    /// Sends every look to the followers, until none is left.
+    async fn publish(mut self, sender: watch::Sender<feeds::Latest>) {
+        loop {
+            let view = tokio::select! {
+                biased;
+                () = sender.closed() => return,
+                view = self.next_view() => view,
+            };
+            // The result sets the pace of the looks.
+            self.on_view(&view);
+            sender.send_replace(self.looked_at.map(|at| (at, view)));
+        }
+    }
+
+    async fn next_view(&mut self) -> Arc<LockView> {
+        if let (Some(looked_at), Some(followed)) = (self.looked_at, &mut self.followed) {
+            let is_later = |latest: &feeds::Latest| latest.as_ref().is_some_and(|(at, _)| *at > looked_at);
+            if let Some((at, view)) = followed.wait_for(is_later).await.ok().and_then(|latest| latest.clone())
+            {
+                self.looked_at = Some(at);
+                return view;
+            }
+        }
+        if self.looked_at.is_some() {
+            self.wait().await;
+        }
+        let Core { queries, settings, .. } = &*self.locks.core;
+        let started = self.locks.env().now();
+        let view = queries.look(self.name.clone(), settings.node_timeout(settings.ttl)).await;
+        // A look that overlaps this one may show an earlier state, so a follower skips it.
+        self.looked_at = Some(if self.followed.is_some() { self.locks.env().now() } else { started });
+        Arc::new(view)
+    }
+
+    /// Returns the state that a look shows, if it is a new one.
+    fn on_view(&mut self, view: &LockView) -> Option<Observation> {
+        let found = self.interpret(view)?;
+        if self.reported.as_ref().is_some_and(|reported| reported.is_same(&found)) {
+            return None;
+        }
+        // More changes may follow soon.
+        self.idle_notifications = 0;
+        self.pause = FIRST_PAUSE;
+        self.reported = Some(found.clone());
+        Some(found)
+    }
+
+    /// `None` if there is nothing to report yet.
+    fn interpret(&mut self, view: &LockView) -> Option<Observation> {
         let latest = self.latest.as_ref();
-        let seen = match LeaderStatus::of(&view) {
+        let seen = match LeaderStatus::of(view) {
             // These nodes are outdated: a later leader was seen already.
             LeaderStatus::Leader { leader, .. }
                 if latest.is_some_and(|latest| leader.epoch < latest.leader.epoch) =>
@@ -238,7 +296,7 @@ impl ObserverState {
         if let Some(max_looks) = max_looks {
             self.unclear_looks = self.unclear_looks.saturating_add(1);
             return (self.unclear_looks >= max_looks)
-                .then_some(Observation::Disconnected(Disconnected { view }));
+                .then(|| Observation::Disconnected(Disconnected { view: view.clone() }));
         }
         self.unclear_looks = 0;
         let LeaderStatus::Leader { owner, revision, leader } = seen else {
@@ -272,7 +330,7 @@ impl ObserverState {
             .nodes()
             .iter()
             .map(|node| {
-                let armed = std::sync::Arc::clone(node).watch(self.name.clone());
+                let armed = Arc::clone(node).watch(self.name.clone());
                 async move { armed.await?.await }
             })
             .collect();

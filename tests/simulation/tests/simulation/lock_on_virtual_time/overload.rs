@@ -3,11 +3,12 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::{FutureExt as _, join, join_all};
 use redlock::node::ReaderEntry;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::testing::throttled_rounds;
-use redlock::{AcquireError, Lock, LockGuard};
+use redlock::{AcquireError, Lock, LockGuard, Observation};
 
 use super::world::{Client, HOUR, MS, SECOND, World};
 
@@ -252,7 +253,7 @@ fn a_burst_of_looks_shares_requests() {
     let (_held, client) = (world.acquire(&world.client(), "a", 10 * SECOND), client(&world, 10 * MS, None));
     let views = world.within(40 * MS, join_all((0..5_000).map(|_| client.locks.look("a"))));
     assert!(views.into_iter().all(|view| view.unwrap().holder().is_some()));
-    assert!(client.requests() < 80, "{}", client.requests());
+    assert!(client.requests() < 20, "{}", client.requests());
 }
 
 #[test]
@@ -268,9 +269,9 @@ fn a_burst_of_queries_is_sent_in_portions() {
         client.requests()
     };
     let (results, sent) =
-        world.within(SECOND, join(join_all(looks.chain(periods).chain(lists)), first_portion));
+        world.within(2 * SECOND, join(join_all(looks.chain(periods).chain(lists)), first_portion));
     assert!(results.iter().all(|&is_ok| is_ok));
-    assert!(sent < 300, "{sent}");
+    assert!(sent <= 48, "{sent}");
 }
 
 #[test]
@@ -320,4 +321,37 @@ fn failed_releases_are_repeated_together() {
     assert!(arrivals.len() >= 50, "{arrivals:?}");
     arrivals.dedup();
     assert!(arrivals.len() <= 4, "{arrivals:?}");
+}
+
+#[test]
+fn a_burst_of_health_checks_shares_requests() {
+    let world = World::new(1);
+    let client = client(&world, 10 * MS, None);
+    let before = client.arrivals(Op::Examine).len();
+    let results = offer(&world, 300, MS / 100, async |_| client.locks.readiness().await);
+    assert!(results.iter().all(|readiness| readiness.is_ready()));
+    assert_eq!(client.arrivals(Op::Examine).len() - before, 2, "the later callers share the second run");
+}
+
+#[test]
+fn many_observers_share_their_looks() {
+    let world = World::new(1);
+    let (candidate, client) = (world.client(), client(&world, MS, None));
+    let mut observers: Vec<_> = (0..500).map(|_| client.locks.election("a").observe().unwrap()).collect();
+    let mut all_see = |is_expected: fn(&Observation) -> bool| {
+        let seen = world.within(2 * SECOND, join_all(observers.iter_mut().map(StreamExt::next)));
+        assert!(seen.iter().all(|seen| seen.as_ref().is_some_and(is_expected)), "{seen:?}");
+    };
+    all_see(|seen| matches!(seen, Observation::NoLeader));
+    let mut leadership = world.within(SECOND, candidate.locks.election("a").campaign()).unwrap();
+    all_see(|seen| matches!(seen, Observation::Leader(_)));
+    world.within(SECOND, leadership.resign()).unwrap();
+    all_see(|seen| matches!(seen, Observation::NoLeader));
+    assert!(client.requests() < 150, "{}", client.requests());
+
+    drop(observers);
+    world.within(HOUR, world.sim.sleep(SECOND));
+    let before = client.requests();
+    world.within(HOUR, world.sim.sleep(10 * SECOND));
+    assert_eq!(client.requests(), before, "the shared looks end with the last observer");
 }

@@ -1,0 +1,52 @@
+//! Lets many observers of one name follow the same looks, so that the nodes' load does not grow with their number.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::engine::look::LockView;
+use crate::id::{Instant, LockName};
+
+/// The observers of one name that ask the nodes themselves.
+const MAX_INDEPENDENT: usize = 8;
+
+/// The latest look, with the time at which it began.
+pub(crate) type Latest = Option<(Instant, Arc<LockView>)>;
+
+/// The feeds by name and poll interval.
+#[derive(Debug, Default)]
+pub(crate) struct Feeds(Mutex<BTreeMap<(LockName, Duration), Weak<Feed>>>);
+
+/// Each observer holds its feed. The channel closes when the last one is dropped.
+#[derive(Debug, Default)]
+pub(crate) struct Feed(OnceLock<watch::Receiver<Latest>>);
+
+impl Feeds {
+    /// Counts an observer. Also returns whether it must follow the feed.
+    pub(crate) fn join(&self, name: &LockName, interval: Duration) -> (Arc<Feed>, bool) {
+        let mut feeds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        // A clean-up at each call would be slow with many names.
+        if feeds.len().is_power_of_two() {
+            feeds.retain(|_, feed| feed.strong_count() > 0);
+        }
+        let known = feeds.entry((name.clone(), interval)).or_default();
+        let feed = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&feed);
+        let is_surplus = known.strong_count() > MAX_INDEPENDENT;
+        (feed, is_surplus)
+    }
+}
+
+impl Feed {
+    /// The first call passes the sender to `start`, which must send looks until the channel closes.
+    pub(crate) fn subscribe(&self, start: impl FnOnce(watch::Sender<Latest>)) -> watch::Receiver<Latest> {
+        let open = || {
+            let (sender, receiver) = watch::channel(None);
+            start(sender);
+            receiver
+        };
+        self.0.get_or_init(open).clone()
+    }
+}
