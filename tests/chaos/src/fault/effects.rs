@@ -3,6 +3,7 @@
 //! A fault of a node or a proxy needs traffic through an affected proxy, to a node that serves lock commands.
 //! A fault of a client needs a client that has used the nodes or reported, and that stops working.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use super::limits::Place;
 use super::{FaultKind, Injection, Injector, Plan, ReportLine, locked};
 use crate::history::{FaultId, RunEvent, Target, nanos};
 
-/// A stopped client can have commands in buffers, but those arrive in fewer bursts.
+/// A stopped client can have commands in buffers, but those arrive at a node in fewer bursts.
 const BURSTS_OF_RUNNING_CLIENT: usize = 5;
 /// The least time between the starts of two bursts.
 const BURST_INTERVAL: Duration = Duration::from_millis(100);
@@ -67,8 +68,14 @@ struct Stop {
     at: u64,
     /// `None` for a pause, which stops all connections.
     killed: Option<Generation>,
-    bursts: usize,
-    last_burst: u64,
+    /// The bursts by node. Starved proxies may each pass one buffered command on, at different times.
+    bursts: BTreeMap<usize, Bursts>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Bursts {
+    count: usize,
+    latest: u64,
 }
 
 /// The limits between the connections of a killed client and those of its replacement.
@@ -127,7 +134,7 @@ impl<'a> Effects<'a> {
         }
         inject()?;
         if let Some(client) = stopped {
-            let stop = Stop { id: injection.id, at: now(), killed, bursts: 0, last_burst: 0 };
+            let stop = Stop { id: injection.id, at: now(), killed, bursts: BTreeMap::new() };
             locked(&self.observed).clients[client].stop = Some(stop);
         }
         locked(&self.unconfirmed).push(Unconfirmed { injection: injection.clone(), state });
@@ -232,10 +239,11 @@ impl Observed {
         client.last_connection = client.last_connection.max(connection);
         let is_evaded = |stop: &mut Stop| {
             let is_stopped = stop.killed.is_none_or(|generation| connection <= generation.last_connection);
-            if is_stopped && at > stop.last_burst + nanos(BURST_INTERVAL) {
-                (stop.bursts, stop.last_burst) = (stop.bursts + 1, at);
+            let bursts = stop.bursts.entry(message.node).or_default();
+            if is_stopped && at > bursts.latest + nanos(BURST_INTERVAL) {
+                *bursts = Bursts { count: bursts.count + 1, latest: at };
             }
-            stop.bursts >= BURSTS_OF_RUNNING_CLIENT
+            bursts.count >= BURSTS_OF_RUNNING_CLIENT
         };
         self.evaded.extend(
             client
