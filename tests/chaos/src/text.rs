@@ -50,12 +50,32 @@ pub(crate) fn abbreviate(word: &str) -> String {
 
 /// Keeps the start and the end of a text, because owner values often differ only at one of them.
 pub(crate) fn shorten(text: &str, limit: usize) -> String {
-    let characters: Vec<_> = text.chars().collect();
-    if characters.len() <= limit {
+    let length = text.chars().count();
+    if length <= limit {
         return text.to_owned();
     }
-    let (start, end) = (&characters[..limit * 2 / 3], &characters[characters.len() - limit / 4..]);
-    start.iter().chain(&['…']).chain(end).collect()
+    let (mut start, mut end, mut rest, mut position) = (String::new(), String::new(), text, 0);
+    while !rest.is_empty() {
+        let (symbol, after) = rest.split_at(symbol_length(rest));
+        let next = position + symbol.chars().count();
+        if next <= limit * 2 / 3 {
+            start.push_str(symbol);
+        } else if position >= length - limit / 4 {
+            end.push_str(symbol);
+        }
+        (rest, position) = (after, next);
+    }
+    format!("{start}…{end}")
+}
+
+/// The bytes of the first character, or of a whole escape sequence such as `\n` or `\u{1b}`.
+fn symbol_length(text: &str) -> usize {
+    let digits = |rest: &str| rest.bytes().take_while(u8::is_ascii_hexdigit).count();
+    match text.strip_prefix("\\u{") {
+        Some(rest) if rest[digits(rest)..].starts_with('}') => "\\u{}".len() + digits(rest),
+        _ if matches!(text.as_bytes(), [b'\\', b'n' | b'r' | b't', ..]) => 2,
+        _ => text.chars().next().map_or(0, char::len_utf8),
+    }
 }
 
 /// A `LostReason` in words. The history has the name of the variant.
@@ -77,4 +97,16 @@ pub(crate) fn loss_reason(variant: &str) -> &str {
 pub(crate) fn is_control(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shortening_keeps_escape_sequences_whole() {
+        assert_eq!(shorten("abcdefghijklmnop", 12), "abcdefgh…nop");
+        assert_eq!(shorten(r"abcd\u{1b}efgh\u{9b}x", 12), "abcd…x");
+        assert_eq!(shorten(r"ä\u{1b}\nbcdefgh\r\n", 12), r"ä\u{1b}…\n");
+    }
 }

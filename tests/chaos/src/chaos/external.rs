@@ -19,6 +19,9 @@ use crate::history::{Event, History, ProgramRun, RunEvent, Workload};
 use crate::program::{Copies, DockerRun, Invocation, Launcher, Sampler, time_to_stop};
 use crate::text::readable;
 
+/// Parts of the messages with which programs report that they cannot reach a server.
+const NETWORK_WORDS: [&str; 7] =
+    ["conn", "refused", "unreachable", "route", "timed out", "timeout", "docker"];
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The faults begin this long after the first sign of life, even if some clients have shown none.
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -152,6 +155,11 @@ impl Program<'_> {
         let last = self.copies.exits().swap_remove(0).last;
         // Shells and Docker use these codes for a program that they could not start.
         let has_started = !matches!(last, Some((125..=127, _)));
+        // A program that fails for a reason of its own, such as a missing script, needs no advice on the network.
+        let has_other_error = last.as_ref().is_some_and(|(code, output)| {
+            let output = output.to_lowercase();
+            *code != 0 && !output.is_empty() && !NETWORK_WORDS.iter().any(|word| output.contains(word))
+        });
         let (state, output) = match last {
             Some((code, output)) => (format!("exited with code {code}"), output),
             None => ("was still running".to_owned(), self.copies.output(0)),
@@ -160,7 +168,7 @@ impl Program<'_> {
             "" => format!("{problem}\nClient 0 {state}, and printed nothing."),
             _ => format!("{problem}\nClient 0 {state}. Its output:\n  {}", output.replace('\n', "\n  ")),
         };
-        if has_started && self.connected() == 0 {
+        if has_started && !has_other_error && self.connected() == 0 {
             format!("{text}\n{}", self.connection_advice())
         } else {
             text

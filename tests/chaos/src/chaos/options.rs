@@ -179,7 +179,7 @@ impl Options {
         }
         if self.once_per.is_some_and(|period| period < 2 * self.ttl) {
             return Err(
-                "--once-per must be at least twice --ttl, because a start may be reported one TTL late; \
+                "--once-per must be at least twice --ttl, because the rule tolerates a start that is one TTL early; \
                         lower --ttl"
                     .to_owned(),
             );

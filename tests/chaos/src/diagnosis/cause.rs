@@ -2,10 +2,13 @@
 
 mod expiry;
 mod liveness;
+mod missing_key;
 mod overlap;
 mod period;
 mod quorum;
+mod stale_reply;
 mod token;
+mod validity;
 
 use std::collections::BTreeSet;
 
@@ -15,6 +18,7 @@ use super::trace::{Access, Trace};
 use super::{Cause, CauseKind};
 use crate::history::Workload;
 use crate::oracle::{Rule, Violation};
+use crate::text::between;
 
 #[derive(Default)]
 pub(super) struct Finding {
@@ -56,6 +60,11 @@ pub(super) fn find<'t>(
         _ => None,
     };
     finding.unwrap_or_default()
+}
+
+/// The time between two events, in words. `None` if their order is the reverse, which refutes the cause.
+fn elapsed(from: u64, to: u64) -> Option<String> {
+    (from <= to).then(|| between(from, to))
 }
 
 /// Names the nodes of some accesses, such as `nodes 0, 1 and 3`.

@@ -23,10 +23,13 @@ pub(super) enum End<'t> {
 pub(super) struct Loss<'t> {
     pub(super) at: u64,
     pub(super) end: End<'t>,
+    pub(super) grant: &'t Access<'t>,
     /// The holder's last successful write.
     pub(super) last_write: &'t Access<'t>,
     /// Whether all writes up to the end have a known effect.
     pub(super) is_certain: bool,
+    /// A release with another owner's value that reported success. The key was not seen after it.
+    pub(super) foreign_release: Option<&'t Access<'t>>,
 }
 
 /// The losses of a holder up to a time. The first is the one that left it without a majority.
@@ -44,6 +47,8 @@ pub(super) fn losses<'t>(
     };
     grants.extend(acquisition.attempt.iter().filter(is_late_grant));
     let mut losses: Vec<_> = grants.iter().filter_map(|grant| follow(trace, grant, until)).collect();
+    // A paused node runs a command long after the proxy has forwarded it.
+    losses.retain(|loss| loss.at <= until.saturating_add(trace.timeline.tolerance()));
     losses.sort_by_key(|loss| loss.at);
     let fatal = grants.len().checked_sub(acquisition.majority())? + 1;
     losses.get(fatal - 1)?;
@@ -63,6 +68,7 @@ fn follow<'t>(trace: &'t Trace<'t>, grant: &'t Access<'t>, until: u64) -> Option
         last_write: grant,
         last_expiry: grant,
         is_certain: grant.operation.ttl().is_some(),
+        foreign_release: None,
     };
     for access in later {
         if let Some(loss) = key.expiry(trace, access.order()).filter(|_| !key.is_renewed_by(access)) {
@@ -70,7 +76,7 @@ fn follow<'t>(trace: &'t Trace<'t>, grant: &'t Access<'t>, until: u64) -> Option
         }
         if let Some(end) = key.apply(access) {
             // The proxy sees a reply a moment after the node has started the TTL.
-            let expired = key.expiry(trace, access.executed().saturating_add(trace.timeline.ttl / 20));
+            let expired = key.expiry(trace, access.executed().saturating_add(trace.timeline.tolerance()));
             let expired = expired.filter(|_| matches!(end, End::FoundFree(_)));
             let at = access.executed();
             return Some(
@@ -86,11 +92,13 @@ struct OwnedKey<'t> {
     last_write: &'t Access<'t>,
     last_expiry: &'t Access<'t>,
     is_certain: bool,
+    foreign_release: Option<&'t Access<'t>>,
 }
 
 impl<'t> OwnedKey<'t> {
     const fn loss(&self, at: u64, end: End<'t>) -> Loss<'t> {
-        Loss { at, end, last_write: self.last_write, is_certain: self.is_certain }
+        let Self { grant, last_write, is_certain, foreign_release, .. } = *self;
+        Loss { at, end, grant, last_write, is_certain, foreign_release }
     }
 
     fn expiry(&self, trace: &Trace<'_>, now: u64) -> Option<Loss<'t>> {
@@ -118,6 +126,10 @@ impl<'t> OwnedKey<'t> {
     fn apply(&mut self, access: &'t Access<'t>) -> Option<End<'t>> {
         let (operation, is_own) = (access.operation, self.is_own(access));
         let is_other_owner = operation.checks_owner && operation.value != self.grant.operation.value;
+        let is_refusal = matches!(operation.effect, Effect::Create(_)) && access.status == Status::Refused;
+        if is_refusal || self.is_renewed_by(access) {
+            self.foreign_release = None;
+        }
         match (operation.effect, access.status) {
             (Effect::Read, _) => {
                 let is_gone =
@@ -127,7 +139,11 @@ impl<'t> OwnedKey<'t> {
             (_, Status::Refused | Status::Error) => {}
             (Effect::Delete | Effect::Expire(_), Status::NoReply | Status::Unknown) if is_other_owner => {}
             (Effect::Create(_), Status::NoReply) if !is_own => {}
-            (Effect::Delete, Status::Applied) if is_other_owner => self.is_certain = false,
+            // A script may report success without a deletion.
+            (Effect::Delete, Status::Applied) if is_other_owner => {
+                self.is_certain = false;
+                self.foreign_release.get_or_insert(access);
+            }
             (Effect::Delete, Status::Applied) => return Some(End::Deleted(access)),
             (Effect::Delete, Status::Unknown) if self.is_certain => return Some(End::Deleted(access)),
             (Effect::Expire(_), Status::Applied) if is_other_owner => self.is_certain = false,

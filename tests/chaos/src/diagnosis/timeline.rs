@@ -141,6 +141,17 @@ impl<'a> Timeline<'a> {
         earlier.iter().rfind(|hold| hold.client == client)
     }
 
+    /// The end of the validity that a client reported. Without reports, `valid_until` only follows the work.
+    pub(super) fn claim(&self, hold: &Hold<'_>) -> Option<u64> {
+        let is_reported = |other: &Hold<'_>| other.name == hold.name && other.valid_until > other.ended;
+        (hold.valid_until != hold.ended && self.holds.iter().any(is_reported)).then_some(hold.valid_until)
+    }
+
+    /// The error of a time that the proxies measured for an event on a node.
+    pub(super) const fn tolerance(&self) -> u64 {
+        self.ttl / 20
+    }
+
     /// The longest pause of a client in an interval, as its start and its end.
     pub(super) fn pause(&self, client: usize, from: u64, to: u64) -> Option<(u64, u64)> {
         let is_pause = |fault: &&Fault<'_>| {

@@ -1,13 +1,14 @@
 //! Selects the commands around a violation, and puts them in order with the clients' other events.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use redlock_testkit::network::{Reply, Value};
 
+use super::attempt::Acquisition;
 use super::log::Exchange;
 use super::operation::{Effect, UNKNOWN};
 use super::timeline::Hold;
-use super::trace::Trace;
+use super::trace::{Access, Status, Trace};
 use super::{NodeReply, Script, Step};
 use crate::fault::FaultKind;
 use crate::history::Target;
@@ -18,7 +19,9 @@ use crate::text::count;
 const BEFORE_ENTRY: usize = 3;
 const BEFORE_VIOLATION: usize = 3;
 const AFTER_VIOLATION: usize = 2;
-/// The most clients in the transcript of a violation without holders.
+/// The number of a client's last writes between the first acquire and the violation that are shown.
+const MAX_WRITES: usize = 4;
+/// The most clients that are shown apart from the holders and those that the cause names.
 const MAX_CLIENTS: usize = 4;
 
 /// One command to several nodes, as the indices of its exchanges.
@@ -27,6 +30,8 @@ type Row = Vec<usize>;
 struct Transcript<'t> {
     trace: &'t Trace<'t>,
     evidence: &'t BTreeSet<usize>,
+    /// The result of [`interim`].
+    interim: BTreeMap<usize, bool>,
     steps: Vec<Step>,
     /// The id and the text of each script.
     scripts: Vec<(u64, Script)>,
@@ -35,7 +40,7 @@ struct Transcript<'t> {
 pub(super) fn build<'t>(
     trace: &'t Trace<'t>,
     violation: &Violation,
-    holds: &[Hold<'_>],
+    holds: &[Hold<'t>],
     evidence: &'t BTreeSet<usize>,
 ) -> (Vec<Step>, Vec<Script>) {
     let timeline = &trace.timeline;
@@ -47,7 +52,9 @@ pub(super) fn build<'t>(
         clients.extend((0..timeline.run.clients).take(MAX_CLIENTS));
     }
     clients.extend(evidence.iter().map(|&index| trace.exchanges[index].client));
-    let mut transcript = Transcript { trace, evidence, steps: Vec::new(), scripts: Vec::new() };
+    let interim = interim(trace, holds, at);
+    let others = other_clients(trace, &interim, &clients);
+    let mut transcript = Transcript { trace, evidence, interim, steps: Vec::new(), scripts: Vec::new() };
     // The record of a period can have any key.
     let relevant = relevant(trace, holds).filter(|_| violation.rule != Rule::OncePerPeriod);
     for client in clients {
@@ -58,11 +65,39 @@ pub(super) fn build<'t>(
         let holds: Vec<_> = holds.iter().filter(|hold| hold.client == client).collect();
         transcript.add_client(client, &rows(trace.exchanges, own.filter(is_shown)), &holds, at);
     }
+    for client in others {
+        let own = transcript.interim.keys().copied().filter(|&index| trace.exchanges[index].client == client);
+        transcript.add_client(client, &rows(trace.exchanges, own), &[], at);
+    }
     if transcript.steps.iter().all(|step| step.command.is_empty()) {
         return Default::default();
     }
     transcript.steps.sort_by(|one, other| one.at_seconds.total_cmp(&other.at_seconds));
     (transcript.steps, transcript.scripts.into_iter().map(|(_, script)| script).collect())
+}
+
+/// The exchanges on the lock's key between the first acquire and the violation, and whether each may have changed it.
+fn interim<'t>(trace: &'t Trace<'t>, holds: &[Hold<'t>], at: u64) -> BTreeMap<usize, bool> {
+    let mut interim = BTreeMap::new();
+    for (hold, key) in holds.iter().filter_map(|hold| Some((hold, trace.lock_key(hold)?))) {
+        let attempt = Acquisition::find(trace, *hold, key).attempt;
+        let from = attempt.iter().map(|access| access.sent).fold(hold.entered, u64::min);
+        let is_interim = |access: &&Access<'_>| access.key() == key && access.executed() >= from;
+        interim.extend(trace.between(0, at).iter().filter(is_interim).map(|access| {
+            let has_failed = matches!(access.status, Status::Refused | Status::Error);
+            (access.index, access.operation.effect != Effect::Read && !has_failed)
+        }));
+    }
+    interim
+}
+
+/// The further clients that touched the key. Those that changed it last come first.
+fn other_clients(trace: &Trace<'_>, interim: &BTreeMap<usize, bool>, shown: &BTreeSet<usize>) -> Vec<usize> {
+    let mut latest: Vec<_> = interim.iter().map(|(&index, &is_write)| (is_write, index)).collect();
+    latest.sort_unstable();
+    let mut seen = shown.clone();
+    let clients = latest.into_iter().rev().map(|(_, index)| trace.exchanges[index].client);
+    clients.filter(|&client| seen.insert(client)).take(MAX_CLIENTS).collect()
 }
 
 /// The exchanges that concern the lock or a counter. Returns `None` if the key of the lock is unknown.
@@ -113,6 +148,8 @@ impl Transcript<'_> {
         let reactions: Vec<_> = shown.iter().map(|row| row + 1).filter(|&row| row < before(at)).collect();
         shown.extend(reactions);
         shown.extend(before(at).saturating_sub(BEFORE_VIOLATION)..before(at));
+        let is_write = |row: &usize| rows[*row].iter().any(|index| self.interim.get(index) == Some(&true));
+        shown.extend((0..before(at)).rev().filter(is_write).take(MAX_WRITES));
         for hold in holds {
             shown.extend(before(hold.entered).saturating_sub(BEFORE_ENTRY)..before(hold.entered));
             shown.extend((before(at)..rows.len().min(before(hold.ended) + 1)).take(AFTER_VIOLATION));

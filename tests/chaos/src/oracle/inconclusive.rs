@@ -100,6 +100,7 @@ fn few_handovers(run: &Run, indexed: &IndexedHistory<'_>, figures: &Figures) -> 
     let (found, expected) = (figures.handovers, run.min_handovers);
     (found < expected).then(|| {
         let advice = match found {
+            0 if run.clients == 1 => "a single client has no competitor; use --clients 2 or more".to_owned(),
             0 => "run for longer, with clients that compete for an exclusive lock".to_owned(),
             _ => {
                 format!(

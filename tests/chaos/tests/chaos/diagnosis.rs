@@ -1,6 +1,7 @@
 //! Explanations name the cause that the traffic shows, and no other.
 
 mod fixture;
+mod lookalikes;
 
 use fixture::{ALL, Fixture};
 use redlock_chaos::diagnosis::CauseKind;
@@ -85,7 +86,7 @@ fn a_grant_comes_after_its_ttl() {
 fn renewals_are_told_apart() {
     let cases = [
         ("PING", "OK OK OK", 600, CauseKind::NoRenewal),
-        (RENEW, "1 ? ?", 600, CauseKind::MinorityRenewal),
+        (RENEW, "1 ? ?", 600, CauseKind::FailedRenewal),
         (RENEW, "0 0 0", 1_900, CauseKind::FailedRenewal),
         ("PEXPIRE a 1000", "1 1 1", 1_900, CauseKind::RenewalWithoutCheck),
         ("SET a one PX 1000", ALL, 1_900, CauseKind::RenewalOverwrites),

@@ -1,6 +1,6 @@
 //! The reason why a client still worked after its key had expired.
 
-use super::{Finding, nodes};
+use super::{Finding, elapsed, nodes, validity};
 use crate::diagnosis::CauseKind;
 use crate::diagnosis::attempt::{Acquisition, Round, Votes, applied, rounds};
 use crate::diagnosis::operation::{Effect, Ttl};
@@ -26,6 +26,8 @@ struct Expiry<'a, 't> {
     last_write: &'t Access<'t>,
     ttl: u64,
     at: u64,
+    /// The end of the validity, if the holder reported it.
+    claim: Option<u64>,
     /// The holder's writes after that command.
     renewals: Vec<Round<'t>>,
 }
@@ -38,6 +40,9 @@ pub(super) fn find<'t>(
 ) -> Option<Finding> {
     let End::Expired(last_write) = loss.end else { return None };
     let (hold, ttl) = (holder.hold, ttl(last_write)?);
+    if loss.at > hold.ended.max(hold.valid_until) {
+        return None;
+    }
     let is_renewal = |access: &&Access<'_>| {
         let is_write = access.operation.ttl().is_some() || access.operation.effect == Effect::Unknown;
         access.client == hold.client
@@ -56,16 +61,18 @@ pub(super) fn find<'t>(
     if renewals.iter().flatten().any(|access| access.status == Status::Unknown) {
         return None;
     }
-    let expiry = Expiry { trace, holder, last_write, ttl, at: loss.at, renewals };
+    let claim = trace.timeline.claim(&hold);
+    let expiry = Expiry { trace, holder, last_write, ttl, at: loss.at, claim, renewals };
     let mut finding = expiry
-        .late_grant()
+        .long_validity()
+        .or_else(|| expiry.late_grant())
         .or_else(|| expiry.write_after_expiry())
         .or_else(|| expiry.second_acquire())
         .or_else(|| expiry.late_renewal())
         .or_else(|| expiry.failed_renewal())
         .unwrap_or_else(|| expiry.no_renewal());
     finding.evidence.insert(last_write.index);
-    if hold.valid_until < hold.ended && hold.valid_until <= loss.at {
+    if claim.is_some_and(|claim| claim < hold.ended && claim <= loss.at) {
         let (client, late) = (hold.client, between(hold.valid_until, hold.ended));
         finding.notes.push(format!("client {client} worked on for {late} after the end of its own validity"));
     }
@@ -88,13 +95,31 @@ impl<'t> Expiry<'_, 't> {
 
     /// Whether the holder's validity reaches as far as a TTL that started at this time.
     fn counts_from(&self, time: u64) -> bool {
-        self.holder.hold.valid_until >= time.saturating_add(self.ttl / 8 * 7)
+        self.claim.is_some_and(|claim| claim >= time.saturating_add(self.ttl / 8 * 7))
+    }
+
+    fn long_validity(&self) -> Option<Finding> {
+        let (claim, write) = (self.claim.filter(|&claim| claim > self.at)?, self.last_write);
+        // A validity that reaches even further has started too late, or has grown after a failed renewal.
+        let excess = validity::usual_excess(self.trace, self.holder)?;
+        if claim - self.at > excess.saturating_add(self.ttl / 4) {
+            return None;
+        }
+        let text = format!(
+            "client {} claimed a validity that is longer than the TTL: {} from its write at {}, which gave {} a TTL of {}",
+            write.client,
+            elapsed(write.sent, claim)?,
+            self.trace.timeline.time(write.sent),
+            self.holder.key,
+            between(0, self.ttl)
+        );
+        Some(Finding::new(CauseKind::ValidityTooLong, text, []))
     }
 
     fn late_grant(&self) -> Option<Finding> {
         let Acquisition { hold, key, grants, .. } = self.holder;
         let (client, sent, ttl) = (hold.client, self.last_write.sent, between(0, self.ttl));
-        let delay = between(sent, hold.entered);
+        let delay = elapsed(sent, hold.entered)?;
         let is_slow =
             sent < hold.entered && hold.entered - sent > self.ttl / 4 && self.counts_from(hold.entered);
         let text = if hold.entered >= self.at {
@@ -121,7 +146,7 @@ impl<'t> Expiry<'_, 't> {
             late.count() >= self.holder.majority()
         };
         let round = self.renewals.iter().find(succeeds)?;
-        let write = applied(round)[0];
+        let write = applied(round).into_iter().find(|access| access.executed() > self.at)?;
         let (means, late) = (write.means(), between(self.at, write.executed()));
         let owner =
             |access: &&Access<'_>| access.node == write.node && access.key() == key && access.is_grant();
@@ -145,6 +170,13 @@ impl<'t> Expiry<'_, 't> {
                 CauseKind::SameValue,
                 format!(
                     "clients {client} and {0} use the same value, so client {client} renewed client {0}'s key {key} on {place}",
+                    owner.client
+                ),
+            ),
+            (Effect::Expire(_), Some(owner)) => (
+                CauseKind::IneffectiveOwnerCheck,
+                format!(
+                    "client {client}'s renewal script reported success on {place}, although {key} belonged to client {}: the script's owner check has no effect",
                     owner.client
                 ),
             ),
@@ -210,33 +242,31 @@ impl<'t> Expiry<'_, 't> {
         let trusted =
             failed().filter(|round| self.counts_from(round[0].sent)).min_by_key(|round| applied(round).len());
         // A client that claims a longer validity has another bug: it did not notice the expiry.
-        let ignored = || failed().next().filter(|_| hold.valid_until <= self.at);
+        let ignored = || failed().next().filter(|_| self.claim.is_none_or(|claim| claim <= self.at));
         let round = trusted.or_else(ignored)?;
         let (client, renewed, time) =
             (hold.client, applied(round).len(), self.trace.timeline.time(round[0].sent));
         let timeout = round[0].sent.saturating_add(self.ttl / 4);
         let others = Votes::count(self.trace, round, *voters, timeout).others();
-        let work = between(round[0].sent, hold.ended);
-        let (kind, text) = match (trusted, renewed) {
-            (Some(_), 1..) => (
-                CauseKind::MinorityRenewal,
-                format!(
-                    "client {client} took its renewal at {time} for a success, although only {renewed} of {voters} nodes renewed {key} ({others})"
-                ),
-            ),
-            (Some(_), 0) => (
-                CauseKind::FailedRenewal,
-                format!(
-                    "client {client} took its renewal at {time} for a success, although no node renewed {key} ({others})"
-                ),
-            ),
-            (None, _) => (
-                CauseKind::FailedRenewal,
-                format!(
-                    "client {client} worked on for {work} after its renewal of {key} had failed at {time} ({others})"
-                ),
-            ),
+        let reach = match renewed {
+            0 => "no node".to_owned(),
+            _ => format!("only {renewed} of {voters} nodes"),
         };
+        let renewal = format!("its renewal at {time} had succeeded on {reach} ({others})");
+        let expired = self.trace.timeline.time(self.at);
+        let text = if trusted.is_some() {
+            let claim = self.trace.timeline.time(hold.valid_until);
+            format!(
+                "client {client} extended its validity to {claim} after {renewal}, but {key} expired at {expired}"
+            )
+        } else {
+            let work = elapsed(round[0].sent, hold.ended)?;
+            format!(
+                "client {client} worked on for {work} after {renewal}, although {key} expired at {expired}"
+            )
+        };
+        let is_minority = trusted.is_some() && renewed > 0;
+        let kind = if is_minority { CauseKind::MinorityRenewal } else { CauseKind::FailedRenewal };
         Some(Finding::new(kind, text, round.iter().copied()))
     }
 
@@ -251,14 +281,15 @@ impl<'t> Expiry<'_, 't> {
             (None, 0) => "without a renewal".to_owned(),
             (None, _) => format!("after {}", count(failures, "failed renewal", "failed renewals")),
         };
-        let claim = if hold.valid_until > self.at {
-            format!("took it for valid until {}", timeline.time(hold.valid_until))
-        } else {
-            format!("worked on until {}", timeline.time(hold.ended))
+        let (kind, claim) = match self.claim.filter(|&claim| claim > self.at) {
+            Some(claim) => {
+                (CauseKind::ValidityTooLong, format!("took it for valid until {}", timeline.time(claim)))
+            }
+            None => (CauseKind::NoRenewal, format!("worked on until {}", timeline.time(hold.ended))),
         };
         let text = format!(
             "client {client}'s key {key} (TTL {ttl} from {set}) expired at {expired} {reason}, but the client {claim}"
         );
-        Finding::new(CauseKind::NoRenewal, text, [])
+        Finding::new(kind, text, [])
     }
 }

@@ -5,16 +5,13 @@ use std::mem::discriminant;
 use redlock_testkit::network::Value;
 
 use super::quorum::Decisions;
-use super::{Finding, expiry, nodes};
+use super::{Finding, elapsed, expiry, missing_key, nodes, stale_reply};
 use crate::diagnosis::CauseKind;
 use crate::diagnosis::attempt::Acquisition;
 use crate::diagnosis::operation::{Effect, UNKNOWN};
 use crate::diagnosis::ownership::{End, Loss, losses};
-use crate::diagnosis::timeline::{Fault, Hold};
+use crate::diagnosis::timeline::Hold;
 use crate::diagnosis::trace::{Access, Status, Trace};
-use crate::fault::FaultKind;
-use crate::history::Target;
-use crate::text::between;
 
 pub(super) fn find<'t>(trace: &'t Trace<'t>, holds: [Hold<'t>; 2], at: u64) -> Option<Finding> {
     let keys = holds.each_ref().map(|hold| trace.lock_key(hold));
@@ -52,6 +49,9 @@ fn too_few_grants<'t>(trace: &'t Trace<'t>, acquisition: &Acquisition<'t>) -> Op
     if own().any(|access| access.operation.effect == Effect::Unknown && access.status != Status::Applied) {
         return None;
     }
+    if let Some(finding) = stale_reply::find(trace, acquisition) {
+        return Some(finding);
+    }
     if attempt.is_empty() {
         let text = format!("client {client} entered without an attempt to set {key}");
         return Some(Finding::new(CauseKind::NoAcquire, text, []));
@@ -62,7 +62,7 @@ fn too_few_grants<'t>(trace: &'t Trace<'t>, acquisition: &Acquisition<'t>) -> Op
         let release = own().rfind(is_release)?;
         let text = format!(
             "client {client} released {key} {} before it entered",
-            between(release.sent, hold.entered)
+            elapsed(release.sent, hold.entered)?
         );
         return Some(Finding::new(CauseKind::EarlyRelease, text, attempt.iter().copied().chain([release])));
     }
@@ -118,7 +118,7 @@ fn lost_key<'t>(
         End::Expired(access) => shortened(holder, access, &place),
         End::Deleted(access) => deleted(trace, holder, access, &place),
         End::Overwritten(access) => overwritten(trace, holder, access, &place),
-        End::FoundFree(access) => found_free(trace, holder, access, &alike),
+        End::FoundFree(access) => missing_key::find(trace, holder, access, &alike),
         End::Unknown => None,
     }?;
     finding.evidence.extend(
@@ -149,13 +149,13 @@ fn preceding<'t>(
     trace.between(0, access.sent).iter().rfind(|one| one.index < access.index && is_same(one) && test(one))
 }
 
-fn has_same_value(holder: &Acquisition<'_>, access: &Access<'_>) -> bool {
+pub(super) fn has_same_value(holder: &Acquisition<'_>, access: &Access<'_>) -> bool {
     // The excerpts of long or binary values can be equal by chance.
     let is_whole = |value: &&str| !value.ends_with(UNKNOWN) && !value.contains(char::REPLACEMENT_CHARACTER);
     access.operation.value.filter(is_whole).is_some_and(|value| Some(value) == holder.value())
 }
 
-fn same_value(holder: &Acquisition<'_>, client: usize, consequence: &str) -> Finding {
+pub(super) fn same_value(holder: &Acquisition<'_>, client: usize, consequence: &str) -> Finding {
     let (victim, value) = (holder.hold.client, holder.value().unwrap_or_default());
     let text = format!("clients {client} and {victim} use the same value `{value}`, so {consequence}");
     Finding::new(CauseKind::SameValue, text, [])
@@ -169,7 +169,7 @@ fn deleted<'t>(
 ) -> Option<Finding> {
     let (client, victim, key, means) = (delete.client, holder.hold.client, holder.key, delete.means());
     if client == victim && holder.grants.iter().all(|grant| grant.sent < delete.sent) {
-        let early = between(delete.sent, holder.hold.ended);
+        let early = elapsed(delete.sent, holder.hold.ended)?;
         let text = format!(
             "client {client} deleted its key {key} on {place} while it still worked, {early} before its hold ended"
         );
@@ -200,7 +200,7 @@ fn deleted<'t>(
     if let Some(read) = read
         .filter(|read| matches!(read.result, Some(Value::Text(value)) if Some(value.as_str()) == own_value))
     {
-        let gap = between(read.executed(), delete.executed());
+        let gap = elapsed(read.executed(), delete.executed())?;
         let text = format!(
             "client {client} checked the owner with {}, and {gap} later its separate {means} {deletion}",
             read.means()
@@ -243,63 +243,10 @@ fn overwritten<'t>(
         return Some(Finding::new(CauseKind::SetWithoutNx, text, []));
     };
     let is_free = matches!(read.result, Some(Value::Nil | Value::Integer(0 | -2)));
-    let (gap, state) = (between(read.executed(), set.executed()), if is_free { "free" } else { "set" });
+    let (gap, state) = (elapsed(read.executed(), set.executed())?, if is_free { "free" } else { "set" });
     let text = format!(
         "client {client} found the key {state} with {}, and {gap} later its separate {command} without NX {effect}",
         read.means()
     );
     Some(Finding::new(CauseKind::CheckThenSet, text, [read]))
-}
-
-fn found_free<'t>(
-    trace: &'t Trace<'t>,
-    holder: &Acquisition<'t>,
-    access: &'t Access<'t>,
-    losses: &[&Loss<'t>],
-) -> Option<Finding> {
-    let (client, victim, key) = (access.client, holder.hold.client, holder.key);
-    let fault_of = |loss: &Loss<'_>| {
-        let is_cause = |fault: &&Fault<'_>| {
-            // A replica misses the writes before its promotion, and a promotion takes a while.
-            let from = loss.last_write.executed().saturating_sub(if fault.kind.lasts() {
-                0
-            } else {
-                trace.timeline.ttl / 2
-            });
-            let can_lose = fault.kind.may_lose_data() || fault.kind.moves_clock();
-            can_lose && fault.target == Target::Node(loss.last_write.node) && fault.overlaps(from, loss.at)
-        };
-        trace.timeline.faults.iter().rfind(is_cause).map(|fault| fault.kind)
-    };
-    if let Some(kind) = fault_of(losses.first()?) {
-        let event = match kind {
-            FaultKind::Amnesia => "a restart without data",
-            FaultKind::Power => "a power loss",
-            FaultKind::Flush => "a flush",
-            FaultKind::Kill | FaultKind::Outage => "a restart",
-            _ if kind.moves_clock() => "a change of the clock",
-            _ => "a failover",
-        };
-        let place =
-            nodes(losses.iter().filter(|loss| fault_of(loss) == Some(kind)).map(|loss| loss.last_write.node));
-        let text = format!(
-            "{place} lost client {victim}'s key {key} in {event}, and client {client} found it free before its TTL had ended"
-        );
-        return Some(Finding::new(CauseKind::NodeLostKey, text, []));
-    }
-    if !access.is_script() || losses.iter().any(|loss| !loss.is_certain) {
-        return None;
-    }
-    if access.operation.checks_owner && has_same_value(holder, access) {
-        return Some(same_value(
-            holder,
-            client,
-            &format!("the script took client {client} for the owner of {key}"),
-        ));
-    }
-    let place = nodes(losses.iter().map(|loss| loss.last_write.node));
-    let text = format!(
-        "the script gave client {client} its usual reply for a grant on {place}, although client {victim}'s key {key} had neither expired nor been deleted"
-    );
-    Some(Finding::new(CauseKind::GrantedTwice, text, []))
 }

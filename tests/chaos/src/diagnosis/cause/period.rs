@@ -1,13 +1,12 @@
 //! The cause of a job that started twice in its period.
 
-use super::{Finding, overlap};
+use super::{Finding, elapsed, overlap};
 use crate::diagnosis::CauseKind;
 use crate::diagnosis::attempt::Acquisition;
 use crate::diagnosis::operation::Effect;
 use crate::diagnosis::ownership::{End, losses};
 use crate::diagnosis::timeline::Hold;
 use crate::diagnosis::trace::Trace;
-use crate::text::between;
 
 pub(super) fn find<'t>(trace: &'t Trace<'t>, first: Hold<'t>, second: Hold<'t>) -> Option<Finding> {
     let (client, key) = (first.client, trace.lock_key(&first)?);
@@ -27,6 +26,6 @@ pub(super) fn find<'t>(trace: &'t Trace<'t>, first: Hold<'t>, second: Hold<'t>) 
         _ => return overlap::find(trace, [first, second], second.entered),
     };
     let text =
-        format!("{event} {} after the acquire, and no other key recorded the period", between(since, at));
+        format!("{event} {} after the acquire, and no other key recorded the period", elapsed(since, at)?);
     Some(Finding::new(CauseKind::PeriodNotKept, text, acquisition.grants.iter().copied().chain([access])))
 }

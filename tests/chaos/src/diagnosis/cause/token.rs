@@ -2,7 +2,7 @@
 
 use redlock_testkit::network::Value;
 
-use super::{Finding, nodes, overlap};
+use super::{Finding, elapsed, nodes, overlap};
 use crate::diagnosis::CauseKind;
 use crate::diagnosis::attempt::{Acquisition, Round, rounds};
 use crate::diagnosis::operation::{Effect, Ttl};
@@ -115,7 +115,7 @@ fn wrong_time<'t>(
     let asked = acquisition.grants.iter().map(|grant| grant.sent).min()?;
     let (other, grants) = (earlier.client, acquisition.grants.iter().copied());
     if taken < asked && taken < earlier.entered {
-        let gap = between(taken, asked);
+        let gap = elapsed(taken, asked)?;
         let text = format!(
             "client {client} took token {token} before it asked for the lock, and client {other} entered in between ({gap})"
         );

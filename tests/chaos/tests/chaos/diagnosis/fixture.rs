@@ -25,13 +25,23 @@ impl Fixture {
     }
 
     pub(super) fn hold(&mut self, client: usize, from: u64, to: u64, token: u64) {
-        self.forge.acquires(from, client, 0, token, to);
-        self.forge.holds(to, client, 0, to);
-        self.forge.releases(to, client, 0);
+        self.valid_hold(client, from, to, token, to);
+    }
+
+    /// A hold whose client reports a validity. The token is also its id.
+    pub(super) fn valid_hold(&mut self, client: usize, from: u64, to: u64, token: u64, valid_until: u64) {
+        self.forge.acquires(from, client, token, token, valid_until);
+        self.forge.holds(to, client, token, valid_until);
+        self.forge.releases(to, client, token);
     }
 
     /// Sends a command to each node. The reply `?` never comes.
     pub(super) fn send(&mut self, at: u64, client: usize, command: &str, replies: &str) {
+        self.send_slowly(at, at, client, command, replies);
+    }
+
+    /// Sends a command to which the nodes reply later.
+    pub(super) fn send_slowly(&mut self, at: u64, replied: u64, client: usize, command: &str, replies: &str) {
         let words: Vec<_> = command.split(' ').map(str::to_owned).collect();
         let source = (words[0] == "EVAL").then(|| Arc::from(words[1].as_str()));
         let script = words[0].starts_with("EVAL").then(|| words[1].len() as u64);
@@ -59,6 +69,7 @@ impl Fixture {
             self.messages.push(sent.clone());
             if reply.is_some() {
                 self.messages.push(Message { stage: Stage::Forwarded, ..sent.clone() });
+                let sent = Message { at: Instant::from_nanos(replied * MILLI), ..sent };
                 self.messages.push(Message { reply: reply.clone(), ..sent.clone() });
                 self.messages.push(Message { stage: Stage::Forwarded, reply, ..sent });
             }

@@ -16,6 +16,12 @@ fn a_program_that_does_not_run_is_an_error_with_its_output() {
 }
 
 #[test]
+fn a_missing_script_gets_no_advice_on_containers() {
+    let result = Run::script("", "echo cannot open file nope.py; exit 2").expect(2, "error");
+    assert!(result["reason"].as_str().unwrap().ends_with("cannot open file nope.py"));
+}
+
+#[test]
 fn a_malformed_or_endless_report_is_an_error() {
     for (script, expected) in [
         ("report hello", "client 0 reported \"hello\": expected `enter NAME [TOKEN]`"),
@@ -32,7 +38,7 @@ fn a_malformed_or_endless_report_is_an_error() {
 fn clients_that_never_compete_are_inconclusive() {
     let mut run =
         Run::script("--for 2s --clients 1 --ttl 1s --faults client-pause", &format!("use_node; {HOLDS}"));
-    run.expect_reason("inconclusive", "0 handovers under faults, expected at least 20");
+    run.expect_reason("inconclusive", "expected at least 20; a single client has no competitor");
     assert!(run.read("report.html").contains("<h1>Inconclusive</h1>"));
 }
 
