@@ -7,7 +7,6 @@ pub(crate) mod core;
 pub(crate) mod deadline;
 pub(crate) mod driver;
 pub(crate) mod error;
-pub(crate) mod feeds;
 pub(crate) mod health;
 pub(crate) mod holder;
 mod hot_names;

@@ -4,6 +4,7 @@ mod activity;
 mod candidate;
 mod eligibility;
 mod error;
+pub(super) mod feeds;
 mod health;
 mod heartbeat;
 mod leadership;

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use crate::api::builder::LocksBuilder;
 use crate::api::election::Election;
+use crate::api::election::feeds::Feeds;
 use crate::api::lock::Lock;
 use crate::api::revoke::RevokeError;
 use crate::api::semaphore::Semaphore;
@@ -42,6 +43,8 @@ use crate::telemetry::events;
 #[derive(Clone)]
 pub struct Locks {
     pub(crate) core: Arc<Core>,
+    /// The looks that the observers of elections share.
+    pub(super) feeds: Arc<Feeds>,
 }
 
 impl Locks {
@@ -146,11 +149,14 @@ impl Locks {
         &self,
         name: N,
     ) -> impl Future<Output = Result<LockView, InvalidName>> + Send + use<N> {
-        let (core, name) = (Arc::clone(&self.core), LockName::new(name));
-        async move {
-            let settings = &core.settings;
-            Ok(core.queries.look(name?, settings.node_timeout(settings.ttl)).await)
-        }
+        let (locks, name) = (self.clone(), LockName::new(name));
+        async move { Ok(locks.look_at(name?).await) }
+    }
+
+    /// [`look`](Self::look) for a validated name.
+    pub(super) async fn look_at(&self, name: LockName) -> LockView {
+        let settings = &self.core.settings;
+        self.core.queries.look(name, settings.node_timeout(settings.ttl)).await
     }
 
     /// All locks that somebody holds now, sorted by name. Asks every node for its names, looks at each of them, and
@@ -293,7 +299,7 @@ impl Locks {
     }
 
     pub(crate) fn start(driver: Arc<Driver>, settings: Settings) -> Self {
-        Self { core: Core::start(driver, settings) }
+        Self { core: Core::start(driver, settings), feeds: Arc::default() }
     }
 }
 

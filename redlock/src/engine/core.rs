@@ -9,7 +9,6 @@ use tokio::sync::{Notify, watch};
 use crate::engine::coalescing::Coalescer;
 use crate::engine::deadline::before;
 use crate::engine::driver::Driver;
-use crate::engine::feeds::Feeds;
 use crate::engine::holder::HolderInfo;
 use crate::engine::hot_names::HotNames;
 use crate::engine::monitor::NodeMonitor;
@@ -41,7 +40,6 @@ pub(crate) struct Core {
     /// Whether waiters use the wait queue of the nodes.
     pub(crate) has_wait_queue: bool,
     pub(crate) surveys: Arc<Surveys>,
-    pub(crate) feeds: Feeds,
     pub(crate) queries: Queries,
     pub(crate) open_leases: Arc<OpenLeases>,
     closed: AtomicBool,
@@ -64,7 +62,6 @@ impl Core {
         Arc::new(Self {
             throttle: Throttle::new(Arc::clone(&driver.env), driver.meters.clone(), limit),
             has_wait_queue: settings.wait_queue && driver.has_queue(),
-            feeds: Feeds::default(),
             queries: Queries::new(&driver, settings.max_rounds),
             surveys: Surveys::new(&driver, 2 * slot::MOST),
             driver,

@@ -12,9 +12,8 @@ use futures::{Stream, StreamExt};
 use tokio::sync::watch;
 
 use super::Election;
+use super::feeds::{self, Feed};
 use super::view::{Disconnected, Leader, LeaderStatus};
-use crate::engine::core::Core;
-use crate::engine::feeds::{self, Feed};
 use crate::node::OwnerId;
 use crate::{Instant, InvalidName, LockName, LockView, Locks};
 
@@ -154,7 +153,7 @@ impl Election {
     /// [`InvalidName`] for a name that no lock can have.
     pub fn observe(&self) -> Result<Observer, InvalidName> {
         let name = self.name.clone()?;
-        let (feed, is_surplus) = self.locks.core.feeds.join(&name, self.poll_interval);
+        let (feed, is_surplus) = self.locks.feeds.join(&name, self.poll_interval);
         let new = || ObserverState::new(self.locks.clone(), name.clone(), self.poll_interval);
         let start = |sender| self.locks.env().spawn(Box::pin(new().publish(sender)));
         let followed = is_surplus.then(|| feed.subscribe(start));
@@ -249,9 +248,8 @@ impl ObserverState {
         if self.looked_at.is_some() {
             self.wait().await;
         }
-        let Core { queries, settings, .. } = &*self.locks.core;
         let started = self.locks.env().now();
-        let view = queries.look(self.name.clone(), settings.node_timeout(settings.ttl)).await;
+        let view = self.locks.look_at(self.name.clone()).await;
         // A look that overlaps this one may show an earlier state, so a follower skips it.
         self.looked_at = Some(if self.followed.is_some() { self.locks.env().now() } else { started });
         Arc::new(view)

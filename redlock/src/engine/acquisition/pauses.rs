@@ -12,8 +12,8 @@ use crate::engine::queue::QueueTicket;
 use crate::id::Instant;
 use crate::protocol::{RoundFailure, Step};
 
-/// A waiter sleeps this much longer while too few nodes are connected. Their return wakes it, and rounds would only
-/// keep the others busy.
+/// A waiter sleeps this much longer while too few nodes are connected, and at most a TTL longer. Their return wakes it,
+/// and rounds would only keep the others busy.
 const PAUSE_WITHOUT_QUORUM: Duration = Duration::from_secs(2);
 
 impl Acquisition<'_> {
@@ -45,7 +45,7 @@ impl Acquisition<'_> {
         if self.request.max_retries.is_none()
             && disconnected.as_ref().is_some_and(|nodes| nodes.block_quorum())
         {
-            until = until.saturating_add(PAUSE_WITHOUT_QUORUM);
+            until = until.saturating_add(PAUSE_WITHOUT_QUORUM.min(self.request.options.terms.ttl.get()));
         }
         let reconnected = OptionFuture::from(disconnected.map(|nodes| nodes.until_reconnected()));
         tokio::select! {

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::engine::look::LockView;
-use crate::id::{Instant, LockName};
+use crate::{Instant, LockName, LockView};
 
 /// The observers of one name that ask the nodes themselves.
 const MAX_INDEPENDENT: usize = 8;
 
 /// The latest look, with the time at which it began.
-pub(crate) type Latest = Option<(Instant, Arc<LockView>)>;
+pub(super) type Latest = Option<(Instant, Arc<LockView>)>;
 
 /// The feeds by name and poll interval.
 #[derive(Debug, Default)]
@@ -21,11 +20,11 @@ pub(crate) struct Feeds(Mutex<BTreeMap<(LockName, Duration), Weak<Feed>>>);
 
 /// Each observer holds its feed. The channel closes when the last one is dropped.
 #[derive(Debug, Default)]
-pub(crate) struct Feed(OnceLock<watch::Receiver<Latest>>);
+pub(super) struct Feed(OnceLock<watch::Receiver<Latest>>);
 
 impl Feeds {
     /// Counts an observer. Also returns whether it must follow the feed.
-    pub(crate) fn join(&self, name: &LockName, interval: Duration) -> (Arc<Feed>, bool) {
+    pub(super) fn join(&self, name: &LockName, interval: Duration) -> (Arc<Feed>, bool) {
         let mut feeds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // A clean-up at each call would be slow with many names.
         if feeds.len().is_power_of_two() {
@@ -41,7 +40,7 @@ impl Feeds {
 
 impl Feed {
     /// The first call passes the sender to `start`, which must send looks until the channel closes.
-    pub(crate) fn subscribe(&self, start: impl FnOnce(watch::Sender<Latest>)) -> watch::Receiver<Latest> {
+    pub(super) fn subscribe(&self, start: impl FnOnce(watch::Sender<Latest>)) -> watch::Receiver<Latest> {
         let open = || {
             let (sender, receiver) = watch::channel(None);
             start(sender);
