@@ -2,8 +2,18 @@
 
 #[cfg(feature = "etcd")]
 pub mod etcd;
-#[cfg(feature = "file")]
+#[cfg(all(feature = "file", unix))]
 pub mod file;
+/// The settings of a directory of locks. The node needs Linux or macOS, so building [`Locks`](crate::Locks) with it
+/// fails here.
+#[cfg(all(feature = "file", windows))]
+#[allow(dead_code, reason = "only the node reads some settings")]
+pub mod file {
+    mod config;
+    mod machine;
+
+    pub use config::{FileConfig, FileConfigError};
+}
 #[cfg(fuzzing)]
 pub mod fuzz;
 #[cfg(feature = "memcached")]

@@ -20,7 +20,7 @@
 //! The rest of this page is `docs/configuration.md`.
 //!
 //! [choosing]: ../backend/file/index.html
-#![doc = include_str!("../docs/configuration.md")]
+#![doc = include_str!(concat!(env!("OUT_DIR"), "/configuration.md"))]
 
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
 mod access;

@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is the one place for them")]
 
 mod clock;
+mod host;
 mod process;
 mod real;
 mod timer;
@@ -18,6 +19,7 @@ use futures::future::BoxFuture;
 
 use crate::id::{Instant, OwnerToken};
 
+pub(crate) use host::host_name;
 pub(crate) use process::Process;
 #[cfg(feature = "redis")]
 pub(crate) use real::callers_runtime;

@@ -344,9 +344,9 @@ pub struct InvalidTtl {
 
 /// A point in time on this machine's clock that also counts suspend time, in nanoseconds since boot.
 ///
-/// The clock is `CLOCK_BOOTTIME` on Linux and the continuous clock on macOS. Both continue while the machine
-/// sleeps. Otherwise a laptop could believe after its sleep that it still holds a lock. All arithmetic
-/// saturates, so no reply or setting can make a time wrap around.
+/// The clock is `CLOCK_BOOTTIME` on Linux, the continuous clock on macOS, and the performance counter on Windows.
+/// All continue while the machine sleeps. Otherwise a laptop could believe after its sleep that it still holds a
+/// lock. All arithmetic saturates, so no reply or setting can make a time wrap around.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
 pub struct Instant(u64);
 

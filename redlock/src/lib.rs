@@ -148,8 +148,9 @@
 //! metrics. The manual lists all [events, spans and metrics][monitoring].
 //!
 //! # Platforms
-//! Linux, and macOS on a best-effort basis. Other platforms do not compile, because the library needs a clock
-//! that counts the time a machine sleeps. Rust 1.88 or later; raising that is not a breaking change.
+//! Linux, macOS and Windows. A directory, Unix sockets and `testing::servers` need Linux or macOS. The manual says
+//! [what is tested on each][platforms]. Other systems do not compile, because the library needs a clock that counts
+//! the time a machine sleeps. Rust 1.88 or later; raising that is not a breaking change.
 //!
 //! [audit guide]: ../../../redlock/src/protocol/safety.rs
 //! [choosing]: ../../../docs/choosing.md
@@ -160,6 +161,7 @@
 //! [guide]: ../../../docs/guide.md
 //! [monitoring]: ../../../docs/monitoring.md
 //! [operations]: ../../../docs/operations.md
+//! [platforms]: ../../../docs/platforms.md
 //! [providers]: ../../../docs/configuration.md#tls-providers
 //! [shared-locks]: ../../../docs/shared-locks.md
 #![deny(missing_docs)]
@@ -170,9 +172,9 @@
     allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests run in real time")
 )]
 
-#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+#[cfg(not(any(target_os = "linux", target_os = "macos", windows)))]
 compile_error!(
-    "redlock needs a clock that counts the time a machine sleeps; it knows those of Linux and macOS only"
+    "redlock needs a clock that counts the time a machine sleeps; it knows those of Linux, macOS and Windows only"
 );
 
 /// Compiles the example on the package's page.

@@ -1,5 +1,5 @@
 //! Tools for tests, never for production: real servers on this machine, a virtual environment, and fault
-//! injection.
+//! injection. The servers need Linux or macOS.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "servers run in real time")]
 
 pub mod conformance;
@@ -7,6 +7,7 @@ pub mod faulty;
 pub mod lease;
 pub mod pure;
 mod real_env;
+#[cfg(unix)]
 pub mod servers;
 pub mod session;
 mod tokio_env;

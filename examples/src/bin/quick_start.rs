@@ -1,4 +1,4 @@
-//! Rebuilds a cache in one process at a time. Start it twice at once, and the second one waits.
+//! Rebuilds a cache under a lock. Start it twice at once, and the second one waits (on Windows, only with nodes).
 
 use std::{env, error::Error, process::ExitCode, time::Duration};
 
@@ -14,6 +14,9 @@ async fn main() -> ExitCode {
 async fn run() -> Result<(), Box<dyn Error>> {
     let locks = if let Ok(nodes) = env::var("REDLOCK_NODES") {
         Locks::builder().nodes(nodes.split(',')).build().await?
+    } else if cfg!(windows) {
+        println!("REDLOCK_NODES is not set: locking in memory, for this process only");
+        Locks::builder().memory().build().await?
     } else {
         let directory = env::temp_dir().join("redlock-quick-start");
         println!("REDLOCK_NODES is not set: locking in {}, for this machine only", directory.display());

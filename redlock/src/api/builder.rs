@@ -153,7 +153,8 @@ impl LocksBuilder {
         self.with_node(NodeConfig::ZooKeeper(Box::new(config)))
     }
 
-    /// Adds a directory as a node, for locks between the processes of one machine.
+    /// Adds a directory as a node, for locks between the processes of one machine. On Windows,
+    /// [`build`](LocksBuilder::build) refuses it.
     #[cfg(feature = "file")]
     pub fn file(self, config: FileConfig) -> Self {
         self.with_node(NodeConfig::File(Box::new(config)))

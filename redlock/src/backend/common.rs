@@ -1,6 +1,7 @@
 //! Code that several backends use: connections, addresses, TLS, markers, files and URLs.
 #![cfg_attr(
     not(all(
+        unix,
         feature = "config",
         feature = "etcd",
         feature = "file",

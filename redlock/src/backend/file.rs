@@ -53,15 +53,16 @@ use rustix::io::Errno;
 pub use config::{FileConfig, FileConfigError};
 
 use crate::backend::common::failure::Failure;
-use crate::backend::common::lock;
 use crate::backend::common::rules::{Decision, Record, Rules};
 use crate::backend::common::watchers::Watchers;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
+#[cfg(target_os = "linux")]
+use crate::node::Watch;
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
     Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord,
-    PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
 };
 use crate::protections::Protections;
 use carry::carried;
@@ -253,6 +254,7 @@ impl FileNode {
         .await
     }
 
+    #[cfg(target_os = "linux")]
     fn cannot_tell(&self, error: &dyn std::fmt::Display) -> NodeError {
         let problem = format!("cannot watch files: {error}; waiters poll instead");
         NodeError::without_effect(&self.address, NodeErrorKind::Unsupported, problem)
@@ -294,7 +296,7 @@ impl FileNode {
         let place = self.opening.for_query().await.map_err(|failure| failure.to_error(&self.address))?;
         let Some(place) = place else { return Ok(None) };
         let path = place.path(&self.key(name));
-        let mut notifier = lock(&self.notifier);
+        let mut notifier = crate::backend::common::lock(&self.notifier);
         let running = match notifier.take() {
             Some(running) => running,
             None => notify::Notifier::start(&self.env, &self.watchers)

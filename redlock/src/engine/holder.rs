@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::env::Env;
+use crate::env::{Env, host_name};
 use crate::id::{Readable, shortened};
 use crate::node::Description;
 
@@ -81,10 +81,8 @@ impl HolderInfo {
 
     /// Host and process id, in the stored format.
     pub(crate) fn of_process(pid: u32) -> Arc<str> {
-        let name = rustix::system::uname();
-        let host = String::from_utf8_lossy(name.nodename().to_bytes());
         // The format separates fields by spaces, so the host name must not contain any.
-        let host: String = host.chars().map(|c| if c.is_whitespace() { '-' } else { c }).collect();
+        let host: String = host_name().chars().map(|c| if c.is_whitespace() { '-' } else { c }).collect();
         let host = match shortened(&host, 255) {
             "" => "localhost",
             host => host,

@@ -15,7 +15,7 @@ use crate::protections::Protections;
 #[cfg(feature = "etcd")]
 use crate::backend::etcd::{EtcdConfig, EtcdNode};
 #[cfg(feature = "file")]
-use crate::backend::file::{FileConfig, FileNode};
+use crate::backend::file::FileConfig;
 #[cfg(feature = "memcached")]
 use crate::backend::memcached::{MemcachedConfig, MemcachedNode};
 #[cfg(feature = "memory")]
@@ -240,10 +240,17 @@ impl NodeConfig {
                 let config = (**config).clone().longest_ttl(settings.max_ttl.get());
                 ZooKeeperNode::start(config.for_reader(settings.only_looks), env, protections)?
             }
-            #[cfg(feature = "file")]
+            #[cfg(all(feature = "file", unix))]
             Self::File(config) => {
                 let config = (**config).clone().must_exist(settings.only_looks);
-                FileNode::start(config, env, protections)?
+                crate::backend::file::FileNode::start(config, env, protections)?
+            }
+            #[cfg(all(feature = "file", windows))]
+            Self::File(config) => {
+                let failure = crate::backend::common::failure::Failure::unix_only("a directory of locks");
+                return Err(BuildError::Misconfigured {
+                    nodes: vec![failure.to_error(&config.address().into())],
+                });
             }
             #[cfg(feature = "memory")]
             Self::Memory => MemoryNode::start(format!("memory-{index}"), env, protections),
@@ -267,4 +274,18 @@ fn guarded(config: RedisConfig, settings: &Settings) -> RedisConfig {
         config.restart_guard(settings.restart_guard).trust_aof(settings.trust_aof && !settings.only_looks);
     config.expects_config_get = settings.restart_guard && settings.trust_aof;
     config
+}
+
+#[cfg(all(test, windows, feature = "file", feature = "redis"))]
+mod tests {
+    use crate::{BuildError, Locks};
+
+    #[test]
+    fn unix_only_nodes_are_refused() {
+        for url in ["file:///C:/locks", "unix:///run/redis.sock"] {
+            let error = Locks::builder().nodes([url]).build_blocking().unwrap_err();
+            assert!(matches!(error, BuildError::Misconfigured { .. }), "{error}");
+            assert!(error.to_string().contains("needs Linux or macOS; on Windows, use"), "{error}");
+        }
+    }
 }

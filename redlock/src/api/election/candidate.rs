@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::Locks;
+use crate::env::host_name;
 
 /// The identity of a candidate, printed as `host:pid:started:random`.
 ///
@@ -40,10 +41,8 @@ impl Candidate {
 
 /// The name of this machine, without characters that separate fields.
 fn host() -> String {
-    let name = rustix::system::uname();
-    let name = name.nodename().to_string_lossy();
     let plain = |c: char| if c.is_whitespace() || c.is_control() || c == ':' { '-' } else { c };
-    name.chars().map(plain).take(64).collect()
+    host_name().chars().map(plain).take(64).collect()
 }
 
 impl fmt::Display for Candidate {

@@ -6,14 +6,13 @@ mod stream;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 
 use super::access::Access;
 use super::endpoint::Endpoint;
@@ -160,7 +159,8 @@ impl Dialer {
         self.step("the TCP connect", race).await
     }
 
-    pub(crate) async fn open_unix(&self, path: &Path) -> Result<Stream, Failure> {
+    #[cfg(unix)]
+    pub(crate) async fn open_unix(&self, path: &std::path::Path) -> Result<Stream, Failure> {
         let failed = |error: io::Error| match error.kind() {
             io::ErrorKind::PermissionDenied => Failure::new(
                 NodeErrorKind::Denied,
@@ -168,7 +168,8 @@ impl Dialer {
             ),
             _ => Failure::new(NodeErrorKind::Unreachable, io_message(&error)),
         };
-        let connecting = async { UnixStream::connect(path).await.map(Stream::Unix).map_err(failed) };
+        let connecting =
+            async { tokio::net::UnixStream::connect(path).await.map(Stream::Unix).map_err(failed) };
         self.step("the connect to the socket", connecting).await
     }
 }

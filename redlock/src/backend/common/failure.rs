@@ -21,6 +21,13 @@ impl Failure {
         Self { kind, effect: Effect::None, detail: detail.into() }
     }
 
+    /// The failure of a kind of node that Windows does not have.
+    #[cfg(windows)]
+    pub(crate) fn unix_only(what: &str) -> Self {
+        let advice = "on Windows, use a server over TCP, such as redis://127.0.0.1:6379";
+        Self::new(NodeErrorKind::Unsupported, format!("{what} needs Linux or macOS; {advice}"))
+    }
+
     pub(crate) fn with_effect(self, effect: Effect) -> Self {
         Self { effect, ..self }
     }
@@ -50,10 +57,36 @@ impl Failure {
 
 /// The text of an I/O error as part of a sentence, without its number.
 pub(crate) fn io_message(error: &io::Error) -> String {
+    // The library recognises a refusal by these words. Windows has others, in the user's language.
+    if error.kind() == io::ErrorKind::ConnectionRefused {
+        return "connection refused".to_owned();
+    }
     let mut text = error.to_string();
-    text.truncate(text.find(" (os error").unwrap_or(text.len()));
+    if let Some((message, _)) = text.split_once(" (os error") {
+        text.truncate(message.trim_end_matches('.').len());
+    }
     if let Some(first) = text.get_mut(..1) {
         first.make_ascii_lowercase();
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_is_recognised_in_any_language() {
+        let error =
+            io::Error::new(io::ErrorKind::ConnectionRefused, "Verbindung verweigert. (os error 10061)");
+        assert!(Failure::new(NodeErrorKind::Unreachable, io_message(&error)).is_connection_refused());
+    }
+
+    #[test]
+    fn message_loses_its_number_and_full_stop() {
+        assert_eq!(
+            io_message(&io::Error::other("No such host is known. (os error 11001)")),
+            "no such host is known"
+        );
+    }
 }

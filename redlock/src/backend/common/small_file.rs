@@ -94,6 +94,7 @@ mod tests {
             let read = read(&path).map(|bytes| bytes.len() as u64);
             assert_eq!(read.ok(), is_good.then_some(length), "{length} bytes");
         }
+        #[cfg(unix)]
         assert_eq!(read(Path::new("/dev/zero")).unwrap_err().kind(), io::ErrorKind::FileTooLarge);
         assert!(read(folder.path()).is_err(), "a folder");
     }

@@ -2,17 +2,24 @@
 //!
 //! Each boot and time namespace has a folder, because times of different clocks cannot be compared. A process
 //! with another clock is refused while a user of the first one lives.
+//!
+//! On macOS the folder's name is the same after every boot, and a stamp in it names the boot. A folder with the
+//! stamp of another boot is replaced, unless a process uses it. Clients up to 0.2.0 write no stamp, so a folder
+//! without one may be of this boot, and stays.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, open};
 use rustix::io::Errno;
 
+use super::directory::replace;
 use super::failure::{Result, cannot, cannot_io};
 use super::file_system::FileSystem;
 use super::machine::{FOLDER, Machine};
 use crate::backend::common::failure::Failure;
+use crate::backend::common::small_file;
 use crate::node::NodeErrorKind;
 
 /// The folders of a directory of locks.
@@ -20,7 +27,47 @@ pub(super) struct Folders {
     /// The folder of this clock, which need not exist yet.
     pub(super) own: PathBuf,
     /// Folders of other clocks that no process uses.
-    pub(super) abandoned: Vec<PathBuf>,
+    abandoned: Vec<PathBuf>,
+    pub(super) stamp: Stamp,
+}
+
+/// The boot that the stamp in the own folder names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stamp {
+    /// This boot, or the machine needs no stamp.
+    Current,
+    /// The folder may hold locks of this boot, but has no stamp that says so.
+    Missing,
+    /// An earlier boot, and no process uses the folder.
+    Outdated,
+}
+
+/// The name of the stamp's file.
+const STAMP: &str = "boot";
+
+impl Folders {
+    /// Removes the locks of other clocks.
+    pub(super) fn clear(&self) -> Result<()> {
+        let remove = |path: &PathBuf| fs::remove_dir_all(path).map_err(cannot_io("remove", path));
+        self.abandoned.iter().try_for_each(remove)?;
+        if self.stamp == Stamp::Outdated {
+            // A kill must not leave a part of the records under the name that is in use.
+            let old = self.own.with_extension("old");
+            fs::rename(&self.own, &old).map_err(cannot_io("remove", &self.own))?;
+            remove(&old)?;
+        }
+        Ok(())
+    }
+
+    /// Stamps the own folder, which must exist. The stamp is synced, because the next boot reads it.
+    pub(super) fn write_stamp(&self, machine: &Machine, mode: Mode) -> Result<()> {
+        match machine.stamp() {
+            Some(boot) if self.stamp != Stamp::Current => {
+                replace(&self.own.join(STAMP), boot.as_bytes(), mode, true)
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Finds the folder of this clock. A folder of another clock is an error if a process uses it. The caller must have
@@ -44,7 +91,28 @@ pub(super) fn find(root: &Path, machine: &Machine, file_system: FileSystem) -> R
         [other, ..] => return Err(foreign(root, other)),
     };
     unused.retain(|path| *path != found);
-    Ok(Folders { own: found, abandoned: unused })
+    let stamp = match machine.stamp() {
+        None => Stamp::Current,
+        Some(boot) => judge(read_stamp(&found)?.as_deref(), boot, !used.is_empty()),
+    };
+    Ok(Folders { own: found, abandoned: unused, stamp })
+}
+
+fn read_stamp(folder: &Path) -> Result<Option<Vec<u8>>> {
+    let path = folder.join(STAMP);
+    match small_file::read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        stamp => stamp.map(Some).map_err(cannot_io("read", &path)),
+    }
+}
+
+/// A folder in use is of this boot, whatever its stamp says.
+fn judge(stored: Option<&[u8]>, boot: &str, is_in_use: bool) -> Stamp {
+    match stored {
+        Some(stored) if stored == boot.as_bytes() => Stamp::Current,
+        Some(_) if !is_in_use => Stamp::Outdated,
+        _ => Stamp::Missing,
+    }
 }
 
 /// Whether a process has the locks in this folder open.
@@ -69,4 +137,63 @@ fn foreign(root: &Path, folder: &Path) -> Failure {
         folder.join("alive").display()
     );
     Failure::new(NodeErrorKind::Foreign, problem)
+}
+
+#[cfg(test)]
+mod tests {
+    use tempfile::TempDir;
+
+    use super::super::directory::{Access, OpenDirectory, Root};
+    use super::*;
+
+    fn open_as(root: &TempDir, machine: &Machine, access: Access) -> Option<OpenDirectory> {
+        let root = Root { path: root.path().to_owned(), may_be_created: true };
+        OpenDirectory::open(&root, Some(machine), 1_000, access).unwrap()
+    }
+
+    fn on_boot(root: &TempDir, boot: &str) -> OpenDirectory {
+        open_as(root, &Machine::with_stamp(boot.to_owned()), Access::Write).unwrap()
+    }
+
+    fn add_record(directory: &OpenDirectory) -> PathBuf {
+        let record = directory.folder.join("locks/job");
+        fs::write(&record, "").unwrap();
+        record
+    }
+
+    #[test]
+    fn reboot_frees_the_locks_of_a_stamped_folder() {
+        let root = TempDir::new().unwrap();
+        let record = add_record(&on_boot(&root, "A"));
+        let mark = on_boot(&root, "A").mark();
+        assert!(record.exists(), "the same boot keeps its locks");
+
+        assert!(open_as(&root, &Machine::with_stamp("B".to_owned()), Access::Read).is_none());
+        assert!(record.exists(), "a query changes nothing");
+
+        assert_eq!(on_boot(&root, "B").floor().unwrap(), mark, "fencing tokens go on");
+        assert!(!record.exists());
+        let record = add_record(&on_boot(&root, "B"));
+        drop(on_boot(&root, "B"));
+        assert!(record.exists());
+    }
+
+    #[test]
+    #[cfg(feature = "testing")]
+    fn clients_without_stamps_share_the_folder() {
+        let root = TempDir::new().unwrap();
+        let released = || open_as(&root, &Machine::new("any".to_owned(), 0), Access::Write).unwrap();
+        let record = add_record(&released());
+        assert_eq!(on_boot(&root, "A").folder, released().folder);
+        assert!(record.exists(), "a folder without a stamp may be of this boot");
+
+        let user = released();
+        drop(on_boot(&root, "B"));
+        assert!(user.is_in_place() && record.exists(), "a folder in use is of this boot");
+        drop(user);
+        drop(on_boot(&root, "B"));
+        assert!(record.exists());
+        drop(on_boot(&root, "C"));
+        assert!(!record.exists());
+    }
 }

@@ -1,7 +1,5 @@
 //! Where the directory is.
 
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt as _;
 #[cfg(feature = "config")]
 use std::path::Path;
 use std::path::PathBuf;
@@ -159,7 +157,12 @@ impl FileConfig {
 
 /// A path without percent-encoding. `None`: it is not encoded well, or no path has such a character.
 fn decode(text: &str) -> Option<PathBuf> {
-    decode_strictly(text).filter(|bytes| !bytes.contains(&0)).map(|bytes| OsString::from_vec(bytes).into())
+    let bytes = decode_strictly(text).filter(|bytes| !bytes.contains(&0))?;
+    #[cfg(unix)]
+    let path: std::ffi::OsString = std::os::unix::ffi::OsStringExt::from_vec(bytes);
+    #[cfg(windows)]
+    let path = String::from_utf8(bytes).ok()?;
+    Some(path.into())
 }
 
 #[cfg(test)]
@@ -191,6 +194,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn an_address_is_an_absolute_url_on_one_line() {
         assert_eq!(FileConfig::new("/run/a").address(), "file:///run/a");
         assert_eq!(FileConfig::new("/run/a\nb").address(), "file:///run/a\\nb");

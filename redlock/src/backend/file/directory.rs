@@ -6,6 +6,7 @@
 //! periods/               one file for each period record; survives a power failure
 //! clock-BOOT-NAMESPACE/  locks whose times are of this clock; others are thrown out
 //!     alive              locked by every process that uses these locks
+//!     boot               on macOS, where BOOT is always `any`: the id of the boot
 //!     floor              counters that are begun anew begin above this
 //!     floor.lock
 //!     locks/             one file for each lock
@@ -28,7 +29,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use super::clock_folder::{self, Folders};
+use super::clock_folder::{self, Stamp};
 use super::failure::{Result, cannot, cannot_io, damaged};
 use super::file_system::FileSystem;
 use super::machine::Machine;
@@ -107,8 +108,7 @@ impl OpenDirectory {
         let machine = match machine {
             Some(machine) => machine.clone(),
             None => Machine::this().map_err(|error| {
-                let problem =
-                    format!("cannot tell one boot of this machine from another: {error}; mount /proc");
+                let problem = format!("cannot tell one boot of this machine from another: {error}");
                 Failure::new(NodeErrorKind::Unsupported, problem)
             })?,
         };
@@ -138,20 +138,21 @@ impl OpenDirectory {
             return Ok(None);
         }
         let _lock = lock_whole(root, mode)?;
-        let Folders { own: folder, abandoned } = clock_folder::find(root, &machine, file_system)?;
+        let folders = clock_folder::find(root, &machine, file_system)?;
+        let folder = folders.own.clone();
         match access {
+            Access::Read if folders.stamp == Stamp::Outdated => return Ok(None),
             // The floor is written last.
             Access::Read if !exists(folder.join("floor"))? || !exists(folder.join("locks"))? => {
                 return Ok(None);
             }
             Access::Read => {}
-            Access::Write => {
-                abandoned
-                    .iter()
-                    .try_for_each(|path| fs::remove_dir_all(path).map_err(cannot_io("remove", path)))?;
-            }
+            Access::Write => folders.clear()?,
         }
         make_folder(&folder, mode)?;
+        if access == Access::Write {
+            folders.write_stamp(&machine, mode)?;
+        }
         make_folder(&folder.join("new"), mode)?;
         let is_empty = make_folder(&folder.join("locks"), mode)?;
         let alive = create(&folder.join("alive"), mode)?;

@@ -4,13 +4,12 @@
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-use super::failure::Result;
-#[cfg(target_os = "linux")]
-use super::failure::cannot;
+use super::failure::{Result, cannot};
 use crate::backend::common::failure::Failure;
 use crate::node::{FindingKind, NodeErrorKind, Severity};
 
 /// File systems that other machines may share. flock(2) and the clock are not common to all of them.
+#[cfg(any(target_os = "linux", test))]
 const NETWORK: &[(u64, &str)] = &[
     (0x6969, "NFS"),
     (0x517b, "SMB"),
@@ -59,25 +58,19 @@ impl FileSystem {
             reason = "the type differs between machines"
         )]
         let found = Self(kind as u64 & 0xffff_ffff);
-        match found.network_name() {
-            None => Ok(found),
-            Some(name) => {
-                let problem = format!(
-                    "{} is on {name}, which other machines may share: file locks and clocks are not \
-                     reliable there; choose a directory on a disk of this machine, or under /run",
-                    root.display()
-                );
-                Err(Failure::new(NodeErrorKind::Unsupported, problem))
-            }
-        }
+        found.network_name().map_or(Ok(found), |name| Err(shared(root, name)))
     }
 
-    /// Nothing is known of it.
-    #[cfg(not(target_os = "linux"))]
-    pub(super) fn of(_directory: &OwnedFd, _root: &Path) -> Result<Self> {
-        Ok(Self(0))
+    /// Refused if other machines may share it. macOS has no magic numbers, so nothing else is known of it.
+    #[cfg(target_os = "macos")]
+    pub(super) fn of(directory: &OwnedFd, root: &Path) -> Result<Self> {
+        const { assert!(MNT_LOCAL == libc::MNT_LOCAL.cast_unsigned()) };
+        let found = rustix::fs::fstatfs(directory).map_err(cannot("inspect", root))?;
+        let name = found.f_fstypename.map(i8::cast_unsigned);
+        macos_network_name(&name, found.f_flags).map_or(Ok(Self(0)), |name| Err(shared(root, &name)))
     }
 
+    #[cfg(any(target_os = "linux", test))]
     fn network_name(self) -> Option<&'static str> {
         NETWORK.iter().find(|(magic, _)| *magic == self.0).map(|(_, name)| *name)
     }
@@ -119,6 +112,30 @@ impl FileSystem {
     }
 }
 
+/// The flag of statfs(2) on macOS for a file system that is stored on this machine.
+#[cfg(any(target_os = "macos", test))]
+const MNT_LOCAL: u32 = 0x1000;
+
+/// The name of a file system of macOS, if other machines may share it. The arguments are from statfs(2).
+#[cfg(any(target_os = "macos", test))]
+fn macos_network_name(type_name: &[u8], flags: u32) -> Option<String> {
+    /// Parts of the names of file systems that may claim to be local: FUSE, shared folders of virtual machines, Xsan.
+    const SHARED: [&str; 6] = ["fuse", "virtiofs", "vmhgfs", "prl_fs", "vboxsf", "acfs"];
+    let name = String::from_utf8_lossy(type_name.split(|byte| *byte == 0).next().unwrap_or_default());
+    let is_shared = flags & MNT_LOCAL == 0 || SHARED.iter().any(|part| name.to_lowercase().contains(part));
+    is_shared.then(|| name.escape_debug().to_string())
+}
+
+fn shared(root: &Path, file_system: &str) -> Failure {
+    let problem = format!(
+        "{} is on {file_system}, which other machines may share: file locks and clocks are not reliable there; \
+         choose a directory on a disk of this machine{}",
+        root.display(),
+        if cfg!(target_os = "linux") { ", or under /run" } else { "" }
+    );
+    Failure::new(NodeErrorKind::Unsupported, problem)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -131,6 +148,23 @@ mod tests {
         assert_eq!(FileSystem(0x6969).network_name(), Some("NFS"));
         for local in [EXT4, TMPFS, FileSystem(0x9123_683e), FileSystem(0x5846_5342)] {
             assert_eq!(local.network_name(), None, "{local:x?}");
+        }
+    }
+
+    #[test]
+    fn macos_refuses_network_file_systems() {
+        const OTHER_FLAGS: u32 = 0x0480_8018;
+        for name in ["nfs", "smbfs", "afpfs", "webdav", "unknown"] {
+            assert_eq!(
+                macos_network_name(format!("{name}\0x").as_bytes(), OTHER_FLAGS).as_deref(),
+                Some(name)
+            );
+        }
+        for name in ["macfuse", "osxfuse", "AppleVirtIOFS"] {
+            assert_eq!(macos_network_name(name.as_bytes(), MNT_LOCAL).as_deref(), Some(name));
+        }
+        for name in ["apfs\0fuse", "hfs", "tmpfs"] {
+            assert_eq!(macos_network_name(name.as_bytes(), MNT_LOCAL | OTHER_FLAGS), None);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Identifies the clock of the times in the records: this boot of this machine, and this time namespace.
 
-use std::fs;
+#[cfg(unix)]
 use std::io;
 use std::path::Path;
 
@@ -11,39 +11,68 @@ pub(super) struct Machine {
     boot_id: String,
     /// Clocks of time namespaces differ. 0: there are none.
     time_namespace: u64,
+    /// The id of this boot, where all boots have one folder. It is stored in that folder.
+    stamp: Option<String>,
 }
 
 impl Machine {
     #[cfg(feature = "testing")]
     pub(super) fn new(boot_id: String, time_namespace: u64) -> Self {
-        Self { boot_id, time_namespace }
+        Self { boot_id, time_namespace, stamp: None }
+    }
+
+    /// A machine whose folder has the same name after every boot. Clients up to 0.2.0 use that name on macOS, and
+    /// refuse a directory in which another folder is in use.
+    #[cfg(any(target_os = "macos", test))]
+    pub(super) fn with_stamp(boot_id: String) -> Self {
+        Self { boot_id: "any".to_owned(), time_namespace: 0, stamp: Some(boot_id) }
     }
 
     /// This one.
     #[cfg(target_os = "linux")]
     pub(super) fn this() -> io::Result<Self> {
+        use std::fs;
         use std::os::unix::fs::MetadataExt as _;
 
-        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned();
-        let is_id = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-');
-        if !is_id(&boot_id) {
-            let problem = "/proc/sys/kernel/random/boot_id holds no id";
-            return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
-        }
-        let time_namespace = match fs::metadata("/proc/self/ns/time") {
-            Ok(namespace) => namespace.ino(),
-            // Before Linux 5.6 there is but one.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-            Err(error) => return Err(error),
+        const SOURCE: &str = "/proc/sys/kernel/random/boot_id";
+        let read = || {
+            let boot_id = parse_boot_id(&fs::read(SOURCE)?, SOURCE)?;
+            let time_namespace = match fs::metadata("/proc/self/ns/time") {
+                Ok(namespace) => namespace.ino(),
+                // Before Linux 5.6 there is but one.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+                Err(error) => return Err(error),
+            };
+            Ok(Self { boot_id, time_namespace, stamp: None })
         };
-        Ok(Self { boot_id, time_namespace })
+        read().map_err(|error| io::Error::other(format!("{error}; mount /proc")))
     }
 
-    /// This machine. Its boots cannot be told apart here, so a lock of an earlier boot lasts until its TTL is
-    /// over by the present clock.
-    #[cfg(not(target_os = "linux"))]
+    /// This one. `kern.boottime` would not do as an id, because it changes when the wall clock is set.
+    #[cfg(target_os = "macos")]
+    #[allow(unsafe_code, reason = "rustix has no sysctl")]
     pub(super) fn this() -> io::Result<Self> {
-        Ok(Self { boot_id: "any".to_owned(), time_namespace: 0 })
+        let (name, mut id) = (c"kern.bootsessionuuid", [0_u8; 64]);
+        let mut length = id.len();
+        // SAFETY: The name ends with a zero byte. The call writes at most `length` bytes to `id`, and sets nothing.
+        let status = unsafe {
+            libc::sysctlbyname(
+                name.as_ptr(),
+                id.as_mut_ptr().cast(),
+                &raw mut length,
+                std::ptr::null_mut(),
+                0,
+            )
+        };
+        if status != 0 {
+            let error = io::Error::last_os_error();
+            return Err(io::Error::other(format!("{error}; let this process read the sysctl {name:?}")));
+        }
+        parse_boot_id(&id, &name.to_string_lossy()).map(Self::with_stamp)
+    }
+
+    pub(super) fn stamp(&self) -> Option<&str> {
+        self.stamp.as_deref()
     }
 
     /// The name of the folder for locks whose times are of this clock.
@@ -61,3 +90,33 @@ impl Machine {
 
 /// The names of such folders begin like this.
 pub(super) const FOLDER: &str = "clock-";
+
+/// Reads a UUID that ends with a line end or with zero bytes.
+#[cfg(unix)]
+fn parse_boot_id(bytes: &[u8], source: &str) -> io::Result<String> {
+    let text = String::from_utf8_lossy(bytes);
+    let id = text.trim_end_matches('\0').trim();
+    if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-') {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{source} holds no id")));
+    }
+    Ok(id.to_owned())
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn boot_ids_are_parsed() {
+        assert_eq!(parse_boot_id(b"0a1b-2c\n", "Linux").unwrap(), "0a1b-2c");
+        assert_eq!(parse_boot_id(b"0A1B-2C\0\0\0", "macOS").unwrap(), "0A1B-2C");
+        for bad in [&b""[..], b"\0\0", b"../a", b"a\0b", b"\xff"] {
+            assert!(parse_boot_id(bad, "source").is_err(), "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn this_boot_has_one_id() {
+        assert_eq!(Machine::this().unwrap(), Machine::this().unwrap());
+    }
+}

@@ -181,6 +181,7 @@ impl Client {
 #[cfg_attr(not(feature = "_tls"), expect(unused_variables, reason = "only TLS needs the host name"))]
 fn server(config: &RedisConfig, peer: &Peer) -> ServerConfig {
     let address = match peer {
+        #[cfg(unix)]
         Peer::Unix(path) => return ServerConfig::Unix { path: path.clone() },
         Peer::Tcp(address) => address,
     };

@@ -74,7 +74,7 @@ impl RedisConfig {
         }
     }
 
-    /// A Redis on this machine, by the path of its Unix socket.
+    /// A Redis on this machine, by the path of its Unix socket. Needs Linux or macOS.
     pub fn unix(path: impl Into<PathBuf>) -> Self {
         Self { socket: Some(path.into()), ..Self::new("localhost") }
     }

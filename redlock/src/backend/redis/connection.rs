@@ -16,7 +16,6 @@ mod resp;
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
@@ -48,7 +47,8 @@ pub(super) use reader::Reader;
 #[derive(Debug, Clone)]
 pub(super) enum Peer {
     Tcp(SocketAddr),
-    Unix(PathBuf),
+    #[cfg(unix)]
+    Unix(std::path::PathBuf),
 }
 
 /// A connection to one server.
@@ -100,6 +100,11 @@ pub(super) async fn open(
     config: &RedisConfig,
     dialer: &Dialer,
 ) -> Result<(Arc<Connection>, Reader), Failure> {
+    #[cfg(windows)]
+    if config.socket.is_some() {
+        return Err(Failure::unix_only("a Unix socket"));
+    }
+    #[cfg(unix)]
     if let Some(path) = &config.socket {
         return Ok(Connection::new(dialer, dialer.open_unix(path).await?, Peer::Unix(path.clone())));
     }

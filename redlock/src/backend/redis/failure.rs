@@ -98,7 +98,7 @@ pub(super) fn is_closed(error: &io::Error) -> bool {
 
 /// fred passes on only the Debug text of an I/O error, or a text of its own at the end of the stream.
 fn restore_io_error(text: &str) -> io::Error {
-    let mut kinds = CLOSED.into_iter().chain([io::ErrorKind::InvalidData]);
+    let mut kinds = CLOSED.into_iter().chain([io::ErrorKind::InvalidData, io::ErrorKind::ConnectionRefused]);
     let kind = kinds.find(|kind| text.contains(&format!("{kind:?}")));
     let kind = kind.or(text.contains("Connection closed").then_some(io::ErrorKind::UnexpectedEof));
     io::Error::new(kind.unwrap_or(io::ErrorKind::Other), message(text))

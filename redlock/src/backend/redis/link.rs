@@ -147,6 +147,7 @@ async fn live(core: &Arc<Core>) -> Failure {
 
 /// Completes when the host name means another server than the one of this connection.
 async fn until_moved(core: &Core, config: &RedisConfig, connection: &Connection) -> Failure {
+    #[cfg_attr(windows, expect(irrefutable_let_patterns, reason = "no Unix sockets"))]
     let Peer::Tcp(address) = connection.peer else { return pending().await };
     let is_same = |addresses| is_current_server(core, config, addresses);
     core.dialer.until_moved(&config.endpoint(), vec![address], is_same).await

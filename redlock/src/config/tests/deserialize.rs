@@ -40,7 +40,8 @@ fn every_format_gives_the_configuration_of_the_file() {
 
 #[test]
 fn the_sample_of_the_manual_loads() {
-    let (_, sample) = include_str!("../../../docs/configuration.md").split_once("```yaml\n").unwrap();
+    let page = include_str!(concat!(env!("OUT_DIR"), "/configuration.md"));
+    let (_, sample) = page.split_once("```yaml\n").unwrap();
     assert_eq!(yaml(sample.split("```").next().unwrap()).unwrap().nodes.len(), 3);
 }
 

@@ -336,13 +336,14 @@ fn a_certificate_needs_its_key_and_the_other_way_round() {
 fn a_tls_file_that_is_missing_or_no_file_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let origin = folder.path().join("etc.toml");
-    for (path, problem) in [("no.pem", "No such file or directory"), (".", "it is not a regular file")] {
+    let not_found = std::fs::metadata(folder.path().join("no.pem")).unwrap_err().to_string();
+    for (path, problem) in [("no.pem", not_found.as_str()), (".", "it is not a regular file")] {
         for table in ["[lock.redis]", "[lock.redlock]\nnodes = ['a:1']"] {
             let error =
                 Config::from_toml_str(&format!("{table}\ncaFile = '{path}'"), &origin).expect_err(path);
             assert_eq!((error.kind(), error.key()), (ConfigErrorKind::File, Some("caFile")));
             let message = error.to_string();
-            let shown = folder.path().join(path).display().to_string();
+            let shown = crate::config::document::quoted(&folder.path().join(path).display().to_string());
             assert!(message.contains(problem) && message.contains(&shown), "{message}");
         }
     }

@@ -1,7 +1,7 @@
 //! A byte stream to a server.
 
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -13,7 +13,8 @@ pub(crate) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 
 pub(crate) enum Stream {
     Tcp(TcpStream),
-    Unix(UnixStream),
+    #[cfg(unix)]
+    Unix(tokio::net::UnixStream),
     #[cfg(feature = "_tls")]
     Tls(BoxedStream),
 }
@@ -22,6 +23,7 @@ impl Stream {
     pub(crate) fn boxed(self) -> BoxedStream {
         match self {
             Self::Tcp(stream) => Box::new(stream),
+            #[cfg(unix)]
             Self::Unix(stream) => Box::new(stream),
             #[cfg(feature = "_tls")]
             Self::Tls(stream) => stream,
@@ -32,6 +34,7 @@ impl Stream {
     pub(crate) fn split(self) -> (ReadHalf, WriteHalf) {
         match self {
             Self::Tcp(stream) => boxed_halves(stream.into_split()),
+            #[cfg(unix)]
             Self::Unix(stream) => boxed_halves(stream.into_split()),
             #[cfg(feature = "_tls")]
             Self::Tls(stream) => boxed_halves(tokio::io::split(stream)),
