@@ -65,7 +65,7 @@ jobs:
 
   macos:
     runs-on: macos-15
-    timeout-minutes: 30
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
@@ -73,6 +73,21 @@ jobs:
       - run: cargo build --locked --all-features -p redlock-quorum -p redlock-cli
       - run: target/debug/redlock run --nodes "file://$RUNNER_TEMP/locks" job -- true
       - run: target/debug/redlock demo --in-process --plain
+      - run: ./run-tests --quick
+
+  # The checkout has no symbolic links, as with the defaults of Git for Windows.
+  windows:
+    runs-on: windows-2025
+    timeout-minutes: 45
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - run: git config --global core.symlinks false
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo run --locked -p quick-start
+      - run: ./run-tests --quick --features metrics,serde,tls
 
   advisories:
     runs-on: ubuntu-24.04
