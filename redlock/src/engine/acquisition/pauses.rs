@@ -1,7 +1,5 @@
 //! The waits between rounds. Each method carries out the [`Step`] of its name, and returns the next one.
 
-use std::time::Duration;
-
 use futures::future::{BoxFuture, OptionFuture, select_all};
 
 use super::Acquisition;
@@ -11,10 +9,6 @@ use crate::engine::lease::RoundError;
 use crate::engine::queue::QueueTicket;
 use crate::id::Instant;
 use crate::protocol::{RoundFailure, Step};
-
-/// A waiter sleeps this much longer while too few nodes are connected, and at most a TTL longer. Their return wakes it,
-/// and rounds would only keep the others busy.
-const PAUSE_WITHOUT_QUORUM: Duration = Duration::from_secs(2);
 
 impl Acquisition<'_> {
     pub(super) async fn back_off(&mut self, until: Instant) -> Step {
@@ -42,10 +36,9 @@ impl Acquisition<'_> {
         let lacks_nodes =
             self.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable);
         let disconnected = lacks_nodes.then(|| self.core.driver.disconnected());
-        if self.request.max_retries.is_none()
-            && disconnected.as_ref().is_some_and(|nodes| nodes.block_quorum())
-        {
-            until = until.saturating_add(PAUSE_WITHOUT_QUORUM.min(self.request.options.terms.ttl.get()));
+        if disconnected.as_ref().is_some_and(|nodes| nodes.block_quorum()) {
+            let (ttl, deadline) = (self.request.options.terms.ttl.get(), self.request.deadline);
+            until = self.waiter.sleep_without_quorum(until, ttl, deadline, self.env().now());
         }
         let reconnected = OptionFuture::from(disconnected.map(|nodes| nodes.until_reconnected()));
         tokio::select! {

@@ -28,6 +28,9 @@ pub(crate) use turn::{NodeTurn, Turn};
 const MAX_SPLIT_RETRIES: u32 = 16;
 /// The callers of one process that may poll one name at the full rate. More would use up the CPU that the holder needs.
 const MAX_POLLERS: usize = 128;
+/// A waiter sleeps this much longer while too few nodes are connected, and at most a TTL longer. Their return wakes it,
+/// and rounds would only keep the others busy.
+const PAUSE_WITHOUT_QUORUM: Duration = Duration::from_secs(2);
 
 /// The next action of an acquisition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -292,6 +295,24 @@ impl<O: Copy + Eq> Waiter<O> {
             .min(retries.saturating_sub(self.attempts));
         self.attempts += skipped;
         (self.policy.poll_interval / 2).saturating_mul(skipped)
+    }
+
+    /// The end of [`Step::Sleep`] while too few nodes are connected. It leaves time for one full round before the
+    /// deadline, so that the error has the nodes' latest state.
+    pub(crate) fn sleep_without_quorum(
+        &self,
+        until: Instant,
+        ttl: Duration,
+        deadline: Option<Instant>,
+        now: Instant,
+    ) -> Instant {
+        if self.policy.max_retries.is_some() {
+            return until;
+        }
+        let longer = until.saturating_add(PAUSE_WITHOUT_QUORUM.min(ttl));
+        let round = self.policy.node_timeout.saturating_add(self.policy.node_timeout / 4);
+        let last_round = deadline.map(|deadline| deadline.saturating_sub(round)).filter(|at| *at > now);
+        last_round.map_or(longer, |at| at.min(longer).max(until))
     }
 
     /// Ends [`Step::AwaitTurn`]. The engine leaves the queue if the next round carries no ticket.

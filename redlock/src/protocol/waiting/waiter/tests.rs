@@ -139,3 +139,15 @@ fn a_waiter_that_expects_rivals_polls_first() {
     }
     assert!(matches!(fail(&mut waiter, "bb.", 1), Step::Watch { .. }) && !waiter.has_met_rivals());
 }
+
+#[test]
+fn a_long_sleep_without_a_quorum_leaves_time_for_a_last_round() {
+    let end = |retries, ttl, deadline: Option<u64>, now| {
+        let ttl = Duration::from_millis(ttl);
+        begin(3, 1, retries).sleep_without_quorum(at(now + 20), ttl, deadline.map(at), at(now))
+    };
+    assert_eq!([end(None, 30_000, None, 0), end(None, 100, None, 0)], [at(2_020), at(120)]);
+    assert_eq!(end(None, 30_000, Some(1_500), 0), at(875));
+    assert_eq!(end(None, 30_000, Some(1_500), 875), at(2_895));
+    assert_eq!(end(Some(3), 30_000, None, 0), at(20));
+}

@@ -56,8 +56,9 @@ fn three_of_five_that_do_not_answer_are_named_and_nothing_hangs() {
         }
         for report in &nodes[..3] {
             let NodeVote::Failed(error) = &report.vote else { panic!("{report}") };
+            // The verb is in the singular if the other nodes have only closed their connections so far.
             let is_refused = error.detail.ends_with("connection refused");
-            let why = if is_refused { "refuse connections" } else { &error.detail };
+            let why = if is_refused { " refuse" } else { &error.detail };
             assert!(text.contains(why) && !error.detail.is_empty(), "{text}");
         }
 
