@@ -264,3 +264,37 @@ fn stopped_client(injection: &Injection) -> Option<usize> {
 fn now() -> u64 {
     redlock::Instant::now().as_nanos()
 }
+
+#[cfg(test)]
+mod tests {
+    use redlock_testkit::network::Command;
+
+    use super::*;
+
+    /// Whether a paused client has evaded its pause, if each node gets one command, 200 ms after the last.
+    fn has_evaded(nodes: impl IntoIterator<Item = usize>) -> bool {
+        let stop = Stop { id: 0, at: 0, killed: None, bursts: BTreeMap::new() };
+        let clients = vec![Client { stop: Some(stop), ..Client::default() }];
+        let mut observed = Observed { serves_locks: vec![true; 5], clients, evaded: Vec::new() };
+        for (node, step) in nodes.into_iter().zip(1..) {
+            let command = Command { name: "DEL".to_owned(), arguments: vec!["job".to_owned()], script: None };
+            observed.on_message(&Message {
+                client: 0,
+                node,
+                connection: 0,
+                at: redlock::Instant::from_nanos(step * 200_000_000),
+                stage: Stage::Received,
+                command: Arc::new(command),
+                reply: None,
+                source: None,
+            });
+        }
+        !observed.evaded.is_empty()
+    }
+
+    #[test]
+    fn one_buffered_command_for_each_node_is_no_evaded_pause() {
+        assert!(!has_evaded(0..5));
+        assert!(has_evaded([0; 5]));
+    }
+}

@@ -8,6 +8,8 @@ mod tracker;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use redlock_testkit::network::Direction;
+
 use self::tracker::{Caught, Role, Step, Tracker};
 use super::{FaultKind, Figures, Injection, Injector, Plan, Prolongation};
 use crate::history::{FaultId, Target};
@@ -38,6 +40,7 @@ pub(super) struct Steps<'a> {
     tracker: Tracker,
     /// The id of the next fault that the schedule does not have.
     next_id: FaultId,
+    has_cut_each_node: bool,
 }
 
 impl<'a> Steps<'a> {
@@ -46,7 +49,7 @@ impl<'a> Steps<'a> {
         if plan.kinds.iter().any(|kind| kind.waits_for_step()) {
             tracker.connect(injector);
         }
-        Self { injector, plan, tracker, next_id }
+        Self { injector, plan, tracker, next_id, has_cut_each_node: false }
     }
 
     /// Injects and repairs a fault. Nothing is recorded unless a client reaches the step in time.
@@ -57,6 +60,10 @@ impl<'a> Steps<'a> {
             _ => Step::GrantOrCheck,
         };
         let role = self.run_at(step, planned, player);
+        if !self.has_cut_each_node && self.injector.clients.reports_tokens() {
+            self.has_cut_each_node = true;
+            self.cut_each_node(planned, player);
+        }
         if planned.kind != FaultKind::Stall {
             return;
         }
@@ -77,6 +84,31 @@ impl<'a> Steps<'a> {
                 };
                 hits += usize::from(is_hit);
             }
+        }
+    }
+
+    /// Lets each node in turn miss a whole hold. In the end only one node has seen the highest token, and it is cut off.
+    fn cut_each_node(&mut self, planned: &Injection, player: &mut dyn Player) {
+        if self.plan.nodes < 3 || !self.plan.kinds.contains(&FaultKind::Partition) {
+            return;
+        }
+        for node in 0..self.plan.nodes {
+            if player.is_stopped() {
+                break;
+            }
+            let (kind, figures) = (FaultKind::Partition, Figures::Cut(Direction::Both));
+            let injection =
+                Injection { kind, figures, target: Target::Node(node), ..self.with_new_id(planned) };
+            player.begin(&injection);
+            // The first of them may have acquired the lock before the cut.
+            let entries = self.tracker.entries() + 2;
+            wait(player, Instant::now() + self.plan.ttl, || {
+                (self.tracker.entries() >= entries).then_some(())
+            });
+            // The node would catch up if the blocked commands arrived late.
+            let network = self.injector.network;
+            (0..network.clients()).for_each(|client| network.way(client, node).reset());
+            player.end(&injection);
         }
     }
 

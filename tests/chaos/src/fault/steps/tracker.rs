@@ -71,7 +71,7 @@ pub(super) struct Tracker(Arc<Mutex<State>>);
 
 impl Tracker {
     pub(super) fn new(clients: usize, nodes: usize, ttl: Duration) -> Self {
-        let client = Client { nodes: vec![Node::default(); nodes], holds: 0, left: None };
+        let client = Client { nodes: vec![Node::default(); nodes], holds: Vec::new(), left: None };
         let (clients, trap) = (vec![client; clients], TrapState::Idle);
         let (entries, before_enter) = (BTreeMap::new(), vec![VecDeque::new(); nodes]);
         Self(Arc::new(Mutex::new(State {
@@ -109,13 +109,18 @@ impl Tracker {
         locked(&self.0).entries_of(caught.lock.as_ref()) - caught.entries
     }
 
+    /// The number of holds of all locks.
+    pub(super) fn entries(&self) -> usize {
+        locked(&self.0).entries_of(None)
+    }
+
     pub(super) fn last_holder(&self) -> Option<usize> {
         locked(&self.0).last_holder
     }
 
     /// Whether no hold is open.
     pub(super) fn is_free(&self) -> bool {
-        locked(&self.0).clients.iter().all(|client| client.holds == 0)
+        locked(&self.0).clients.iter().all(|client| client.holds.is_empty())
     }
 
     /// Whether the program renews regularly, and not only the few holds that a fault has extended.
@@ -175,8 +180,8 @@ struct State {
 #[derive(Clone)]
 struct Client {
     nodes: Vec<Node>,
-    /// The number of open holds.
-    holds: usize,
+    /// The name of each open hold.
+    holds: Vec<String>,
     /// The lock that the client has left since the trap was armed.
     left: Option<String>,
 }
@@ -186,6 +191,8 @@ struct Client {
 struct Node {
     is_used: bool,
     last_write: Option<Signature>,
+    /// Whether the client held the lock when it sent its last command.
+    is_asked_by_holder: bool,
     /// Whether the last reply is one that the trap waits for.
     is_at_step: bool,
 }
@@ -194,11 +201,13 @@ impl State {
     fn on_hold(&mut self, holder: &Holder, change: HoldChange) {
         let Some(client) = self.clients.get_mut(holder.client) else { return };
         if change != HoldChange::Entered {
-            client.holds = client.holds.saturating_sub(1);
+            if let Some(index) = client.holds.iter().position(|name| *name == holder.name) {
+                client.holds.swap_remove(index);
+            }
             client.left = (change == HoldChange::Left).then(|| holder.name.clone());
             return;
         }
-        client.holds += 1;
+        client.holds.push(holder.name.clone());
         self.last_holder = Some(holder.client);
         // Before the first report of a name, commands for other keys cannot be told apart.
         let is_known = self.entries.contains_key(&holder.name);
@@ -226,7 +235,13 @@ impl State {
         } else if self.keys_have_names {
             return None;
         }
+        let lock = self.lock_of(&message.command);
+        let is_holder =
+            self.clients[message.client].holds.iter().any(|name| lock.is_none_or(|lock| lock == name));
         let node = &mut self.clients[message.client].nodes[message.node];
+        if message.reply.is_none() {
+            node.is_asked_by_holder = is_holder;
+        }
         if let (Some(reply), Access::Write) = (&message.reply, access) {
             (node.is_used, node.last_write) = (true, Some(Signature::new(&message.command, reply)));
         }
@@ -268,7 +283,7 @@ impl State {
 
     /// Returns the role of a message that belongs to the step.
     fn matches(&self, step: Step, message: &Message) -> Option<Role> {
-        let (command, is_holder) = (&*message.command, self.clients[message.client].holds > 0);
+        let (command, is_holder) = (&*message.command, !self.clients[message.client].holds.is_empty());
         match (step, access(command), message.reply.as_deref()) {
             (Step::Release, Access::Write, None) => Some(Role::Release),
             (Step::Acquire, Access::Write, None) if !is_holder => {
@@ -277,7 +292,7 @@ impl State {
                 (is_conditional_write(command) || is_learned).then_some(Role::Acquire)
             }
             (Step::Release | Step::Acquire, ..) | (_, _, None) => None,
-            (_, Access::Write, Some(reply)) if self.is_grant(message.node, command, reply) => {
+            (_, Access::Write, Some(reply)) if self.is_grant(message, reply) => {
                 (step != Step::Renewal).then_some(Role::Grant)
             }
             (_, Access::Write, Some(reply)) if is_holder && outcome(reply) == Outcome::Positive => {
@@ -290,8 +305,12 @@ impl State {
         }
     }
 
-    fn is_grant(&self, node: usize, command: &Command, reply: &Reply) -> bool {
-        created_key(command, reply) || self.learned_grant(node) == Some(&Signature::new(command, reply))
+    /// A holder may renew with the command or script that it has acquired with.
+    fn is_grant(&self, message: &Message, reply: &Reply) -> bool {
+        let (node, command) = (message.node, &*message.command);
+        created_key(command, reply)
+            || !self.clients[message.client].nodes[node].is_asked_by_holder
+                && self.learned_grant(node) == Some(&Signature::new(command, reply))
     }
 
     fn learned_grant(&self, node: usize) -> Option<&Signature> {

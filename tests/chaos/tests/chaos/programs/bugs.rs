@@ -42,6 +42,18 @@ fn a_stall_finds_a_renewal_that_starts_too_late() {
 }
 
 #[test]
+fn a_stall_finds_a_renewal_that_looks_like_the_grant() {
+    let run = assert_two_holders("--nodes 1 --ttl 1s --faults stall", "renew-with-set");
+    assert!(run.read("stderr").contains("(at the renewal by SET)"));
+}
+
+#[test]
+fn cutting_off_each_node_finds_a_token_that_is_not_stored() {
+    let mut run = start("--nodes 3 --faults partition,late-release", "token-not-stored");
+    assert_eq!(status(&run.expect(1, "failed"), "token_order"), "failed");
+}
+
+#[test]
 fn a_leader_that_never_steps_down_fails() {
     assert_two_holders("--nodes 1 --ttl 600ms --faults client-pause", "never-steps-down");
 }
