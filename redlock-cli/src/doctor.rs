@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use redlock::node::NodeErrorKind;
 use redlock::preflight::{Finding, FindingKind, Report, Severity};
-use redlock::{Obstacle, ObstacleKind, Readiness};
+use redlock::{LocksBuilder, Obstacle, ObstacleKind, Readiness};
 use serde_json::{Value, json};
 
 use crate::exit::{self, CliError};
@@ -48,7 +48,7 @@ pub(crate) struct Args {
     /// The least severity that makes the command fail. Clients refuse to start on errors
     #[arg(long, value_name = "SEVERITY", value_enum, default_value_t = Threshold::Warning)]
     fail_on: Threshold,
-    /// Also acquire and release a lock under a name of its own, and try wake-ups, the wait queue and the renewal of a
+    /// Also acquire and release a lock under a name of its own, and try a renewal, wake-ups, the wait queue and a
     /// shared lock on each node
     #[arg(long = "try")]
     tries: bool,
@@ -90,24 +90,33 @@ enum Verdict {
     Misconfigured,
 }
 
+async fn examine(builder: &LocksBuilder) -> Result<(Report, Readiness), CliError> {
+    let nodes = builder.look().await?;
+    let mut report = builder.preflight(&nodes).await?;
+    let readiness = report.readiness();
+    // A node that this client cannot use gets no quarantine from it.
+    let is_unusable = |node: &Option<Arc<str>>| {
+        report
+            .findings()
+            .iter()
+            .any(|found| found.node == *node && matches!(found.kind, FindingKind::Unusable { .. }))
+    };
+    let mut findings = memory::findings(&nodes, readiness.is_new());
+    findings.retain(|finding| finding.severity() == Severity::Good || !is_unusable(&finding.node));
+    findings.extend(readiness.obstacles.iter().filter_map(|obstacle| lost_vote(obstacle, &report)));
+    findings.into_iter().for_each(|finding| report.add(finding));
+    Ok((report, readiness))
+}
+
 impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
         let builder = self.source.builder()?;
-        let nodes = builder.look().await?;
-        let mut report = builder.preflight(&nodes).await?;
-        let readiness = report.readiness();
-        // A node that this client cannot use gets no quarantine from it.
-        let is_unusable = |node: &Option<Arc<str>>| {
-            report
-                .findings()
-                .iter()
-                .any(|found| found.node == *node && matches!(found.kind, FindingKind::Unusable { .. }))
-        };
-        let mut findings = memory::findings(&nodes, readiness.is_new());
-        findings.retain(|finding| finding.severity() == Severity::Good || !is_unusable(&finding.node));
-        findings.extend(readiness.obstacles.iter().filter_map(|obstacle| lost_vote(obstacle, &report)));
-        findings.into_iter().for_each(|finding| report.add(finding));
-        let attempt = if self.tries { Some(Attempt::make(builder, &report).await) } else { None };
+        let (mut report, mut readiness) = examine(&builder).await?;
+        let attempt = if self.tries { Some(Attempt::make(builder.clone(), &report).await) } else { None };
+        // The trial's client may have created a directory, or ended a quarantine.
+        if !readiness.is_ready() && attempt.as_ref().is_some_and(|attempt| attempt.error().is_none()) {
+            (report, readiness) = examine(&builder).await?;
+        }
         attempt.iter().flat_map(Attempt::findings).for_each(|finding| report.add(finding));
         let verdict = verdict(&report, &readiness, self.fail_on.into());
         let out = io::stdout();

@@ -32,15 +32,26 @@ pub(crate) const HELP: &str = "Exit codes: 0 success, 1 failure, 64 usage, 69 no
 /// Prints what clap reports: an error, or the help or version that was asked for.
 pub(crate) fn print_clap(error: &clap::Error) -> ExitCode {
     let text = error.to_string();
-    let escaped = terminal::escape(&text);
+    let hidden = std::env::args_os()
+        .skip(1)
+        .fold(text.clone(), |text, word| without_login(text, &word.to_string_lossy()));
+    let escaped = terminal::escape(&hidden);
     if escaped == text {
         // Clap colours its text.
         output::check(error.print());
     } else {
-        // The error repeats control characters that were typed.
+        // The error repeats control characters or a password that were typed.
         let _ = write!(io::stderr(), "{escaped}");
     }
     if error.use_stderr() { USAGE.into() } else { ExitCode::SUCCESS }
+}
+
+/// Hides what precedes the `@` of a misplaced argument. It may be a URL, or the part of one after an unquoted blank.
+fn without_login(text: String, argument: &str) -> String {
+    match argument.rsplit_once('@') {
+        Some((login, host)) if !login.is_empty() => text.replace(argument, &format!("***@{host}")),
+        _ => text,
+    }
 }
 
 /// Tells the user what happens.

@@ -47,8 +47,11 @@ impl Attempt {
         Feature::ALL.into_iter().filter(|&feature| self.has_passed(feature) == Some(false)).collect()
     }
 
+    /// Waiters use the wait queue only with wake-ups.
     fn passed(&self) -> Vec<Feature> {
-        Feature::ALL.into_iter().filter(|&feature| self.has_passed(feature) == Some(true)).collect()
+        let is_used = |feature| feature != Feature::Queue || self.has_passed(Feature::Wakeups) != Some(false);
+        let has_passed = |&feature: &Feature| self.has_passed(feature) == Some(true) && is_used(feature);
+        Feature::ALL.into_iter().filter(has_passed).collect()
     }
 
     /// `None`: no node has tried it.

@@ -19,17 +19,19 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A feature that is tried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Feature {
+    Renewal,
     Wakeups,
     Queue,
     Shared,
 }
 
 impl Feature {
-    pub(super) const ALL: [Self; 3] = [Self::Wakeups, Self::Queue, Self::Shared];
+    pub(super) const ALL: [Self; 4] = [Self::Renewal, Self::Wakeups, Self::Queue, Self::Shared];
 
     /// The name in JSON.
     pub(super) fn key(self) -> &'static str {
         match self {
+            Self::Renewal => "renewal",
             Self::Wakeups => "wakeups",
             Self::Queue => "queue",
             Self::Shared => "shared",
@@ -38,6 +40,7 @@ impl Feature {
 
     pub(super) fn name(self) -> &'static str {
         match self {
+            Self::Renewal => "renewal",
             Self::Wakeups => "wake-ups",
             Self::Queue => "the wait queue",
             Self::Shared => "shared locks",
@@ -46,6 +49,7 @@ impl Feature {
 
     fn is_offered_by(self, node: &dyn Node) -> bool {
         match self {
+            Self::Renewal => true,
             Self::Wakeups => node.abilities().notification,
             Self::Queue => node.has_queue(),
             Self::Shared => node.can_share(),
@@ -65,8 +69,11 @@ impl Outcome {
     pub(super) fn finding(&self) -> Option<Finding> {
         let why = self.result.as_ref().err()?;
         let (severity, effect, otherwise) = match self.feature {
+            Feature::Renewal => {
+                (Severity::Error, "a renewal failed, so holders can lose their locks", "replace the node")
+            }
             Feature::Wakeups => {
-                (Severity::Warning, "wake-ups failed, so waiters poll", "accept slower handovers")
+                (Severity::Warning, "wake-ups failed, so waiters poll", "accept slower handovers in no order")
             }
             Feature::Queue => (
                 Severity::Warning,
@@ -126,10 +133,16 @@ impl Trial {
 
     async fn run(&self, feature: Feature) -> Result<(), String> {
         match feature {
+            Feature::Renewal => self.renewal().await,
             Feature::Wakeups => self.wakeups().await,
             Feature::Queue => self.queue().await,
             Feature::Shared => self.shared().await,
         }
+    }
+
+    async fn renewal(&self) -> Result<(), String> {
+        let renewal = ExtendRequest::new(self.name.clone(), self.owners[0], self.ttl, deadline());
+        granted("the renewal", reply(self.node().extend(renewal)).await?).map(drop)
     }
 
     async fn wakeups(&self) -> Result<(), String> {

@@ -145,7 +145,10 @@ const DOCTOR: &[(&str, &str)] = &[
     ("try.acquire_ms", "how long the acquisition took"),
     ("try.release_ms", "how long the release took"),
     ("try.error", "why it was not acquired or not released"),
-    ("try.passed", "the features that worked on every node that can grant: wakeups, queue or shared"),
+    (
+        "try.passed",
+        "the features that worked on every node that can grant: renewal, wakeups, queue or shared",
+    ),
     ("try.failed", "the features that failed on a node; findings has the reasons"),
 ];
 

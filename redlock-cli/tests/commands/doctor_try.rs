@@ -43,7 +43,7 @@ fn with_prelude(server: RedisServer, prelude: &'static str) -> (Arc<RedisServer>
 fn documented_permissions_pass() {
     let server = RedisServer::start().unwrap();
     let result = doctor(&[server.url()], &["--json", "--fail-on", "error"]).exits(0).json();
-    assert_eq!(result["try"]["passed"], json!(["wakeups", "queue", "shared"]), "{result}");
+    assert_eq!(result["try"]["passed"], json!(["renewal", "wakeups", "queue", "shared"]), "{result}");
     assert_eq!(server.lock_keys().unwrap(), [""; 0]);
 }
 
@@ -51,7 +51,7 @@ fn documented_permissions_pass() {
 fn denied_wakeups_on_one_node_are_named() {
     let servers = [RedisServer::start().unwrap(), without_tracking(), RedisServer::start().unwrap()];
     let urls = servers.each_ref().map(RedisServer::url);
-    assert_failed(&urls, "wake-ups").prints("Also passed: the wait queue, shared locks.");
+    assert_failed(&urls, "wake-ups").prints("Also passed: renewal, shared locks.");
     let result = doctor(&urls, &["--json", "--fail-on", "error"]).exits(0).json();
     assert_eq!(result["try"]["failed"], json!(["wakeups"]), "{result}");
     let findings = result["findings"].as_array().unwrap().iter();
@@ -92,4 +92,25 @@ fn failing_renewal_of_a_reader_is_an_error() {
     assert_failed(&[proxy.url()], "shared locks").prints("no renewal");
     doctor(&[proxy.url()], &["--fail-on", "error"]).exits(1);
     assert_eq!(server.lock_keys().unwrap(), [""; 0]);
+}
+
+#[test]
+fn failing_renewal_is_an_error() {
+    let prelude = "local real = redis
+    local function deny(call) return function(command, ...)
+        if string.lower(command) == 'pexpire' and string.find((...), '^redlock:.*:renewal$') then error('no renewal') end
+        return call(command, ...)
+    end end
+    local redis = setmetatable({call = deny(real.call), pcall = deny(real.pcall)}, {__index = real})";
+    let (_server, proxy) = with_prelude(RedisServer::start().unwrap(), prelude);
+    assert_failed(&[proxy.url()], "renewal").prints("no renewal");
+    doctor(&[proxy.url()], &["--fail-on", "error"]).exits(1);
+}
+
+#[test]
+fn directory_that_the_trial_creates_counts() {
+    let folder = tempfile::tempdir().unwrap();
+    let url = format!("file://{}/new", folder.path().display());
+    let result = doctor(&[url], &["--json", "--fail-on", "error"]).exits(0).json();
+    assert_eq!([&result["readiness"]["ready"], &result["try"]["failed"]], [&json!(true), &json!([])]);
 }

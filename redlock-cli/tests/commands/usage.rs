@@ -104,6 +104,8 @@ fn options_that_name_no_usable_nodes_are_78_without_telling_a_password() {
         (&["--nodes", "http://a"], "--nodes: node 1"),
         (&["--nodes", "file://host/a"], "--nodes: node 1"),
         (&["--nodes", twice], "nodes 1 and 2 are both h:1"),
+        (&["--nodes", "redis://u:a s3cret@h:1"], "write %20 or %2C"),
+        (&["--nodes", "redis://u:1,s3cret@h:1"], "write %20 or %2C"),
         (&["--config", "/no/such/file"], "/no/such/file"),
     ] {
         for (subcommand, arguments) in
@@ -133,5 +135,15 @@ fn a_wrong_password_is_78_and_is_not_printed() {
         let ran = finish(redlock(command).args(["--nodes", &nodes])).exits(78);
         let text = ran.stdout + &ran.stderr;
         assert!(text.contains("WRONGPASS") && !text.contains("wr0ng"), "{text}");
+    }
+}
+
+#[test]
+fn a_misplaced_url_is_shown_without_its_password() {
+    for words in
+        [&["doctor", "redis://u:s3cret@h:1"][..], &["doctor", "--nodes", "redis://u:a", "s3cret@h:1"]]
+    {
+        let ran = finish(&mut redlock(words)).exits(64).reports("'***@h:1'");
+        assert!(!ran.stderr.contains("s3cret"), "{ran}");
     }
 }
