@@ -34,6 +34,11 @@ pub(crate) fn wakeups_unavailable(node: &str, reason: &str) {
 }
 
 #[cfg(feature = "redis")]
+pub(crate) fn wakeups_refused(node: &str, reason: &str) {
+    warn!(target: NODE, node, reason, "node refuses release notifications; waiters poll, in no order");
+}
+
+#[cfg(feature = "redis")]
 pub(crate) fn slots_unknown(node: &str, reason: &str) {
     debug!(target: NODE, node, reason, "slots of Cluster are not known");
 }

@@ -8,7 +8,7 @@
 
 mod look;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -61,6 +61,7 @@ struct WakeupConnection {
     watchers: Arc<Watchers<Vec<u8>, ()>>,
     /// The watches that use the connection, or wait for it.
     users: AtomicUsize,
+    is_refusal_logged: AtomicBool,
     stop: Notify,
 }
 
@@ -97,6 +98,7 @@ impl Wakeups {
             state: watch::Sender::new(WakeupState::unused()),
             watchers: Arc::default(),
             users: AtomicUsize::new(0),
+            is_refusal_logged: AtomicBool::new(false),
             stop: Notify::new(),
         }))
     }
@@ -199,7 +201,7 @@ impl WakeupConnection {
             Ok((config, other)) => {
                 let life = std::pin::pin!(self.live(&config, &other));
                 match select(std::pin::pin!(self.stop.notified()), life).await {
-                    Either::Left(_) => return,
+                    Either::Left(_) => return self.close(),
                     Either::Right((failure, _)) => (failure, Some(Arc::downgrade(&other))),
                 }
             }
@@ -207,9 +209,20 @@ impl WakeupConnection {
         if let Some(why) = failure {
             telemetry::events::wakeups_unavailable(&self.core.config.address(), &why.detail);
             let refused = other.filter(|_| is_refusal(why.kind));
+            if refused.is_some() && !self.is_refusal_logged.swap(true, Ordering::Relaxed) {
+                telemetry::events::wakeups_refused(&self.core.config.address(), &why.detail);
+            }
             self.pause(why, refused);
         }
         // The waiters look, find the connection closed, and learn that nobody tells them any more.
+        self.watchers.tell_all(());
+    }
+
+    /// Ends all watches, and refuses later ones: the node was dropped.
+    fn close(&self) {
+        let why = Failure::new(NodeErrorKind::Unreachable, "the node was dropped");
+        let again_at = Instant::from_nanos(u64::MAX);
+        self.state.send_replace(WakeupState::Down { why, again_at, failures: 0, refused: None });
         self.watchers.tell_all(());
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::executor::block_on;
 use redlock::Locks;
 use redlock::backend::redis::RedisConfig;
@@ -64,4 +65,18 @@ fn a_watch_ends_or_is_told_and_leaves_nothing() {
         eventually("no connection is left", || server.connections() == 0);
         assert_no_panic();
     }
+}
+
+#[test]
+fn a_watch_ends_when_its_node_is_dropped() {
+    let (real, env) = (RedisServer::start().unwrap(), environment());
+    let server = HostileServer::before(&real);
+    server.on("CLIENT TRACKING", Deed::SilentAfter(0));
+    let node = start(&server, &env);
+    ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
+    let mut watch = Arc::clone(&node).watch(name("a"));
+    assert!((&mut watch).now_or_never().is_none());
+    eventually("the second connection opens", || server.connections() == 2);
+    drop(node);
+    assert!(ends(&env, "watching", watch).is_err());
 }

@@ -595,8 +595,10 @@ fn a_node_does_not_tell(stage: &Stage) {
     let _held = block_on(holder.lock(&name).acquire()).unwrap();
     let waiting = locks.lock(&name).wait_at_most(Duration::from_secs(1));
     assert!(block_on(waiting.acquire()).is_err());
-    let said = || stage.said("node sends no release notifications", "node", &server.address());
-    eventually("it is said", || said() > 0);
+    let said = || {
+        stage.said("node refuses release notifications; waiters poll, in no order", "node", &server.address())
+    };
+    eventually("it is said", || said() == 1);
 }
 
 /// From one task to the next one of the same client.
