@@ -30,9 +30,12 @@ impl Document<'_> {
         let lines = Lines::of(text);
         let entries = DeTable::parse(text).map_err(|error| {
             let line = error.span().map(|span| lines.at(span.start));
-            let syntax = line.and_then(|line| text.lines().nth(line - 1)).map(without_strings_and_comment);
-            let cause = syntax.as_deref().and_then(spelling::look_alike);
-            let cause = cause.as_deref().unwrap_or(error.message());
+            let source = line.and_then(|line| text.lines().nth(line - 1)).unwrap_or_default();
+            let cause = spelling::look_alike(&without_strings_and_comment(source)).unwrap_or_else(|| {
+                let has_path = source.contains('"') && source.contains(":\\");
+                let hint = if has_path { "; write a Windows path in single quotes" } else { "" };
+                format!("{}{hint}", error.message())
+            });
             self.error(ConfigErrorKind::Syntax, format!("not valid TOML: {cause}")).on_line(line)
         })?;
         Ok(entries.get_ref().get_key_value("lock").map(|(key, value)| Item {

@@ -94,12 +94,18 @@ pub(super) fn from_nodes(
 #[cfg(feature = "redis")]
 fn nodes(text: &str, origin: &str, password: Option<&Password>) -> Result<Vec<NodeConfig>, ConfigError> {
     let urls = urls(text);
+    // Only a URL has a login, so a later piece with an `@` is the rest of one.
+    let mut after_url = urls.iter().skip_while(|url| !url.contains("://"));
+    let is_torn = after_url.any(|piece| piece.contains('@') && !piece.contains("://"));
     let urls = urls.iter().map(String::as_str);
     // A template for the settings that all nodes share. Its address is not used.
     let mut defaults = RedisConfig::new("localhost");
     defaults.access.login.password = password.cloned();
-    redis::nodes::parse(urls, &defaults, password)
-        .map_err(|refused| ConfigError::new(refused.kind, origin, refused.problem))
+    redis::nodes::parse(urls, &defaults, password).map_err(|refused| {
+        let torn = "a user or password has a blank or a comma, which separate nodes: write %20 or %2C for it, or give \
+                    the password by itself";
+        ConfigError::new(refused.kind, origin, if is_torn { torn.to_owned() } else { refused.problem })
+    })
 }
 
 /// Splits a list of URLs at commas and spaces. Commas also separate the members of an ensemble, which have no

@@ -113,7 +113,9 @@ impl FileConfig {
 
     /// Where it is: `file:///directory`.
     pub fn address(&self) -> String {
-        let path = std::path::absolute(&self.directory).unwrap_or_else(|_| self.directory.clone());
+        // Windows only refuses it, and would put another drive before `/C:/locks`.
+        let absolute = std::path::absolute(&self.directory).ok().filter(|_| cfg!(unix));
+        let path = absolute.unwrap_or_else(|| self.directory.clone());
         // Characters that would confuse a terminal or a reader are escaped.
         let path = path.display().to_string().escape_debug().to_string();
         format!("file://{path}")

@@ -347,3 +347,10 @@ fn characters_that_only_look_right_are_named_with_their_line() {
         assert!(error.to_string().starts_with(cause), "{error}");
     }
 }
+
+#[test]
+fn a_windows_path_in_double_quotes_gets_a_hint() {
+    let error = load("[lock.redis]\nprefix = \"C:\\Users\\me\"").unwrap_err().to_string();
+    assert!(error.ends_with("; write a Windows path in single quotes"), "{error}");
+    load("[lock.redis]\nprefix = 'C:\\Users\\me'").unwrap();
+}

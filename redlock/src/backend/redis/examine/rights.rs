@@ -101,7 +101,9 @@ pub(super) fn may_ask(
 }
 
 fn cannot_tell() -> Unread {
-    Unread::new("Redis 6 cannot test permissions, and would record a refusal in its ACL LOG")
+    Unread::new(
+        "Redis 6 cannot test permissions, and would record a refusal in its ACL LOG; `redlock doctor --try` tries them",
+    )
 }
 
 #[cfg(test)]
