@@ -7,6 +7,7 @@
 
 mod clock;
 mod host;
+mod mutex;
 mod process;
 mod real;
 mod timer;
@@ -20,6 +21,7 @@ use futures::future::BoxFuture;
 use crate::id::{Instant, OwnerToken};
 
 pub(crate) use host::host_name;
+pub(crate) use mutex::lock;
 pub(crate) use process::Process;
 #[cfg(feature = "redis")]
 pub(crate) use real::callers_runtime;

@@ -373,6 +373,12 @@ impl Instant {
         Self(self.0.saturating_sub(nanos(duration)))
     }
 
+    /// The first multiple of `period` after this point. Timers that wait for it fire together.
+    pub(crate) fn next_tick(self, period: Duration) -> Self {
+        let period = nanos(period).max(1);
+        Self((self.0 - self.0 % period).saturating_add(period))
+    }
+
     /// The time from `earlier` until this point. Zero if `earlier` is later.
     pub fn saturating_since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))

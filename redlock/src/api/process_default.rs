@@ -1,7 +1,7 @@
 //! A process-wide default `Locks`. Modelled on `SetMaker`, `GetMaker`, `Make` and `Close` of the Go framework
 //! due.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use crate::api::lock::Lock;
@@ -11,7 +11,7 @@ use crate::id::LockName;
 static DEFAULT: Mutex<Option<Locks>> = Mutex::new(None);
 
 fn current() -> MutexGuard<'static, Option<Locks>> {
-    DEFAULT.lock().unwrap_or_else(PoisonError::into_inner)
+    crate::env::lock(&DEFAULT)
 }
 
 /// Makes these the locks that [`lock`] uses in the whole process. Call it once, when the program starts. A

@@ -43,15 +43,8 @@ pub(crate) mod url;
 pub(crate) mod watchers;
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::node::{Incarnation, Refusal, RefusalReason, Reply};
-
-/// Locks a mutex, even after a panic. No lock is held across a step that can fail half-way, so the data stays
-/// usable.
-pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// A refusal of which no more is known than its reason.
 pub(crate) fn refused(reason: RefusalReason) -> Reply {

@@ -296,7 +296,7 @@ impl FileNode {
         let place = self.opening.for_query().await.map_err(|failure| failure.to_error(&self.address))?;
         let Some(place) = place else { return Ok(None) };
         let path = place.path(&self.key(name));
-        let mut notifier = crate::backend::common::lock(&self.notifier);
+        let mut notifier = crate::env::lock(&self.notifier);
         let running = match notifier.take() {
             Some(running) => running,
             None => notify::Notifier::start(&self.env, &self.watchers)

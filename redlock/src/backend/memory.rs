@@ -13,10 +13,10 @@ use std::sync::{Arc, Mutex};
 
 use futures::future::select;
 
+use crate::backend::common::refused;
 use crate::backend::common::rules::{Decision, Record, Rules};
 use crate::backend::common::watchers::Watchers;
-use crate::backend::common::{lock, refused};
-use crate::env::Env;
+use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Durability, Examination, ExtendRequest, FindingKind,

@@ -54,10 +54,9 @@ use link::{Core, Session};
 use wake::{Until, Wakeups};
 
 use crate::backend::common::dial::Dialer;
-use crate::backend::common::lock;
 use crate::backend::common::reconnect::{ConnectionState, Connectivity};
 use crate::backend::common::task::Task;
-use crate::env::{Env, Process};
+use crate::env::{Env, Process, lock};
 use crate::id::{Instant, LockName};
 use crate::node::clock::NodeClock;
 use crate::node::{

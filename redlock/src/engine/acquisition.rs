@@ -206,7 +206,7 @@ impl<'a> Acquisition<'a> {
             RoundOutcome::Granted(lease) => {
                 member.into_iter().for_each(Member::granted);
                 let key = &self.request.key;
-                if self.waiter.has_met_rivals() {
+                if !core.has_wait_queue && self.waiter.has_met_rivals() {
                     core.hot_names.record(&key.name, self.env().now());
                 }
                 if key.kind == LockKind::Shared {

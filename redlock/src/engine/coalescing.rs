@@ -4,13 +4,14 @@
 //! if its round was sent after they arrived. So no result is older than its call. A grant is never shared.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use foldhash::fast::RandomState;
 use tokio::sync::oneshot;
 
 use crate::engine::lease::RoundError;
 use crate::engine::line::{Line, Wakeups};
+use crate::env::lock;
 use crate::id::LockName;
 use crate::node::{LockMode, ReaderEntry};
 
@@ -49,7 +50,7 @@ fn max_width(mode: LockMode) -> usize {
 
 impl Coalescer {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Adds a caller for one round. One that must wait gets a channel, which has a refusal or closes at its turn.

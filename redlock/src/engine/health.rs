@@ -10,11 +10,12 @@ mod usage;
 mod votes;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use tokio::sync::Notify;
 
 use crate::engine::settings::Settings;
+use crate::env::lock;
 use crate::id::{Incarnation, Instant};
 use crate::node::Node;
 use crate::protections::Protections;
@@ -120,7 +121,7 @@ impl NodeHealth {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Whether the clock of this node is watched.

@@ -1,9 +1,10 @@
 //! Remembers the locks that have lately changed hands quickly. Without a wait queue, their next waiter polls at once.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use crate::env::lock;
 use crate::id::{Instant, LockName};
 
 const MAX_NAMES: usize = 16;
@@ -15,7 +16,7 @@ pub(crate) struct HotNames(Mutex<VecDeque<(LockName, Instant)>>);
 
 impl HotNames {
     fn names(&self) -> MutexGuard<'_, VecDeque<(LockName, Instant)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub(crate) fn record(&self, name: &LockName, now: Instant) {
@@ -29,5 +30,19 @@ impl HotNames {
 
     pub(crate) fn contains(&self, name: &LockName, now: Instant) -> bool {
         self.names().iter().any(|(other, at)| other == name && now.saturating_since(*at) < LIFETIME)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_latest_names_are_remembered_and_not_for_long() {
+        let (hot, now) = (HotNames::default(), Instant::from_nanos(0));
+        let name = |index: usize| LockName::new(format!("job-{index}")).unwrap();
+        (0..MAX_NAMES).chain([0, MAX_NAMES]).for_each(|index| hot.record(&name(index), now));
+        assert!((0..=MAX_NAMES).all(|index| hot.contains(&name(index), now) == (index != 1)));
+        assert!(!hot.contains(&name(0), now.saturating_add(LIFETIME)));
     }
 }

@@ -8,7 +8,7 @@ mod requests;
 mod state;
 mod subscription;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::engine::readers::ReaderSlot;
 use crate::engine::report::NodeReport;
 use crate::engine::throttle::RoundPermit;
 use crate::engine::wait_queue::QueueEntries;
-use crate::env::Env;
+use crate::env::{Env, lock};
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::LockMode;
 use crate::protocol::LostReason;
@@ -74,7 +74,7 @@ struct Inner {
 
 impl Lease {
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 
     pub(crate) fn env(&self) -> &dyn Env {

@@ -2,12 +2,13 @@
 //!
 //! Their acquisitions cannot pass the shutdown on, because a future may never be polled again.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use slab::Slab;
 
 use crate::engine::lease::{Lease, LockState};
 use crate::engine::renewal::{Renewal, RenewalTicket};
+use crate::env::lock;
 use crate::protocol::safety::lease::Event;
 
 /// Each lease has its ticket once it is renewed. `None` after a shutdown.
@@ -22,7 +23,7 @@ impl OpenLeases {
     }
 
     fn leases(&self) -> MutexGuard<'_, Leases> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Tracks a lease. Returns `None` after a shutdown.

@@ -3,7 +3,7 @@
 //! A few run on their callers' tasks. Further ones wait in the background, where a caller that is not polled holds up
 //! nobody.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, oneshot};
@@ -13,9 +13,10 @@ use crate::engine::look::{LockView, look};
 use crate::engine::preflight::{self, Criteria, Report};
 use crate::engine::queue::{LockKind, QueueKey};
 use crate::engine::surveys::Surveys;
+use crate::env::lock;
 use crate::id::LockName;
 
-/// The names that are read at a time, on the callers' tasks and again in the background.
+/// The queries of one name that run at a time, on the callers' tasks and again in the background. A list runs alone.
 const MAX_NAMES: u32 = 16;
 
 /// The share of the limit that a query takes: one name, or all of it.
@@ -68,7 +69,7 @@ impl Queries {
         if !self.driver.was_left_by_fork() {
             let (reply, report) = oneshot::channel();
             let is_idle = {
-                let mut next = self.preflights.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut next = lock(&self.preflights);
                 let is_idle = next.is_none();
                 next.get_or_insert_default().push(reply);
                 is_idle
@@ -119,7 +120,7 @@ impl Queries {
 
 async fn serve_preflights(driver: Arc<Driver>, next: Arc<NextPreflight>, criteria: Criteria) {
     let take_callers = || {
-        let mut next = next.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = lock(&next);
         let callers = next.take().filter(|callers| callers.iter().any(|caller| !caller.is_closed()))?;
         *next = Some(Vec::new());
         Some(callers)

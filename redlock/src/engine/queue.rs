@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use foldhash::fast::RandomState;
 use slab::Slab;
@@ -16,7 +16,7 @@ use tokio::sync::{Notify, Semaphore};
 use crate::engine::lease::Lease;
 use crate::engine::lease_guard::LeaseGuard;
 use crate::engine::wait_queue::QueueEntries;
-use crate::env::Env;
+use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
 
 /// Identifies a queue. A lease is handed over only within the queue that it was acquired for.
@@ -156,7 +156,7 @@ impl Line {
 
 impl LocalQueue {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Waits until this caller is at the head. Cancel safe: a dropped future leaves the queue.

@@ -3,14 +3,14 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use foldhash::fast::RandomState;
 use tokio::sync::oneshot;
 
 use crate::engine::deadline::before;
 use crate::engine::line::{Line, Wakeups};
-use crate::env::Env;
+use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
 use crate::node::ReaderEntry;
 use crate::protocol::ReaderWindow;
@@ -37,7 +37,7 @@ struct Name {
 
 impl Readers {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Adds a reader at the end of the line.

@@ -9,7 +9,7 @@
 mod plan;
 
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 use crate::engine::driver::Driver;
 use crate::engine::error::ExtendError;
 use crate::engine::lease::Lease;
+use crate::env::lock;
 use crate::id::Instant;
 use crate::protocol::LostReason;
 use crate::protocol::safety::lease::{Event, Length};
@@ -96,7 +97,7 @@ impl Renewal {
     }
 
     fn schedule(&self) -> MutexGuard<'_, Schedule> {
-        self.schedule.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.schedule)
     }
 
     /// Renews `lease` from now on, until it is removed or has ended.

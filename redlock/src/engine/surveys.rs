@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, oneshot};
 use crate::engine::driver::Driver;
 use crate::engine::look::{Holding, LockView, look};
 use crate::engine::queue::QueueKey;
+use crate::env::lock;
 use crate::id::{LockName, slot};
 
 /// A survey that has met more readers on a node is followed by a pause. Comparing them keeps the I/O thread busy.
@@ -59,7 +60,7 @@ impl Surveys {
     }
 
     fn callers(&self) -> MutexGuard<'_, BTreeMap<QueueKey, Vec<Caller>>> {
-        self.callers.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.callers)
     }
 
     /// Returns a view of each of `names`, which are the slots of `key`.

@@ -5,13 +5,13 @@
 //! not the caller, which may be blocked or gone.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 
 use crate::engine::report::NodeReport;
-use crate::env::Env;
+use crate::env::{Env, lock};
 use crate::id::Instant;
 use crate::protocol::{CROWD, Quorum, RoundLimit, RoundSample, Vote};
 use crate::telemetry::Meters;
@@ -84,7 +84,7 @@ impl Throttle {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Takes room for a round if there is some, and nobody waits.

@@ -1,9 +1,10 @@
 //! A waiter's entries in the wait queues of the nodes: which nodes have one, and their removal.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use crate::engine::driver::Driver;
+use crate::env::lock;
 use crate::id::{Instant, OwnerToken};
 use crate::node::{Effect, NodeError, QueuePlace, RefusalReason, Reply, Ticket};
 use crate::protocol::NodeMask;
@@ -63,7 +64,7 @@ impl Drop for Enqueued {
 
 impl QueueEntries {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Takes a node's reply to an acquire that carried the ticket. Only a refusal writes an entry.

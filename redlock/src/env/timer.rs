@@ -9,11 +9,11 @@ use std::fmt;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 use super::real::start_thread;
-use super::{Process, clock};
+use super::{Process, clock, lock};
 use crate::id::Instant;
 
 /// Called with the reason if the system refuses to set a timer.
@@ -68,7 +68,7 @@ impl Drop for Timer {
 
 impl Core {
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.queue)
     }
 
     fn run(&self) {
@@ -207,7 +207,7 @@ mod alarm {
     use std::sync::{Condvar, Mutex, PoisonError};
     use std::time::Duration;
 
-    use super::{TimerFailed, clock};
+    use super::{TimerFailed, clock, lock};
     use crate::id::Instant;
 
     #[derive(Debug)]
@@ -225,12 +225,12 @@ mod alarm {
         }
 
         pub(super) fn set(&self, at: Instant) {
-            *self.at.lock().unwrap_or_else(PoisonError::into_inner) = Some(at);
+            *lock(&self.at) = Some(at);
             self.changed.notify_one();
         }
 
         pub(super) fn wait(&self) {
-            let mut at = self.at.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut at = lock(&self.at);
             loop {
                 let left = at.map(|at| at.saturating_since(clock::now()));
                 at = match left {

@@ -9,9 +9,9 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::env::Env;
+use crate::env::{Env, lock};
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::Node;
 use delivery::Seen;
@@ -141,15 +141,15 @@ impl FaultyNode {
 
     /// The operations that have reached the node, in their order there.
     pub fn log(&self) -> Vec<Event> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.log).clone()
     }
 
     fn script(&self) -> MutexGuard<'_, Script> {
-        self.script.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.script)
     }
 
     fn links(&self) -> MutexGuard<'_, Links> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.links)
     }
 
     fn fault_for(&self, op: Op) -> Fault {

@@ -1,11 +1,12 @@
 //! Lets many observers of one name follow the same looks, so that the nodes' load does not grow with their number.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
 
+use crate::env::lock;
 use crate::{Instant, LockName, LockView};
 
 /// The observers of one name that ask the nodes themselves.
@@ -25,7 +26,7 @@ pub(super) struct Feed(OnceLock<watch::Receiver<Latest>>);
 impl Feeds {
     /// Counts an observer. Also returns whether it must follow the feed.
     pub(super) fn join(&self, name: &LockName, interval: Duration) -> (Arc<Feed>, bool) {
-        let mut feeds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut feeds = lock(&self.0);
         // A clean-up at each call would be slow with many names.
         if feeds.len().is_power_of_two() {
             feeds.retain(|_, feed| feed.strong_count() > 0);

@@ -2,14 +2,14 @@
 //! or outlives them.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::activity::Activity;
 use super::health::Health;
 use super::heartbeat::Heartbeat;
 use super::term::Term;
-use crate::env::Env;
+use crate::env::{Env, lock};
 use crate::telemetry::{ElectionMeters, events};
 use crate::{FencingToken, Held, Instant, LockName, LostReason};
 
@@ -63,15 +63,15 @@ impl ElectionState {
     }
 
     pub(super) fn refusal(&self) -> MutexGuard<'_, Option<String>> {
-        self.refusal.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.refusal)
     }
 
     fn current(&self) -> MutexGuard<'_, Option<Held>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.current)
     }
 
     fn heartbeat(&self) -> MutexGuard<'_, Option<Arc<Heartbeat>>> {
-        self.heartbeat.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.heartbeat)
     }
 
     /// The heartbeats of the latest leadership, if its work is stuck.

@@ -11,9 +11,8 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::oneshot;
 
-use super::lock;
 use super::task::until;
-use crate::env::Env;
+use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
 use crate::node::{NodeError, NodeErrorKind, NodeFuture};
 

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use super::credentials::Provider;
-use super::{lock, small_file};
+use super::small_file;
+use crate::env::lock;
 
 /// The longest password in a file, in bytes. Tokens have a few thousand.
 const MAX_PASSWORD: usize = 64 << 10;

@@ -12,7 +12,6 @@ use tokio::sync::{Notify, watch};
 use super::failure::Failure;
 use super::task::within;
 use crate::env::Env;
-use crate::id::Instant;
 use crate::node::{NodeErrorKind, NodeFuture};
 use crate::telemetry::Link;
 
@@ -265,11 +264,10 @@ pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
     replies: impl Fn() -> u64,
     ping: impl Fn() -> F,
 ) -> Failure {
-    const STEP: u64 = CHECK_EVERY.as_nanos() as u64;
     let mut idle = 0;
     loop {
         // All connections are checked at the same moments, so that the threads wake up once.
-        env.sleep_until(Instant::from_nanos((env.now().as_nanos() + 1).next_multiple_of(STEP))).await;
+        env.sleep_until(env.now().next_tick(CHECK_EVERY)).await;
         idle += 1;
         if !has_waiting() && idle < IDLE_CHECKS {
             continue;

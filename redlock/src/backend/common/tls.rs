@@ -18,7 +18,8 @@ use tokio_rustls::client::TlsStream;
 use super::crypto::provider;
 use super::failure::Failure;
 use super::tls_files::{TlsFiles, TlsProblem, TlsProfile};
-use super::{handshake, lock, small_file};
+use super::{handshake, small_file};
+use crate::env::lock;
 use crate::node::NodeErrorKind;
 use verifier::{Aliases, Verifier};
 

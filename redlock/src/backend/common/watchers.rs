@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
-use super::lock;
+use crate::env::lock;
 
 /// The keys that somebody watches. Keys that nobody watches take no memory. The order of the keys is fixed,
 /// so that a simulation repeats itself.

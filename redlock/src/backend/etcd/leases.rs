@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::backend::common::lock;
+use crate::env::lock;
 use crate::id::{Instant, LockName, OwnerToken};
 
 /// A lease and its earliest end, counted from before it was requested.

@@ -18,8 +18,8 @@ use tokio::sync::{mpsc, oneshot};
 use super::core::Core;
 use super::failure::{Failure, Result};
 use super::member::Member;
-use crate::backend::common::lock;
 use crate::backend::common::task::{sleep, within};
+use crate::env::lock;
 use crate::node::NodeErrorKind;
 
 /// How long a stream may take to open.

@@ -11,10 +11,9 @@ use rustix::fs::inotify::{self, CreateFlags, Reader, WatchFlags};
 use rustix::io::Errno;
 use tokio::io::unix::AsyncFd;
 
-use crate::backend::common::lock;
 use crate::backend::common::task::Task;
 use crate::backend::common::watchers::Watchers;
-use crate::env::Env;
+use crate::env::{Env, lock};
 use crate::id::LockName;
 
 /// The files that somebody waits for.

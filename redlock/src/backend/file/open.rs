@@ -11,8 +11,8 @@ use super::directory::{Access, OpenDirectory, Root};
 use super::failure::{Result, cannot};
 use super::machine::Machine;
 use crate::backend::common::failure::Failure;
-use crate::backend::common::{incarnation_of, lock};
-use crate::env::Env;
+use crate::backend::common::incarnation_of;
+use crate::env::{Env, lock};
 use crate::node::{Incarnation, NodeErrorKind};
 
 /// A directory that is opened when it is needed.

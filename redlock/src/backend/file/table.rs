@@ -22,8 +22,8 @@ use super::directory::{OpenDirectory, allow};
 use super::failure::{Result, cannot, cannot_io, damaged};
 use super::name::Key;
 use crate::backend::common::failure::Failure;
-use crate::backend::common::lock;
 use crate::backend::common::rules::Record;
+use crate::env::lock;
 use crate::id::Instant;
 use crate::node::{Effect, NodeErrorKind};
 

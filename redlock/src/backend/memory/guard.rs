@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::{MemoryNode, Table, micros};
-use crate::backend::common::lock;
 use crate::backend::common::rules::Decision;
+use crate::env::lock;
 use crate::id::Instant;
 use crate::node::fence::LARGEST_LEAD;
 use crate::node::{Incarnation, Mark, MarkRequest, Marker, MemoryStatus, Reply};

@@ -15,7 +15,7 @@ use super::opened::Opened;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
-use crate::backend::common::lock;
+use crate::env::lock;
 
 /// The most logins that are remembered. Servers that have moved are never asked again.
 const MAX_LOGINS: usize = 64;

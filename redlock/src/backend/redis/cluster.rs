@@ -18,9 +18,8 @@ use super::config::{RedisConfig, RedisConfigError};
 use super::topology::Topology;
 use super::{RedisNode, keys};
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::lock;
 use crate::backend::common::task::{Task, within};
-use crate::env::Env;
+use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, FindingKind, Identity,

@@ -6,8 +6,8 @@ use super::link::Session;
 use super::reply::{ProtocolError, Returned, ScriptReply};
 use super::scripts::Script;
 use super::{RedisNode, acl};
-use crate::backend::common::lock;
 use crate::backend::common::reconnect::ControlRequest;
+use crate::env::lock;
 use crate::node::{NodeError, NodeErrorKind};
 
 /// Reads the reply of one kind of script.

@@ -19,12 +19,11 @@ use super::topology::Topology;
 use super::{acl, keys, log, login, reply, sentinel};
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
-use crate::backend::common::lock;
 use crate::backend::common::marker_text::{self, MarkerState, Text};
 use crate::backend::common::reconnect::{
     ConnectionState, Connectivity, ControlRequest, keep_connected, until_silent,
 };
-use crate::env::Env;
+use crate::env::{Env, lock};
 use crate::id::{Incarnation, Instant};
 use crate::node::NodeErrorKind;
 use crate::node::clock::NodeClock;

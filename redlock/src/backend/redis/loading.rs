@@ -15,7 +15,7 @@ use super::link::{Core, Marker};
 use super::reply;
 use super::scripts::{Guard, Hashes, Script};
 use crate::backend::common::failure::Failure;
-use crate::backend::common::lock;
+use crate::env::lock;
 use crate::node::NodeErrorKind;
 
 /// The longest wait for the scripts, in connect timeouts.

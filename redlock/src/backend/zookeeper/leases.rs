@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use tokio::sync::Notify;
 
-use crate::backend::common::lock;
+use crate::env::lock;
 use crate::id::{Instant, LockName, OwnerToken};
 
 /// So many sessions are remembered. Locks of older ones end with their session.

@@ -13,9 +13,9 @@ use super::core::Core;
 use super::paths::NamePaths;
 use super::record::Counter;
 use super::session::Session;
-use crate::backend::common::lock;
 use crate::backend::common::reconnect::ConnectionState;
 use crate::backend::common::task::{sleep, within};
+use crate::env::lock;
 use crate::id::LockName;
 use crate::node::{NodeError, NodeErrorKind, Watch};
 

@@ -11,9 +11,8 @@ use super::clash::Above;
 use super::heartbeats::Heartbeats;
 use super::paths::NamePaths;
 use super::record::{Counter, Holder};
-use crate::backend::common::lock;
 use crate::backend::common::task::within;
-use crate::env::Env;
+use crate::env::{Env, lock};
 use crate::id::Instant;
 
 /// The version of a marker whose session may write.

@@ -12,8 +12,8 @@ use super::failure::is_conflict;
 use super::opening::number;
 use super::record::Counter;
 use super::session::{Session, found};
-use crate::backend::common::lock;
 use crate::backend::common::task::sleep;
+use crate::env::lock;
 use crate::id::{Instant, LockName};
 
 /// How many names are remembered. The listing finds the others.

@@ -1,11 +1,11 @@
 //! The nodes that had not replied when the start went on with a quorum. Their votes count once they are validated.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tokio::sync::{Mutex, MutexGuard, Notify};
 
+use crate::env::lock;
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 
@@ -44,12 +44,12 @@ impl Latecomers {
     }
 
     pub(crate) fn set_cause(&self, node: usize, kind: NodeErrorKind, why: &str) {
-        self.causes.lock().unwrap_or_else(PoisonError::into_inner).insert(node, (kind, why.to_owned()));
+        lock(&self.causes).insert(node, (kind, why.to_owned()));
     }
 
     /// Adds the result of the node's latest check to the error that replaces its grant.
     pub(super) fn with_cause(&self, node: usize, error: NodeError) -> NodeError {
-        match self.causes.lock().unwrap_or_else(PoisonError::into_inner).get(&node) {
+        match lock(&self.causes).get(&node) {
             Some((kind, why)) => {
                 NodeError { kind: *kind, detail: format!("{} (last result: {why})", error.detail), ..error }
             }

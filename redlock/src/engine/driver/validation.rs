@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::{Driver, IndexedReply, vote_of};
 use crate::engine::health::NodeHealth;
 use crate::engine::objection;
+use crate::env::lock;
 use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::node::{Node, NodeError, NodeErrorKind, NodeFuture, Reply};
 use crate::protocol::Vote;
@@ -113,7 +114,7 @@ impl Driver {
         if self.latecomers.contains(node) || self.latecomers.contains(first) {
             return;
         }
-        let is_first = self.duplicates.reported.lock().unwrap_or_else(PoisonError::into_inner).insert(server);
+        let is_first = lock(&self.duplicates.reported).insert(server);
         if is_first {
             events::node_foreign(&self.addresses[node], objection::same_server(&self.addresses[first]));
         }

@@ -8,7 +8,6 @@ use super::subscription::{Subscriber, Subscription, Topic};
 use crate::engine::deadline::before;
 use crate::engine::error::{ReleaseError, release_end};
 use crate::engine::report::{NodeVote, Nodes};
-use crate::id::Instant;
 use crate::node::{Refusal, RefusalReason};
 use crate::protocol::safety::lease::{Event, Outcome, State};
 use crate::protocol::safety::session::ReleaseState;
@@ -20,7 +19,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of repetitions at a lease's own pace.
 const EARLY_RETRIES: u32 = 4;
 /// Later ones come at multiples of this time. An outage leaves many releases, which so share a timer and a batch.
-const TICK_NANOS: u64 = 500_000_000;
+const TICK: Duration = Duration::from_millis(500);
 
 impl Lease {
     /// Sends the releases at once. The future completes when a quorum has confirmed, or no longer can. The rest goes
@@ -82,9 +81,7 @@ impl Lease {
         while self.inner().machine.session().release_state() != ReleaseState::Settled {
             let retry_at = match early_retries.next() {
                 Some(_) => env.now().saturating_add(backoff.pause(RoundFailure::Unreachable, env.jitter())),
-                None => {
-                    Instant::from_nanos((env.now().as_nanos() / TICK_NANOS + 1).saturating_mul(TICK_NANOS))
-                }
+                None => env.now().next_tick(TICK),
             };
             // A restarted server may still have the key, which keeps others from a quorum.
             before(env, Some(retry_at), self.driver.disconnected().until_reconnected()).await;

@@ -1,7 +1,7 @@
 //! Carries a request through its fault to the node, and the reply back.
 
 use std::pin::pin;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use futures::channel::oneshot;
 use futures::future::{Either, FutureExt, pending, select};
@@ -9,6 +9,7 @@ use futures::future::{Either, FutureExt, pending, select};
 use super::fault::Fate;
 use super::link::Job;
 use super::{Event, FaultyNode, Op};
+use crate::env::lock;
 use crate::id::{LockName, OwnerToken};
 use crate::node::{
     ClockReading, Effect, Incarnation, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
@@ -184,7 +185,7 @@ impl FaultyNode {
 
     async fn call<T>(&self, what: &Subject, call: impl Call<T>) -> Result<T, NodeError> {
         let event = Event { at: self.env.now(), op: what.op, name: what.name.clone(), owner: what.owner };
-        self.log.lock().unwrap_or_else(PoisonError::into_inner).push(event);
+        lock(&self.log).push(event);
         if what.is_outdated(self.node.standing()) {
             let detail = "the node has another marker";
             return Err(self.error(NodeErrorKind::NotReady, Effect::None, detail));
@@ -193,7 +194,7 @@ impl FaultyNode {
     }
 
     pub(super) fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.seen)
     }
 
     /// Stores the state that a reply shows, unless a later reply has overtaken it.

@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::backend::common::lock;
+use crate::env::lock;
 
 /// A change of a server's wall clock; see [`RedisServer::step_clock`](super::RedisServer::step_clock).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use super::ServerError;
 use super::clock::ServerClock;
 use super::process::ServerProcess;
-use crate::backend::common::lock;
+use crate::env::lock;
 
 /// How many lines of a log are shown in an error.
 const LOG_LINES: usize = 15;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 
 use futures::future::BoxFuture;
@@ -11,6 +11,7 @@ use rand::{Rng, SeedableRng};
 
 use super::VirtualEnv;
 use super::client::{ClientClock, StoppableClock};
+use crate::env::lock;
 use crate::id::Instant;
 
 /// The client that a task or timer belongs to. `None` if it belongs to none.
@@ -104,7 +105,7 @@ impl Executor {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub(super) fn now(&self, owner: Owner) -> Instant {

@@ -1,9 +1,10 @@
 //! Connects a client to a node with a different clock.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::executor::Executor;
+use crate::env::lock;
 use crate::id::Instant;
 use crate::node::clock::NodeClock;
 use crate::node::wrapper::NodeWrapper;
@@ -36,7 +37,7 @@ impl SkewedNode {
     }
 
     fn times(&self) -> MutexGuard<'_, NodeClock> {
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.clock)
     }
 
     /// Takes a sample from the reply to a request that was sent at `sent`.

@@ -12,11 +12,11 @@ use tokio::sync::oneshot;
 use super::{Dialer, LOOKUP_FACTOR};
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::failure::Failure;
-use crate::backend::common::lock;
 use crate::backend::common::login::{Login, Password, PasswordFile, UnusableFile};
 #[cfg(feature = "_tls")]
 use crate::backend::common::tls::LoadedTls;
 use crate::backend::common::tls_files::TlsFiles;
+use crate::env::lock;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 

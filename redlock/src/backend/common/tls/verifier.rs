@@ -8,7 +8,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 
-use crate::backend::common::lock;
+use crate::env::lock;
 
 /// Host names that a server's certificate may have if only its IP address is known.
 #[derive(Debug)]

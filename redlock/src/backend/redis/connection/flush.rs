@@ -11,8 +11,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 
 use super::Connection;
-use crate::backend::common::lock;
-use crate::env::{Process, callers_runtime};
+use crate::env::{Process, callers_runtime, lock};
 use crate::id::Instant;
 
 /// The longest time for which a batch waits for a caller's runtime. That runtime may be blocked or gone.

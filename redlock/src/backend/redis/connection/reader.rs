@@ -14,9 +14,9 @@ use super::queue::{Awaited, Sent};
 use super::{Connection, Outcome, resp};
 use crate::backend::common::dial::ReadHalf;
 use crate::backend::common::failure::Failure;
-use crate::backend::common::lock;
 use crate::backend::redis::failure::{closed_early, is_closed, is_for, not_redis, of_io};
 use crate::backend::redis::reply::{self, ScriptReply};
+use crate::env::lock;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
