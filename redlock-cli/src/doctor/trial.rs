@@ -141,6 +141,8 @@ impl Trial {
     }
 
     async fn renewal(&self) -> Result<(), String> {
+        // A node skips a renewal that would not add a millisecond.
+        tokio::time::sleep(Duration::from_millis(5)).await;
         let renewal = ExtendRequest::new(self.name.clone(), self.owners[0], self.ttl, deadline());
         granted("the renewal", reply(self.node().extend(renewal)).await?).map(drop)
     }
