@@ -21,6 +21,8 @@ const SLICE: Duration = Duration::from_millis(50);
 /// The most stalls before an acquire in a row. They end when two have let the stalled client enter.
 const ACQUIRE_STALLS: u32 = 6;
 const ACQUIRE_HITS: usize = 2;
+/// Every fault at a step begins with a stall at a renewal, until there have been so many.
+const RENEWAL_STALLS: usize = 2;
 /// The time for a release or a reply to pass the proxies. Each further stall allows more, for a busy machine.
 const ROUND_TRIP: Duration = Duration::from_millis(10);
 
@@ -40,6 +42,7 @@ pub(super) struct Steps<'a> {
     tracker: Tracker,
     /// The id of the next fault that the schedule does not have.
     next_id: FaultId,
+    renewal_stalls: usize,
     has_cut_each_node: bool,
 }
 
@@ -49,7 +52,7 @@ impl<'a> Steps<'a> {
         if plan.kinds.iter().any(|kind| kind.waits_for_step()) {
             tracker.connect(injector);
         }
-        Self { injector, plan, tracker, next_id, has_cut_each_node: false }
+        Self { injector, plan, tracker, next_id, renewal_stalls: 0, has_cut_each_node: false }
     }
 
     /// Injects and repairs a fault. Nothing is recorded unless a client reaches the step in time.
@@ -59,6 +62,15 @@ impl<'a> Steps<'a> {
             FaultKind::LateRelease => Step::Release,
             _ => Step::GrantOrCheck,
         };
+        let renewal_stalls = self.renewal_stalls;
+        // Other faults cut long holds short, so the program may not be known to renew when a stall is due.
+        if self.renewal_stalls < RENEWAL_STALLS
+            && self.plan.kinds.contains(&FaultKind::Stall)
+            && (self.has_long_holds() || self.is_long_hold_open())
+        {
+            let stall = Injection { kind: FaultKind::Stall, ..self.with_new_id(planned) };
+            self.run_at(Step::Renewal, &stall, player);
+        }
         let role = self.run_at(step, planned, player);
         if !self.has_cut_each_node && self.injector.clients.reports_tokens() {
             self.has_cut_each_node = true;
@@ -67,7 +79,7 @@ impl<'a> Steps<'a> {
         if planned.kind != FaultKind::Stall {
             return;
         }
-        if role != Some(Role::Renewal) && self.has_long_holds() {
+        if role != Some(Role::Renewal) && self.renewal_stalls == renewal_stalls && self.has_long_holds() {
             let again = self.with_new_id(planned);
             self.run_at(Step::Renewal, &again, player);
         }
@@ -116,6 +128,11 @@ impl<'a> Steps<'a> {
         self.tracker.has_long_holds()
     }
 
+    fn is_long_hold_open(&self) -> bool {
+        let began_by = redlock::Instant::now().saturating_sub(self.plan.ttl / 4).as_nanos();
+        self.injector.clients.holders().iter().any(|holder| holder.since <= began_by)
+    }
+
     fn with_new_id(&mut self, planned: &Injection) -> Injection {
         self.next_id += 1;
         Injection { id: self.next_id - 1, ..planned.clone() }
@@ -154,12 +171,17 @@ impl<'a> Steps<'a> {
     fn run_at(&mut self, step: Step, planned: &Injection, player: &mut dyn Player) -> Option<Role> {
         let ttl = self.plan.ttl;
         // A renewal needs a long hold, which may have to begin first.
-        let patience = if step == Step::Renewal { 3 * ttl } else { ttl * 3 / 2 };
+        let patience = match step {
+            Step::Renewal if self.has_long_holds() => 3 * ttl,
+            Step::Renewal => ttl / 2,
+            _ => ttl * 3 / 2,
+        };
         let trap = self.tracker.arm(step);
         let caught = wait(player, Instant::now() + patience, || trap.caught())?;
         let figures = Figures::Step(caught.description.clone());
         let injection = Injection { target: Target::Client(caught.client), figures, ..planned.clone() };
         player.begin(&injection);
+        self.renewal_stalls += usize::from((planned.kind, caught.role) == (FaultKind::Stall, Role::Renewal));
         // A stalled client finds its replies when it resumes.
         let trap = (planned.kind != FaultKind::Stall).then_some(trap);
         self.wait_for_next_holder(&caught, player);
