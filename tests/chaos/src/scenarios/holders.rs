@@ -96,8 +96,8 @@ fn told_late(scene: &Scene) -> Result {
     let locks = scene.locks(0)?;
     let mut guards = Vec::new();
     for number in 0..LOCKS {
-        // Different ends give each loss its own chance of getting the CPU.
-        let ttl = scene.ttl() - Duration::from_millis(10) * number;
+        // Different ends give each loss its own chance of getting the CPU. Slow acquires spread them further.
+        let ttl = scene.ttl() - Duration::from_millis(10) * (LOCKS - 1 - number);
         guards.push(block_on(locks.lock(format!("a-{number}")).ttl(ttl).acquire())?);
     }
     // A cut is immediate. Pausing containers can take longer than the locks last.

@@ -27,7 +27,9 @@ fn play(scenario: &Scenario, fleet: &str, protections: Protections) -> Outcome {
             }
             Err(error) => error,
         };
-        let is_slow = matches!(error.downcast_ref(), Some(Unplayed::TooSlow(_)));
+        // A step that sets the scene can time out too.
+        let is_slow = matches!(error.downcast_ref(), Some(Unplayed::TooSlow(_)))
+            || error.to_string().contains("no reply within");
         assert!(is_slow && tries < TRIES, "{}: {error}", scenario.name);
     }
 }
