@@ -24,6 +24,12 @@ pub struct Holder {
     pub since: u64,
 }
 
+impl Holder {
+    pub(super) fn age(&self) -> Duration {
+        redlock::Instant::now().saturating_since(redlock::Instant::from_nanos(self.since))
+    }
+}
+
 pub(super) struct Aim<'a> {
     injector: &'a Injector<'a>,
     plan: &'a Plan,
@@ -44,10 +50,7 @@ impl<'a> Aim<'a> {
     /// Waits for a long hold in its early part, which will probably need renewals throughout a split.
     pub(super) fn wait_for_long_hold(&self) {
         let (ttl, started) = (self.plan.ttl, Instant::now());
-        let is_early = |holder: &Holder| {
-            let age = redlock::Instant::now().as_nanos().saturating_sub(holder.since);
-            (ttl / 4..3 * ttl).contains(&Duration::from_nanos(age))
-        };
+        let is_early = |holder: &Holder| (ttl / 4..3 * ttl).contains(&holder.age());
         while !self.injector.clients.holders().iter().any(is_early) && started.elapsed() < 2 * ttl {
             thread::sleep(POLL_INTERVAL);
         }

@@ -129,8 +129,7 @@ impl<'a> Steps<'a> {
     }
 
     fn is_long_hold_open(&self) -> bool {
-        let began_by = redlock::Instant::now().saturating_sub(self.plan.ttl / 4).as_nanos();
-        self.injector.clients.holders().iter().any(|holder| holder.since <= began_by)
+        self.injector.clients.holders().iter().any(|holder| holder.age() >= self.plan.ttl / 4)
     }
 
     fn with_new_id(&mut self, planned: &Injection) -> Injection {

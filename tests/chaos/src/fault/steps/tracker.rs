@@ -230,14 +230,13 @@ impl State {
         if message.stage != Stage::Received || access == Access::None {
             return None;
         }
-        if self.lock_of(&message.command).is_some() {
-            self.keys_have_names = true;
-        } else if self.keys_have_names {
+        let lock = self.lock_of(&message.command);
+        if lock.is_none() && self.keys_have_names {
             return None;
         }
-        let lock = self.lock_of(&message.command);
         let is_holder =
             self.clients[message.client].holds.iter().any(|name| lock.is_none_or(|lock| lock == name));
+        self.keys_have_names = lock.is_some();
         let node = &mut self.clients[message.client].nodes[message.node];
         if message.reply.is_none() {
             node.is_asked_by_holder = is_holder;
