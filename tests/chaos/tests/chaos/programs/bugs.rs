@@ -19,8 +19,9 @@ fn assert_two_holders(options: &str, variant: &str) -> Run {
 
 #[test]
 fn a_split_finds_a_majority_of_replies() {
-    let run = assert_two_holders("--nodes 3 --faults partition", "majority-of-replies");
-    assert!(run.read("stderr").contains("split: reaches only node"));
+    // Every run must fail. The partitions before the first split can find the bug too, and end the run.
+    let mut runs = (0..5).map(|_| assert_two_holders("--nodes 3 --faults partition", "majority-of-replies"));
+    assert!(runs.any(|run| run.read("stderr").contains("split: reaches only node")));
 }
 
 #[test]
