@@ -31,9 +31,9 @@ struct Command {
 enum What {
     /// All of the others, one after the other
     All {
-        /// As little as possible: shows that everything works, and nothing else
-        #[arg(long)]
-        quick: bool,
+        /// As little as possible of these benchmarks, or of all: shows only that they work
+        #[arg(long, num_args = 0.., value_name = "BENCHMARK", value_parser = ALL.map(|(name, _)| name))]
+        quick: Option<Vec<String>>,
     },
     /// Acquire and release of free locks, one task
     Latency(Effort),
@@ -121,13 +121,17 @@ pub fn main() -> Result<()> {
         _ => {}
     }
     let name = std::env::args().find(|word| ALL.iter().any(|(name, _)| name == word)).unwrap_or_default();
+    let is_suite = matches!(what, What::All { .. });
     let chosen = match what {
-        What::All { quick } => {
-            ALL.map(|(name, least)| (name.to_owned(), parse(name, if quick { least } else { "" }))).into()
-        }
-        one => vec![(name, one)],
+        What::All { quick: None } => ALL.map(|(name, _)| (name, parse(name, ""))).into(),
+        What::All { quick: Some(names) } => ALL
+            .into_iter()
+            .filter(|(name, _)| names.is_empty() || names.iter().any(|wanted| wanted == name))
+            .map(|(name, least)| (name, parse(name, least)))
+            .collect(),
+        one => vec![(name.as_str(), one)],
     };
-    let names: Vec<&str> = chosen.iter().map(|(name, _)| name.as_str()).collect();
+    let names: Vec<&str> = chosen.iter().map(|(name, _)| *name).collect();
     let document = write.map(|path| Document::open(&path, &names)).transpose()?;
     let peers = match chosen.iter().any(|(_, what)| what.has_peers()) {
         true => Peers::install(without_peers),
@@ -153,7 +157,7 @@ pub fn main() -> Result<()> {
         }
     }
     match (document, machine) {
-        (Some(document), Some(machine)) if count > 1 => document.write_machine(&machine),
+        (Some(document), Some(machine)) if is_suite => document.write_machine(&machine),
         _ => Ok(()),
     }
 }

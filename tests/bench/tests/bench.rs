@@ -4,6 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use redlock_testkit::marked::Marks;
+
 fn document() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/performance.md")
 }
@@ -41,20 +43,23 @@ fn files(folder: &Path) -> Vec<String> {
     names
 }
 
-#[test]
-fn the_whole_suite_runs_and_writes_its_document() {
+fn marks(benchmark: &str) -> Marks {
+    Marks::new(benchmark, &format!("bench {benchmark} --write"))
+}
+
+/// Runs a benchmark on a copy of the document in which its chapter is empty. The new chapter must have all `texts`.
+fn check_chapter(benchmark: &str, texts: &[&str]) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("performance.md");
     let before = fs::read_to_string(document()).unwrap();
-    fs::write(&path, &before).unwrap();
-    bench(&["all", "--quick", "--without-peers", "--write", path.to_str().unwrap()]);
-    let text = fs::read_to_string(&path).unwrap();
-    assert_eq!(written_by_people(&text), written_by_people(&before));
-    assert!(text.contains("**node-redlock was left out**: not asked for."), "{text}");
-    assert!(text.contains("| fred, current-thread                   "), "{text}");
-    assert!(text.contains("3 replicas with a TTL and `maxExpiration` of 1s elect a leader"), "{text}");
+    fs::write(&path, marks(benchmark).replace(&before, "").unwrap()).unwrap();
+    bench(&["all", "--quick", benchmark, "--without-peers", "--write", path.to_str().unwrap()]);
+    let after = fs::read_to_string(&path).unwrap();
+    assert_eq!(written_by_people(&after), written_by_people(&before));
+    let chapter = marks(benchmark).part(&after).unwrap();
+    assert!(["## "].iter().chain(texts).all(|text| chapter.contains(text)), "{chapter}");
     let pictures = files(&folder.path().join("performance"));
-    assert_eq!(pictures, shown(&text));
+    assert_eq!(pictures, shown(chapter));
     for picture in pictures {
         let picture = folder.path().join("performance").join(picture);
         // An element of SVG that a parser of XML takes.
@@ -65,25 +70,52 @@ fn the_whole_suite_runs_and_writes_its_document() {
     }
 }
 
+/// Defines a test for each benchmark, and `TESTED` with their names.
+macro_rules! benchmarks {
+    ($($name:ident $($text:literal)*,)*) => {
+        const TESTED: &[&str] = &[$(stringify!($name)),*];
+
+        mod writes_its_chapter {
+            $(#[test]
+            fn $name() {
+                super::check_chapter(&stringify!($name).replace('_', "-"), &[$($text),*]);
+            })*
+        }
+    };
+}
+
+benchmarks! {
+    latency "**node-redlock was left out**: not asked for." "| fred, current-thread                   ",
+    throughput,
+    nodes,
+    distance,
+    one_key,
+    permits,
+    overload,
+    contention,
+    stores,
+    renewal,
+    hung,
+    failover,
+    maintenance "3 replicas with a TTL and `maxExpiration` of 1s elect a leader",
+    cost,
+    start,
+    instructions,
+}
+
 #[test]
-fn every_benchmark_has_its_place_in_the_document() {
-    let text = fs::read_to_string(document()).unwrap();
+fn every_benchmark_has_a_test() {
     let help = bench(&["--help"]).stdout;
     let help = String::from_utf8_lossy(&help);
     let commands =
         help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
-    let names: Vec<&str> = commands
+    let names: Vec<String> = commands
         .filter(|line| line.starts_with("  ") && !line.starts_with("   "))
         .filter_map(|line| line.split_whitespace().next())
         .filter(|name| !["all", "help"].contains(name))
+        .map(|name| name.replace('-', "_"))
         .collect();
-    assert!(names.contains(&"latency"), "{help}");
-    for name in names {
-        assert!(
-            text.contains(&format!("<!-- {name}: made by `bench {name} --write` -->")),
-            "{name} has no place"
-        );
-    }
+    assert_eq!(names, TESTED);
 }
 
 #[test]
