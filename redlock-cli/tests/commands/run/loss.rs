@@ -119,7 +119,8 @@ fn a_command_that_may_not_be_killed_is_named_as_root() {
     ordinary_user
         .args(["--reuid", "65534", "--regid", "65534", "--clear-groups", env!("CARGO_BIN_EXE_redlock")])
         .args(["run", "--once-per", "1h", "--retry-failed"])
-        .args(["--ttl", "3", "a", "./sudo", "--reuid", "0", "sh", "-c", script])
+        // The front kills a keeper that is late by a fortieth of the TTL.
+        .args(["--ttl", "10", "a", "./sudo", "--reuid", "0", "sh", "-c", script])
         .current_dir(sandbox.path(""))
         .env("REDLOCK_NODES", fleet.urls().join(","));
     let mut command = start(ordinary_user);

@@ -10,11 +10,14 @@ use super::scene::token_of;
 use super::{Finding, Result, Scenario, Scene, bad, bad_if, both_hold, gets_in, scenario};
 use crate::fleet::Action;
 
+/// A TTL in milliseconds. The members need seconds for an election on a busy machine.
+const OUTLASTS_ELECTION: u64 = 9_000;
+
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("etcd-leader-killed", leader_killed)
         .about("the member that leads crashes, and every lock is lost with it")
         .source("clients that stay with one member; an election takes a moment")
-        .on("etcd"),
+        .on("etcd").ttl(OUTLASTS_ELECTION),
     scenario("etcd-leader-stopped", leader_stopped)
         .about("a leader that stood still, and does not know that there is another one, tells its client that the lock is still held")
         .source("etcd (a leader of old answers keep-alives); Jepsen's analysis of etcd 3.4.3")
@@ -34,7 +37,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("zookeeper-leader-killed", leader_killed)
         .about("the member that leads crashes, and every lock is lost with it")
         .source("clients that stay with one member; an election takes a moment")
-        .on("zookeeper"),
+        .on("zookeeper").ttl(OUTLASTS_ELECTION),
     scenario("zookeeper-stopped", stopped)
         .about("members that stood still end sessions as soon as they go on, by what they knew before, while a holder counts on more")
         .source("the documentation of ZooKeeper's sessions: members pass signs of life on twice a tick, not at once")

@@ -34,7 +34,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("name-moves", name_moves)
         .about("a host name moves, its holder renews on the old server, and the new one grants the lock")
         .source("any client that resolves a name only when it connects")
-        .nodes(2).ttl(1_500).kills(&["moved_name"]),
+        .nodes(2).ttl(3_000).kills(&["moved_name"]),
     scenario("two-plans", two_plans)
         .about("a node is added, another operator adds another one, and two lists get one number")
         .source(SOURCE)

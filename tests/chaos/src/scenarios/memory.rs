@@ -29,7 +29,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("power-loss", power_loss)
         .about("nodes whose logs are synced every second come back without the last second, and grant what somebody holds")
         .source("Redis' own page (fsync always, or delayed restarts); Kleppmann 2016")
-        .kills(&["quarantine"]),
+        .ttl(7_000).kills(&["quarantine"]),
     scenario("promotion", promotion)
         .about("a replica that lags takes a node's place, and grants what its master had granted")
         .source("Redis' own page (asynchronous replication); Kleppmann 2016")
@@ -93,7 +93,14 @@ fn flush(scene: &Scene) -> Result {
 }
 
 fn power_loss(scene: &Scene) -> Result {
-    two_hold(scene, || scene.act_on(0..2, Action::LosePower))
+    // At the same time: the second node would sync its log while the first one restarts.
+    two_hold(scene, || {
+        thread::scope(|scope| {
+            let second = scope.spawn(|| scene.act(1, Action::LosePower));
+            scene.act(0, Action::LosePower)?;
+            second.join().map_err(|_| "a restart has panicked")?
+        })
+    })
 }
 
 fn promotion(scene: &Scene) -> Result {

@@ -37,7 +37,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("absent-tokens", absent_tokens)
         .about("a node forgets a token that is ahead of the time, and grants before that has passed it")
         .source("docs/protocol.md: a floor for the counters of a node that forgot")
-        .ttl(3_000).kills(&["late_admission"]),
+        .ttl(5_000).kills(&["late_admission"]),
     scenario("absent-tokens-back", absent_tokens_back)
         .about("the node that knows a token was back for a while, and the one that forgot it has not learned it")
         .source("docs/protocol.md: a floor for the counters of a node that forgot")

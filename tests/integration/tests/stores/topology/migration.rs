@@ -34,6 +34,7 @@ fn while_a_slot_is_migrated_its_free_names_are_refused_without_effect() {
     }
     assert_eq!(cluster.lock_keys().unwrap(), vec![Vec::<String>::new(); 3]);
     cluster.finish_migration(slot, 0, 1).unwrap();
-    assert!(is_granted(&acquire(&node, &other, 1)));
+    // The last refusal has started a look at the slots, which may still name the old master.
+    acquire_eventually(&node, &other, 1);
     assert_eq!(cluster.master(1).lock_keys().unwrap(), [format!("redlock:{other}")]);
 }
