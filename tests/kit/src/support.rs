@@ -1,6 +1,6 @@
 //! What the tests on real servers share: waiting, fleets and their keys, and the helper process.
 //!
-//! Everything here panics instead of returning errors: it is for tests alone. Nothing needs a runtime.
+//! The fixtures panic instead of returning errors. Nothing needs a runtime.
 
 mod certificates;
 
@@ -32,10 +32,23 @@ pub const LONG: Duration = Duration::from_secs(300);
 
 /// Waits until a condition holds.
 #[track_caller]
-pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
+pub fn eventually(what: &str, condition: impl FnMut() -> bool) {
+    assert!(poll(LIMIT, condition, |&holds| holds), "not within {LIMIT:?}: {what}");
+}
+
+/// Whether a condition holds within the limit. An error ends the wait.
+pub fn try_eventually<E>(limit: Duration, condition: impl FnMut() -> Result<bool, E>) -> Result<bool, E> {
+    poll(limit, condition, |result| !matches!(result, Ok(false)))
+}
+
+/// Reads a value until `is_done` accepts it or the limit has passed. Returns the last value.
+pub fn poll<T>(limit: Duration, mut read: impl FnMut() -> T, is_done: impl Fn(&T) -> bool) -> T {
     let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < LIMIT, "not within {LIMIT:?}: {what}");
+    loop {
+        let value = read();
+        if is_done(&value) || start.elapsed() >= limit {
+            return value;
+        }
         thread::sleep(Duration::from_millis(5));
     }
 }
