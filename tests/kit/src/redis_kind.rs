@@ -58,8 +58,8 @@ fn folder() -> PathBuf {
     cache.unwrap_or_default().join("redlock-tests/redis-servers")
 }
 
-/// Makes a test on each [`RedisKind`] of every function named, which takes the kind. `run-tests` leaves tests out by these names where
-/// a server cannot be had.
+/// Makes a test on each [`RedisKind`] of every function named, which takes the kind. Only the installed server is in
+/// the first tier. `run-tests` skips the others by these names if their server is missing.
 #[macro_export]
 macro_rules! on_every_redis {
     ($($behaviour:ident),+ $(,)?) => {$(
@@ -72,16 +72,19 @@ macro_rules! on_every_redis {
             }
 
             #[test]
+            #[ignore = "second tier: needs Redis 6.2"]
             fn on_redis_6_2() {
                 super::$behaviour(RedisKind::Redis6_2);
             }
 
             #[test]
+            #[ignore = "second tier: needs Redis 8.8"]
             fn on_redis_8_8() {
                 super::$behaviour(RedisKind::Redis8_8);
             }
 
             #[test]
+            #[ignore = "second tier: needs Valkey 9.1"]
             fn on_valkey_9_1() {
                 super::$behaviour(RedisKind::Valkey9_1);
             }

@@ -24,6 +24,12 @@ use rustix::process::{Pid, Signal, kill_process};
 /// How long a test waits for what must happen. A machine that is busy with other tests is slow.
 pub const LIMIT: Duration = Duration::from_secs(30);
 
+/// The node timeout of the tests. It outlasts a stall of a busy machine.
+pub const NODE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The connect timeout of the tests. It outlasts a stall of a busy machine.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// How long the `holder` program waits for a node when it asks for many locks.
 pub const ASK_PATIENCE: Duration = Duration::from_secs(1);
 
@@ -67,10 +73,10 @@ pub fn start_for_prefix(count: usize, prefix: &str) -> RedisFleet {
 
 /// As [`builder`], with keys that begin with this prefix, on servers of [`start_for_prefix`].
 pub fn builder_with_prefix(fleet: &RedisFleet, prefix: &str) -> LocksBuilder {
-    let builder = Locks::builder().restart_guard(false).ttl(LONG).node_timeout(Duration::from_millis(500));
+    let builder = Locks::builder().restart_guard(false).ttl(LONG).node_timeout(NODE_TIMEOUT);
     fleet.urls().iter().fold(builder, |builder, url| {
         let config = RedisConfig::from_url(url).unwrap().prefix(prefix);
-        builder.redis(config.connect_timeout(Duration::from_secs(3)))
+        builder.redis(config.connect_timeout(CONNECT_TIMEOUT))
     })
 }
 

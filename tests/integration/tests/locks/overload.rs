@@ -1,19 +1,20 @@
 //! Bursts of callers on Redis. The simulation checks the exact order and the number of requests.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
+use futures::FutureExt as _;
 use futures::executor::block_on;
 use futures::future::try_join_all;
 use redlock::node::ReaderEntry;
 use redlock::testing::servers::RedisFleet;
 use redlock::testing::throttled_rounds;
 use redlock::{AcquireError, Locks};
-use redlock_testkit::support::{LIMIT, assert_no_key_is_left, builder};
+use redlock_testkit::support::{LIMIT, assert_no_key_is_left, builder, eventually};
 
 const ROOM: usize = ReaderEntry::MAX_PER_NAME;
 
 fn connect(fleet: &RedisFleet) -> Locks {
-    block_on(builder(fleet).node_timeout(Duration::from_secs(10)).wait_at_most(2 * LIMIT).build()).unwrap()
+    block_on(builder(fleet).node_timeout(LIMIT).wait_at_most(2 * LIMIT).build()).unwrap()
 }
 
 #[test]
@@ -35,10 +36,16 @@ fn a_burst_of_readers_is_served_beside_a_leader() {
 fn a_burst_of_names_is_served_while_a_node_hangs() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = connect(&fleet);
-    fleet.server(0).pause().unwrap();
+    // No round ends while two nodes hang, so the burst must exceed the limit of rounds in flight.
+    fleet.iter().take(2).for_each(|server| server.pause().unwrap());
     let lock = |index| locks.lock(format!("name-{index}")).retries(0);
-    block_on(try_join_all((0..2_000).map(|index| lock(index).run(async |_| ())))).unwrap();
-    assert!(throttled_rounds(&locks) > 0);
+    let mut burst = try_join_all((0..2_000).map(|index| lock(index).run(async |_| ())));
+    eventually("callers are throttled", || {
+        assert!((&mut burst).now_or_never().is_none(), "the burst ended without a quorum");
+        throttled_rounds(&locks) > 0
+    });
+    fleet.server(1).resume().unwrap();
+    block_on(burst).unwrap();
 }
 
 #[test]

@@ -94,6 +94,7 @@ mod a_backup_of_a_server_that_does_not_tell_its_settings_costs_a_quarantine {
     use super::*;
 
     #[test]
+    #[ignore = "second tier: needs Redis 6.2"]
     fn on_redis_6_2() {
         let server = RedisKind::Redis6_2.options().start().unwrap();
         let earlier = incarnation(&locks_on(&server, false, true));
