@@ -3,6 +3,7 @@
 #![allow(missing_docs, reason = "a name that says it all has no comment")]
 
 pub mod asking;
+pub mod child;
 mod clock_shim;
 pub mod hostile;
 mod isolation;

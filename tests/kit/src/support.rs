@@ -1,12 +1,12 @@
-//! What the tests on real servers share: waiting, fleets and their keys, and the helper process.
+//! What the tests on real servers share: waiting, fleets and their keys.
 //!
 //! The fixtures panic instead of returning errors. Nothing needs a runtime.
 
 mod certificates;
 
 use std::fs;
-use std::io::{self, BufRead as _, BufReader, Write as _};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::io;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
@@ -19,7 +19,6 @@ use redlock::backend::redis::RedisConfig;
 use redlock::node::Node;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{Locks, LocksBuilder};
-use rustix::process::{Pid, Signal, kill_process};
 
 /// How long a test waits for what must happen. A machine that is busy with other tests is slow.
 pub const LIMIT: Duration = Duration::from_secs(30);
@@ -111,9 +110,7 @@ pub fn servers_with(fleet: &RedisFleet, key: &str) -> usize {
 
 /// Whether the process stands still (SIGSTOP).
 pub fn is_paused(server: &RedisServer) -> bool {
-    let Some(pid) = server.pid() else { return false };
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
-    state_of(&stat) == Some('T')
+    server.pid().and_then(crate::child::state) == Some('T')
 }
 
 /// Resident memory of this process, in bytes.
@@ -122,12 +119,6 @@ pub fn resident() -> io::Result<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
     kib.map(|kib| kib * 1024).ok_or_else(|| io::Error::other("/proc/self/status has no VmRSS in kB"))
-}
-
-/// The state in a `stat` file of proc(5).
-fn state_of(stat: &str) -> Option<char> {
-    // It comes behind the name, which is in parentheses.
-    stat.rsplit(')').next()?.trim_start().chars().next()
 }
 
 /// Whether the node says at once that it has no connection.
@@ -191,82 +182,4 @@ pub fn in_time_namespace(boottime: i64, monotonic: i64, program: &str) -> Comman
          unprivileged user namespaces (a container may forbid both: allow CAP_SYS_ADMIN, or the system call \
          unshare(2), or run the tests outside of it). As this user, and in a user namespace: {refusals:?}"
     );
-}
-
-/// The `holder` program in a process of its own; killed (SIGKILL) when dropped.
-pub struct HolderProcess {
-    child: Child,
-    output: BufReader<ChildStdout>,
-}
-
-impl HolderProcess {
-    /// Starts the program, which the test knows as `env!("CARGO_BIN_EXE_holder")`.
-    pub fn start(program: &str, arguments: &[&str], fleet: &RedisFleet) -> Self {
-        Self::spawn(Command::new(program).args(arguments), fleet)
-    }
-
-    /// Starts the program by a command of one's own, which lacks the servers alone.
-    pub fn spawn(command: &mut Command, fleet: &RedisFleet) -> Self {
-        Self::spawn_on(command, &fleet.urls())
-    }
-
-    /// The same on nodes of any kind.
-    pub fn spawn_on(command: &mut Command, urls: &[String]) -> Self {
-        Self::run(command.args(urls))
-    }
-
-    /// Starts any program that talks by lines.
-    pub fn run(command: &mut Command) -> Self {
-        // Its stdin is a pipe: the program ends when this one does, however that happens.
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let output = BufReader::new(child.stdout.take().unwrap());
-        Self { child, output }
-    }
-
-    /// The next line that it prints; blocks until it does, or ends.
-    pub fn line(&mut self) -> String {
-        let mut line = String::new();
-        self.output.read_line(&mut line).unwrap();
-        line.trim_end().to_owned()
-    }
-
-    /// Writes a line to its stdin; the line stays in the pipe while it stands still.
-    pub fn say(&mut self, line: &str) {
-        let input = self.child.stdin.as_mut().unwrap();
-        writeln!(input, "{line}").unwrap();
-    }
-
-    pub fn ask(&mut self) {
-        self.say("go");
-    }
-
-    /// Waits until each of its threads waits for something: it is in the middle of nothing.
-    pub fn wait_until_idle(&self) {
-        let tasks = format!("/proc/{}/task", self.child.id());
-        eventually("every thread of the holder waits", || {
-            fs::read_dir(&tasks).unwrap().all(|task| {
-                let stat = fs::read_to_string(task.unwrap().path().join("stat")).unwrap();
-                state_of(&stat) == Some('S')
-            })
-        });
-    }
-
-    /// Stops it (SIGSTOP), or lets it go on (SIGCONT).
-    pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
-    }
-
-    /// Kills it with SIGKILL, and returns once it is gone.
-    pub fn kill(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
-    }
-}
-
-impl Drop for HolderProcess {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }

@@ -27,7 +27,8 @@ use redlock::{LockName, Protections};
 use redlock_testkit::asking::{
     Vote, counter, extend, extension, from_now, is_granted, look, millis, name, refusal, release,
 };
-use redlock_testkit::support::{HolderProcess, eventually};
+use redlock_testkit::child::Process;
+use redlock_testkit::support::eventually;
 use tempfile::TempDir;
 
 /// A directory for locks that goes with this value.

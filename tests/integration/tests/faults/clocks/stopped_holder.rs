@@ -2,28 +2,31 @@
 //!
 //! This is as near to a machine's sleep as a test can come: the timers run out while nothing of the process runs.
 
+use std::process::Command;
 use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::Instant;
 use redlock::testing::servers::RedisFleet;
-use redlock_testkit::support::{HolderProcess, LIMIT, connect, eventually};
+use redlock_testkit::child::Process;
+use redlock_testkit::support::{LIMIT, connect, eventually};
 use rustix::process::Signal;
 
 const TTL: Duration = Duration::from_secs(3);
 
-fn start(ttl: Duration, fleet: &RedisFleet) -> HolderProcess {
+fn start(ttl: Duration, fleet: &RedisFleet) -> Process {
     let millis = ttl.as_millis().to_string();
     let arguments = ["work", "--no-renewal", "a", &millis];
-    let mut holder = HolderProcess::start(env!("CARGO_BIN_EXE_holder"), &arguments, fleet);
+    let mut holder =
+        Process::start(Command::new(env!("CARGO_BIN_EXE_holder")).args(arguments).args(fleet.urls()));
     let line = holder.line();
     assert!(line.starts_with("held "), "{line}");
     holder
 }
 
 /// Asks for a step and sees it taken.
-fn take_step(holder: &mut HolderProcess) {
-    holder.ask();
+fn take_step(holder: &mut Process) {
+    holder.say("go");
     let mut lines = [holder.line(), holder.line()];
     // Whoever looks and whoever works are two threads.
     lines.sort_unstable();
@@ -44,7 +47,7 @@ fn a_holder_that_stood_still_beyond_its_validity_sees_it_at_the_first_look_and_w
     eventually("its validity has ended", || Instant::now() >= stopped.saturating_add(TTL));
 
     // There is work to do when it goes on.
-    (0..3).for_each(|_| holder.ask());
+    (0..3).for_each(|_| holder.say("go"));
     let resumed = Instant::now().as_nanos();
     holder.signal(Signal::CONT);
     let mut lines = [(); 4].map(|()| holder.line());

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
-use redlock_testkit::support::{HolderProcess, Lateness, connect, eventually, in_time_namespace};
+use redlock_testkit::child::Process;
+use redlock_testkit::support::{Lateness, connect, eventually, in_time_namespace};
 
 const TTL: Duration = Duration::from_secs(2);
 /// Longer than a TTL: without renewals it would be over.
@@ -34,7 +35,7 @@ fn everything_works_with(boottime: i64, monotonic: i64) {
     let locks = connect(&fleet);
     let millis = TTL.as_millis().to_string();
     let mut command = in_time_namespace(boottime, monotonic, env!("CARGO_BIN_EXE_holder"));
-    let mut holder = HolderProcess::spawn(command.args(["work", "a", &millis]), &fleet);
+    let mut holder = Process::start(command.args(["work", "a", &millis]).args(fleet.urls()));
 
     let held = numbers(&holder.line(), "held");
     let [before, now, after, monotonic_now] = held[..] else { panic!("{held:?}") };
@@ -48,7 +49,7 @@ fn everything_works_with(boottime: i64, monotonic: i64) {
         assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_none(), "it is held");
         started.elapsed() > HELD_FOR
     });
-    holder.ask();
+    holder.say("go");
     let mut lines = [holder.line(), holder.line()];
     lines.sort_unstable();
     assert!(lines[1] == "step", "{lines:?}");

@@ -2,12 +2,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rand::RngExt as _;
 use redlock::testing::servers::RedisFleet;
-use redlock_testkit::support::{HolderProcess, assert_no_key_is_left};
+use redlock_testkit::child::Process;
+use redlock_testkit::support::assert_no_key_is_left;
 use tokio::runtime;
 
 use crate::interop::python;
@@ -43,8 +45,9 @@ fn contend(ours: (usize, u64), theirs: &[(Library, usize, u64)]) {
     }
     let turns = (ours.1 * times()).to_string();
     let what = ["count", "counter", &turns, path];
-    let mut counting: Vec<_> =
-        (0..ours.0).map(|_| HolderProcess::start(env!("CARGO_BIN_EXE_holder"), &what, &fleet)).collect();
+    let mut counting: Vec<_> = (0..ours.0)
+        .map(|_| Process::start(Command::new(env!("CARGO_BIN_EXE_holder")).args(what).args(fleet.urls())))
+        .collect();
     thread::scope(|scope| {
         for (_, turns) in in_rust {
             let (manager, file) = (rslock_manager(&fleet), &file);
@@ -53,7 +56,7 @@ fn contend(ours: (usize, u64), theirs: &[(Library, usize, u64)]) {
                 assert!(refused > 0, "nobody contended with rslock");
             });
         }
-        in_python.iter_mut().for_each(|(_, process, _)| process.ask());
+        in_python.iter_mut().for_each(|(_, process, _)| process.say("go"));
     });
     for process in &mut counting {
         assert_eq!(process.line(), "done");

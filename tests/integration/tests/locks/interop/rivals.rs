@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use redlock::testing::servers::RedisFleet;
-use redlock_testkit::support::HolderProcess;
+use redlock_testkit::child::Process;
 use tokio::runtime::{self, Runtime};
 
 use crate::interop::python;
@@ -53,7 +53,7 @@ pub(crate) trait Rival {
     fn release(&mut self);
 }
 
-struct InPython(HolderProcess);
+struct InPython(Process);
 
 impl InPython {
     fn order(&mut self, order: &str) -> bool {

@@ -23,9 +23,8 @@ fn a_container_with_a_boot_id_of_its_own_shares_the_locks_of_its_machine() {
     let directory = Directory::new();
     let machine = directory.node();
     token(&machine, "redlock:machines", 1, 60_000);
-    let mut container = HolderProcess::spawn_on(
-        holder_in_container(&directory).args(["hold", "containers", "30000"]),
-        &[directory.url()],
+    let mut container = Process::start(
+        holder_in_container(&directory).args(["hold", "containers", "30000"]).arg(directory.url()),
     );
     assert_eq!(container.line(), "held", "this test needs user and mount namespaces (unshare of util-linux)");
     refusal(acquire(&machine, "redlock:containers", 1, 60_000), RefusalReason::Held);

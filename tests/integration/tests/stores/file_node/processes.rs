@@ -8,9 +8,9 @@ use redlock_testkit::asking::owner;
 
 use super::*;
 
-fn holder(arguments: &[&str], directory: &Directory) -> HolderProcess {
+fn holder(arguments: &[&str], directory: &Directory) -> Process {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holder"));
-    HolderProcess::spawn_on(command.args(arguments), &[directory.url()])
+    Process::start(command.args(arguments).arg(directory.url()))
 }
 
 #[test]

@@ -23,7 +23,7 @@ fn a_process_of_another_time_namespace_does_not_share_the_directory_with_us() {
     assert!(!refused.status.success() && text.contains("another clock"), "{text}");
     // When the last of us has gone, it may; and then we may not.
     drop(node);
-    let mut holder = HolderProcess::spawn_on(elsewhere().args(["hold", "a", "10000"]), &[directory.url()]);
+    let mut holder = Process::start(elsewhere().args(["hold", "a", "10000"]).arg(directory.url()));
     assert_eq!(holder.line(), "held");
     let ours = begin(directory.config(), real_env().unwrap());
     let refused = block_on(ours.probe()).unwrap_err();
