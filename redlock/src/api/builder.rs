@@ -167,6 +167,9 @@ impl LocksBuilder {
     }
 
     /// Adds a node of any kind, for example your own implementation of [`Node`].
+    ///
+    /// A node of this library that you start yourself does not know the [node timeout](Self::node_timeout). It waits
+    /// for a silent server as long as its connect timeout.
     pub fn node(mut self, node: Arc<dyn Node>) -> Self {
         self.nodes.push(Source::Ready(node));
         self

@@ -50,9 +50,9 @@ use crate::node::{
 };
 use crate::protections::Protections;
 
-/// How long a request may take. One with a deadline of its own may take less.
-const LIMIT: Duration = Duration::from_secs(2);
-/// How long a look at the whole ensemble may take.
+/// The minimum timeout of a request, unless its own deadline comes first.
+const MIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The minimum timeout of a look at the whole ensemble.
 const LOOK_LIMIT: Duration = Duration::from_secs(5);
 
 /// One etcd ensemble (3.4 or later) as a node.
@@ -74,7 +74,7 @@ const LOOK_LIMIT: Duration = Duration::from_secs(5);
 /// * A request that the ensemble runs late ends with the lease that it was made for. The lease of an
 ///   acquisition that failed or was given up is revoked in the background, for up to half a minute. A lease
 ///   that cannot be revoked ends with its TTL.
-/// * Every request is given up after 2 s, or at its deadline.
+/// * Every request is given up at its deadline, or after the node timeout and at least 2 s.
 /// * A request that nobody waits for any more still takes effect, until its release or the end of its TTL.
 ///
 /// # Fencing
@@ -139,7 +139,8 @@ impl EtcdNode {
         let members = config.endpoints.iter().map(|endpoint| Member::new(endpoint.clone(), &dialer));
         let ensemble = Ensemble::new(&address, members.collect(), Arc::clone(&env));
         let dispatch = Dispatch::new(&address, &env);
-        let core = Core::new(ensemble, config.prefix, protections, env);
+        let core =
+            Core::new(ensemble, config.prefix, config.access.reply_timeout(MIN_TIMEOUT), protections, env);
         let wakeups = Arc::new(Wakeups::new(&core));
         let node = Arc::new(Self { address, core, dispatch, wakeups });
         // This only opens a connection for the first request.
@@ -150,7 +151,7 @@ impl EtcdNode {
 
     /// When a request is given up.
     fn until(&self, deadline: Option<Instant>) -> Instant {
-        let limit = self.core.env.now().saturating_add(LIMIT);
+        let limit = self.core.env.now().saturating_add(self.core.timeout);
         deadline.map_or(limit, |deadline| deadline.min(limit))
     }
 
@@ -278,7 +279,7 @@ impl Node for EtcdNode {
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
-        let until = self.core.env.now().saturating_add(LOOK_LIMIT);
+        let until = self.core.env.now().saturating_add(self.core.timeout.max(LOOK_LIMIT));
         self.run(None, until, Core::examine)
     }
 

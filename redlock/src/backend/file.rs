@@ -77,6 +77,7 @@ use table::Found;
 pub struct FileNode {
     address: Arc<str>,
     prefix: String,
+    timeout: Duration,
     env: Arc<dyn Env>,
     protections: Protections,
     opening: Arc<LazyDirectory>,
@@ -92,8 +93,8 @@ const TURNS: usize = 64;
 /// How soon a busy file is tried again. The pause doubles up to the second value.
 const FIRST_PAUSE: Duration = Duration::from_micros(50);
 const LONGEST_PAUSE: Duration = Duration::from_millis(5);
-/// How long a request without a deadline goes on.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// The minimum timeout of a request without a deadline.
+const MIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The result of one look at a file.
 enum Step<T> {
@@ -120,6 +121,7 @@ impl FileNode {
         Ok(Arc::new(Self {
             address: config.address().into(),
             prefix: config.key_prefix().to_owned(),
+            timeout: config.node_timeout.max(MIN_TIMEOUT),
             env,
             protections,
             opening: Arc::new(opening),
@@ -158,7 +160,7 @@ impl FileNode {
             None => None,
         };
         let failed = |failure: Failure| failure.to_error(&self.address);
-        let give_up_at = deadline.unwrap_or_else(|| self.env.now().saturating_add(PATIENCE));
+        let give_up_at = deadline.unwrap_or_else(|| self.env.now().saturating_add(self.timeout));
         let mut pause = FIRST_PAUSE;
         loop {
             let place = self.opening.place().await.map_err(failed)?;

@@ -41,9 +41,9 @@ use crate::node::{
 };
 use crate::protections::Protections;
 
-/// A request is given up after this time. It takes so long only if the server replies a little now and then:
-/// a silent connection is closed much earlier.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The minimum timeout of a request. It applies if the server replies a little now and then, because a silent
+/// connection is closed.
+const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One memcached, or several over which locks are spread, as a node.
 ///
@@ -142,7 +142,7 @@ impl MemcachedNode {
             let Some(shard) = self.shard_of_key(&main) else { return Err(self.no_server()) };
             // A new process has its lock before a distant node is connected.
             shard.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
-            let give_up_at = self.env.now().saturating_add(PATIENCE);
+            let give_up_at = self.env.now().saturating_add(self.config.access.reply_timeout(MIN_TIMEOUT));
             self.dispatch.run(Some(request.name.clone()), give_up_at, shard.period(main, request)).await
         })
     }
@@ -161,7 +161,7 @@ impl MemcachedNode {
             let Some(shard) = self.shard(&name) else { return Err(self.no_server()) };
             // Without a connection the request fails at once and takes no place in the queue.
             shard.session()?;
-            let give_up_at = self.env.now().saturating_add(PATIENCE);
+            let give_up_at = self.env.now().saturating_add(self.config.access.reply_timeout(MIN_TIMEOUT));
             self.dispatch.run(Some(name), give_up_at, work(shard)).await
         })
     }

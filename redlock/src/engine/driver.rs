@@ -35,6 +35,8 @@ pub(crate) struct Driver {
     pub(crate) env: Arc<dyn Env>,
     pub(crate) quorum: Quorum,
     pub(crate) drift: DriftFactor,
+    /// The longest node timeout, for requests that concern no lock.
+    pub(crate) node_timeout: Duration,
     pub(crate) protections: Protections,
     nodes: Vec<Arc<dyn Node>>,
     /// The nodes' addresses, shared with every report.
@@ -57,6 +59,7 @@ impl Driver {
         nodes: Vec<Arc<dyn Node>>,
         quorum: Quorum,
         drift: DriftFactor,
+        node_timeout: Duration,
         protections: Protections,
         health: Option<NodeHealth>,
     ) -> Arc<Self> {
@@ -67,6 +70,7 @@ impl Driver {
             env,
             quorum,
             drift,
+            node_timeout,
             protections,
             duplicates: Duplicates::new(nodes.len()),
             nodes,

@@ -79,7 +79,7 @@ impl<'a> NodeMonitor<'a> {
         self.health.usage.observe_markers(self.driver.nodes());
         let nodes = 0..self.health.guard.quorum.nodes();
         let before: Vec<MemoryStatus> = self.driver.nodes().iter().map(|node| node.standing()).collect();
-        let timeout = Duration::from_millis(500).min(self.health.guard.quarantine);
+        let timeout = self.driver.check_timeout(Duration::from_millis(500)).min(self.health.guard.quarantine);
         let now = self.driver.env.now();
         let fresh = now.saturating_sub(self.health.guard.quarantine / 10);
         // Decide which quarantines are over before the nodes are asked: see `NodeTiming::was_due`.

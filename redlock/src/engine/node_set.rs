@@ -18,8 +18,6 @@ use crate::protocol::safety::membership::change::{Plan, Quarantines, Refusal, Ro
 use crate::protocol::safety::membership::plan::Proposal;
 use crate::telemetry::events;
 
-/// The timeout of each request.
-const TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before nodes are asked again.
 const PAUSE: Duration = Duration::from_millis(50);
 /// How often a look is repeated while markers keep changing.
@@ -43,8 +41,13 @@ impl Change {
     /// Copies the period records, and returns the number of running periods.
     pub(crate) async fn copy_periods(&self) -> Result<usize, PeriodError> {
         let Self { driver, plan, .. } = self;
-        let copied =
-            period::copy_all(driver, |node| plan.role(node) != Role::Joins, plan.before, TIMEOUT).await;
+        let copied = period::copy_all(
+            driver,
+            |node| plan.role(node) != Role::Joins,
+            plan.before,
+            driver.admin_timeout(),
+        )
+        .await;
         let (node, role) = plan.changed;
         if copied.is_ok() || role != Role::Leaves || driver.nodes()[node].standing() != MemoryStatus::Unknown
         {
@@ -54,8 +57,16 @@ impl Change {
         let mut others = driver.nodes().to_vec();
         others.remove(node);
         let env = Arc::clone(&driver.env);
-        let others = Driver::new(env, others, plan.new.quorum, driver.drift, driver.protections, None);
-        period::copy_all(&others, |_| true, plan.before, TIMEOUT).await
+        let others = Driver::new(
+            env,
+            others,
+            plan.new.quorum,
+            driver.drift,
+            driver.node_timeout,
+            driver.protections,
+            None,
+        );
+        period::copy_all(&others, |_| true, plan.before, driver.admin_timeout()).await
     }
 }
 
@@ -142,7 +153,7 @@ impl<'a> Call<'a> {
         let before: Vec<MemoryStatus> = driver.nodes().iter().map(|node| node.standing()).collect();
         let (mut nodes, mut is_fresh) = (Vec::new(), true);
         self.failed.clear();
-        for (index, reply) in driver.survey(0..before.len(), TIMEOUT).await {
+        for (index, reply) in driver.survey(0..before.len(), driver.admin_timeout()).await {
             let mut node = SeenNode {
                 index,
                 address: driver.nodes()[index].address(),
@@ -194,6 +205,11 @@ impl<'a> Call<'a> {
     }
 
     async fn mark(&self, node: usize, request: MarkRequest) {
-        self.change.driver.mark([(node, request)], TIMEOUT).await.iter().for_each(events::marker_not_changed);
+        self.change
+            .driver
+            .mark([(node, request)], self.change.driver.admin_timeout())
+            .await
+            .iter()
+            .for_each(events::marker_not_changed);
     }
 }

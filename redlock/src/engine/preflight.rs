@@ -22,8 +22,10 @@ pub(crate) use report::OneLine;
 pub use report::Report;
 pub use restart::{RestartCost, RestartEffect};
 
-/// How long a node may take to describe its configuration. Backends detect nodes that hang before this.
-const LIMIT: Duration = Duration::from_secs(3);
+/// The minimum time that a node gets to describe its configuration. Backends detect nodes that hang before this.
+const MIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// An examination has several round trips, so it gets this many node timeouts.
+const NODE_TIMEOUTS: u32 = 4;
 
 /// The settings that the nodes are judged against.
 #[derive(Debug, Clone, Copy)]
@@ -64,12 +66,16 @@ struct NodeReply {
 
 /// Asks all nodes who they are and how they are configured.
 pub(crate) async fn run(env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>], criteria: Criteria) -> Report {
-    run_on_probed(env, nodes, probe(env, nodes).await, criteria).await
+    run_on_probed(env, nodes, probe(env, nodes, criteria).await, criteria).await
 }
 
 /// Asks all nodes who they are.
-pub(crate) async fn probe(env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>]) -> Vec<Result<Identity, NodeError>> {
-    join_all(nodes.iter().map(|node| in_time(env, node, Arc::clone(node).probe()))).await
+pub(crate) async fn probe(
+    env: &Arc<dyn Env>,
+    nodes: &[Arc<dyn Node>],
+    criteria: Criteria,
+) -> Vec<Result<Identity, NodeError>> {
+    join_all(nodes.iter().map(|node| in_time(env, node, criteria, Arc::clone(node).probe()))).await
 }
 
 /// As [`run`], for nodes that have identified themselves already.
@@ -110,7 +116,7 @@ async fn examine(
     let looks = nodes.iter().zip(identities).map(|(node, identity)| async move {
         let reply = match identity {
             Ok(identity) => {
-                let examination = in_time(env, node, Arc::clone(node).examine()).await;
+                let examination = in_time(env, node, criteria, Arc::clone(node).examine()).await;
                 examination.map(|examination| (identity, examination))
             }
             Err(error) => Err(error),
@@ -132,7 +138,9 @@ fn report(looked: &[NodeReply], costs: Vec<RestartCost>, criteria: Criteria) -> 
 async fn in_time<T>(
     env: &Arc<dyn Env>,
     node: &Arc<dyn Node>,
+    criteria: Criteria,
     request: NodeFuture<T>,
 ) -> Result<T, NodeError> {
-    reply_within(&**env, &node.address().into(), LIMIT, request).await
+    let timeout = criteria.node_timeout.saturating_mul(NODE_TIMEOUTS).max(MIN_TIMEOUT);
+    reply_within(&**env, &node.address().into(), timeout, request).await
 }

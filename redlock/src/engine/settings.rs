@@ -119,6 +119,11 @@ impl Settings {
         };
         self.node_timeout.unwrap_or_else(by_default).min(ttl.get())
     }
+
+    /// The node timeout of the longest TTL. No fixed limit may end a request before it.
+    pub(crate) fn max_node_timeout(&self) -> Duration {
+        self.node_timeout(self.max_ttl)
+    }
 }
 
 /// How long the nodes keep an unused fencing counter.

@@ -111,7 +111,15 @@ impl LocksBuilder {
                 report.log_warnings();
             }
         }
-        let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, health);
+        let driver = Driver::new(
+            env,
+            nodes,
+            quorum,
+            settings.drift_factor,
+            settings.max_node_timeout(),
+            self.protections,
+            health,
+        );
         late.into_iter().for_each(|node| driver.latecomers.hold_back(node));
         Ok((driver, settings))
     }

@@ -58,6 +58,6 @@ impl LocksBuilder {
         &self,
         nodes: &[Arc<dyn Node>],
     ) -> Result<Vec<Result<Vec<LockName>, NodeError>>, BuildError> {
-        Ok(start::held_locks(&*self.environment()?, nodes).await)
+        Ok(start::held_locks(&*self.environment()?, nodes, self.settings.max_node_timeout()).await)
     }
 }

@@ -39,7 +39,15 @@ impl LocksBuilder {
         let identities = start::probe_quorum(&*env, &nodes, quorum, false).await;
         let settings = self.check_start(&env, &nodes).await?;
         let health = self.guard(quorum, &settings, &env, &nodes, &identities);
-        let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, health);
+        let driver = Driver::new(
+            env,
+            nodes,
+            quorum,
+            settings.drift_factor,
+            settings.max_node_timeout(),
+            self.protections,
+            health,
+        );
         Ok(Inspector(Locks::start(driver, settings)))
     }
 
@@ -100,10 +108,10 @@ impl LocksBuilder {
         let settings = self.agreed_settings(self.checked_settings()?, nodes)?;
         let quorum = self.quorum_of(nodes.len())?;
         let env = self.environment()?;
-        let identities = preflight::probe(&env, nodes).await;
+        let criteria = Criteria::new(quorum, &settings);
+        let identities = preflight::probe(&env, nodes, criteria).await;
         let health = self.guard(quorum, &settings, &env, nodes, &identities);
-        let mut report =
-            preflight::run_for_client(&env, nodes, identities, Criteria::new(quorum, &settings)).await;
+        let mut report = preflight::run_for_client(&env, nodes, identities, criteria).await;
         self.add_look_alike_warnings(&mut report);
         if let Some(health) = health {
             for error in health.excluded(nodes) {
@@ -133,7 +141,15 @@ impl LocksBuilder {
         let identities = start::probe_all(&nodes).await;
         let settings = self.agreed_settings(settings, &nodes)?;
         let health = self.guard(quorum, &settings, &env, &nodes, &identities);
-        let driver = Driver::new(env, nodes, quorum, settings.drift_factor, self.protections, health);
+        let driver = Driver::new(
+            env,
+            nodes,
+            quorum,
+            settings.drift_factor,
+            settings.max_node_timeout(),
+            self.protections,
+            health,
+        );
         let timeout = settings.node_timeout(settings.ttl).max(VIEW_TIMEOUT);
         let locks =
             futures::stream::iter(names.to_vec()).map(|name| look::look_at_all(&driver, name, timeout));

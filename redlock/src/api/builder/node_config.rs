@@ -219,7 +219,9 @@ impl NodeConfig {
     ) -> Result<Arc<dyn Node>, BuildError> {
         let env = Arc::clone(env);
         let mut node = self.clone();
+        let node_timeout = settings.max_node_timeout();
         if let Some(access) = node.access_mut() {
+            access.node_timeout = Some(node_timeout);
             access.resolve_within(settings.max_ttl.get(), &protections);
         }
         Ok(match &node {
@@ -242,7 +244,8 @@ impl NodeConfig {
             }
             #[cfg(all(feature = "file", unix))]
             Self::File(config) => {
-                let config = (**config).clone().must_exist(settings.only_looks);
+                let mut config = (**config).clone().must_exist(settings.only_looks);
+                config.node_timeout = node_timeout;
                 crate::backend::file::FileNode::start(config, env, protections)?
             }
             #[cfg(all(feature = "file", windows))]

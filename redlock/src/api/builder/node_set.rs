@@ -76,7 +76,15 @@ impl LocksBuilder {
         let new =
             RestartGuard::new(0, number, quorum, settings.max_ttl, settings.drift_factor, self.protections);
         let plan = Plan { changed: (changing, role), before, new };
-        let driver = Driver::new(env, nodes, all, settings.drift_factor, self.protections, None);
+        let driver = Driver::new(
+            env,
+            nodes,
+            all,
+            settings.drift_factor,
+            settings.max_node_timeout(),
+            self.protections,
+            None,
+        );
         Ok(NodeSetChange { change: Change { driver, plan, has_old_list, gone: Vec::new() }, after })
     }
 

@@ -18,6 +18,8 @@ pub(crate) struct Access {
     pub(crate) tls: Option<TlsFiles>,
     /// The timeout of each step of connecting.
     pub(crate) connect_timeout: Duration,
+    /// The longest node timeout of the client. `None` for a node that was started without a builder.
+    pub(crate) node_timeout: Option<Duration>,
     /// How often the host name of an open connection is resolved again.
     pub(crate) resolve_interval: Duration,
 }
@@ -28,12 +30,18 @@ impl Default for Access {
             login: Login::default(),
             tls: None,
             connect_timeout: DEFAULT_CONNECT_TIMEOUT,
+            node_timeout: None,
             resolve_interval: MAX_RESOLVE_INTERVAL,
         }
     }
 }
 
 impl Access {
+    /// How long a backend waits for a reply: its own minimum, or longer if the settings allow it.
+    pub(crate) fn reply_timeout(&self, min: Duration) -> Duration {
+        self.node_timeout.unwrap_or(self.connect_timeout).max(min)
+    }
+
     /// Makes sure that a moved name is noticed long before the quarantine of its new server ends.
     pub(crate) fn resolve_within(&mut self, max_ttl: Duration, on: &Protections) {
         let interval = (max_ttl / 10).clamp(MIN_RESOLVE_INTERVAL, MAX_RESOLVE_INTERVAL);

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use tokio::sync::{Notify, watch};
 
+use super::access::Access;
 use super::failure::Failure;
 use super::task::within;
 use crate::env::Env;
@@ -21,8 +22,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The pause before an early attempt grows by this much with each of them.
 const EARLY_PAUSE_STEP: Duration = Duration::from_millis(20);
 const LONGEST_EARLY_PAUSE: Duration = Duration::from_millis(400);
-/// A connection is given up when requests wait on it and this many checks in a row have seen no reply.
-const SILENT_CHECKS: u32 = 4;
+/// A connection with waiting requests is closed after this time without a reply, or after a longer node timeout.
+const MIN_SILENCE: Duration = Duration::from_secs(1);
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// An idle connection is tested after this many checks.
 const IDLE_CHECKS: u32 = 20;
@@ -260,10 +261,12 @@ fn below(limit: Duration, random: u64) -> Duration {
 /// fails when the connection has ended.
 pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
     env: &dyn Env,
+    access: &Access,
     has_waiting: impl Fn() -> bool,
     replies: impl Fn() -> u64,
     ping: impl Fn() -> F,
 ) -> Failure {
+    let limit = access.reply_timeout(MIN_SILENCE);
     let mut idle = 0;
     loop {
         // All connections are checked at the same moments, so that the threads wake up once.
@@ -275,7 +278,7 @@ pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
         idle = 0;
         // The replies may have come without anybody having read them yet. A request of our own shows it.
         let mut ping = std::pin::pin!(ping());
-        let (mut silent, mut seen) = (0, replies());
+        let (mut silent, mut seen) = (Duration::ZERO, replies());
         loop {
             match within(env, CHECK_EVERY, &mut ping).await {
                 Some(Ok(())) => break,
@@ -284,11 +287,10 @@ pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
                     // Checks are counted and not time: after a pause of this process the replies may be here,
                     // unread.
                     let now = replies();
-                    silent = if now == seen { silent + 1 } else { 0 };
+                    silent = if now == seen { silent + CHECK_EVERY } else { Duration::ZERO };
                     seen = now;
-                    if silent >= SILENT_CHECKS {
-                        let detail =
-                            format!("no reply to any request within {:?}", CHECK_EVERY * SILENT_CHECKS);
+                    if silent >= limit {
+                        let detail = format!("no reply to any request within {limit:?}");
                         return Failure::new(NodeErrorKind::Unreachable, detail);
                     }
                 }

@@ -18,7 +18,7 @@ use crate::node::NodeErrorKind;
 /// How often a connection is tested while a request or a watch waits on it. etcd closes connections that are
 /// tested more often than every 5 s.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+const MIN_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The address of a client's latest connection. The channel closes when the client is dropped.
 pub(super) type Peer = watch::Receiver<Option<SocketAddr>>;
@@ -54,7 +54,7 @@ async fn open(dialer: &Arc<Dialer>, server: &Endpoint) -> Result<(Channel, Peer)
     let endpoint = tonic::transport::Channel::builder(format!("http://{server}").parse()?)
         .origin(format!("{scheme}://{server}").parse()?)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .keep_alive_timeout(dialer.access.reply_timeout(MIN_KEEP_ALIVE_TIMEOUT))
         .keep_alive_while_idle(false);
     let (sender, peer) = watch::channel(None);
     let target = Arc::new((Arc::clone(dialer), server.clone(), sender));

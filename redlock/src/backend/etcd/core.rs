@@ -17,8 +17,7 @@ use crate::id::{Incarnation, Instant, LockName, OwnerToken};
 use crate::node::{Effect, OwnerId, Refusal, RefusalReason, Reply};
 use crate::protections::Protections;
 
-/// How long an attempt to revoke a lease may take, and the pauses before the attempts, in milliseconds.
-const REVOKE_LIMIT: Duration = Duration::from_secs(2);
+/// The pauses before the attempts to revoke a lease, in milliseconds.
 const REVOKE_PAUSES: [u64; 7] = [0, 250, 1_000, 3_000, 5_000, 10_000, 10_000];
 /// The same pauses for leases that may never have been granted.
 const STRAY_PAUSES: [u64; 3] = [1_000, 9_000, 20_000];
@@ -37,6 +36,8 @@ pub(super) struct Core {
     pub(super) env: Arc<dyn Env>,
     pub(super) ensemble: Ensemble,
     pub(super) prefix: String,
+    /// The timeout of one request.
+    pub(super) timeout: Duration,
     pub(super) protections: Protections,
     pub(super) leases: Leases,
     /// The lease that keeps recent counters.
@@ -148,11 +149,23 @@ impl Core {
     pub(super) fn new(
         ensemble: Ensemble,
         prefix: String,
+        timeout: Duration,
         protections: Protections,
         env: Arc<dyn Env>,
     ) -> Arc<Self> {
         let (leases, counters, granting, held_names, cluster) = Default::default();
-        Arc::new(Self { env, ensemble, prefix, protections, leases, counters, granting, held_names, cluster })
+        Arc::new(Self {
+            env,
+            ensemble,
+            prefix,
+            timeout,
+            protections,
+            leases,
+            counters,
+            granting,
+            held_names,
+            cluster,
+        })
     }
 
     pub(super) fn incarnation(&self) -> Option<Incarnation> {
@@ -282,7 +295,7 @@ impl Core {
                 }
                 let mut left = Vec::new();
                 for id in ids {
-                    let deadline = core.env.now().saturating_add(REVOKE_LIMIT);
+                    let deadline = core.env.now().saturating_add(core.timeout);
                     let revoked = until(&*core.env, deadline, core.revoke_lease(id, deadline)).await;
                     match (revoked, &of) {
                         (Some(Ok(_)), Some(holder)) => core.leases.ended(holder, id),

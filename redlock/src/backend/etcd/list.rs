@@ -23,7 +23,7 @@ impl EtcdNode {
     /// The page that begins with this key. Its timeout begins when it is requested.
     pub(super) fn page(self: Arc<Self>, listed: Listed, from: Option<Vec<u8>>) -> NodeFuture<NamePage> {
         Box::pin(async move {
-            let until = self.core.env.now().saturating_add(LOOK_LIMIT);
+            let until = self.core.env.now().saturating_add(self.core.timeout.max(LOOK_LIMIT));
             let (names, next) =
                 Arc::clone(&self).run(None, until, |core, until| core.names(listed, from, until)).await?;
             Ok(NamePage::new(names, next.map(|from| self.page(listed, Some(from)))))

@@ -22,8 +22,6 @@ use crate::backend::common::task::{sleep, within};
 use crate::env::lock;
 use crate::node::NodeErrorKind;
 
-/// How long a stream may take to open.
-const OPEN_LIMIT: Duration = Duration::from_secs(2);
 /// A stream that nobody needs is closed after this time.
 const IDLE: Duration = Duration::from_secs(10);
 
@@ -235,7 +233,7 @@ async fn open(
         let client = member.client().await?;
         client.watch_client().watch(key, Some(options)).await.map_err(|error| failed(&error, member))
     };
-    within(&*core.env, OPEN_LIMIT, opening).await.unwrap_or_else(|| {
+    within(&*core.env, core.timeout, opening).await.unwrap_or_else(|| {
         core.ensemble.avoid(member);
         Err(ended("no reply in time"))
     })

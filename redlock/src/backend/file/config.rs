@@ -3,6 +3,7 @@
 #[cfg(feature = "config")]
 use std::path::Path;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use super::machine::Machine;
 use crate::backend::common::url::decode_strictly;
@@ -16,6 +17,8 @@ pub struct FileConfig {
     machine: Option<Machine>,
     /// Whether a directory that is not there is an error.
     must_exist: bool,
+    /// The longest node timeout of the client.
+    pub(crate) node_timeout: Duration,
 }
 
 /// An error in a [`FileConfig`].
@@ -65,6 +68,7 @@ impl FileConfig {
             prefix: Self::DEFAULT_PREFIX.to_owned(),
             machine: None,
             must_exist: false,
+            node_timeout: Duration::ZERO,
         }
     }
 

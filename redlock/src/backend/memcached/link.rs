@@ -298,7 +298,8 @@ async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
         Ok(())
     };
     let (has_waiting, replies) = (|| connection.is_waited_for(), || connection.reply_count());
-    let mut silence = std::pin::pin!(until_silent(&*shard.env, has_waiting, replies, ping));
+    let mut silence =
+        std::pin::pin!(until_silent(&*shard.env, &shard.config.access, has_waiting, replies, ping));
     loop {
         let request = match select(std::pin::pin!(connection.control.next()), silence.as_mut()).await {
             Either::Left((request, _)) => request,

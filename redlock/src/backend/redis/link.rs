@@ -295,7 +295,7 @@ async fn watch_over(
         tokio::select! {
             biased;
             why = connection.ended() => why,
-            why = until_silent(&*core.env, has_waiting, replies, ping) => why,
+            why = until_silent(&*core.env, &core.config.access, has_waiting, replies, ping) => why,
             why = sentinel::moved(core, config) => why,
             why = until_moved(core, config, connection) => why,
             never = log::keep_signed(core) => match never {},

@@ -1,6 +1,7 @@
 //! Connects the client library to an ensemble, and detects that the members' names have moved to another one.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use futures::future::{FutureExt as _, join_all, select_all};
 use zookeeper_client::{Client, Error};
@@ -26,15 +27,26 @@ pub(super) async fn credentials(core: &Core) -> Result<Option<Credentials>, Fail
     core.dialer.credentials(&core.config.access.login, &core.address).await
 }
 
+/// The silence after which the client leaves a member. Without another one to turn to, the member gets the node timeout.
+fn silence_limit(core: &Core, targets: usize) -> Duration {
+    let access = &core.config.access;
+    let Some(node_timeout) = access.node_timeout.filter(|_| targets == 1) else {
+        return access.connect_timeout;
+    };
+    // Up to half of the limit passes between two pings. The client ignores a limit above 3/5 of the session timeout.
+    node_timeout.saturating_mul(2).min(core.config.requested() / 5 * 3).max(access.connect_timeout)
+}
+
 pub(super) async fn connect(
     core: &Core,
     addresses: &Addresses,
     credentials: Option<&Credentials>,
 ) -> Result<Client, Failure> {
     let timeout = core.config.access.connect_timeout;
+    let targets = targets(core, addresses);
     let mut connector = Client::connector()
         .with_session_timeout(core.config.requested())
-        .with_connection_timeout(timeout)
+        .with_connection_timeout(silence_limit(core, targets.len()))
         .with_fail_eagerly();
     if let Some(credentials) = credentials {
         let digest = format!("{}:{}", credentials.user(), credentials.password);
@@ -44,7 +56,6 @@ pub(super) async fn connect(
     if let Some(options) = core.certificates.refresh(&core.dialer).await? {
         connector = connector.with_tls(options);
     }
-    let targets = targets(core, addresses);
     // Each target is tried once, with one timeout to connect and one to reply.
     let steps = u32::try_from(targets.len() * 2 + 1).unwrap_or(u32::MAX);
     let cluster = targets.join(",");

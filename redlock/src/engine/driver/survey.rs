@@ -19,8 +19,22 @@ use crate::protocol::safety::membership::RosterCopy;
 const MAX_RESTARTS: usize = 2;
 /// Bounds the list of a server whose cursor never ends. A billion keys of Redis fit.
 const MAX_PAGES: usize = 1_000_000;
+const MIN_PAGE_TIMEOUT: Duration = Duration::from_secs(10);
+const MIN_ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Driver {
+    /// The timeout of each request of an operator, such as those of `init`.
+    pub(crate) fn admin_timeout(&self) -> Duration {
+        self.node_timeout.max(MIN_ADMIN_TIMEOUT)
+    }
+
+    /// The timeout of a background check, which is repeated if it fails. A hung node delays the checks of the others
+    /// by this time. So it grows from `min` towards the node timeout only as far as the round trips need it.
+    pub(crate) fn check_timeout(&self, min: Duration) -> Duration {
+        let round_trips = self.nodes.iter().filter_map(|node| Some(node.clock()?.error().saturating_mul(2)));
+        round_trips.max().unwrap_or_default().saturating_mul(4).min(self.node_timeout).max(min)
+    }
+
     /// Asks these nodes who they are.
     pub(crate) async fn survey(
         &self,
@@ -52,9 +66,9 @@ impl Driver {
         replies
     }
 
-    /// Asks a node for the names that somebody may have there. The timeout applies to each page.
-    pub(crate) async fn list(&self, node: usize, timeout: Duration) -> Result<BTreeSet<LockName>, NodeError> {
-        self.collect_pages(node, Arc::clone(&self.nodes[node]).list_pages(), timeout).await
+    /// Asks a node for the names that somebody may have there.
+    pub(crate) async fn list(&self, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
+        self.collect_pages(node, Arc::clone(&self.nodes[node]).list_pages()).await
     }
 
     /// Collects the names of a node's page, and of all that follow.
@@ -62,12 +76,12 @@ impl Driver {
         &self,
         node: usize,
         mut request: NodeFuture<NamePage>,
-        timeout: Duration,
     ) -> Result<BTreeSet<LockName>, NodeError> {
         if self.was_left_by_fork() {
             return Err(self.left_with_parent(node));
         }
         let address = &self.addresses[node];
+        let timeout = self.node_timeout.max(MIN_PAGE_TIMEOUT);
         let mut names = BTreeSet::new();
         for _ in 0..MAX_PAGES {
             let page = reply_within(&*self.env, address, timeout, request).await?;

@@ -13,8 +13,6 @@ use crate::id::LockName;
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::safety::admit::Purpose;
 
-/// How long a node may take for one page of its names.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many names are inspected side by side.
 const MAX_LOOKS: usize = 64;
 
@@ -83,7 +81,11 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
 async fn names_and_clock_of(driver: &Driver, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
     let names = names_of(driver, node).await?;
     if driver.health.is_some() && driver.nodes()[node].abilities().settable_clock {
-        driver.survey([node], PAGE_TIMEOUT).await.into_iter().try_for_each(|(_, reply)| reply.map(drop))?;
+        driver
+            .survey([node], driver.admin_timeout())
+            .await
+            .into_iter()
+            .try_for_each(|(_, reply)| reply.map(drop))?;
     }
     Ok(names)
 }
@@ -91,11 +93,11 @@ async fn names_and_clock_of(driver: &Driver, node: usize) -> Result<BTreeSet<Loc
 /// The names of one node. A node whose marker has just changed is asked again.
 async fn names_of(driver: &Driver, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
     for pause in RETRY_PAUSES {
-        match driver.list(node, PAGE_TIMEOUT).await {
+        match driver.list(node).await {
             Err(error) if error.kind == NodeErrorKind::NotReady => {}
             reply => return reply,
         }
         driver.env.sleep_until(driver.env.now().saturating_add(pause)).await;
     }
-    driver.list(node, PAGE_TIMEOUT).await
+    driver.list(node).await
 }

@@ -9,8 +9,6 @@ use crate::id::{Incarnation, Members, MemoryStatus, NodeSetConfig, Roster};
 use crate::node::{Mark, MarkRequest, NodeError, NodeErrorKind};
 use crate::protocol::safety::restart::most_frequent;
 
-/// The timeout of each request.
-const TIMEOUT: Duration = Duration::from_secs(5);
 /// An undisturbed `init` takes three passes. Each marker that another client changes may cost some more.
 const MAX_PASSES: u32 = 50;
 /// The pause after a conflict grows by this much with each pass.
@@ -70,14 +68,17 @@ impl NodeMonitor<'_> {
         }
         let mut roster = Roster::empty(fleet);
         roster.add(number, &list);
-        let failed = self.write_rosters(0..nodes.len(), TIMEOUT, |_| roster.clone()).await;
+        let failed =
+            self.write_rosters(0..nodes.len(), self.driver.admin_timeout(), |_| roster.clone()).await;
         if failed.is_empty() { Ok(()) } else { Err(failed.into_iter().map(|(_, error)| error).collect()) }
     }
 
     /// Reads all markers and takes the next step. Returns the nodes that were written to.
     async fn init_pass(&self) -> Result<Vec<usize>, Vec<NodeError>> {
         let (mut floor, mut nodes, mut errors) = (0, Vec::new(), Vec::new());
-        for (node, reply) in self.driver.survey(0..self.health.guard.quorum.nodes(), TIMEOUT).await {
+        for (node, reply) in
+            self.driver.survey(0..self.health.guard.quorum.nodes(), self.driver.admin_timeout()).await
+        {
             match reply {
                 Ok(identity) if self.driver.is_current(node, &identity) => {
                     floor = floor.max(identity.ceiling.unwrap_or(0));
@@ -111,7 +112,7 @@ impl NodeMonitor<'_> {
                 .collect(),
         };
         let marked = requests.iter().map(|&(node, _)| node).collect();
-        let errors = self.driver.mark(requests, TIMEOUT).await;
+        let errors = self.driver.mark(requests, self.driver.admin_timeout()).await;
         if errors.is_empty() { Ok(marked) } else { Err(errors) }
     }
 }

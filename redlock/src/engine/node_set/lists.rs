@@ -1,6 +1,6 @@
 //! Stores the plan and the lists of a change in the rosters of the nodes.
 
-use super::{Call, TIMEOUT};
+use super::Call;
 use crate::engine::roster::{self, RosterError};
 use crate::id::Roster;
 use crate::node::NodeError;
@@ -53,7 +53,8 @@ impl Call<'_> {
         node: &SeenNode<'_>,
         change: impl Fn(Option<&Roster>) -> Result<Roster, Refusal>,
     ) -> Result<Option<NodeError>, Refusal> {
-        match roster::update(&self.change.driver, node.index, node.copy.clone(), TIMEOUT, change).await {
+        let driver = &self.change.driver;
+        match roster::update(driver, node.index, node.copy.clone(), driver.admin_timeout(), change).await {
             Ok(()) => Ok(None),
             Err(RosterError::Node(error)) => Ok(Some(error)),
             Err(RosterError::Refused(refusal)) => Err(refusal),

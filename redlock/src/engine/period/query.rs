@@ -19,8 +19,6 @@ use crate::node::{Description, NodeError};
 use crate::protocol::safety::admit::Purpose;
 use crate::protocol::safety::period::Reading;
 
-/// The timeout for one page of a node's names.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of records that are read side by side.
 pub(super) const MAX_READS: usize = 64;
 
@@ -153,5 +151,5 @@ pub(super) async fn names_on(
         Scope::OwnPrefix => store.list_periods(),
         Scope::AllPrefixes => store.list_period_keys(),
     };
-    (node, driver.collect_pages(node, first, PAGE_TIMEOUT).await)
+    (node, driver.collect_pages(node, first).await)
 }

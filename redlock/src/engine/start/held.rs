@@ -12,8 +12,8 @@ use crate::id::{LockName, MemoryStatus};
 use crate::node::{Node, NodeError, NodeErrorKind};
 use crate::telemetry::events;
 
-/// The time that a node gets to list its locks.
-const LIST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The minimum time that a node gets to list its locks.
+const MIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of names that are inspected on a node.
 const MAX_INSPECTED: usize = 1_000;
 /// The number of names in a warning.
@@ -22,7 +22,7 @@ const MAX_LOGGED: usize = 10;
 pub(crate) async fn warn_of_held_locks(driver: &Driver) {
     let is_used = |node: &&Arc<dyn Node>| node.standing() != MemoryStatus::Unmarked(None);
     let used: Vec<_> = driver.nodes().iter().filter(is_used).cloned().collect();
-    let lists = held_locks(&*driver.env, &used).await;
+    let lists = held_locks(&*driver.env, &used, driver.node_timeout).await;
     let held: BTreeSet<_> = lists.into_iter().flatten().flatten().collect();
     if !held.is_empty() {
         let names: Vec<_> = held.iter().take(MAX_LOGGED).map(ToString::to_string).collect();
@@ -36,11 +36,14 @@ pub(crate) async fn warn_of_held_locks(driver: &Driver) {
 pub(crate) async fn held_locks(
     env: &dyn Env,
     nodes: &[Arc<dyn Node>],
+    node_timeout: Duration,
 ) -> Vec<Result<Vec<LockName>, NodeError>> {
-    join_all(nodes.iter().map(|node| held_on(env, node))).await
+    // The list and the inspections follow each other.
+    let timeout = node_timeout.saturating_mul(2).max(MIN_TIMEOUT);
+    join_all(nodes.iter().map(|node| held_on(env, node, timeout))).await
 }
 
-async fn held_on(env: &dyn Env, node: &Arc<dyn Node>) -> Result<Vec<LockName>, NodeError> {
+async fn held_on(env: &dyn Env, node: &Arc<dyn Node>, timeout: Duration) -> Result<Vec<LockName>, NodeError> {
     let held = Box::pin(async {
         let mut names = Arc::clone(node).list().await?;
         names.truncate(MAX_INSPECTED);
@@ -55,10 +58,10 @@ async fn held_on(env: &dyn Env, node: &Arc<dyn Node>) -> Result<Vec<LockName>, N
         }
         Ok(held)
     });
-    match select(held, env.sleep_until(env.now().saturating_add(LIST_TIMEOUT))).await {
+    match select(held, env.sleep_until(env.now().saturating_add(timeout))).await {
         Either::Left((held, _)) => held,
         Either::Right(_) => {
-            let detail = format!("its locks were not listed within {LIST_TIMEOUT:?}");
+            let detail = format!("its locks were not listed within {timeout:?}");
             Err(NodeError::without_effect(&node.address().into(), NodeErrorKind::Timeout, detail))
         }
     }

@@ -6,6 +6,7 @@ mod moves;
 mod rotation;
 mod same_server;
 mod slow;
+mod stalls;
 mod tokens;
 
 use std::sync::Arc;

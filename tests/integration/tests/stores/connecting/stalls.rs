@@ -1,0 +1,70 @@
+//! A server may take as long as the node timeout says.
+
+use std::thread;
+
+use redlock::testing::servers::{MemcachedServer, ServerError};
+use redlock_testkit::network::{Network, Protocol};
+use redlock_testkit::support::LIMIT;
+
+use super::*;
+
+/// Longer than the minimum timeouts of the backends and of preflight, and than the default connect timeouts.
+const STALL: Duration = Duration::from_millis(5_500);
+
+fn assert_outlasts_stall(
+    url: &str,
+    pause: impl Fn() -> Result<(), ServerError>,
+    resume: impl Fn() -> Result<(), ServerError>,
+) {
+    let builder = Locks::builder().nodes([url]).restart_guard(false).start_without_quorum();
+    let locks = block_on(builder.ttl(LIMIT).node_timeout(LIMIT).build()).unwrap();
+    let guard = block_on(locks.lock("held").wait_at_most(LIMIT).acquire()).unwrap();
+    pause().unwrap();
+    thread::scope(|scope| {
+        scope.spawn(|| block_on(guard.extend()).unwrap());
+        scope.spawn(|| assert!(block_on(locks.lock("free").try_acquire()).unwrap().is_some()));
+        scope.spawn(|| {
+            assert_eq!(block_on(locks.look("unused")).unwrap().occupancy(), redlock::Occupancy::Vacant);
+        });
+        scope.spawn(|| assert!(block_on(locks.readiness()).is_ready()));
+        thread::sleep(STALL);
+        resume().unwrap();
+    });
+}
+
+#[test]
+fn requests_outlast_a_stall_of_redis() {
+    let server = RedisServer::start().unwrap();
+    assert_outlasts_stall(&server.url(), || server.pause(), || server.resume());
+}
+
+#[test]
+fn requests_outlast_a_stall_of_memcached() {
+    let server = MemcachedServer::start().unwrap();
+    assert_outlasts_stall(&server.url(), || server.pause(), || server.resume());
+}
+
+#[cfg(feature = "etcd")]
+#[test]
+fn requests_outlast_a_stall_of_etcd() {
+    let ensemble = redlock::testing::servers::EtcdEnsemble::start(1).unwrap();
+    assert_outlasts_stall(&ensemble.url(), || ensemble.member(0).pause(), || ensemble.member(0).resume());
+}
+
+#[test]
+fn requests_outlast_a_stall_of_zookeeper() {
+    let ensemble = redlock::testing::servers::ZooKeeperEnsemble::start(1).unwrap();
+    assert_outlasts_stall(&ensemble.url(), || ensemble.member(0).pause(), || ensemble.member(0).resume());
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn quarantine_ends_on_a_node_with_a_round_trip_above_a_second() {
+    let server = RedisServer::start().unwrap();
+    let network = Network::start_for(Protocol::Bytes, &[server.address()], 1).unwrap();
+    network.way(0, 0).delay(Some(Duration::from_millis(600)..Duration::from_millis(601)), 0);
+    let ttl = Duration::from_secs(10);
+    let builder = client(&network.way(0, 0).reached_at()).restart_guard(true).ttl(ttl).max_ttl(ttl);
+    let locks = block_on(builder.build()).unwrap();
+    assert_renews(&block_on(locks.lock("job").wait_at_most(2 * LIMIT).acquire()).unwrap());
+}
