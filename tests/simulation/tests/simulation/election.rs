@@ -3,8 +3,8 @@
 //! That nobody leads beside another one, and that epochs rise, is shown by the scenarios and the simulation.
 
 mod campaigns;
+mod fixture;
 mod health;
 mod heartbeats;
 mod observers;
 mod running;
-mod world;

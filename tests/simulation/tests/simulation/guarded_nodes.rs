@@ -3,9 +3,9 @@
 
 mod clocks;
 mod connecting;
+mod fixture;
 mod init;
 mod max_ttl;
 mod memories;
 mod outlook;
 mod restore;
-mod world;

@@ -17,4 +17,3 @@ mod several;
 mod shared;
 mod wait_queue;
 mod waiting;
-mod world;

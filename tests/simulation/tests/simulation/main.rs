@@ -5,6 +5,7 @@ mod guarded_nodes;
 mod lock_on_virtual_time;
 mod model;
 mod seeds;
+mod world;
 
 /// Reads a number from an environment variable.
 fn number(name: &str) -> Option<u64> {

@@ -10,11 +10,12 @@ use redlock::{
     ReleaseError, StopReason,
 };
 
-use crate::election::world::{MS, NAME, Process, SECOND, TTL, World};
+use super::fixture::{NAME, Process, TTL};
+use crate::world::{MS, SECOND, World};
 
 #[test]
 fn whoever_waits_leads_as_soon_as_the_name_is_let_go_and_is_named_by_the_nodes() {
-    let world = World::new();
+    let world = World::new(5);
     let (process, other) = (world.process(), world.process());
     let second = process.locks.election(NAME);
     assert_ne!(process.election.candidate(), second.candidate());
@@ -49,7 +50,7 @@ fn whoever_waits_leads_as_soon_as_the_name_is_let_go_and_is_named_by_the_nodes()
 
 #[test]
 fn a_leader_whose_nodes_hang_is_suspect_and_told_to_stop_in_time() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     let leadership = world.campaign(&process);
     process.links.iter().take(3).for_each(|link| link.hang());
@@ -66,7 +67,7 @@ fn a_leader_whose_nodes_hang_is_suspect_and_told_to_stop_in_time() {
 
 #[test]
 fn a_term_that_was_lost_says_so_and_cannot_be_resigned() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     let mut leadership = world.campaign(&process);
     let term = leadership.term();
@@ -83,7 +84,7 @@ fn a_term_that_was_lost_says_so_and_cannot_be_resigned() {
 
 #[test]
 fn a_resignation_that_nobody_confirms_can_be_asked_for_again() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     let mut leadership = world.campaign(&process);
     world.sim.advance(MS * 10);
@@ -94,13 +95,13 @@ fn a_resignation_that_nobody_confirms_can_be_asked_for_again() {
     assert_eq!(process.election.health(), Health::Standby);
     process.reconnect();
     world.sim.block_on(leadership.resign()).unwrap();
-    assert_eq!(world.holders(), 0);
+    assert_eq!(world.holders(NAME), 0);
     world.sim.block_on(leadership.resign()).unwrap();
 }
 
 #[test]
 fn a_candidate_that_is_not_eligible_waits_and_a_leader_that_is_not_is_told() {
-    let world = World::new();
+    let world = World::new(5);
     let (process, other) = (world.process(), world.process());
     let election = &process.election;
     // Also when it becomes so while it waits for somebody else.
@@ -130,11 +131,11 @@ fn a_candidate_that_is_not_eligible_waits_and_a_leader_that_is_not_is_told() {
 
 #[test]
 fn what_cannot_be_an_election_is_refused_by_whatever_needs_it() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process_with(|builder| builder.fencing(false), |election| election);
     assert!(matches!(world.sim.block_on(process.election.campaign()), Err(CampaignError::NoFencing)));
     world.sim.advance(TTL / 10);
-    assert_eq!(world.holders(), 0);
+    assert_eq!(world.holders(NAME), 0);
 
     let unnamed = world.process().locks.election("");
     assert!(matches!(world.sim.block_on(unnamed.campaign()), Err(CampaignError::Acquire(_))));
@@ -148,7 +149,7 @@ fn what_cannot_be_an_election_is_refused_by_whatever_needs_it() {
 
 #[test]
 fn a_value_that_is_too_long_is_refused_and_the_longest_is_kept_whole() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     let leadership = world.campaign(&process);
     let refused = world.sim.block_on(leadership.proclaim("x".repeat(513))).unwrap_err();
@@ -160,7 +161,7 @@ fn a_value_that_is_too_long_is_refused_and_the_longest_is_kept_whole() {
 
 #[test]
 fn health_fails_while_somebody_holds_on_to_what_has_ended_or_renewal_stands_still() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     let health = || process.election.health();
     assert_eq!(health(), Health::Standby);
@@ -190,7 +191,7 @@ fn health_fails_while_somebody_holds_on_to_what_has_ended_or_renewal_stands_stil
 #[test]
 fn the_next_leader_waits_for_the_delay_unless_the_former_one_has_let_go() {
     let delay = Duration::from_secs(6);
-    let world = World::new();
+    let world = World::new(5);
     let patient = || world.process_with(|builder| builder, |election| election.takeover_delay(delay));
     let (one, other) = (patient(), patient());
     let followed_after = || {
@@ -226,7 +227,7 @@ fn the_next_leader_waits_for_the_delay_unless_the_former_one_has_let_go() {
 
 #[test]
 fn who_holds_on_to_a_leadership_that_has_ended_overruns_and_nobody_else_does() {
-    let world = World::new();
+    let world = World::new(5);
     let overruns = Arc::new(Mutex::new(Vec::new()));
     let (noted, clock) = (Arc::clone(&overruns), world.sim.env());
     let note = move |overrun: &redlock::Overrun| {
@@ -265,7 +266,7 @@ fn who_holds_on_to_a_leadership_that_has_ended_overruns_and_nobody_else_does() {
 
 #[test]
 fn a_shutdown_during_the_announcement_fails_the_campaign() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     let campaign = process.env.run(process.election.campaign());
     world.sim.advance(3 * MS);
@@ -273,5 +274,5 @@ fn a_shutdown_during_the_announcement_fails_the_campaign() {
     let result = world.sim.block_on(campaign).unwrap();
     assert!(matches!(result, Err(CampaignError::Acquire(AcquireError::ShutDown))), "{result:?}");
     world.sim.advance(10 * MS);
-    assert_eq!(world.holders(), 0);
+    assert_eq!(world.holders(NAME), 0);
 }

@@ -8,7 +8,8 @@ use futures::FutureExt as _;
 use futures::future::select;
 use redlock::{Health, Term};
 
-use crate::election::world::{MS, Process, SECOND, World};
+use super::fixture::{NAME, Process};
+use crate::world::{MS, SECOND, World};
 
 fn run_and_drop(world: &World, process: &Process) {
     let running = process.election.run(|_| pending::<ControlFlow<()>>());
@@ -18,7 +19,7 @@ fn run_and_drop(world: &World, process: &Process) {
 fn assert_panics(world: &World, future: impl Future) {
     assert!(world.sim.block_on(AssertUnwindSafe(future).catch_unwind()).is_err());
     world.sim.advance(10 * MS);
-    assert_eq!(world.holders(), 0);
+    assert_eq!(world.holders(NAME), 0);
 }
 
 /// Checks the health and its reason, and that the next run ends it.
@@ -32,7 +33,7 @@ fn assert_unhealthy(world: &World, process: &Process, health: Health, why: &str)
 
 #[test]
 fn a_panic_of_the_work_is_unhealthy() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     assert_panics(
         &world,
@@ -43,7 +44,7 @@ fn a_panic_of_the_work_is_unhealthy() {
 
 #[test]
 fn a_panic_of_the_closure_is_unhealthy() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     assert_panics(&world, process.election.run(|_: Term| -> Ready<ControlFlow<()>> { panic!("no work") }));
     assert_unhealthy(&world, &process, Health::Panicked, "panicked: no work");
@@ -51,7 +52,7 @@ fn a_panic_of_the_closure_is_unhealthy() {
 
 #[test]
 fn a_panic_that_drops_a_leadership_is_unhealthy() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     assert_panics(&world, async {
         let _leadership = process.election.campaign().await.unwrap();
@@ -62,7 +63,7 @@ fn a_panic_that_drops_a_leadership_is_unhealthy() {
 
 #[test]
 fn an_error_of_run_is_unhealthy() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     let wrong = process.election.clone().ttl(3600 * SECOND);
     world.sim.block_on(wrong.run(|_| ready(ControlFlow::Break(())))).unwrap_err();
@@ -71,7 +72,7 @@ fn an_error_of_run_is_unhealthy() {
 
 #[test]
 fn a_dropped_run_is_unhealthy() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     run_and_drop(&world, &process);
     assert_unhealthy(&world, &process, Health::Cancelled, "was dropped");
@@ -90,7 +91,7 @@ fn a_dropped_run_is_healthy_if_the_candidate_has_left_or_still_runs() {
         },
     ];
     for reason in reasons {
-        let world = World::new();
+        let world = World::new(5);
         let leader = world.process();
         let (_leadership, process) = (world.campaign(&leader), world.process());
         run_and_drop(&world, &process);

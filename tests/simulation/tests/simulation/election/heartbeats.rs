@@ -8,7 +8,8 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use redlock::{ExtendError, Health, LeadershipState, LostReason, ProclaimError, StopReason, Term};
 
-use crate::election::world::{MS, Process, SECOND, TTL, World};
+use super::fixture::{NAME, Process, TTL};
+use crate::world::{MS, SECOND, World};
 
 fn candidate(world: &World) -> Process {
     world.process_with(|builder| builder, |election| election.heartbeat_timeout(SECOND))
@@ -32,7 +33,7 @@ where
 
 #[test]
 fn heartbeats_keep_a_leader() {
-    let world = World::new();
+    let world = World::new(5);
     let process = candidate(&world);
     let leadership = world.campaign(&process);
     for _ in 0..20 {
@@ -45,7 +46,7 @@ fn heartbeats_keep_a_leader() {
 
 #[test]
 fn the_next_leader_begins_after_a_stalled_term() {
-    let world = World::new();
+    let world = World::new(5);
     let (stuck, next) = (candidate(&world), world.process());
     let leadership = world.campaign(&stuck);
     let began = world.sim.now();
@@ -62,7 +63,7 @@ fn the_next_leader_begins_after_a_stalled_term() {
 
 #[test]
 fn nothing_revives_a_stalled_term() {
-    let world = World::new();
+    let world = World::new(5);
     let process = candidate(&world);
     let leadership = world.campaign(&process);
     world.sim.advance(SECOND);
@@ -81,7 +82,7 @@ fn nothing_revives_a_stalled_term() {
 
 #[test]
 fn a_stalled_leader_that_resigns_can_campaign_again() {
-    let world = World::new();
+    let world = World::new(5);
     let process = candidate(&world);
     let mut leadership = world.campaign(&process);
     world.sim.advance(SECOND);
@@ -92,7 +93,7 @@ fn a_stalled_leader_that_resigns_can_campaign_again() {
 
 #[test]
 fn a_term_that_has_ended_needs_no_heartbeats() {
-    let world = World::new();
+    let world = World::new(5);
     let process = candidate(&world);
     let _term = world.campaign(&process).term();
     world.sim.advance(TTL);
@@ -103,7 +104,7 @@ fn a_term_that_has_ended_needs_no_heartbeats() {
 #[test]
 fn run_drops_stalled_work_within_its_grace_and_its_validity() {
     for (grace, limit) in [(MS, SECOND + 20 * MS), (100 * TTL, TTL)] {
-        let world = World::new();
+        let world = World::new(5);
         let process = world.process_with(|builder| builder, |e| e.heartbeat_timeout(SECOND).grace(grace));
         let terms = run(&world, &process, |_| pending());
         world.sim.advance(limit);
@@ -115,14 +116,14 @@ fn run_drops_stalled_work_within_its_grace_and_its_validity() {
 fn a_stuck_candidate_stays_out_until_its_work_ends_or_moves() {
     let ends: fn(&mut Vec<Term>) = Vec::clear;
     for recover in [ends, |terms| terms[0].heartbeat()] {
-        let world = World::new();
+        let world = World::new(5);
         let process = candidate(&world);
         let terms = run(&world, &process, |term| async move {
             assert_eq!(term.stop_requested().await, StopReason::Stalled);
             ControlFlow::Continue(())
         });
         world.sim.advance(10 * TTL);
-        assert_eq!((terms.lock().unwrap().len(), world.holders()), (1, 0));
+        assert_eq!((terms.lock().unwrap().len(), world.holders(NAME)), (1, 0));
         assert!(world.sim.block_on(process.election.try_campaign()).unwrap().is_none());
         assert!(matches!(process.election.health(), Health::Stalled { .. }));
         recover(&mut terms.lock().unwrap());
@@ -133,7 +134,7 @@ fn a_stuck_candidate_stays_out_until_its_work_ends_or_moves() {
 
 #[test]
 fn a_stuck_candidate_can_retire() {
-    let world = World::new();
+    let world = World::new(5);
     let process = candidate(&world);
     let _leadership = world.campaign(&process);
     world.sim.advance(2 * TTL);
@@ -151,7 +152,7 @@ fn a_campaign_that_hangs_at_any_step_makes_way() {
     for hang in [TTL + SECOND, 3 * TTL] {
         let mut hangs_with_the_lock = 0;
         'steps: for polls in 1.. {
-            let world = World::new();
+            let world = World::new(5);
             let process = candidate(&world);
             let mut campaign = Box::pin(process.election.campaign());
             for _ in 0..polls {
@@ -161,9 +162,9 @@ fn a_campaign_that_hangs_at_any_step_makes_way() {
                 world.sim.advance(3 * MS);
             }
             world.sim.advance(TTL + MS);
-            hangs_with_the_lock += usize::from(world.holders() > 0);
+            hangs_with_the_lock += usize::from(world.holders(NAME) > 0);
             world.sim.advance(hang.saturating_sub(TTL));
-            assert!(hang < 2 * TTL || world.holders() == 0, "it keeps the lock after {polls} polls");
+            assert!(hang < 2 * TTL || world.holders(NAME) == 0, "it keeps the lock after {polls} polls");
 
             let leadership = world.sim.block_on(campaign).unwrap();
             for _ in 0..20 {
@@ -178,7 +179,7 @@ fn a_campaign_that_hangs_at_any_step_makes_way() {
 
 #[test]
 fn a_timeout_below_the_round_trip_can_win() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process_with(|builder| builder, |election| election.heartbeat_timeout(MS));
     assert!(world.sim.block_on(process.election.try_campaign()).unwrap().is_some());
 }

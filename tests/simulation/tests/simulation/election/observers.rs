@@ -6,7 +6,8 @@ use futures::future::{Either, select};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{LeaderError, Observation, Observer};
 
-use crate::election::world::{MS, NAME, SECOND, TTL, World};
+use super::fixture::{NAME, TTL};
+use crate::world::{MS, SECOND, World};
 
 fn next(world: &World, observer: &mut Observer) -> Observation {
     world.sim.block_on(observer.next())
@@ -22,7 +23,7 @@ fn quiet(world: &World, observer: &mut Observer, time: Duration) {
 
 #[test]
 fn an_observer_sees_leaders_values_and_the_time_between() {
-    let world = World::new();
+    let world = World::new(5);
     let (one, other, third) = (world.process(), world.process(), world.process());
     let mut observer = third.election.observe().unwrap();
     assert!(matches!(next(&world, &mut observer), Observation::NoLeader));
@@ -53,7 +54,7 @@ fn an_observer_sees_leaders_values_and_the_time_between() {
 
 #[test]
 fn an_observer_that_is_cut_off_says_so_and_names_nobody() {
-    let world = World::new();
+    let world = World::new(5);
     let (one, other) = (world.process(), world.process());
     let leadership = world.campaign(&one);
     let mut observer = other.election.observe().unwrap();
@@ -74,7 +75,7 @@ fn an_observer_that_is_cut_off_says_so_and_names_nobody() {
 
 #[test]
 fn who_holds_the_lock_without_leading_is_no_leader() {
-    let world = World::new();
+    let world = World::new(5);
     let (one, other) = (world.process(), world.process());
     let lock = one.locks.lock(NAME).description("leads me epoch rev");
     let _guard = world.sim.block_on(lock.acquire()).unwrap();
@@ -85,7 +86,7 @@ fn who_holds_the_lock_without_leading_is_no_leader() {
 
 #[test]
 fn a_node_that_hangs_is_not_waited_for_where_its_answer_changes_nothing() {
-    let world = World::new();
+    let world = World::new(5);
     let patient = || world.process_with(|builder| builder.node_timeout(TTL), |election| election);
     let (one, other) = (world.process(), patient());
     let mut leadership = world.campaign(&one);
@@ -105,7 +106,7 @@ fn a_node_that_hangs_is_not_waited_for_where_its_answer_changes_nothing() {
 
 #[test]
 fn what_a_leader_proclaims_does_not_go_back_with_the_nodes_that_answer_first() {
-    let world = World::new();
+    let world = World::new(5);
     let (one, other) = (world.process(), world.process());
     let leadership = world.campaign(&one);
     world.sim.block_on(leadership.proclaim("first")).unwrap();
@@ -127,7 +128,7 @@ fn what_a_leader_proclaims_does_not_go_back_with_the_nodes_that_answer_first() {
 
 #[test]
 fn a_leader_whose_announcement_was_lost_is_reported_as_unknown() {
-    let world = World::new();
+    let world = World::new(5);
     let (one, other) = (world.process(), world.process());
     one.links.iter().for_each(|link| link.next(Op::Extend, Fault::refuse()));
     let leadership = world.campaign(&one);

@@ -10,7 +10,8 @@ use redlock::node::{Effect, NodeErrorKind};
 use redlock::testing::faulty::Fault;
 use redlock::{AcquireError, CampaignError, Health, Instant, StopReason, Term};
 
-use crate::election::world::{MS, Process, SECOND, TTL, World};
+use super::fixture::{NAME, Process, TTL};
+use crate::world::{MS, SECOND, World};
 
 /// What happened to the work of a leader, and when.
 #[derive(Default)]
@@ -56,7 +57,7 @@ fn run<'a>(
 
 #[test]
 fn what_the_work_breaks_with_is_returned_and_the_leadership_is_resigned() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     let terms = AtomicUsize::new(0);
     let value = world.sim.block_on(process.election.run(|term| {
@@ -71,12 +72,12 @@ fn what_the_work_breaks_with_is_returned_and_the_leadership_is_resigned() {
     }));
     assert!(value.unwrap().is_some());
     assert_eq!(terms.load(Ordering::SeqCst), 4);
-    assert_eq!(world.holders(), 0);
+    assert_eq!(world.holders(NAME), 0);
 }
 
 #[test]
 fn a_leader_that_continues_leaves_the_others_their_turn() {
-    let world = World::new();
+    let world = World::new(5);
     let (one, other) = (world.process(), world.process());
     let turns = Mutex::new(Vec::new());
     let work = |who: &'static str| {
@@ -99,7 +100,7 @@ fn a_leader_that_continues_leaves_the_others_their_turn() {
 
 #[test]
 fn a_grace_ends_work_that_ignores_a_step_down() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process_with(|builder| builder, |election| election.grace(2 * SECOND));
     let diary = Diary::default();
     let running = run(&process, &world, &diary, 100 * TTL);
@@ -120,7 +121,7 @@ fn a_grace_ends_work_that_ignores_a_step_down() {
 
 #[test]
 fn who_retires_while_it_waits_returns_at_once() {
-    let world = World::new();
+    let world = World::new(5);
     let (one, other) = (world.process(), world.process());
     let _leadership = world.campaign(&one);
     let running = other.election.run(|_| async { ControlFlow::<()>::Continue(()) });
@@ -134,7 +135,7 @@ fn who_retires_while_it_waits_returns_at_once() {
 
 #[test]
 fn a_run_survives_the_loss_of_a_quorum_and_leads_again() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process_with(|builder| builder.wait_at_most(SECOND), |election| election);
     let diary = Diary::default();
     let epochs = Arc::new(Mutex::new(Vec::new()));
@@ -160,7 +161,7 @@ fn a_run_survives_the_loss_of_a_quorum_and_leads_again() {
 
 #[test]
 fn a_wrong_request_ends_a_run_at_once() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process_with(|builder| builder, |election| election.ttl(3600 * SECOND));
     let ran = AtomicBool::new(false);
     let result = world.sim.block_on(process.election.run(|_| {
@@ -173,19 +174,19 @@ fn a_wrong_request_ends_a_run_at_once() {
 
 #[test]
 fn a_dropped_run_drops_its_work_first_and_resigns() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     let diary = Diary::default();
     let running = run(&process, &world, &diary, SECOND);
     drop(world.sim.block_on(select(Box::pin(running), world.sim.sleep(SECOND))));
     assert!(diary.at("ended").is_some());
     world.sim.advance(10 * MS);
-    assert_eq!(world.holders(), 0);
+    assert_eq!(world.holders(NAME), 0);
 }
 
 #[test]
 fn a_shutdown_tells_the_leader_at_once_awaits_its_work_and_ends_the_run() {
-    let world = World::new();
+    let world = World::new(5);
     let process = world.process();
     let diary = Diary::default();
     let mut shut_down = None;
@@ -202,13 +203,13 @@ fn a_shutdown_tells_the_leader_at_once_awaits_its_work_and_ends_the_run() {
     assert_eq!((report.open_guards, report.unsettled), (0, 0));
     assert_eq!(diary.at("told"), shut_down);
     assert_eq!(diary.at("ended"), shut_down.map(|at| at.saturating_add(SECOND)));
-    assert_eq!(world.holders(), 0);
+    assert_eq!(world.holders(NAME), 0);
 }
 
 #[test]
 fn a_shutdown_ends_the_run_of_a_candidate_that_waits_eligible_or_not() {
     for is_eligible in [true, false] {
-        let world = World::new();
+        let world = World::new(5);
         let (process, leader) = (world.process(), world.process());
         let _leadership = world.campaign(&leader);
         process.election.set_eligible(is_eligible);
@@ -227,7 +228,7 @@ fn a_shutdown_ends_the_run_of_a_candidate_that_waits_eligible_or_not() {
 
 #[test]
 fn a_candidate_is_unhealthy_while_the_nodes_refuse_its_login() {
-    let world = World::new();
+    let world = World::new(5);
     let (leader, standby) = (world.process(), world.process());
     let _leadership = world.campaign(&leader);
     let denied = Fault::fail(NodeErrorKind::Denied, Effect::None);

@@ -6,22 +6,23 @@ use redlock::node::{AcquireRequest, Fence, Node, ReleaseRequest};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{OwnerToken, Ttl};
 
-use crate::guarded_nodes::world::{TTL, World, millis, name};
+use super::fixture::{TTL, name};
+use crate::world::{World, millis};
 
 const SECOND: i64 = 1_000_000;
 
 #[test]
 fn a_client_that_has_just_begun_can_acquire_on_nodes_that_differ_by_a_second_each_after_the_longest_ttl() {
     for count in [2, 3, 4, 5] {
-        let (world, _first) = World::new(count);
+        let (world, _first) = World::initialised(count);
         for (node, ahead) in world.nodes.iter().zip(0..) {
             node.step_clock(ahead * SECOND);
         }
         // The first client sees them move; this one has never seen them otherwise.
         world.sim.advance(TTL * 4);
-        let fresh = world.client();
+        let fresh = world.member();
         assert!(world.try_acquire(&fresh).is_err());
-        drop(world.acquire(&fresh, TTL * 2).unwrap());
+        drop(world.wait_for_lock(&fresh, TTL * 2).unwrap());
     }
 }
 
@@ -38,18 +39,22 @@ fn clocks_that_were_set_are_good_again_after_a_while_however_many_they_were() {
         (5, &[6, 5, -6]),
         (5, &[-6, -6, -6]),
     ] {
-        let (world, client) = World::new(count);
+        let (world, client) = World::initialised(count);
         world.sim.advance(TTL * 2);
         for (node, by) in world.nodes.iter().zip(moves) {
             node.step_clock(by * SECOND);
         }
-        drop(world.acquire(&client, TTL * 4).unwrap_or_else(|error| panic!("{count} {moves:?}: {error}")));
+        drop(
+            world
+                .wait_for_lock(&client, TTL * 4)
+                .unwrap_or_else(|error| panic!("{count} {moves:?}: {error}")),
+        );
     }
 }
 
 #[test]
 fn a_clock_that_is_further_from_the_others_than_the_longest_ttl_gives_no_token() {
-    let (world, client) = World::new(3);
+    let (world, client) = World::initialised(3);
     world.nodes[0].step_clock(60 * SECOND);
     world.sim.advance(TTL * 4);
     client.cut(1);
@@ -57,16 +62,16 @@ fn a_clock_that_is_further_from_the_others_than_the_longest_ttl_gives_no_token()
     assert!(refused.contains("node-0: its clock is 60.0s ahead of the median"), "{refused}");
     assert!(refused.contains("synchronise the clocks"), "{refused}");
     client.links[1].set(Fault::none());
-    drop(world.acquire(&client, TTL).unwrap());
+    drop(world.wait_for_lock(&client, TTL).unwrap());
     world.nodes[0].step_clock(-60 * SECOND);
     world.sim.advance(TTL * 3);
     client.cut(1);
-    drop(world.acquire(&client, TTL).unwrap());
+    drop(world.wait_for_lock(&client, TTL).unwrap());
 }
 
 #[test]
 fn a_node_whose_marker_could_not_be_changed_when_its_clock_was_blamed_is_asked_again() {
-    let (world, client) = World::new(3);
+    let (world, client) = World::initialised(3);
     world.sim.advance(TTL * 2);
     world.nodes[0].step_clock(60 * SECOND);
     client.links[0].set_for(Op::Mark, Fault::refuse());
@@ -80,7 +85,7 @@ fn a_node_whose_marker_could_not_be_changed_when_its_clock_was_blamed_is_asked_a
 /// The raise that it waits for takes long; meanwhile the machine stands still and another acquisition shows it.
 #[test]
 fn an_acquisition_that_was_under_way_when_our_clock_was_found_wrong_is_not_handed_out() {
-    let (world, client) = World::new(3);
+    let (world, client) = World::initialised(3);
     world.sim.advance(TTL * 2);
     // One node has counted further than the others.
     let owner = OwnerToken::from_bytes([9; OwnerToken::BYTES]);
@@ -95,7 +100,7 @@ fn an_acquisition_that_was_under_way_when_our_clock_was_found_wrong_is_not_hande
     for link in &client.links {
         link.set_for(Op::Raise, Fault::delay(millis(0), pause + millis(300)));
     }
-    let lock = client.locks.lock(crate::guarded_nodes::world::NAME);
+    let lock = client.locks.lock(super::fixture::NAME);
     let acquiring = client.env.run(async move { lock.try_acquire().await });
     world.sim.advance(millis(5));
     assert!(client.asked(1, Op::Raise) + client.asked(2, Op::Raise) > 0);
@@ -111,7 +116,7 @@ fn an_acquisition_that_was_under_way_when_our_clock_was_found_wrong_is_not_hande
 
 #[test]
 fn readiness_blames_no_clock_when_its_caller_is_polled_late() {
-    let (world, client) = World::new(2);
+    let (world, client) = World::initialised(2);
     client.links[1].set(Fault::delay(millis(5), millis(5)));
     let mut readiness = std::pin::pin!(client.locks.readiness());
     // Only the reply of the near node is polled in time.

@@ -6,7 +6,8 @@ use futures::future::join;
 use redlock::node::{Effect, NodeErrorKind};
 use redlock::testing::faulty::Fault;
 
-use super::world::{NAME, World, millis};
+use super::fixture::NAME;
+use crate::world::{World, millis};
 
 #[test]
 fn a_start_waits_for_a_slow_node_if_another_is_in_quarantine() {
@@ -35,7 +36,7 @@ fn an_attempt_waits_for_a_late_node_if_another_refuses_writes() {
 
 #[test]
 fn an_attempt_waits_for_broken_connections_to_be_reopened() {
-    let (world, client) = World::new(3);
+    let (world, client) = World::initialised(3);
     client.links.iter().for_each(|link| link.set(Fault::fail(NodeErrorKind::Disconnected, Effect::None)));
     let reconnect = async {
         world.sim.sleep(millis(700)).await;
@@ -47,7 +48,7 @@ fn an_attempt_waits_for_broken_connections_to_be_reopened() {
 #[test]
 fn an_outage_delays_at_most_the_first_attempt() {
     for (fault, first) in [(Fault::refuse(), 0), (Fault::fail(NodeErrorKind::Unreachable, Effect::None), 2)] {
-        let (world, client) = World::new(3);
+        let (world, client) = World::initialised(3);
         client.links.iter().for_each(|link| link.set(fault.clone()));
         for seconds in [first, 0] {
             let started = world.sim.now();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use redlock::testing::faulty::Op;
 
-use super::world::World;
+use crate::world::World;
 
 #[test]
 fn simultaneous_calls_agree_on_one_fleet_at_any_distances() {

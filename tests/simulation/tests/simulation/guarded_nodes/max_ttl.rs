@@ -7,7 +7,8 @@ use redlock::node::{Incarnation, Mark, MarkRequest, Node};
 use redlock::testing::faulty::Fault;
 use redlock::{BuildError, LockState, LostReason};
 
-use super::world::{NAME, World, name};
+use super::fixture::{NAME, name};
+use crate::world::World;
 
 const DEFAULT: Duration = Duration::from_secs(30);
 const LONG_TTL: Duration = Duration::from_secs(300);

@@ -5,11 +5,12 @@ use std::time::Duration;
 use redlock::ObstacleKind;
 use redlock::testing::faulty::{Fault, Op};
 
-use crate::guarded_nodes::world::{TTL, World, millis};
+use super::fixture::TTL;
+use crate::world::{World, millis};
 
 #[test]
 fn a_node_that_was_kept_waiting_says_for_how_long_it_still_is() {
-    let (world, client) = World::new(3);
+    let (world, client) = World::initialised(3);
     client.cut(2);
     world.nodes[0].crash_losing_memory();
     // Until the end, and then until the latest admission; it takes a moment until the node has a new marker.
@@ -28,7 +29,7 @@ fn a_node_that_was_kept_waiting_says_for_how_long_it_still_is() {
 
 #[test]
 fn a_clock_that_is_set_ahead_does_not_end_a_quarantine() {
-    let (world, _client) = World::new(3);
+    let (world, _client) = World::initialised(3);
     world.nodes[0].crash_losing_memory();
     world.sim.advance(millis(3_000));
     world.nodes[0].step_clock(60_000_000);
@@ -42,7 +43,7 @@ fn a_clock_that_is_set_ahead_does_not_end_a_quarantine() {
 #[test]
 fn others_are_asked_how_far_their_tokens_have_come_when_the_quarantine_is_over() {
     for late in (20..480).step_by(20) {
-        let (world, client) = World::new(3);
+        let (world, client) = World::initialised(3);
         for link in &client.links {
             link.set_for(Op::Probe, Fault::delay(millis(0), millis(late)));
         }

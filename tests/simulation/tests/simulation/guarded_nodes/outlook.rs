@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::guarded_nodes::world::{TTL, World, millis};
+use super::fixture::TTL;
+use crate::world::{World, millis};
 
 /// The time that a running client takes to notice the end of a quarantine.
 const MOMENT: Duration = Duration::from_millis(400);
@@ -13,7 +14,7 @@ fn retry_after_is_kept() {
         let quorum = nodes / 2 + 1;
         for silent in 0..=nodes - quorum {
             for restarted in nodes - silent - quorum + 1..=nodes - silent {
-                let (world, client) = World::new(nodes);
+                let (world, client) = World::initialised(nodes);
                 (nodes - silent..nodes).for_each(|node| client.cut(node));
                 for node in 0..restarted {
                     world.nodes[node].crash_losing_memory();
@@ -34,7 +35,7 @@ fn retry_after_is_kept() {
 #[test]
 fn founder_stops_advising_init_after_use() {
     let world = World::fresh(3);
-    let client = world.client();
+    let client = world.member();
     world.sim.advance(millis(100));
     let advises_init = || world.try_acquire(&client).unwrap_err().to_string().contains("redlock init");
     assert!(advises_init());

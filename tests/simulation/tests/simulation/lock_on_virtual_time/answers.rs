@@ -8,7 +8,7 @@ use redlock::node::{AcquireRequest, Effect, Fence, Node, NodeErrorKind, ReleaseR
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, Instant, LockName, LockState, Locks, NodeVote, OwnerToken, Ttl};
 
-use crate::lock_on_virtual_time::world::{MS, SECOND, World};
+use crate::world::{MS, SECOND, World};
 
 #[test]
 fn a_lock_that_is_held_is_busy_wherever_the_limit_cuts_a_round_short() {
@@ -42,13 +42,13 @@ fn a_short_limit_hides_no_outage() {
     let client = world.client();
     client.meets(&Fault::delay(5 * MS, 5 * MS));
     let lock = client.locks.lock("a").wait_at_most(3 * MS);
-    client.ways.iter().take(2).for_each(|way| way.hang());
+    client.links.iter().take(2).for_each(|link| link.hang());
     let error = world.sim.block_on(lock.acquire()).unwrap_err();
     assert!(error.is_unavailable(), "{error}");
     assert_eq!(error.readiness().unwrap().obstacles.len(), 2, "{error}");
-    client.ways[0].resume();
+    client.links[0].resume();
     assert!(world.sim.block_on(lock.acquire()).unwrap_err().is_busy());
-    client.ways[0].set(Fault::refuse());
+    client.links[0].set(Fault::refuse());
     assert!(world.sim.block_on(lock.acquire()).unwrap_err().is_unavailable());
 }
 
@@ -57,7 +57,7 @@ fn a_majority_that_is_silent_is_told_also_when_the_others_refuse() {
     let world = World::new(5);
     (0..2).for_each(|node| world.occupy(node, 30 * SECOND));
     let client = world.client();
-    client.ways.iter().skip(2).for_each(|way| way.hang());
+    client.links.iter().skip(2).for_each(|link| link.hang());
     let error = world.within(SECOND, client.locks.lock("a").try_acquire()).unwrap_err();
     let AcquireError::Unavailable { nodes, .. } = &error else { panic!("{error}") };
     assert!(nodes.iter().take(2).all(|node| matches!(node.vote, NodeVote::Refused(_))), "{error}");
@@ -69,8 +69,8 @@ fn an_error_says_what_each_node_said() {
     let world = World::new(5);
     let client = world.client_with(|builder| builder.node_timeout(50 * MS));
     world.occupy(0, 30 * SECOND);
-    client.ways[1].set(Fault::refuse());
-    client.ways[2].set(Fault::drop_request());
+    client.links[1].set(Fault::refuse());
+    client.links[2].set(Fault::drop_request());
     let started = world.sim.now();
     let error = world.within(SECOND, client.locks.lock("a").ttl(SECOND).retries(0).acquire()).unwrap_err();
     assert!(
@@ -112,7 +112,7 @@ fn a_wait_limit_that_ends_a_raise_is_no_outage() {
     let world = with_one_counter_ahead();
     let client = world.client_with(|builder| builder.node_timeout(50 * MS));
     client.meets(&Fault::delay(15 * MS, 15 * MS));
-    client.ways[0].set(Fault::none());
+    client.links[0].set(Fault::none());
     let error = world.within(SECOND, client.locks.lock("a").wait_at_most(50 * MS).acquire()).unwrap_err();
     assert!(error.is_busy(), "{error}");
 }

@@ -8,7 +8,7 @@ use futures::future::{BoxFuture, join_all, select};
 use redlock::testing::faulty::Fault;
 use redlock::{AcquireError, Lock, LockGuard, LostReason};
 
-use crate::lock_on_virtual_time::world::{Client, MS, SECOND, World};
+use crate::world::{Client, MS, SECOND, World};
 
 type Acquire = BoxFuture<'static, Result<LockGuard, AcquireError>>;
 

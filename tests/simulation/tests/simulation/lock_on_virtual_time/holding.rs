@@ -7,7 +7,7 @@ use redlock::node::{Effect, NodeErrorKind};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, ExtendError, LockState, LostReason, ReleaseError, RunError};
 
-use crate::lock_on_virtual_time::world::{MS, SECOND, World};
+use crate::world::{MS, SECOND, World};
 
 /// A loss by expiry may be told this much before the validity ends, so that it is never told after it.
 const MOST_AHEAD: Duration = Duration::from_millis(5);
@@ -53,7 +53,7 @@ fn a_renewal_that_fails_is_told_and_followed_by_another() {
     let client = world.client();
     let guard = world.acquire(&client, "a", 3 * SECOND);
     let fault = Fault::fail(NodeErrorKind::NotReady, Effect::None);
-    client.ways.iter().for_each(|way| way.next(Op::Extend, fault.clone()));
+    client.links.iter().for_each(|link| link.next(Op::Extend, fault.clone()));
     let told = world.within(3 * SECOND, guard.state_changed_from(LockState::Held));
     assert_eq!(told, LockState::Suspect { until: guard.valid_until() });
     assert!(guard.is_valid());
@@ -68,7 +68,7 @@ fn a_loss_is_told_ahead_of_the_end_of_the_validity() {
     let world = World::new(5);
     let client = world.client();
     let guard = world.acquire(&client, "a", 3 * SECOND);
-    client.ways.iter().for_each(|way| way.hang());
+    client.links.iter().for_each(|link| link.hang());
     let valid_until = guard.valid_until();
     world.within(3 * SECOND, guard.at_risk(SECOND));
     assert_eq!(world.sim.now(), valid_until.saturating_sub(SECOND));
@@ -117,12 +117,12 @@ fn a_release_ends_a_renewal_that_is_under_way() {
         let guard = world.acquire(&client, "a", 30 * SECOND);
         let held = guard.held();
         // One node has renewed already when the release comes.
-        client.ways.iter().skip(1).for_each(|way| way.next(Op::Extend, Fault::delay(30 * MS, 30 * MS)));
+        client.links.iter().skip(1).for_each(|link| link.next(Op::Extend, Fault::delay(30 * MS, 30 * MS)));
         let releasing = async {
             world.sim.sleep(20 * MS).await;
             if reconnects {
                 // The release overtakes the renewal over a new connection.
-                client.ways.iter().for_each(|way| way.break_connection());
+                client.links.iter().for_each(|link| link.break_connection());
             }
             guard.release().await
         };
@@ -179,10 +179,10 @@ fn renewals_are_held_back_while_nothing_is_urgent_and_none_is_lost_for_it() {
         guards
     });
     // Every renewal waits for its node timeout of 150 ms.
-    client.ways.iter().take(3).for_each(|way| way.hang());
+    client.links.iter().take(3).for_each(|link| link.hang());
     let taken = world.sim.now();
     world.sim.advance(2 * SECOND);
-    let log = client.ways[4].log();
+    let log = client.links[4].log();
     let extends = log.iter().filter(|event| event.op == Op::Extend).map(|event| event.at);
     let times: Vec<_> = extends.map(|at| at.saturating_since(taken)).collect();
     let under_way = |from: Duration| times.iter().filter(|&&at| from < at && at <= from + 149 * MS).count();
@@ -190,7 +190,7 @@ fn renewals_are_held_back_while_nothing_is_urgent_and_none_is_lost_for_it() {
     assert_eq!(most(0, 1_300), Some(512), "half of the TTL is left");
     assert!(most(1_500, 1_800) > Some(512), "less is left");
     // They have a second left when a quorum answers again.
-    client.ways.iter().take(3).for_each(|way| way.resume());
+    client.links.iter().take(3).for_each(|link| link.resume());
     world.sim.advance(900 * MS);
     let left = guards.iter().map(|guard| guard.remaining()).min().unwrap();
     assert!(left > 1_500 * MS, "{left:?}");

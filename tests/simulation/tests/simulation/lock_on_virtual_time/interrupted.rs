@@ -5,7 +5,7 @@ use futures::future::{join, join_all};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, Lock};
 
-use crate::lock_on_virtual_time::world::{Client, MS, SECOND, World};
+use crate::world::{Client, MS, SECOND, World};
 
 fn distant_client(world: &World) -> Client {
     let client = world.client();

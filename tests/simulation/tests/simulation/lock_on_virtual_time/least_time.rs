@@ -5,7 +5,7 @@ use std::time::Duration;
 use redlock::testing::faulty::Op;
 use redlock::{AcquireError, LockState, LocksBuilder};
 
-use crate::lock_on_virtual_time::world::{MS, SECOND, World};
+use crate::world::{MS, SECOND, World};
 
 #[test]
 fn of_three_machines_that_start_a_job_within_some_seconds_one_runs_it() {

@@ -10,7 +10,7 @@ use redlock::testing::faulty::{Fault, Op};
 use redlock::testing::throttled_rounds;
 use redlock::{AcquireError, Lock, LockGuard, Observation};
 
-use super::world::{Client, HOUR, MS, SECOND, World};
+use crate::world::{Client, HOUR, MS, SECOND, World};
 
 const ROOM: usize = ReaderEntry::MAX_PER_NAME;
 
@@ -194,7 +194,7 @@ fn an_outage_is_no_overload() {
 fn a_hung_minority_takes_no_room() {
     let world = World::new(3);
     let client = client(&world, 10 * MS, Some(1));
-    client.ways[0].set(Fault::drop_request());
+    client.links[0].set(Fault::drop_request());
     // This round is split, so it waits for the hung node.
     world.occupy(1, 10 * SECOND);
     let locks = [client.locks.lock("a")].into_iter().chain((0..20).map(|index| named(&client, index)));

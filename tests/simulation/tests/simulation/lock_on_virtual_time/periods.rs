@@ -4,7 +4,7 @@ use futures::future::join_all;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, Lock, PeriodError};
 
-use crate::lock_on_virtual_time::world::{Client, HOUR, MS, SECOND, World};
+use crate::world::{Client, HOUR, MS, SECOND, World};
 
 fn job(client: &Client) -> Lock {
     client.locks.lock("a").once_per(20 * HOUR)
@@ -13,7 +13,7 @@ fn job(client: &Client) -> Lock {
 /// Tries the job in a new process that cannot reach the nodes `down`.
 fn runs(world: &World, down: &[usize]) -> bool {
     let client = world.client();
-    down.iter().for_each(|&node| client.ways[node].set(Fault::refuse()));
+    down.iter().for_each(|&node| client.links[node].set(Fault::refuse()));
     let has_run = world.within(SECOND, job(&client).try_acquire()).unwrap().is_some();
     world.sim.advance(SECOND);
     has_run
@@ -27,11 +27,11 @@ fn three_hosts_in_three_zones_with_one_node_down_run_the_job_once_in_each_of_100
         let (midnight, down) = (world.sim.now(), below(3) as usize);
         let hosts = [0, 1, 2].map(|zone| {
             let host = world.client();
-            for (node, way) in host.ways.iter().enumerate() {
+            for (node, way) in host.links.iter().enumerate() {
                 let distance = if node == zone { MS / 10 } else { MS * (1 + below(30)) };
                 way.set(Fault::delay(distance, distance));
             }
-            host.ways[down].set(if night % 2 == 0 { Fault::refuse() } else { Fault::drop_request() });
+            host.links[down].set(if night % 2 == 0 { Fault::refuse() } else { Fault::drop_request() });
             host
         });
         let attempts = hosts.iter().map(|host| async move {
@@ -66,7 +66,7 @@ fn a_node_that_missed_a_reset_does_not_bring_the_period_back() {
     let world = World::new(3);
     assert!(runs(&world, &[]));
     let client = world.client();
-    client.ways[0].set(Fault::refuse());
+    client.links[0].set(Fault::refuse());
     assert_eq!(world.within(SECOND, job(&client).reset_period()).unwrap().unwrap().length, 20 * HOUR);
     assert!(runs(&world, &[1]));
 }
@@ -75,7 +75,7 @@ fn a_node_that_missed_a_reset_does_not_bring_the_period_back() {
 fn a_cancelled_start_is_rolled_back_even_if_its_write_arrives_again_later() {
     let world = World::new(3);
     let client = world.client();
-    for way in &client.ways {
+    for way in &client.links {
         way.next(Op::Release, Fault::duplicate(SECOND).with_delay(MS, 20 * MS));
     }
     let lock = job(&client);
@@ -91,7 +91,7 @@ fn a_cancelled_start_is_rolled_back_even_if_its_write_arrives_again_later() {
 fn a_record_on_a_minority_is_an_error_and_uses_no_period() {
     let world = World::new(3);
     let client = world.client();
-    client.ways[1..].iter().for_each(|way| way.set_for(Op::Release, Fault::refuse()));
+    client.links[1..].iter().for_each(|link| link.set_for(Op::Release, Fault::refuse()));
     assert!(world.within(SECOND, job(&client).try_acquire()).unwrap_err().is_unavailable());
     world.sim.advance(60 * SECOND);
     assert!(runs(&world, &[]));
@@ -125,7 +125,7 @@ fn late_give_back_spares_the_next_holder() {
     let world = World::new(3);
     let client = world.client();
     let guard = world.within(SECOND, job(&client).acquire()).unwrap();
-    client.ways.iter().for_each(|way| way.next(Op::Release, Fault::duplicate(10 * SECOND)));
+    client.links.iter().for_each(|link| link.next(Op::Release, Fault::duplicate(10 * SECOND)));
     world.within(SECOND, guard.give_back_period()).unwrap();
     world.within(SECOND, guard.release()).unwrap();
     assert!(runs(&world, &[0]));
@@ -150,7 +150,7 @@ fn give_back_on_a_minority_is_unknown_and_can_be_repeated() {
     let world = World::new(3);
     let client = world.client();
     let guard = world.within(SECOND, job(&client).acquire()).unwrap();
-    client.ways[1..].iter().for_each(|way| way.set(Fault::drop_request()));
+    client.links[1..].iter().for_each(|link| link.set(Fault::drop_request()));
     let error = world.within(HOUR, guard.give_back_period()).unwrap_err();
     assert!(matches!(error, PeriodError::Unconfirmed { .. }), "{error}");
     client.meets(&Fault::delay(MS, MS));

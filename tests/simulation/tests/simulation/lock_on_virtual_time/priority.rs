@@ -7,7 +7,7 @@ use futures::future::{join, join_all};
 use redlock::node::QueuePlace;
 use redlock::{Election, Leadership};
 
-use super::world::{Client, HOUR, MS, SECOND, World};
+use crate::world::{Client, HOUR, MS, SECOND, World};
 
 fn candidate(client: &Client, priority: u64) -> Election {
     client.locks.election("a").priority(priority)

@@ -3,16 +3,16 @@
 use futures::future::join_all;
 use redlock::testing::faulty::{Fault, Op};
 
-use crate::lock_on_virtual_time::world::{Client, HOUR, MS, SECOND, World};
+use crate::world::{Client, HOUR, MS, SECOND, World};
 
 /// Clients that are each near one node, and 10 ms from the others. The last node may have a fault.
 fn zones(world: &World, clients: usize, last_node: Option<&Fault>) -> Vec<Client> {
     let client = |index: usize| {
         let client = world.client();
         client.meets(&Fault::delay(10 * MS, 10 * MS));
-        client.ways[index % world.nodes.len()].set(Fault::delay(MS / 10, MS / 10));
+        client.links[index % world.nodes.len()].set(Fault::delay(MS / 10, MS / 10));
         if let Some(fault) = last_node {
-            client.ways.last().unwrap().set(fault.clone());
+            client.links.last().unwrap().set(fault.clone());
         }
         client
     };
@@ -77,6 +77,6 @@ fn a_holder_whose_node_is_down_is_busy_within_a_second() {
     let world = World::new(3);
     (1..3).for_each(|node| world.occupy(node, 30 * SECOND));
     let client = world.client();
-    client.ways[2].set(Fault::refuse());
+    client.links[2].set(Fault::refuse());
     assert!(world.within(SECOND, client.locks.lock("a").try_acquire()).unwrap().is_none());
 }

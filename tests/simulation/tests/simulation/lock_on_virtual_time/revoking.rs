@@ -5,7 +5,7 @@ use futures::future::{join, join3};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{LostReason, Occupancy, RevokeError};
 
-use crate::lock_on_virtual_time::world::{MS, SECOND, World};
+use crate::world::{MS, SECOND, World};
 
 #[test]
 fn a_revoked_holder_is_told_and_others_get_the_lock_when_its_time_is_over() {
@@ -52,7 +52,7 @@ fn nobody_is_revoked_where_nobody_holds_or_too_few_nodes_are_reached() {
     let (holder, operator) = (world.client(), world.client());
     assert!(world.within(SECOND, operator.locks.revoke("a")).unwrap().is_none());
     let guard = world.acquire(&holder, "a", 9 * SECOND);
-    operator.ways.iter().take(3).for_each(|way| way.set(Fault::refuse()));
+    operator.links.iter().take(3).for_each(|link| link.set(Fault::refuse()));
     let refused = world.within(20 * SECOND, operator.locks.revoke("a")).unwrap_err();
     assert!(matches!(refused, RevokeError::TooFewNodes { needed: 3, .. }), "{refused}");
     assert!(refused.to_string().contains("a was not revoked: "), "{refused}");
@@ -72,9 +72,9 @@ fn all_locks_that_are_held_are_listed() {
     let names: Vec<_> = listed.iter().map(|view| view.name.to_string()).collect();
     assert_eq!(names, ["#redlock:slot:0:s", "a", "b"]);
     assert!(listed.iter().all(|view| view.holder().is_some()));
-    operator.ways[0].set(Fault::refuse());
+    operator.links[0].set(Fault::refuse());
     assert_eq!(world.within(SECOND, operator.locks.list()).unwrap().len(), 3, "two of three are enough");
-    operator.ways[1].set(Fault::refuse());
+    operator.links[1].set(Fault::refuse());
     let refused = world.within(SECOND, operator.locks.list()).unwrap_err();
     assert_eq!((refused.listed, refused.needed), (1, 2));
 }
@@ -83,8 +83,8 @@ fn all_locks_that_are_held_are_listed() {
 fn a_holder_that_the_operator_sees_on_one_node_is_unknown_and_can_be_revoked() {
     let world = World::new(3);
     let (holder, operator) = (world.client(), world.client());
-    holder.ways[2].set(Fault::refuse());
-    operator.ways[0].set(Fault::refuse());
+    holder.links[2].set(Fault::refuse());
+    operator.links[0].set(Fault::refuse());
     let guard = world.acquire(&holder, "a", 9 * SECOND);
     let incomplete = world.within(SECOND, operator.locks.list()).unwrap_err();
     assert_eq!(incomplete.found[0].occupancy(), Occupancy::Unknown);
@@ -98,7 +98,7 @@ fn a_revocation_that_cannot_succeed_leaves_the_holder_alone() {
     let world = World::new(3);
     let (holder, operator) = (world.client(), world.client());
     let guard = world.acquire(&holder, "a", 9 * SECOND);
-    operator.ways.iter().take(2).for_each(|way| way.set(Fault::refuse()));
+    operator.links.iter().take(2).for_each(|link| link.set(Fault::refuse()));
     let refused = world.within(SECOND, operator.locks.revoke("a")).unwrap_err();
     assert!(matches!(refused, RevokeError::TooFewNodes { .. }), "{refused}");
     world.sim.advance(20 * SECOND);
@@ -111,7 +111,7 @@ fn a_lost_query_does_not_end_a_revocation_early() {
         let world = World::new(3);
         let (holder, operator) = (world.client(), world.client());
         let guard = world.acquire(&holder, "a", 9 * SECOND);
-        for way in &operator.ways {
+        for way in &operator.links {
             (0..answered).for_each(|_| way.next(Op::Inspect, Fault::none()));
             way.next(Op::Inspect, Fault::drop_reply());
         }
@@ -167,7 +167,7 @@ fn a_list_does_not_wait_for_a_node_that_it_does_not_need() {
     let world = World::new(3);
     let (holder, operator) = (world.client(), world.client());
     let _guard = world.acquire(&holder, "a", 9 * SECOND);
-    operator.ways[0].hang();
+    operator.links[0].hang();
     assert_eq!(world.within(100 * MS, operator.locks.list()).unwrap().len(), 1);
 }
 
@@ -176,7 +176,7 @@ fn half_of_the_nodes_cannot_confirm_that_a_revoked_lock_has_ended() {
     let world = World::new(2);
     let (holder, operator) = (world.client(), world.client());
     let _guard = world.acquire(&holder, "a", 9 * SECOND);
-    operator.ways[1].set(Fault::refuse());
+    operator.links[1].set(Fault::refuse());
     let result = world.within(30 * SECOND, operator.locks.revoke("a"));
     assert!(matches!(result, Err(RevokeError::Unconfirmed { .. })), "{result:?}");
 }

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use redlock::testing::faulty::Op;
 use redlock::{AcquireError, InvalidName, LocksBuilder, RunError, Semaphore};
 
-use crate::lock_on_virtual_time::world::{MS, SECOND, World};
+use crate::world::{MS, SECOND, World};
 
 #[test]
 fn at_most_k_hold_it_each_with_a_slot_and_a_token() {
@@ -87,10 +87,9 @@ fn tasks_of_one_process_hand_permits_on_and_never_hold_more_than_there_are() {
 fn a_dead_holder_gives_its_permit_back_in_time() {
     let world = World::new(3);
     let (dead, other) = (world.client(), world.client());
-    let semaphore =
-        |client: &crate::lock_on_virtual_time::world::Client| client.locks.semaphore("a", 1).ttl(SECOND);
+    let semaphore = |client: &crate::world::Client| client.locks.semaphore("a", 1).ttl(SECOND);
     let permit = world.within(SECOND, semaphore(&dead).acquire()).unwrap();
-    dead.ways.iter().for_each(|way| way.hang());
+    dead.links.iter().for_each(|link| link.hang());
     drop(world.within(SECOND + 100 * MS, semaphore(&other).acquire()).unwrap());
     assert!(!permit.is_valid());
 }
@@ -103,7 +102,7 @@ fn work_under_a_permit_is_told_its_slot_and_ends_with_the_permit() {
     let slot = world.within(SECOND, semaphore.run(|held, slot| async move { (held.is_valid(), slot) }));
     assert_eq!(slot.unwrap(), (true, 0));
     let endless = semaphore.run(|_, _| async {
-        client.ways.iter().for_each(|way| way.hang());
+        client.links.iter().for_each(|link| link.hang());
         std::future::pending::<()>().await;
     });
     assert!(matches!(world.within(SECOND, endless), Err(RunError::Lost(_))));

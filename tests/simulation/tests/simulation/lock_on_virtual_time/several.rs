@@ -8,7 +8,7 @@ use redlock::node::Node;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, Lock, LockGroups, LockGuard, Locks};
 
-use crate::lock_on_virtual_time::world::{HOUR, MS, SECOND, World};
+use crate::world::{HOUR, MS, SECOND, World};
 
 fn names(guards: &[LockGuard]) -> Vec<String> {
     guards.iter().map(|guard| guard.name().to_string()).collect()

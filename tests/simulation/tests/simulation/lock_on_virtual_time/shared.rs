@@ -7,7 +7,7 @@ use redlock::node::ReaderEntry;
 use redlock::testing::faulty::Fault;
 use redlock::{Lock, LockGuard, LockState, LostReason};
 
-use super::world::{Client, HOUR, MS, SECOND, World};
+use crate::world::{Client, HOUR, MS, SECOND, World};
 
 fn reader(client: &Client) -> Lock {
     client.locks.lock("a").shared()

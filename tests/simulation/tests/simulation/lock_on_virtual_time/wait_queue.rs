@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::{join, join_all, select};
 use redlock::testing::faulty::{Fault, Op};
 
-use super::world::{Client, HOUR, MS, SECOND, World};
+use crate::world::{Client, HOUR, MS, SECOND, World};
 
 /// Clients whose distances to the nodes differ, and vary with each request.
 fn clients(world: &World, count: u32) -> Vec<Client> {

@@ -9,7 +9,7 @@ use redlock::config::Config;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, Lock, LockGuard};
 
-use crate::lock_on_virtual_time::world::{Client, HOUR, MS, SECOND, World};
+use crate::world::{Client, HOUR, MS, SECOND, World};
 
 #[test]
 fn n_retries_are_n_plus_one_attempts() {
@@ -89,7 +89,7 @@ fn nodes_that_cannot_tell_are_polled_unless_the_others_are_enough() {
     for (silent, polls) in [(2, false), (3, true)] {
         // Two that begin at the same moment.
         let waiting = [world.client(), world.client()];
-        for way in waiting.iter().flat_map(|client| client.ways.iter().take(silent)) {
+        for way in waiting.iter().flat_map(|client| client.links.iter().take(silent)) {
             way.set_for(Op::Watch, Fault::refuse());
         }
         let locks = waiting.each_ref().map(|client| client.locks.lock("a").wait_at_most(10 * SECOND));

@@ -7,12 +7,16 @@ use futures::future::{Either, select};
 use redlock::backend::memory::MemoryNode;
 use redlock::node::{AcquireRequest, Node, Reply};
 use redlock::testing::faulty::{Fault, FaultyNode, Op};
-use redlock::testing::virtual_env::VirtualEnv;
-use redlock::{Instant, LockGuard, LockName, Locks, LocksBuilder, OwnerToken, Ttl};
+use redlock::testing::virtual_env::{ClientClock, ClientEnv, VirtualEnv};
+use redlock::{BuildError, Instant, LockGuard, LockName, Locks, LocksBuilder, OwnerToken, Protections, Ttl};
 
 pub(crate) const MS: Duration = Duration::from_millis(1);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
+
+pub(crate) fn millis(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
 
 /// A simulation with some nodes in it.
 pub(crate) struct World {
@@ -20,29 +24,72 @@ pub(crate) struct World {
     pub(crate) nodes: Vec<Arc<MemoryNode>>,
 }
 
-/// A client, and its own ways to the nodes.
+/// A client, and its own links to the nodes.
 pub(crate) struct Client {
+    pub(crate) env: Arc<ClientEnv>,
     pub(crate) locks: Locks,
-    pub(crate) ways: Vec<Arc<FaultyNode>>,
+    pub(crate) links: Vec<Arc<FaultyNode>>,
 }
 
 impl World {
+    /// Nodes that need no marker.
     pub(crate) fn new(nodes: usize) -> Self {
         let sim = VirtualEnv::new(1);
         let nodes = (0..nodes).map(|index| MemoryNode::new(format!("node-{index}"), sim.env())).collect();
         Self { sim, nodes }
     }
 
-    pub(crate) fn client(&self) -> Client {
-        self.client_with(|builder| builder)
+    /// Nodes that need a marker, and have none yet.
+    pub(crate) fn fresh(count: usize) -> Self {
+        let sim = VirtualEnv::new(11);
+        let node = |index| MemoryNode::guarded(format!("node-{index}"), sim.env(), Protections::default());
+        let nodes = (0..count).map(node).collect();
+        Self { sim, nodes }
+    }
+
+    /// New links to the nodes, each with this delay in milliseconds each way.
+    pub(crate) fn links(&self, delays: &[u64]) -> Vec<Arc<FaultyNode>> {
+        let link = |(node, &delay): (&Arc<MemoryNode>, &u64)| {
+            let link = FaultyNode::new(Arc::clone(node) as Arc<dyn Node>, self.sim.env());
+            link.set(Fault::delay(millis(delay), millis(delay)));
+            link
+        };
+        self.nodes.iter().zip(delays).map(link).collect()
+    }
+
+    pub(crate) fn equal_links(&self, delay: u64) -> Vec<Arc<FaultyNode>> {
+        self.links(&vec![delay; self.nodes.len()])
+    }
+
+    /// A client with the default settings on these links.
+    pub(crate) fn builder(&self, links: &[Arc<FaultyNode>]) -> LocksBuilder {
+        let nodes = links.iter().map(|link| Arc::clone(link) as Arc<dyn Node>);
+        nodes.fold(Locks::builder().env(self.sim.env()), LocksBuilder::node)
+    }
+
+    /// A client with the default settings, 1 ms from every node.
+    pub(crate) fn near(&self) -> LocksBuilder {
+        self.builder(&self.equal_links(1))
+    }
+
+    /// Starts a client on these links. `start` adds its settings, and builds it.
+    pub(crate) fn start<F: Future<Output = Result<Locks, BuildError>>>(
+        &self,
+        links: Vec<Arc<FaultyNode>>,
+        start: impl FnOnce(LocksBuilder) -> F,
+    ) -> Client {
+        let env = self.sim.client(ClientClock::default());
+        let nodes = links.iter().map(|link| env.reach(Arc::clone(link) as Arc<dyn Node>));
+        let builder = nodes.fold(Locks::builder().env(Arc::clone(&env) as _), LocksBuilder::node);
+        Client { locks: self.sim.block_on(start(builder)).unwrap(), env, links }
     }
 
     pub(crate) fn client_with(&self, settings: impl FnOnce(LocksBuilder) -> LocksBuilder) -> Client {
-        let way = |node: &Arc<MemoryNode>| FaultyNode::new(Arc::clone(node) as Arc<dyn Node>, self.sim.env());
-        let ways: Vec<_> = self.nodes.iter().map(way).collect();
-        let nodes = ways.iter().map(|way| Arc::clone(way) as Arc<dyn Node>);
-        let builder = nodes.fold(Locks::builder().env(self.sim.env()), LocksBuilder::node);
-        Client { locks: self.sim.block_on(settings(builder).build()).unwrap(), ways }
+        self.start(self.equal_links(0), |builder| settings(builder).build())
+    }
+
+    pub(crate) fn client(&self) -> Client {
+        self.client_with(|builder| builder)
     }
 
     /// What `future` returns; it must do so within `limit` of virtual time.
@@ -83,7 +130,7 @@ impl World {
 impl Client {
     /// When requests of this kind came to any of its nodes, in order.
     pub(crate) fn arrivals(&self, op: Op) -> Vec<Instant> {
-        let logs = self.ways.iter().flat_map(|way| way.log());
+        let logs = self.links.iter().flat_map(|link| link.log());
         let mut times: Vec<_> = logs.filter(|event| event.op == op).map(|event| event.at).collect();
         times.sort_unstable();
         times
@@ -92,16 +139,16 @@ impl Client {
     /// How many requests about locks it has sent so far.
     pub(crate) fn requests(&self) -> usize {
         let about_nodes = [Op::Probe, Op::Mark, Op::Examine];
-        self.ways.iter().flat_map(|way| way.log()).filter(|event| !about_nodes.contains(&event.op)).count()
+        self.links.iter().flat_map(|link| link.log()).filter(|event| !about_nodes.contains(&event.op)).count()
     }
 
     /// Whatever it sends from now on meets this.
     pub(crate) fn meets(&self, fault: &Fault) {
-        self.ways.iter().for_each(|way| way.set(fault.clone()));
+        self.links.iter().for_each(|link| link.set(fault.clone()));
     }
 
     /// The same for requests of one kind.
     pub(crate) fn meets_for(&self, op: Op, fault: &Fault) {
-        self.ways.iter().for_each(|way| way.set_for(op, fault.clone()));
+        self.links.iter().for_each(|link| link.set_for(op, fault.clone()));
     }
 }

@@ -1,0 +1,56 @@
+//! Candidates that can be cut off, stopped and killed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock::testing::faulty::{Fault, FaultyNode};
+use redlock::testing::virtual_env::ClientEnv;
+use redlock::{Election, Leadership, Locks, LocksBuilder};
+
+use crate::world::{Client, MS, World};
+
+pub(crate) const TTL: Duration = Duration::from_secs(4);
+
+/// The election of all these tests.
+pub(crate) const NAME: &str = "chief";
+
+/// A process: its environment, its ways to the nodes, and its candidate.
+pub(crate) struct Process {
+    pub(crate) env: Arc<ClientEnv>,
+    pub(crate) links: Vec<Arc<FaultyNode>>,
+    pub(crate) locks: Locks,
+    pub(crate) election: Election,
+}
+
+impl World {
+    pub(crate) fn process(&self) -> Process {
+        self.process_with(|builder| builder, |election| election)
+    }
+
+    /// A round trip of 2 ms away from every node.
+    pub(crate) fn process_with(
+        &self,
+        locks: impl FnOnce(LocksBuilder) -> LocksBuilder,
+        election: impl FnOnce(Election) -> Election,
+    ) -> Process {
+        let Client { env, links, locks } =
+            self.start(self.equal_links(1), |builder| locks(builder.ttl(TTL)).build());
+        let election = election(locks.election(NAME));
+        Process { env, links, locks, election }
+    }
+
+    pub(crate) fn campaign(&self, process: &Process) -> Leadership {
+        self.sim.block_on(process.election.campaign()).unwrap()
+    }
+}
+
+impl Process {
+    /// No request reaches a node any more.
+    pub(crate) fn cut_off(&self) {
+        self.links.iter().for_each(|link| link.set(Fault::drop_request()));
+    }
+
+    pub(crate) fn reconnect(&self) {
+        self.links.iter().for_each(|link| link.set(Fault::delay(MS, MS)));
+    }
+}
