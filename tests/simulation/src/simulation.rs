@@ -13,7 +13,7 @@
 //! | `address.rs` | connects a process to the server behind an address |
 //! | `reader.rs`, `eager.rs` | run the callbacks of `Node::submit`, also before it returns |
 //! | `spy.rs`, `watched.rs` | report requests at the client and at the node |
-//! | `scene.rs`, `health.rs`, `sets.rs`, `members.rs` | keep the truth |
+//! | `scene/`, `health.rs`, `sets.rs` | keep the truth |
 //! | `invariants/` | judge each event; `ledger.rs` calls them |
 //! | `situations.rs` | counts the cases that a set of runs must reach |
 //!
@@ -28,7 +28,6 @@ mod invariants;
 mod journal;
 mod ledger;
 mod many;
-mod members;
 mod network;
 mod operators;
 mod outcome;

@@ -3,6 +3,9 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use futures::channel::oneshot;
+use futures::future::{FutureExt, TryFutureExt, select};
+
 use super::executor::Executor;
 use crate::env::lock;
 use crate::id::Instant;
@@ -48,18 +51,24 @@ impl SkewedNode {
         }
     }
 
-    /// Sends a request, and reads the node's clock from the reply.
-    async fn ask<T>(&self, asked: NodeFuture<T>) -> Result<T, NodeError> {
+    /// Sends a request, and reads the node's clock when the reply arrives.
+    async fn ask<T: Clone + Send + Sync + 'static>(
+        self: &Arc<Self>,
+        asked: NodeFuture<T>,
+    ) -> Result<T, NodeError> {
         // The guards that a crash drops must not release their locks.
         if self.executor.has_crashed(self.client) {
             return std::future::pending().await;
         }
-        let sent = self.now();
-        let reply = asked.await;
-        if reply.is_ok() {
-            self.sample(sent);
+        let (node, sent) = (Arc::clone(self), self.now());
+        let mut reply = asked.inspect_ok(move |_| node.sample(sent)).shared();
+        if let Some(reply) = (&mut reply).now_or_never() {
+            return reply;
         }
-        reply
+        // A task stands in for the I/O thread, because the caller may poll late. It ends with this future.
+        let (_waiting, dropped) = oneshot::channel::<()>();
+        self.executor.spawn(Some(self.client), select(reply.clone(), dropped).map(drop).boxed());
+        reply.await
     }
 
     fn deadline(&self, at: Instant) -> Instant {

@@ -147,15 +147,6 @@ impl Scene {
             && self.has_settled_list(call.process, call.began)
     }
 
-    /// Whether a stalled call of the same process has resumed just before this one. A simulated node's clock is
-    /// read at that poll, so the process then misjudges it by up to half of the stall.
-    pub(crate) fn has_late_clock_reading(&self, call: &Call) -> bool {
-        let just_before = call.began.saturating_sub(MAX_ROUND_TRIP)..=call.began;
-        let has_resumed =
-            |other: &Call| other.stalled_until.is_some_and(|until| just_before.contains(&until));
-        self.calls.iter().any(|other| other.process == call.process && has_resumed(other))
-    }
-
     pub(crate) fn healthy_nodes(&self, process: usize, since: Instant) -> usize {
         self.nodes().filter(|&node| self.is_healthy(process, node, since)).count()
     }

@@ -38,7 +38,7 @@ impl Summary {
         })
     }
 
-    fn add(&mut self, run: Run) {
+    pub fn add(&mut self, run: Run) {
         self.runs += 1;
         self.acquired += run.outcome.acquired;
         self.record.add(&run.record);

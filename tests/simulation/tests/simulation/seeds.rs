@@ -20,7 +20,11 @@ fn threads() -> usize {
 #[test]
 fn nobody_holds_what_somebody_else_holds_and_nothing_is_left_behind() {
     let seeds = number("REDLOCK_SEEDS").unwrap_or(100);
-    let summary = simulation::run_many(0..seeds, Protections::default(), threads(), &|_| {});
+    let mut summary = simulation::run_many(0..seeds, Protections::default(), threads(), &|_| {});
+    // Any change of the library changes all runs, so a rare situation may need some more seeds.
+    while summary.bad.is_empty() && summary.complaint().is_some() && summary.runs < 1_000 {
+        summary.add(simulation::run(summary.runs, Protections::default()));
+    }
     for (situation, count) in summary.record.counts() {
         println!("{count:>10} {situation}");
     }

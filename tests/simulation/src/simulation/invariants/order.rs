@@ -29,9 +29,7 @@ pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
     let winner = &scene.calls[hold.call];
     let is_handed_over = hold.handed > 0 || scene.leases[&hold.owner].sent < winner.began;
-    let Some(target) =
-        queued_for(scene, winner).filter(|_| !is_handed_over && !scene.has_late_clock_reading(winner))
-    else {
+    let Some(target) = queued_for(scene, winner).filter(|_| !is_handed_over) else {
         return Ok(());
     };
     let was_passed = |(number, call): &(usize, &Call)| {

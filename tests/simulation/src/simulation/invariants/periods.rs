@@ -61,7 +61,7 @@ pub(super) fn once_per_period(scene: &Scene, event: &Event<'_>) -> Verdict {
         let is_same_list = scene.list_of(starter.process) == list;
         start.name == *name
             && start.call != number
-            && (call.request().is_some() || start.acquired < call.began)
+            && (call.request().is_some() || start.next_call <= number)
             && scene.now + tolerance(scene, [call, starter]) < since + period
             && !scene.calls.iter().any(|other| is_reset(other, name) && other.lasted_until(start.acquired))
             && !scene.calls.iter().any(|other| gives_back(scene, other, start.call, name))
@@ -102,10 +102,6 @@ pub(super) fn no_false_skip() -> Rule {
         };
         let explains = |(other, starter): (usize, &Call)| {
             let Some(period) = starter.request().and_then(|request| request.once_per) else { return false };
-            // A reply that is polled late misleads the starter about the nodes' time by up to half of the stall.
-            let stall =
-                starter.stalled_until.map_or(Duration::ZERO, |until| until.saturating_since(starter.began));
-            let period = period + stall / 2;
             other != number
                 && starter.wants(name)
                 && starter.lasted_until(call.began.saturating_sub(period + tolerance(scene, [call, starter])))

@@ -80,7 +80,7 @@ impl Truth<'_> {
     fn had_no_holder(&self, name: &LockName, counts: impl Fn(&Hold) -> bool) -> Verdict {
         let holds = self.scene.open_holds().map(|(_, hold)| hold);
         let mut holds = holds.filter(|hold| hold.name == *name && !self.scene.is_excused(hold));
-        match holds.find(|hold| hold.acquired < self.call.began && hold.held.is_valid() && counts(hold)) {
+        match holds.find(|hold| hold.next_call <= self.number && hold.held.is_valid() && counts(hold)) {
             Some(hold) => Err(format!("call {} held it all the time", hold.call)),
             None => Ok(()),
         }

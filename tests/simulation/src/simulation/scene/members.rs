@@ -6,10 +6,24 @@ use futures::FutureExt as _;
 use redlock::node::{Marker, MemoryStatus, Node, PeriodRequest, Stage};
 use redlock::{Instant, LockName};
 
-use super::scene::Scene;
-use super::sets::List;
+use super::Scene;
+use crate::simulation::sets::List;
 
 impl Scene {
+    pub(super) fn on_move(&mut self, address: usize, from: usize, to: usize, is_outdated: bool) {
+        let is_member = self.resolver.nodes_of(self.sets.latest()).contains(&to);
+        self.alias = is_member.then_some((address, from));
+        self.resolver.bind(address, to);
+        self.outdated[to] = self.nodes[to].incarnation().filter(|_| is_outdated);
+        self.emptied[to] = Some(self.now);
+        self.moved = Some(self.now);
+        self.health.reconfigured = self.now;
+    }
+
+    pub(crate) fn fleet_of(&self, node: usize) -> Option<u64> {
+        Some(self.marker(node)?.charter.fleet)
+    }
+
     pub(crate) fn marker(&self, node: usize) -> Option<Marker> {
         match self.nodes[node].standing() {
             MemoryStatus::Marked(marker) => Some(marker),

@@ -1,0 +1,107 @@
+//! The processes of the clients, and their calls.
+
+use redlock::Instant;
+
+use super::Scene;
+use crate::simulation::call::{Action, Call, Request, Target};
+use crate::simulation::sets::List;
+
+#[derive(Debug)]
+pub(crate) struct ProcessState {
+    pub(crate) client: usize,
+    pub(crate) list: List,
+    pub(crate) role: Role,
+    pub(crate) phase: Phase,
+    /// Its `Locks` is gone, with or without a shutdown.
+    pub(crate) is_dropped: bool,
+    /// Its groups are changing, so it takes grouped locks in the old group too.
+    pub(crate) has_old_group: bool,
+    pub(crate) started: Instant,
+    pub(crate) last_request: Option<Instant>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Member,
+    /// The process only runs queries.
+    Reader,
+    /// The process disagrees with the fleet about `max_ttl`.
+    Misconfigured,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    Running,
+    /// `shutdown` was called.
+    Closing,
+    /// `shutdown` has returned.
+    Closed,
+}
+
+impl Scene {
+    pub(crate) fn open_calls(&self) -> impl Iterator<Item = (usize, &Call)> {
+        self.open_calls.iter().map(|&call| (call, &self.calls[call]))
+    }
+
+    /// The calls in the queue of a process, the earliest first.
+    pub(crate) fn waiters(&self, process: usize, target: &Target) -> impl Iterator<Item = (usize, &Call)> {
+        self.open_calls().filter(move |(_, call)| {
+            call.process == process && call.request().and_then(Request::queue) == Some(target)
+        })
+    }
+
+    pub(crate) fn cancel_next_waiter(&mut self, process: usize, target: &Target) {
+        let next = self.waiters(process, target).next().map(|(call, _)| call);
+        if let Some(call) = next {
+            self.calls[call].cancels_on_wake = true;
+        }
+    }
+
+    /// Adds a process, and returns its number.
+    pub(crate) fn spawn(&mut self, client: usize, role: Role) -> usize {
+        let (phase, started, list) = (Phase::Running, self.now, self.sets.configured[client].clone());
+        self.processes.push(ProcessState {
+            client,
+            list,
+            role,
+            phase,
+            started,
+            is_dropped: false,
+            has_old_group: false,
+            last_request: None,
+        });
+        self.processes.len() - 1
+    }
+
+    /// Adds a call, and returns its number.
+    pub(crate) fn begin(&mut self, process: usize, action: Action) -> usize {
+        let state = &mut self.processes[process];
+        if action == Action::Shutdown {
+            state.phase = state.phase.max(Phase::Closing);
+        }
+        self.open_calls.push(self.calls.len());
+        self.calls.push(Call {
+            process,
+            client: state.client,
+            action,
+            began: self.now,
+            ended: None,
+            stalled_until: None,
+            cancels_on_wake: false,
+            holds: 0,
+        });
+        self.calls.len() - 1
+    }
+
+    pub(super) fn on_end(&mut self, number: usize) {
+        self.open_calls.retain(|&call| call != number);
+        let call = &mut self.calls[number];
+        call.ended = Some(self.now);
+        match call.action {
+            Action::Shutdown => self.processes[call.process].phase = Phase::Closed,
+            // The process knows the markers that were written during the call.
+            Action::Init => self.processes[call.process].started = self.now,
+            _ => {}
+        }
+    }
+}
