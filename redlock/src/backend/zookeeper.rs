@@ -20,6 +20,7 @@ mod record;
 mod release;
 mod session;
 mod sweep;
+mod swept;
 #[cfg(feature = "_tls")]
 mod tls;
 mod url;
@@ -57,7 +58,7 @@ use change::{LockRequest, RequestKind};
 /// | `#redlock:periods/NAME` | until it is swept | the record of [`once_per`](crate::Lock::once_per) |
 /// | `#redlock:id` | for ever | a random id that tells ensembles (and prefixes) apart |
 /// | `#redlock:top` | for ever | a bound: no fencing counter is above it |
-/// | `#redlock:swept` | for ever | how high the counters stood that were swept |
+/// | `#redlock:swept` | for ever | the highest counter that was swept; its version changes with each sweep |
 /// | `#redlock:sessions/SESSION` | with the session | nothing; its version says whether the session may still write |
 ///
 /// Names are escaped byte by byte as `%XX` where they have `/`, `%`, control characters, characters from
@@ -107,7 +108,7 @@ use change::{LockRequest, RequestKind};
 /// Counters follow the leader's clock, which is seen with every write. Clients remove the expired counters of
 /// names that they have used, a few hundred a second at most. About every ten minutes they look for what
 /// other clients have left (up to 10,000 names). The highest removed value is kept, so that new counters
-/// begin above it whatever the clocks say.
+/// begin above it whatever the clocks say. An acquire that overlaps a removal reads its counter again.
 ///
 /// # Drop
 /// Dropping the last handle closes the session, which frees its locks at once.

@@ -12,6 +12,7 @@ use super::opening::number;
 use super::paths::NamePaths;
 use super::record::{Counter, Holder};
 use super::session::{NameState, Session, StoredLock};
+use super::swept::Swept;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::refused;
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
@@ -58,6 +59,8 @@ struct Attempt<'a> {
     session: &'a Session,
     paths: &'a NamePaths,
     seen: NameState,
+    /// Read before `seen`.
+    swept: Swept,
 }
 
 impl LockRequest {
@@ -66,8 +69,10 @@ impl LockRequest {
         core.check_ttl(session, self.ttl.get())?;
         let paths = &core.tree.name(&self.name);
         for _ in 0..TRIES {
+            let swept = Swept::read(core, session);
             let seen = session.look(paths).await.map_err(|error| core.failed(error))?;
-            let attempt = Attempt { request: &self, core, session, paths, seen };
+            let swept = swept.await.map_err(|error| core.failed(error))?;
+            let attempt = Attempt { request: &self, core, session, paths, seen, swept };
             if let Some(refusal) = attempt.refusal() {
                 if !self.is_raise() {
                     // Every earlier request of the owner has run by now, or never will.
@@ -75,18 +80,21 @@ impl LockRequest {
                 }
                 return refusal;
             }
-            let (base, swept) = attempt.base().await?;
-            let count = match attempt.count(base) {
+            let count = match attempt.count() {
                 Ok(count) => count,
                 Err(refusal) => return Ok(refusal),
             };
+            if count.is_some() && attempt.is_in_open_sweep() {
+                attempt.end_open_sweep().await.map_err(|error| core.failed(error))?;
+                continue;
+            }
             if !self.is_raise() {
                 session.prove(self.ttl.get().saturating_add(REPLY_TIME)).await;
             }
             if core.protections.stale_deadline() && core.env.now() > self.deadline {
                 return Ok(refused(RefusalReason::Stale));
             }
-            if let Some(reply) = attempt.write(count, swept).await? {
+            if let Some(reply) = attempt.write(count).await? {
                 return Ok(reply);
             }
         }
@@ -120,21 +128,32 @@ impl Attempt<'_> {
         })
     }
 
-    /// The value that the counter goes on from. If the name has no znode, also the version of the znode that
-    /// notes removed counters.
-    async fn base(&self) -> Result<(u64, Option<i32>), NodeError> {
-        match &self.seen.counter {
-            Some((Counter { value, .. }, _)) if *value > 0 => Ok((*value, None)),
-            counter => {
-                let swept = self.session.client.get_data(&self.core.tree.swept()).await;
-                let (data, stat) = swept.map_err(|error| self.core.failed(error))?;
-                Ok((number(&data), counter.is_none().then_some(stat.version)))
-            }
+    /// The value of the name's counter, if it has one.
+    fn stored_value(&self) -> Option<u64> {
+        self.seen.counter.map(|(counter, _)| counter.value).filter(|&value| value > 0)
+    }
+
+    /// Whether a sweep can outdate the value that the counter goes on from. A lock keeps its counter from being
+    /// removed, so sweeps do not disturb renewals.
+    fn depends_on_sweeps(&self) -> bool {
+        self.seen.lock.is_none() || self.stored_value().is_none()
+    }
+
+    fn is_in_open_sweep(&self) -> bool {
+        self.depends_on_sweeps()
+            && self.seen.counter.is_some_and(|(counter, _)| self.swept.may_remove(counter.value))
+    }
+
+    async fn end_open_sweep(&self) -> Result<(), Error> {
+        match self.swept.advance(self.core, self.session, 0)?.commit().await.map_err(Error::from) {
+            Err(error) if !is_conflict(&error) => Err(error),
+            _ => Ok(()),
         }
     }
 
     /// The new state of the counter. `None`: it stays as it is. `Err`: there is no higher value.
-    fn count(&self, base: u64) -> Result<Option<Count>, Reply> {
+    fn count(&self) -> Result<Option<Count>, Reply> {
+        let base = self.stored_value().unwrap_or(self.swept.value);
         let (now, protections) = (self.core.leader_micros(), &self.core.protections);
         let (value, retention) = match &self.request.kind {
             RequestKind::Acquire(None) | RequestKind::Extend { fence: None, .. } => return Ok(None),
@@ -151,7 +170,7 @@ impl Attempt<'_> {
     }
 
     /// Runs the transaction. `None`: something has changed since the look.
-    async fn write(&self, count: Option<Count>, swept: Option<i32>) -> Result<Option<Reply>, NodeError> {
+    async fn write(&self, count: Option<Count>) -> Result<Option<Reply>, NodeError> {
         let Self { request, core, session, seen, .. } = self;
         let LockRequest { name, owner, .. } = request;
         let ttl = request.ttl.get();
@@ -168,7 +187,7 @@ impl Attempt<'_> {
         };
         let sent = core.env.now();
         let lives_until = session.lives_until(sent);
-        let mut writer = self.transaction(count, swept, top).map_err(|error| core.failed(error))?;
+        let mut writer = self.transaction(count, top).map_err(|error| core.failed(error))?;
         match writer.commit().await.map_err(Error::from) {
             Ok(results) => core.saw_results(&results, sent),
             Err(error) if is_conflict(&error) => return Ok(None),
@@ -200,17 +219,12 @@ impl Attempt<'_> {
         Ok((value > self.core.top()).then(|| (stat.version, value.saturating_add(TOP_LEAD))))
     }
 
-    fn transaction(
-        &self,
-        count: Option<Count>,
-        swept: Option<i32>,
-        top: Option<(i32, u64)>,
-    ) -> Result<MultiWriter<'_>, Error> {
-        let Self { request, core, session, paths, seen } = self;
+    fn transaction(&self, count: Option<Count>, top: Option<(i32, u64)>) -> Result<MultiWriter<'_>, Error> {
+        let Self { request, core, session, paths, seen, swept } = self;
         let mut writer = session.begin()?;
-        if let Some(version) = swept {
-            // The check fails if a sweep has begun meanwhile, which may have removed this name's counter.
-            writer.add_check_version(&core.tree.swept(), version)?;
+        if count.is_some() && self.depends_on_sweeps() {
+            // The check fails if a sweep has run meanwhile, which may have removed this name's counter.
+            writer.add_check_version(&core.tree.swept(), swept.version)?;
         }
         if let Some((version, top)) = top {
             writer.add_set_data(&core.tree.top(), top.to_string().as_bytes(), Some(version))?;

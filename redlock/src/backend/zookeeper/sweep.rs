@@ -5,13 +5,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use zookeeper_client::Error;
+use futures::future::try_join_all;
+use zookeeper_client::{Error, MultiWriteError};
 
 use super::core::Core;
-use super::failure::is_conflict;
-use super::opening::number;
 use super::record::Counter;
 use super::session::{Session, found};
+use super::swept::Swept;
 use crate::backend::common::task::sleep;
 use crate::env::lock;
 use crate::id::{Instant, LockName};
@@ -46,6 +46,10 @@ impl UsedNames {
         if names.len() < MOST_NAMES || names.contains_key(&part) {
             names.insert(part, due);
         }
+    }
+
+    fn forget(&self, part: &str) {
+        lock(&self.names).remove(part);
     }
 
     fn due(&self, now: Instant) -> Vec<String> {
@@ -99,32 +103,29 @@ async fn list(core: &Core, session: &Session) -> Result<(), Error> {
 
 /// Removes the counters whose time is up, unless somebody has the name or waits for it.
 async fn remove_expired(core: &Core, session: &Session, due: Vec<String>) -> Result<(), Error> {
-    let mut expired = Vec::new();
-    for part in due {
-        expired.extend(read_expired(core, session, part).await?);
-    }
+    /// The check of the session and the write of [`Swept`] precede the deletions.
+    const FIRST_DELETION: usize = 2;
+    let swept = Swept::read(core, session);
+    let counters = try_join_all(due.into_iter().map(|part| read_expired(core, session, part))).await?;
+    let expired: Vec<_> = counters.into_iter().flatten().collect();
     let Some(highest) = expired.iter().map(|counter| counter.value).max() else { return Ok(()) };
-    // New counters begin above this value, so it is stored before any removal. Each write makes the acquires of
-    // new names start over. So there is one write for all counters.
-    let path = core.tree.swept();
-    let (data, before) = session.client.get_data(&path).await?;
-    let highest = highest.max(number(&data));
-    let swept = session.client.set_data(&path, highest.to_string().as_bytes(), Some(before.version)).await?;
-    for Expired { part, .. } in expired {
-        // Another client may have replaced the znode before that write. After it, the version check notices that.
-        let again = read_expired(core, session, part).await?.filter(|counter| counter.value <= highest);
-        let Some(Expired { part, path: counter, version, .. }) = again else { continue };
-        let mut writer = session.begin()?;
-        writer.add_check_version(&path, swept.version)?;
-        writer.add_delete(&counter, Some(version))?;
-        match writer.commit().await.map_err(Error::from) {
-            Ok(_) => drop(lock(&core.used.names).remove(&part)),
-            // The name is in use: ZooKeeper removes no znode that has children.
-            Err(error) if is_conflict(&error) => core.used.put(part, core.env.now().saturating_add(AGAIN)),
-            Err(error) => return Err(error),
-        }
+    // Each transaction makes the acquires in flight start over. So there is one for all counters.
+    let mut writer = swept.await?.advance(core, session, highest)?;
+    for counter in &expired {
+        writer.add_delete(&counter.path, Some(counter.version))?;
     }
-    Ok(())
+    let result = writer.commit().await;
+    match &result {
+        Ok(_) => expired.iter().for_each(|counter| core.used.forget(&counter.part)),
+        // One name must not keep the others from being removed in the next round.
+        Err(MultiWriteError::OperationFailed { index, .. }) => {
+            if let Some(counter) = index.checked_sub(FIRST_DELETION).and_then(|index| expired.get(index)) {
+                core.used.put(counter.part.clone(), core.env.now().saturating_add(AGAIN));
+            }
+        }
+        Err(_) => {}
+    }
+    result.map(drop).map_err(Error::from)
 }
 
 /// A counter whose time is up, and its znode.
@@ -141,14 +142,18 @@ async fn read_expired(core: &Core, session: &Session, part: String) -> Result<Op
         Some(paths) => found(session.client.get_data(&paths.name).await)?.map(|read| (paths.name, read)),
         None => None,
     };
-    let Some((path, (data, stat))) = found else {
-        lock(&core.used.names).remove(&part);
+    // An ephemeral znode is no counter. It is a lock or a waiter of a prefix that this one continues.
+    let Some((path, (data, stat))) = found.filter(|(_, (_, stat))| stat.ephemeral_owner == 0) else {
+        core.used.forget(&part);
         return Ok(None);
     };
     let Counter { value, keep_until } = Counter::parse(&data).unwrap_or_default();
-    let Some(left) = keep_until.checked_sub(core.leader_micros() / 1_000) else {
-        return Ok(Some(Expired { part, path, version: stat.version, value }));
+    let wait = match keep_until.checked_sub(core.leader_micros() / 1_000) {
+        Some(left) => Duration::from_millis(left).saturating_add(PAUSE),
+        // The name is in use. ZooKeeper removes no znode that has children.
+        None if stat.num_children > 0 => AGAIN,
+        None => return Ok(Some(Expired { part, path, version: stat.version, value })),
     };
-    core.used.put(part, core.env.now().saturating_add(Duration::from_millis(left)).saturating_add(PAUSE));
+    core.used.put(part, core.env.now().saturating_add(wait));
     Ok(None)
 }

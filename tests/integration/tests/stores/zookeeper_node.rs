@@ -8,6 +8,7 @@ mod access;
 mod ends;
 mod prefixes;
 mod queue;
+mod sweeps;
 mod votes;
 
 use std::sync::Arc;

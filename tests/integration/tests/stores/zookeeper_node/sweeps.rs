@@ -1,0 +1,199 @@
+//! The removal of unused counters lowers no token and ends no lock.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread;
+
+use futures::future::BoxFuture;
+use redlock::env::{Env, RandomError};
+use redlock_testkit::support::LIMIT;
+use zookeeper_client::Client;
+
+use super::*;
+
+const COUNTER: &str = "/app/job";
+const SWEPT: &str = "/app/#redlock:swept";
+const DELETE: u8 = 2;
+const SET_DATA: u8 = 5;
+
+fn client(url: &str, prefix: &str) -> Arc<ZooKeeperNode> {
+    let config = ZooKeeperConfig::from_url(url).unwrap().prefix(prefix).touch_delay(TOUCH_DELAY);
+    connected(config.session_timeout(Duration::from_secs(60)).connect_timeout(LIMIT))
+}
+
+/// A client behind a proxy that holds back each transaction with one operation on [`COUNTER`].
+struct Delayed {
+    node: Arc<ZooKeeperNode>,
+    held: Receiver<Sender<()>>,
+}
+
+impl Delayed {
+    fn connect(ensemble: &ZooKeeperEnsemble, operation: u8) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("zookeeper://{}", listener.local_addr().unwrap());
+        let (server, (report, held)) = (ensemble.addresses().remove(0), mpsc::channel());
+        thread::spawn(move || {
+            for client in listener.incoming() {
+                let (server, report) = (TcpStream::connect(&server), report.clone());
+                thread::spawn(move || forward(client?, server?, operation, &report));
+            }
+        });
+        Self { node: client(&url, "app"), held }
+    }
+
+    /// Waits for the first such transaction. It goes on when the result is dropped, and later ones pass.
+    fn barrier(self) -> Sender<()> {
+        self.held.recv_timeout(LIMIT).unwrap()
+    }
+}
+
+fn forward(
+    mut client: TcpStream,
+    mut server: TcpStream,
+    operation: u8,
+    report: &Sender<Sender<()>>,
+) -> io::Result<()> {
+    let (mut replies, mut to_client) = (server.try_clone()?, client.try_clone()?);
+    thread::spawn(move || io::copy(&mut replies, &mut to_client));
+    // An operation has a type, a flag, the error -1 and a path.
+    let header = [0, 0, 0, operation, 0, 255, 255, 255, 255, 0, 0, 0, u8::try_from(COUNTER.len()).unwrap()];
+    let wanted = [&header, COUNTER.as_bytes()].concat();
+    loop {
+        let mut length = [0; 4];
+        client.read_exact(&mut length)?;
+        let is_four_letter_word = length[0] != 0;
+        let mut body = vec![0; if is_four_letter_word { 0 } else { u32::from_be_bytes(length) as usize }];
+        client.read_exact(&mut body)?;
+        if body.windows(wanted.len()).any(|window| window == wanted) {
+            let (barrier, dropped) = mpsc::channel();
+            drop(report.send(barrier));
+            let _ = dropped.recv();
+        }
+        server.write_all(&[&length[..], &body].concat())?;
+    }
+}
+
+/// Acquires and releases a name. Returns the first and the last of its tokens.
+fn tokens(node: &Arc<ZooKeeperNode>, lock: &str, retention: Duration) -> (u64, u64) {
+    const SPAN: u64 = 100_000;
+    let mut request = acquisition(lock, 1, 50);
+    (request.fence, request.deadline) = (Some(Fence::new(0, SPAN, retention)), from_now(60_000));
+    let last = counter(block_on(Arc::clone(node).acquire(request)));
+    release(node, lock, 1);
+    (last - SPAN + 1, last)
+}
+
+/// Delays an acquire until `finish_sweep` has run, and another client has used the name.
+fn assert_token_rises(ensemble: &ZooKeeperEnsemble, finish_sweep: impl FnOnce()) {
+    let (late, other) = (Delayed::connect(ensemble, SET_DATA), client(&ensemble.url(), "app"));
+    let node = Arc::clone(&late.node);
+    let acquire = thread::spawn(move || tokens(&node, "job", LIMIT));
+    let barrier = late.barrier();
+    finish_sweep();
+    let (_, earlier) = tokens(&other, "job", LIMIT);
+    drop(barrier);
+    let (later, _) = acquire.join().unwrap();
+    assert!(later > earlier, "the token fell from {earlier} to {later}");
+}
+
+#[test]
+fn token_rises_after_a_sweep() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let sweeper = Delayed::connect(&ensemble, DELETE);
+    let node = Arc::clone(&sweeper.node);
+    let (_, last) = tokens(&node, "job", Duration::ZERO);
+    let barrier = sweeper.barrier();
+    assert_token_rises(&ensemble, || {
+        drop(barrier);
+        eventually("the counter is removed", || ensemble.data(COUNTER).unwrap().is_none());
+    });
+    let stored = String::from_utf8(ensemble.data(SWEPT).unwrap().unwrap()).unwrap();
+    assert_eq!(stored.parse(), Ok(last), "every release reads the value in this way");
+}
+
+/// Version 0.2.0 stores the highest value first, and deletes in a later transaction.
+#[test]
+fn token_rises_beside_a_sweep_in_two_steps() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let (_, last) = tokens(&client(&ensemble.url(), "app"), "job", LIMIT);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let sweeper = runtime
+        .block_on(Client::connector().with_session_timeout(LIMIT).connect(&ensemble.addresses()[0]))
+        .unwrap();
+    let announced = runtime.block_on(sweeper.set_data(SWEPT, last.to_string().as_bytes(), None)).unwrap();
+    assert_token_rises(&ensemble, || {
+        let mut writer = sweeper.new_multi_writer();
+        writer.add_check_version(SWEPT, announced.version).unwrap();
+        writer.add_delete(COUNTER, Some(0)).unwrap();
+        let refusal = runtime.block_on(writer.commit()).unwrap_err();
+        assert_eq!(zookeeper_client::Error::from(refusal), zookeeper_client::Error::BadVersion);
+    });
+}
+
+#[test]
+fn name_in_use_does_not_stop_a_sweep() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let sweeper = Delayed::connect(&ensemble, DELETE);
+    let (node, holder) = (Arc::clone(&sweeper.node), client(&ensemble.url(), "app"));
+    for lock in ["unused", "job"] {
+        tokens(&node, lock, Duration::ZERO);
+    }
+    let barrier = sweeper.barrier();
+    counter(acquire(&holder, "job", 2, 50_000));
+    drop(barrier);
+    eventually("the other counter is removed", || ensemble.data("/app/unused").unwrap().is_none());
+    assert!(look(&holder, "job").held);
+}
+
+/// An environment whose clock has passed the time of the first listing as soon as a test says so.
+#[derive(Debug)]
+struct Skipping {
+    real: Arc<dyn Env>,
+    has_skipped: AtomicBool,
+}
+
+impl Skipping {
+    fn lead(&self) -> u64 {
+        u64::from(self.has_skipped.load(Ordering::SeqCst)) * 1_000_000_000_000
+    }
+}
+
+impl Env for Skipping {
+    fn now(&self) -> Instant {
+        Instant::from_nanos(self.real.now().as_nanos() + self.lead())
+    }
+
+    fn wall_micros(&self) -> u64 {
+        self.real.wall_micros()
+    }
+
+    fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
+        self.real.sleep_until(Instant::from_nanos(at.as_nanos().saturating_sub(self.lead())))
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) -> Result<(), RandomError> {
+        self.real.fill_random(bytes)
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.real.spawn(task);
+    }
+}
+
+#[test]
+fn sweep_spares_the_lock_of_an_outer_prefix() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let env = Arc::new(Skipping { real: real_env().unwrap(), has_skipped: AtomicBool::new(false) });
+    let inner =
+        ZooKeeperNode::start(config(&ensemble, "app/job"), Arc::clone(&env) as _, Protections::default())
+            .unwrap();
+    eventually("the node is connected", || block_on(Arc::clone(&inner).probe()).is_ok());
+    tokens(&client(&ensemble.url(), "app/job"), "left", Duration::ZERO);
+    let outer = client(&ensemble.url(), "app");
+    counter(acquire(&outer, "job", 1, 50_000));
+    env.has_skipped.store(true, Ordering::SeqCst);
+    eventually("the listed counter is removed", || ensemble.data("/app/job/left").unwrap().is_none());
+    assert!(look(&outer, "job").held);
+}
