@@ -3,7 +3,7 @@
 # Five independent Redis masters on ports 7001 to 7005, memcached on 11211, etcd on 2379, ZooKeeper on 2181.
 # For trying things out: nothing here asks for a password, and no data survives `docker compose down`.
 #
-# The Redis servers write to disk, so with `trustAof` they grant at once after a restart:
+# The Redis servers write to disk, so with `trustAof` they usually grant at once after a restart, if a client is running:
 #   docker compose up --wait redis-1 redis-2 redis-3
 #   export REDLOCK_NODES=127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 REDLOCK_TRUST_AOF=true
 #   redlock init --yes

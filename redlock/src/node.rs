@@ -42,6 +42,8 @@ pub use abilities::{Abilities, Durability, LateRequests};
 pub use clock::ClockReading;
 pub use description::Description;
 pub use error::{Effect, NodeError, NodeErrorKind};
+#[cfg(feature = "redis")]
+pub(crate) use examination::AofDefect;
 pub use examination::Examination;
 pub(crate) use examination::{AofSetup, SettingsAccess, is_this_machine};
 pub use fence::{Fence, Raise};

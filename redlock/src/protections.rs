@@ -99,6 +99,9 @@ protections! {
     quarantine,
     /// A quarantine counts from the creation of the marker, not from the start of the process.
     quarantine_from_marker,
+    /// With `trustAof`, a restarted server keeps its marker only if it has replayed all of a recently signed
+    /// append only file.
+    aof_replay,
     /// After its quarantine, the fencing counters of a node start above those of the other nodes.
     fence_floor,
     /// If too few other nodes can provide a floor, a node is admitted one longest TTL after its quarantine,

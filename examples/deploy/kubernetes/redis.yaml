@@ -1,5 +1,6 @@
 # Five independent Redis masters as lock nodes, of which two may fail. They have no replicas and no failover, evict nothing, and write
-# to disk before they reply. So they forget nothing in a restart, and clients with `trustAof` need no quarantine.
+# to disk before they reply. So they forget nothing in a restart, and clients with `trustAof` usually need no quarantine.
+# A server still gets one if it had no client for about maxExpiration, or has just rewritten its append only file.
 #
 # First change the passwords, here and in secret.yaml, and the image in reports.yaml and kubectl-redlock. Then run this once:
 #   kubectl apply -f secret.yaml -f redis.yaml
@@ -19,7 +20,8 @@ metadata:
   labels: {app.kubernetes.io/name: redlock-redis, app.kubernetes.io/part-of: redlock}
 type: Opaque
 stringData:
-  # default: Nobody can log in as it. Redis replays its append only file with these permissions, and drops locks without them.
+  # default: Nobody can log in as it. Redis 7.0 to 8.4 and Valkey replay their append only file with these permissions,
+  #   and drop locks without them.
   # locker: Clients and the command. `trustAof` needs +config|get. `redlock list`, `init` and `nodes` need +scan.
   # admin: People who follow the runbook with redis-cli.
   users.acl: |

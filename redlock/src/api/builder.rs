@@ -344,9 +344,9 @@ impl LocksBuilder {
     /// `CONFIG GET`, which its ACL must allow.
     ///
     /// The server must also show that it has replayed its whole log. So its default user needs the permissions
-    /// `~* +@all`, even if it is `off`, and a client must have been connected less than
-    /// [`max_ttl`](LocksBuilder::max_ttl) before the start. Otherwise the restart costs a quarantine. Delete the
-    /// key `#redlock:marker` after any repair or restore of the data.
+    /// `~* +@all`, even if it is `off`, and it must be without clients for less than
+    /// [`max_ttl`](LocksBuilder::max_ttl). Otherwise the restart costs a quarantine. It always does on Redis 6.0, and
+    /// with `aof-load-corrupt-tail-max-size`. Delete the key `#redlock:marker` after any repair or restore of the data.
     pub fn trust_aof(mut self, on: bool) -> Self {
         self.settings.trust_aof = on;
         self

@@ -5,6 +5,7 @@
 //! to sentinels and Cluster members, use the crate fred (`client`), without its reconnects, retries and timeouts.
 
 mod acl;
+mod aof;
 mod ask;
 mod auxiliary;
 #[cfg(feature = "testing")]
@@ -23,8 +24,8 @@ mod keys;
 mod link;
 mod list;
 mod loading;
-mod log;
 mod login;
+mod marker;
 mod marking;
 mod opened;
 mod operation;

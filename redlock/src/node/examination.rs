@@ -34,7 +34,16 @@ pub(crate) struct AofSetup {
     pub(crate) missing_settings: Vec<&'static str>,
     /// Whether it drops locks when it replays the file, because its default user lacks permissions.
     pub(crate) drops_locks: bool,
+    pub(crate) defect: Option<AofDefect>,
     pub(crate) access: SettingsAccess,
+}
+
+/// A way in which a Redis loses confirmed writes although it syncs each one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(not(feature = "redis"), allow(dead_code))]
+pub(crate) struct AofDefect {
+    pub(crate) cause: &'static str,
+    pub(crate) remedy: &'static str,
 }
 
 /// Whether a client can read the persistence settings of a Redis.

@@ -40,6 +40,8 @@
 //! | A floor from the time comes later, and is provisional | `RestartGuard::admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens` |
 //! | A quarantine that is too short is noticed in time | `ShortQuarantines::observe` | `max_ttl_lowered` | `scenarios::short_quarantine` |
 //! | A holder relies on a learnt `maxExpiration` for 30 s at most | `MaxTtlSource::reliable_part` | | `learnt_max_ttl_is_relied_on_up_to_the_default` |
+//! | **aof** | | | |
+//! | With `trustAof`, a restart skips the quarantine only after a complete replay of a recently signed AOF | `aof::judge_aof` | `aof_replay` | `scenarios::idle_clone` |
 //! | **clocks** | | | |
 //! | A node whose clock has moved loses its vote | `Clocks::trust`, `RestartGuard::after_clock_move` | `clock_guard` | `scenarios::clock_jump` |
 //! | If a quorum of clocks moves together, ours is wrong | `RestartGuard::after_own_clock_move` | `own_clock` | `scenarios::clocks_jump_together` |
@@ -71,7 +73,7 @@
 //! | `engine/monitor.rs`, `engine/monitor/clocks.rs`, `engine/lease_guard.rs` | A wrong own clock or a short quarantine ends every lease, also a new one | |
 //! | `engine/acquisition.rs` | Each round has a new owner token | `fresh_owner` |
 //! | `engine/driver/validation.rs`, `engine/health/votes.rs` | Every vote passes `admit` | |
-//! | `engine/monitor/memories.rs`, `engine/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` skips it | |
+//! | `engine/monitor/memories.rs`, `engine/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | |
 //! | `engine/node_set.rs` | The order is plan, list, marker, wait | |
 //! | `engine/look.rs` | Replies become a `Snapshot` | |
 //! | `engine/period.rs`, `engine/period/copy.rs` | A failed start is taken back. A change of the node set copies all records | `period_rollback`, `copy_all_periods` |
@@ -87,6 +89,8 @@
 //! | `backend/redis/scripts` | Only the owner changes a key, in time, and never shortens it | `stale_deadline`, `release_owner_check`, `extend_owner_check`, `never_shorten`, `revoke_seen` |
 //! | `backend/redis/scripts` | A counter rises once for each owner, and stays near the clock | `fence_once`, `fence_clamp` |
 //! | `backend/redis/scripts` | Readers exclude writers, each until its own end | `reader_exclusion`, `reader_expiry`, `reader_release`, `reader_clock_shift` |
+//! | `backend/redis/marker.rs` | A marker is valid only with both ids of the server, which detects a restart | |
+//! | `backend/redis/aof.rs`, `backend/redis/sign.lua` | Only with `trustAof`: only a durable process gets a signature, and only in its AOF | |
 //! | `backend/redis/marking.rs`, `backend/redis/carry_over.rs` | A node grants only with the marker that the client has judged | `marker_check`, `quarantine_from_marker` |
 //! | `backend/redis/connection/reader.rs`, `backend/redis/reply.rs` | Each reply reaches its own request | |
 //! | `backend/redis/period.lua` | Only a greater version replaces a record | `period_order` |
@@ -94,6 +98,7 @@
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` |
 
 pub(crate) mod admit;
+pub(crate) mod aof;
 pub(crate) mod clocks;
 pub(crate) mod lease;
 pub(crate) mod membership;

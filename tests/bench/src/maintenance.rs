@@ -114,7 +114,6 @@ fn rows(effort: &Effort) -> (Vec<Row>, Vec<String>) {
         Ok(upgrade) => rows.push(shipped(Event::Upgrade(upgrade))),
         Err(why) => left_out.push(format!("**The upgrade was left out**: {why}.")),
     }
-    rows.push(shipped(Event::AfterRewrite));
     let forgetful = |event| Row { store: Store::Redis(Persistence::Off), event };
     match std::env::current_exe().map(|program| program.with_file_name("redlock")) {
         Ok(command) if command.exists() => rows.push(forgetful(Event::Paced { command })),

@@ -3,6 +3,7 @@
 //! Each scenario is a course of things in which some distributed lock, or ours with a safeguard switched off, lets two
 //! clients hold one lock, loses it, or keeps everybody out of it. With all safeguards on it ends well.
 
+mod aof;
 mod clocks;
 mod elections;
 mod ensembles;
@@ -163,6 +164,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
     let themes = [
         processes::SCENARIOS,
         memory::SCENARIOS,
+        aof::SCENARIOS,
         node_sets::SCENARIOS,
         members::SCENARIOS,
         clocks::SCENARIOS,

@@ -5,68 +5,79 @@ use std::time::Duration;
 
 use super::connection::Connection;
 use super::identity::{Server, field};
-use super::link::{Core, Marker};
-use super::loading;
+use super::link::Core;
+use super::marker::{self, Marker};
 use super::marking::arguments;
 use super::scripts::{Guard, Script};
-use super::{log, reply, roster};
+use super::{aof, loading, reply};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::{self, Text};
-use crate::id::Roster;
+use crate::protocol::safety::aof::{AofMode, AofVerdict};
 
-/// Writes the server's present ids into its marker. The incarnation stays, so all clients go on with it. Also
-/// notes whether the server writes every change to disk before it replies. Says whether the marker must be
-/// read again.
+/// Gives the marker the server's present ids, if the server has kept its data. The incarnation stays, so no
+/// quarantine follows. With `trustAof`, also records whether the server syncs each write.
+///
+/// Returns the marker that is stored afterwards.
 pub(super) async fn carry_over(
     core: &Core,
     connection: &Arc<Connection>,
     server: &Server,
-    marker: &Marker,
-    durable: bool,
-) -> Result<bool, Failure> {
-    let trust_aof = core.config.trust_aof;
-    let (stored, text, durable) = match marker {
-        Marker::Unmarked { stored, earlier: Some(text) } => {
-            if text.process == server.run_id {
-                if may_have_followed(connection, server, text.marker.charter.max_ttl).await? {
-                    return Ok(false);
-                }
-            } else if !durable
-                || !text.durable
-                || server.was_promoted
-                || is_copy(core, connection, text).await?
-            {
-                return Ok(false);
-            } else if !log::is_replayed(connection, text).await? {
-                // Another client may have been first. The signature is removed when the marker has been
-                // changed.
-                return Ok(true);
-            }
-            (stored, text, if trust_aof { durable } else { text.durable })
+    marker: Marker,
+    mode: AofMode,
+) -> Result<Marker, Failure> {
+    let is_synced = |text: &Text| if core.config.trust_aof { mode.is_synced() } else { text.durable };
+    let kept = match &marker {
+        Marker::Unmarked { earlier: Some(text), .. } => {
+            let check = has_kept_data(core, connection, server, text, mode);
+            core.dialer.step("the check for lost data", check).await?.then_some(text)
         }
-        Marker::Marked { stored, text } if trust_aof && text.durable != durable => (stored, text, durable),
-        _ => return Ok(false),
+        Marker::Marked { text, .. } if text.durable != is_synced(text) => Some(text),
+        _ => return Ok(marker),
     };
+    if let Some(text) = kept {
+        let update = update(core, connection, server, &marker, text, is_synced(text));
+        core.dialer.step("the update of the marker", update).await?;
+    }
+    // Also after a failed check: another client may have passed it, and then removed the signature.
+    core.dialer.step("the read of the marker", marker::read(connection, server)).await
+}
+
+async fn has_kept_data(
+    core: &Core,
+    connection: &Arc<Connection>,
+    server: &Server,
+    earlier: &Text,
+    mode: AofMode,
+) -> Result<bool, Failure> {
+    if earlier.process == server.run_id {
+        return Ok(!may_have_followed(connection, server, earlier.marker.charter.max_ttl).await?);
+    }
+    Ok(core.config.trust_aof
+        && aof::judge_restart(core, connection, server, earlier, mode).await? == AofVerdict::Trusted)
+}
+
+/// Stores `text` with the server's ids, unless the marker has changed since it was read.
+async fn update(
+    core: &Core,
+    connection: &Arc<Connection>,
+    server: &Server,
+    marker: &Marker,
+    text: &Text,
+    is_synced: bool,
+) -> Result<(), Failure> {
     let mark = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &core.protections));
     let hash = loading::load(connection, mark).await?;
     let texts = [
-        stored.clone(),
+        marker.stored().cloned().unwrap_or_default(),
         marker_text::head(text.marker.incarnation, &text.marker.charter),
         text.born.to_string(),
         text.marker.until.to_string(),
         "0".to_owned(),
         marker_text::floor(text.marker.floor),
-        marker_text::tail(durable, &server.run_id, &server.history),
+        marker_text::tail(is_synced, &server.run_id, &server.history),
         String::new(),
     ];
-    connection.command("EVALSHA", arguments(hash, texts)).await.map(|_| true)
-}
-
-/// Whether the server has a member's data under an address that its roster lacks. The member may still be running.
-async fn is_copy(core: &Core, connection: &Arc<Connection>, marker: &Text) -> Result<bool, Failure> {
-    let stored = roster::read(connection).await?.and_then(|text| Roster::parse(&text));
-    let own = stored.filter(|roster| roster.fleet == marker.marker.charter.fleet);
-    Ok(core.protections.roster() && own.is_some_and(|roster| roster.excludes(&core.config.address())))
+    connection.command("EVALSHA", arguments(hash, texts)).await.map(drop)
 }
 
 /// Whether this process may have been a replica within the last `max_ttl`, and so may have replaced its data.

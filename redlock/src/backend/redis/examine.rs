@@ -11,16 +11,18 @@ use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
-use futures::future::{join, join_all, join4};
+use futures::future::{join, join_all, join5};
 
+use super::aof::{REPAIR_LIMIT, judge_restart, read_mode};
 use super::connection::Connection;
 use super::failure::not_redis;
 use super::identity::{Server, field};
 use super::link::{Core, Session};
+use super::marker::Marker;
 use super::reply;
 use crate::backend::common::failure::Failure;
 use crate::id::Instant;
-use crate::node::{ClockReading, Examination};
+use crate::node::{ClockReading, Examination, FindingKind};
 use check::CheckResult;
 use judge::{Client, Unread};
 
@@ -34,6 +36,8 @@ struct Readings {
     settings: [Result<String, Unread>; SETTINGS.len()],
     /// Whether it starts from a log whose end is missing (`aof-load-truncated`).
     loads_truncated_log: bool,
+    /// Whether it cuts a damaged end from its log when it starts.
+    repairs_log: bool,
     /// The error reply with which it refuses every write, if it does.
     refusal: Option<String>,
     /// The rights that the scripts need and the ACL denies.
@@ -59,10 +63,14 @@ pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examinatio
         has_tls: core.config.has_tls(),
         has_password: core.config.access.login.password.is_some(),
         has_guard: core.config.restart_guard,
+        trusts_aof: core.config.trust_aof || core.config.expects_config_get,
     };
     let mut examination = Examination::new(judge::judge(&readings, &client));
     if let Some(field) = session.server.missing_id() {
         examination.findings.extend(judge::without_id(field, &readings.info));
+    }
+    if client.trusts_aof && examination.findings.iter().any(|kind| matches!(kind, FindingKind::Durable)) {
+        examination.findings.extend(pending_quarantine(core, session).await?);
     }
     examination.aof = Some(aof::setup(&readings, client.user));
     examination.host = Some(session.config.host.clone());
@@ -70,6 +78,20 @@ pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examinatio
     examination.clock = times.iter().map(Time::clock).min_by_key(ClockReading::error);
     examination.round_trips = times.iter().map(Time::round_trip).collect();
     Ok(examination)
+}
+
+/// The cause for which `trustAof` distrusts a restarted server. The new marker of a quarantine replaces the evidence.
+async fn pending_quarantine(core: &Core, session: &Session) -> Result<Option<FindingKind>, Failure> {
+    let Session { connection, server, marker, .. } = session;
+    match marker {
+        Marker::Unmarked { earlier: Some(text), .. } if text.process != server.run_id => {
+            let mode = read_mode(connection, server).await?;
+            let verdict = judge_restart(core, connection, server, text, mode).await?;
+            let is_pending = super::marker::read(connection, server).await? == *marker;
+            Ok(aof::distrust(verdict).filter(|_| is_pending))
+        }
+        _ => Ok(None),
+    }
 }
 
 /// A reply to TIME.
@@ -122,24 +144,26 @@ async fn read(core: &Core, session: &Session) -> Result<Readings, Failure> {
     let settings = join_all(SETTINGS.map(|name| setting(connection, name, may_read.clone())));
     let pauses = setting(connection, "no-appendfsync-on-rewrite", may_read.clone());
     let truncated = setting(connection, "aof-load-truncated", may_read.clone());
+    let repair_limit = setting(connection, REPAIR_LIMIT, may_read.clone());
     let asks_for_default = judge::asks_for_default_user(
         &session.config.host,
         core.config.access.login.username.as_deref(),
         core.config.access.login.password.is_some(),
     );
-    // Only Redis 7 and Valkey, which reports this version too, check permissions when they replay their log.
-    let replays_as_default = field(&info, "redis_version").is_some_and(|version| version.starts_with("7."));
+    let replays_as_default = field(&info, "redis_version").is_some_and(aof::replays_as_default_user);
     let user = async {
         match asks_for_default || replays_as_default {
             true => Some(default_user(connection, may_look_up).await),
             false => None,
         }
     };
-    let (mut settings, pauses, truncated, user) = join4(settings, pauses, truncated, user).await;
+    let (mut settings, pauses, truncated, repair_limit, user) =
+        join5(settings, pauses, truncated, repair_limit, user).await;
     let may_replay =
         user.as_ref().filter(|_| replays_as_default).and_then(|user| user.as_ref().ok()?.may_replay);
     let open = user.filter(|_| asks_for_default).map(|user| user.map(|user| user.is_open));
     let loads_truncated_log = truncated.as_deref() == Ok("yes");
+    let repairs_log = repair_limit.is_ok_and(|bytes| bytes != "0");
     // With this setting nothing is synced while the server writes a snapshot or rewrites its log.
     if let (Some(Ok(fsync)), Ok("yes")) = (settings.first_mut(), pauses.as_deref())
         && fsync == "always"
@@ -153,7 +177,17 @@ async fn read(core: &Core, session: &Session) -> Result<Readings, Failure> {
         CheckResult::ScriptReply(checked) => checked.refusal,
         CheckResult::Lacks(_) | CheckResult::Unread(_) => None,
     };
-    Ok(Readings { info, settings, loads_truncated_log, refusal, missing, must_poll, open, may_replay })
+    Ok(Readings {
+        info,
+        settings,
+        loads_truncated_log,
+        repairs_log,
+        refusal,
+        missing,
+        must_poll,
+        open,
+        may_replay,
+    })
 }
 
 async fn setting(

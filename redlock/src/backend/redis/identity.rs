@@ -180,7 +180,7 @@ pub(super) fn version(info: &str) -> Option<&str> {
     field(info, "valkey_version").or_else(|| field(info, "redis_version"))
 }
 
-fn is_at_least(version: &str, least: (u32, u32)) -> bool {
+pub(super) fn is_at_least(version: &str, least: (u32, u32)) -> bool {
     let mut numbers = version.split(['.', '-']).map(str::parse::<u32>);
     match (numbers.next(), numbers.next()) {
         (Some(Ok(major)), Some(Ok(minor))) => (major, minor) >= least,

@@ -27,8 +27,6 @@ pub(super) const ROSTER: &str = "#redlock:aux:roster";
 pub(super) const SIGNATURE: &str = "#redlock:aux:signature";
 /// As [`SIGNATURE`], without a time, for clients up to version 0.2.0.
 pub(super) const LOG: &str = "#redlock:aux:log";
-/// The client that watches for rewrites of the server's log.
-pub(super) const WATCHER: &str = "#redlock:aux:watcher";
 
 /// The main key that an auxiliary key belongs to.
 pub(super) fn main_of(auxiliary: &[u8]) -> Option<&[u8]> {
@@ -167,7 +165,7 @@ mod tests {
             prop_assert_eq!(one == other, one_main == other_main);
             prop_assert_eq!(one == other, auxiliary(&one_main) == auxiliary(&other_main));
             prop_assert_ne!(&auxiliary(&one_main), &other_main);
-            for own in [MARKER, TOP, ROSTER, SIGNATURE, LOG, WATCHER] {
+            for own in [MARKER, TOP, ROSTER, SIGNATURE, LOG] {
                 prop_assert_ne!(&other_main[..], own.as_bytes());
                 prop_assert_ne!(&auxiliary(&one_main)[..], own.as_bytes());
             }

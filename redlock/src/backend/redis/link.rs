@@ -13,13 +13,13 @@ use super::connection::{self, Connection, Outcome, Peer};
 use super::failure::not_redis;
 use super::identity::Server;
 use super::loading::Loader;
+use super::marker::{self, Marker};
 use super::opened::Opened;
 use super::scripts::{Hashes, Script};
 use super::topology::Topology;
-use super::{acl, keys, log, login, reply, sentinel};
+use super::{acl, aof, keys, login, reply, sentinel};
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
-use crate::backend::common::marker_text::{self, MarkerState, Text};
 use crate::backend::common::reconnect::{
     ConnectionState, Connectivity, ControlRequest, keep_connected, until_silent,
 };
@@ -28,6 +28,7 @@ use crate::id::{Incarnation, Instant};
 use crate::node::NodeErrorKind;
 use crate::node::clock::NodeClock;
 use crate::protections::Protections;
+use crate::protocol::safety::aof::AofMode;
 use crate::telemetry;
 
 /// The state that the node and its task share.
@@ -45,9 +46,6 @@ pub(super) struct Core {
     pub(super) telemetry: telemetry::Link,
 }
 
-/// The server's marker. Its stored text is empty where there is none.
-pub(super) type Marker = MarkerState<String>;
-
 /// A connection to a server that has been judged and knows our scripts.
 #[derive(Debug)]
 pub(super) struct Session {
@@ -57,8 +55,8 @@ pub(super) struct Session {
     pub(super) server: Server,
     pub(super) hashes: Hashes,
     pub(super) marker: Marker,
-    /// Whether the server wrote every change to disk before it replied, as far as that was asked.
-    pub(super) durable: bool,
+    /// `Unsynced` without `trustAof`.
+    pub(super) aof: AofMode,
 }
 
 impl Session {
@@ -184,15 +182,7 @@ async fn set_up(core: &Core, config: &RedisConfig, connection: &Arc<Connection>)
     };
     let server = core.dialer.step("the first commands (INFO, TIME)", identify).await?;
     core.note_judged();
-    let read = || core.dialer.step("the read of the marker", read_marker(core, connection, &server));
-    let (mut marker, mut durable) = read().await?;
-    let update = "the update of the marker";
-    if core.dialer.step(update, carry_over(core, connection, &server, &marker, durable)).await? {
-        (marker, durable) = read().await?;
-    }
-    if durable && marker.marker().is_some() {
-        core.dialer.step(update, log::sign(connection, &server).map(Ok::<_, Failure>)).await?;
-    }
+    let (marker, aof) = set_up_marker(core, connection, &server).await?;
     connection.allow_batches(server.accepts_batches());
     let hashes = core.loader.hashes(core, connection, &server, &marker).await?;
     if server.missing_id().is_some() {
@@ -200,7 +190,7 @@ async fn set_up(core: &Core, config: &RedisConfig, connection: &Arc<Connection>)
         core.dialer.step("the test for shards", detection).await?;
     }
     let (connection, config) = (Arc::clone(connection), config.clone());
-    Ok(Session { connection, config, server, hashes, marker, durable })
+    Ok(Session { connection, config, server, hashes, marker, aof })
 }
 
 /// Reads keys of several slots, so that the connection learns of a sharding proxy before a lock is refused.
@@ -218,43 +208,25 @@ pub(super) async fn read_clock(core: &Core, connection: &Connection) {
     }
 }
 
-/// Reads the server's marker. The scripts notice if it changes later.
-async fn read_marker(
+/// Reads the marker, carries it over a harmless change of the server's ids, and signs the AOF.
+async fn set_up_marker(
     core: &Core,
     connection: &Arc<Connection>,
     server: &Server,
-) -> Result<(Marker, bool), Failure> {
+) -> Result<(Marker, AofMode), Failure> {
     if !core.config.restart_guard {
-        return Ok((Marker::Unguarded, false));
+        return Ok((Marker::Unguarded, AofMode::Unsynced));
     }
     server.require_ids()?;
-    let durable = core.config.trust_aof && log::is_durable(connection).await?;
-    let frame = connection.command("GET", vec![keys::MARKER.into()]).await.map_err(|failure| {
-        let kind = match failure.kind {
-            // Nobody locks this key. The node works again as soon as somebody has deleted it.
-            NodeErrorKind::WrongType => NodeErrorKind::NotReady,
-            kind => kind,
-        };
-        Failure { kind, ..failure.about(&format!("its marker ({}) cannot be read", keys::MARKER)) }
-    })?;
-    let stored = match &frame {
-        fred::interfaces::Resp3Frame::Null => "",
-        frame => reply::text(frame).ok_or_else(|| not_redis("its reply to GET is not text"))?,
+    let mode = match core.config.trust_aof {
+        true => core.dialer.step("CONFIG GET", aof::read_mode(connection, server)).await?,
+        false => AofMode::Unsynced,
     };
-    let stored = stored.to_owned();
-    if marker_text::is_of_a_later_version(&stored) {
-        let detail = format!(
-            "its marker ({}) was written by a later version of this library; update this client",
-            keys::MARKER
-        );
-        return Err(Failure::new(NodeErrorKind::Foreign, detail));
-    }
-    let is_same = |text: &Text| text.process == server.run_id && text.history == server.history;
-    let marker = match marker_text::parse(&stored) {
-        Some(text) if is_same(&text) => Marker::Marked { stored, text },
-        earlier => Marker::Unmarked { stored, earlier },
-    };
-    Ok((marker, durable))
+    let found = core.dialer.step("the read of the marker", marker::read(connection, server)).await?;
+    let marker = carry_over(core, connection, server, found, mode).await?;
+    let signature = aof::sign(connection, server, &marker, mode).map(Ok::<_, Failure>);
+    core.dialer.step("the signature of the AOF", signature).await?;
+    Ok((marker, mode))
 }
 
 /// Goes to the database of the configuration.
@@ -298,7 +270,7 @@ async fn watch_over(
             why = until_silent(&*core.env, &core.config.access, has_waiting, replies, ping) => why,
             why = sentinel::moved(core, config) => why,
             why = until_moved(core, config, connection) => why,
-            never = log::keep_signed(core) => match never {},
+            never = aof::keep_signed(core) => match never {},
             never = login::stay_logged_in(&core.dialer, config, valid_for, auth) => match never {},
         }
     });

@@ -7,10 +7,11 @@ use fred::bytes_utils::Str;
 use fred::types::Value;
 use futures::future::join;
 
-use super::link::{self, Marker, Session};
+use super::link::{self, Session};
+use super::marker::Marker;
 use super::reply::Returned;
 use super::scripts::Script;
-use super::{RedisNode, keys, log, roster};
+use super::{RedisNode, aof, keys, roster};
 use crate::backend::common::marker_change::changed;
 use crate::backend::common::marker_text;
 use crate::backend::common::reconnect::ControlRequest;
@@ -65,14 +66,14 @@ impl RedisNode {
         let server = link::judge(&session.connection).await;
         let server = server.map_err(|failure| failure.to_error(&self.address))?;
         let must_ask = self.core.config.trust_aof && session.marker != Marker::Unguarded;
-        let durable = match must_ask {
-            true => log::is_durable(&session.connection).await,
-            false => Ok(session.durable),
+        let mode = match must_ask {
+            true => aof::read_mode(&session.connection, &server).await,
+            false => Ok(session.aof),
         };
-        let durable = durable.map_err(|failure| failure.to_error(&self.address))?;
+        let mode = mode.map_err(|failure| failure.to_error(&self.address))?;
         // A proxy may have led the connection to another process, its data may have been replaced, or an
         // operator has changed how it writes to disk.
-        if server.is_same(&session.server) && durable == session.durable {
+        if server.is_same(&session.server) && mode == session.aof {
             self.core.note_judged();
         } else {
             session.connection.control.ask(ControlRequest::SetUp);
@@ -105,7 +106,7 @@ impl RedisNode {
             until,
             lasts.to_string(),
             marker_text::floor(new.floor),
-            marker_text::tail(session.durable, &session.server.run_id, &session.server.history),
+            marker_text::tail(session.aof.is_synced(), &session.server.run_id, &session.server.history),
             new.not_before.map(|point| point.to_string()).unwrap_or_default(),
         ];
         let all = arguments(session.hashes.of(Script::Mark).clone(), texts);

@@ -1,7 +1,7 @@
 //! The Lua that runs on the server: one script per operation, and one that runs many of them ([`Script::Batch`]).
 //!
 //! Each script is one file in `scripts/`. Shared constants and functions are in `scripts/lib/`; see [`assemble`].
-//! A batch calls the same files as functions.
+//! A batch calls the same files as functions. `scripts/acquire.snapshot` shows a script as the server gets it.
 //!
 //! The scripts must behave alike in Lua 5.1 (Redis, Valkey) and 5.4 (Dragonfly). In 5.4, `math.min` and `math.max`
 //! convert no strings, `unpack` is `table.unpack`, and `/` gives a float, which no reply may contain. The test
@@ -345,6 +345,18 @@ mod tests {
 
     fn render(script: Script, protections: &Protections) -> String {
         script.render("a", Guard::Off, protections)
+    }
+
+    /// The process `run1` is admitted, and its floor is 1700000000000077.
+    #[test]
+    fn acquire_matches_its_snapshot() {
+        let text = "1 0000000000000abc 000000000000feed 1 3 2 30000 1700000000000000 1700000030302000 \
+                    1700000000000077 a run1 repl1";
+        let marker = &marker_text::parse(text).unwrap().marker;
+        let script = Script::Acquire.render("run1", Guard::Marked { text, marker }, &Protections::default());
+        // The snapshot is indented for its readers.
+        let snapshot = include_str!("scripts/acquire.snapshot").lines().map(str::trim);
+        assert!(snapshot.eq(script.lines()), "scripts/acquire.snapshot differs from:\n{script}");
     }
 
     #[test]

@@ -98,20 +98,20 @@ fn with_guard(seen: &Examination, criteria: Criteria) -> Prediction {
         let advice = "use servers that allow CONFIG GET, or leave trustAof off and lower maxExpiration";
         return (effect, reason, Some(advice.to_owned()));
     }
-    let (effect, reason) = match forgets {
+    let (effect, reason) = match forgets.or_else(|| Some(aof.defect?.cause.to_owned())) {
         _ if criteria.trust_aof && aof.access != SettingsAccess::Readable => (
             RestartEffect::Unusable,
             "this user may not read its settings (CONFIG GET), which trustAof needs".to_owned(),
         ),
-        Some(persistence) => (quarantine, persistence),
+        Some(cause) => (quarantine, cause),
         None if !criteria.trust_aof => (quarantine, "trustAof is off".to_owned()),
         None if aof.drops_locks => {
             (quarantine, "its default user may not replay its append only file".to_owned())
         }
         None => {
             let reason = format!(
-                "trustAof trusts its append only file, if a client was connected less than about {max_ttl:?} \
-                 (maxExpiration) before its start"
+                "trustAof trusts its append only file, if it is without clients for less than about {max_ttl:?} \
+                 (maxExpiration)"
             );
             return (RestartEffect::Nothing, reason, None);
         }
@@ -121,7 +121,7 @@ fn with_guard(seen: &Examination, criteria: Criteria) -> Prediction {
 
 /// Lists everything that `trustAof` still needs, the server's part first.
 fn way_to_trust(aof: &AofSetup, is_on: bool) -> String {
-    let mut steps = Vec::new();
+    let mut steps = Vec::from_iter(aof.defect.map(|defect| defect.remedy.to_owned()));
     if !aof.missing_settings.is_empty() {
         let lines: Vec<_> = aof.missing_settings.iter().map(|line| format!("`{line}`")).collect();
         let verb = if aof.access == SettingsAccess::Readable {

@@ -19,8 +19,6 @@ pub(super) enum Event {
     Rolling { down: Duration },
     /// A rolling restart with another program.
     Upgrade(Upgrade),
-    /// A rolling restart in which each node stops as soon as it has rewritten its log.
-    AfterRewrite,
     /// A rolling restart that runs `redlock wait` before it goes on.
     Paced { command: PathBuf },
     /// Kills one node for good, and stops another for [`OUTAGE`].
@@ -51,10 +49,6 @@ impl Event {
                 servers.install(&upgrade.program)?;
                 each_node(&|node| restart(node, Duration::ZERO))
             }
-            Self::AfterRewrite => each_node(&|node| {
-                servers.rewrite_log(node)?;
-                restart(node, Duration::ZERO)
-            }),
             Self::Paced { command } => each_node(&|node| {
                 let started = restart(node, Duration::ZERO)?;
                 servers.wait(command).map(|()| started)
@@ -81,7 +75,6 @@ impl fmt::Display for Event {
             Self::Rolling { down: Duration::ZERO } => f.write_str("rolling restart"),
             Self::Rolling { down } => write!(f, "rolling restart, each down for {down:?}"),
             Self::Upgrade(Upgrade { from, to, .. }) => write!(f, "rolling upgrade from {from} to {to}"),
-            Self::AfterRewrite => f.write_str("rolling restart, each just after a log rewrite"),
             Self::Paced { .. } => f.write_str("rolling restart, paced by `redlock wait`"),
             Self::OneDead => write!(f, "one dead, another down for {OUTAGE:?}"),
             Self::AllDown => write!(f, "all down for {OUTAGE:?}"),

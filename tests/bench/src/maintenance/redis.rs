@@ -44,7 +44,7 @@ impl Redis {
         let (program, file) = (directory.path().join(PROGRAM), directory.path().join("shipped.conf"));
         symlink(redis_program()?, &program)?;
         let Manifest { mut directives, rights } = Manifest::read()?;
-        directives.push(format!("user {OPERATOR} on >{OPERATOR} +ping +info +bgrewriteaof +@connection"));
+        directives.push(format!("user {OPERATOR} on >{OPERATOR} +ping +@connection"));
         if persistence == Persistence::Off {
             directives.push("appendonly no".to_owned());
         }
@@ -96,16 +96,6 @@ impl Servers for Redis {
         let link = self.directory.path().join(PROGRAM);
         fs::remove_file(&link)?;
         Ok(symlink(program, link)?)
-    }
-
-    fn rewrite_log(&self, node: usize) -> Result<()> {
-        let reply = self.command(node, "BGREWRITEAOF")?;
-        if !reply.contains("rewriting started") {
-            return Err(format!("BGREWRITEAOF: {reply:?}").into());
-        }
-        until("the log is rewritten", || {
-            Ok(self.command(node, "INFO persistence")?.contains("aof_rewrite_in_progress:0"))
-        })
     }
 
     fn wait(&self, command: &Path) -> Result<()> {

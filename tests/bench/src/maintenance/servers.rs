@@ -34,11 +34,6 @@ pub(super) trait Servers {
         Err("these servers cannot be upgraded".into())
     }
 
-    /// Rewrites a node's log, and waits for the end.
-    fn rewrite_log(&self, _node: usize) -> Result<()> {
-        Err("these servers have no log to rewrite".into())
-    }
-
     /// Runs `redlock wait`.
     fn wait(&self, _command: &Path) -> Result<()> {
         Err("these servers have no quarantine to wait for".into())

@@ -99,6 +99,7 @@ scenarios! {
     replica_for_a_moment: native;
     full_memory;
     evicting_nodes [preflight];
+    idle_clone [aof_replay]: native;
     short_quarantine [max_ttl_lowered]: native;
     memcached_restarted [quarantine]: native;
     memcached_flushed [marker_check quarantine]: native;

@@ -42,6 +42,8 @@ fn no_arrow_runs_up_and_no_backend_knows_another() {
             assert!(["lib", "testing"].contains(&&*room), "{file}: the house has no such room");
             continue;
         };
+        // A backend applies one rule itself, because only it has the evidence.
+        let code = if room == "backend" { code.replace("crate::protocol::safety::aof::", "") } else { code };
         for used in named_after("crate::", &code) {
             let used = if HOUSE.iter().any(|(name, _)| *name == used) { used } else { "face".to_owned() };
             if used != room && !below.contains(&&*used) {

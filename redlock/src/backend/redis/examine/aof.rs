@@ -1,9 +1,10 @@
 //! Compares a server with one that `trustAof` can trust, without any I/O.
 
 use super::Readings;
-use crate::backend::redis::identity::field;
-use crate::backend::redis::log::dropped_commands;
-use crate::node::{AofSetup, SettingsAccess};
+use crate::backend::redis::aof::{dropped_commands, ignores_failed_sync};
+use crate::backend::redis::identity::{field, is_at_least, version};
+use crate::node::{AofDefect, AofSetup, FindingKind, SettingsAccess, Severity};
+use crate::protocol::safety::aof::AofVerdict;
 
 pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
     let [fsync, ..] = &readings.settings;
@@ -25,6 +26,7 @@ pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
     let has_dropped = dropped_commands(&readings.info).is_some_and(|count| count > 0);
     AofSetup {
         missing_settings,
+        defect: defect(readings),
         drops_locks: readings.may_replay.map_or(has_dropped, |may| !may),
         access: match fsync {
             Ok(_) => SettingsAccess::Readable,
@@ -34,11 +36,55 @@ pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
     }
 }
 
+pub(super) fn defect(readings: &Readings) -> Option<AofDefect> {
+    if version(&readings.info).is_some_and(ignores_failed_sync) {
+        return Some(AofDefect {
+            cause: "Redis 6.0 confirms a write although its fsync has failed",
+            remedy: "upgrade the server to Redis 6.2 or later",
+        });
+    }
+    readings.repairs_log.then_some(AofDefect {
+        cause: "it cuts a damaged end from its append only file (aof-load-corrupt-tail-max-size)",
+        remedy: "set `aof-load-corrupt-tail-max-size 0` in its configuration file",
+    })
+}
+
+/// The finding for a restarted server that gets a quarantine.
+pub(super) fn distrust(verdict: AofVerdict) -> Option<FindingKind> {
+    let cause = match verdict {
+        AofVerdict::Trusted => return None,
+        AofVerdict::NotDurable => "no client with trustAof saw it sync every write before",
+        AofVerdict::Copy => "it has the data of another server",
+        AofVerdict::IncompleteReplay => "it has not replayed its whole append only file",
+        AofVerdict::Unsigned => "its append only file has no signature, as after a rewrite",
+        AofVerdict::Outdated => "no client has signed its append only file within the last maxExpiration",
+    };
+    let what = format!("has restarted, and gets a quarantine despite trustAof: {cause}");
+    Some(FindingKind::Other { severity: Severity::Note, what, advice: None })
+}
+
+/// Whether this `redis_version` checks the default user's permissions when it replays its AOF. Redis 7.0 to 8.4
+/// does. So does Valkey, which reports 7.2.
+pub(super) fn replays_as_default_user(version: &str) -> bool {
+    is_at_least(version, (7, 0)) && !is_at_least(version, (8, 6))
+}
+
 /// Whether a user with these rules may run what the log contains. `None` if the rules allow only some commands or keys.
 pub(super) fn may_replay(commands: &str, keys: &str) -> Option<bool> {
     match (commands, keys) {
         ("+@all", "~*") => Some(true),
         ("-@all", _) | (_, "") => Some(false),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replay_needs_permissions_from_7_0_to_8_4() {
+        assert_eq!(["7.0.0", "7.2.4", "8.0.3", "8.4.2"].map(replays_as_default_user), [true; 4]);
+        assert_eq!(["6.2.20", "8.6.0", "8.10.0", "10.0.0"].map(replays_as_default_user), [false; 4]);
     }
 }

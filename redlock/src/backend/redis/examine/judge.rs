@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::{Readings, SETTINGS};
+use super::{Readings, SETTINGS, aof};
+use crate::backend::redis::aof::dropped_commands;
 use crate::backend::redis::failure::{NEEDED_REPLICAS, is_for, refusing_setting, server_error};
 use crate::backend::redis::identity::{field, version};
-use crate::backend::redis::log::dropped_commands;
 use crate::id::Readable;
 use crate::node::{FindingKind, NodeErrorKind, Persistence, Severity, is_this_machine};
 
@@ -37,6 +37,7 @@ pub(super) struct Client<'a> {
     pub(super) has_tls: bool,
     pub(super) has_password: bool,
     pub(super) has_guard: bool,
+    pub(super) trusts_aof: bool,
 }
 
 pub(super) fn eviction_policy(info: &str) -> Option<&str> {
@@ -66,7 +67,7 @@ pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind
     judgement.place();
     judgement.memory();
     judgement.writes(readings.refusal.as_deref());
-    judgement.disk(readings);
+    judgement.disk(readings, client);
     judgement.replay(readings);
     judgement.replicas(readings, client);
     judgement.connections(readings);
@@ -152,10 +153,17 @@ impl Judgement<'_> {
         }
     }
 
-    fn disk(&mut self, readings: &Readings) {
+    fn disk(&mut self, readings: &Readings, client: &Client<'_>) {
         let [fsync, save, _, _, stops] = &readings.settings;
         match (field(self.info, "aof_enabled"), fsync, save) {
-            (Some("1"), Ok(fsync), _) if fsync == "always" => self.found.push(FindingKind::Durable),
+            (Some("1"), Ok(fsync), _) if fsync == "always" => self.found.push(match aof::defect(readings) {
+                None => FindingKind::Durable,
+                Some(defect) => FindingKind::Other {
+                    severity: if client.trusts_aof { Severity::Warning } else { Severity::Note },
+                    what: format!("can lose locks in a restart: {}", defect.cause),
+                    advice: Some(defect.remedy.to_owned()),
+                },
+            }),
             (Some("1"), Ok(fsync), _) => self.forgets(Persistence::AppendOnly { fsync: fsync.clone() }),
             (Some("1"), Err(why), _) => self.unread.push((SETTINGS[0].to_owned(), why.clone())),
             (Some(_), _, Ok(save)) if save.is_empty() => self.forgets(Persistence::Nothing),

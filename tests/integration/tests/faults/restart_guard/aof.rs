@@ -1,23 +1,45 @@
 //! `trustAof`: a restart forgets nothing where every write was on disk before it was answered, on both sides of the restart.
 
 use std::fs;
+use std::sync::Arc;
 
 use futures::executor::block_on;
 use redlock::BuildError;
 use redlock::backend::redis::RedisConfig;
-use redlock::node::NodeErrorKind;
+use redlock::node::{Incarnation, NodeErrorKind};
 use redlock::testing::servers::{RedisOptions, RedisServer};
+use redlock_testkit::hostile::{Deed, HostileServer, is};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::rivals::builder_of;
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::{LONG, eventually};
 
-use super::{MARKER, MAX_TTL, eventually_forgotten, incarnation, judged, locks_on};
+use super::{MARKER, eventually_forgotten, incarnation, judged, locks_on};
 
 /// A server that writes through to disk, and may be asked whether it does.
 pub(super) fn durable(redis: RedisKind) -> RedisOptions {
     let rights = RedisConfig::new("localhost").restart_guard(true).trust_aof(true).acl_rule();
     redis.options().persistent().rights(rights)
+}
+
+/// Admits the server, and returns once the client that signed its log has disconnected.
+pub(super) fn init_and_leave(server: &RedisServer) -> Option<Incarnation> {
+    let earlier = judged(&locks_on(server, true, true));
+    await_no_client(server);
+    earlier
+}
+
+pub(super) fn await_no_client(server: &RedisServer) {
+    eventually("the client has disconnected", || {
+        !server.command(&["CLIENT", "LIST"]).unwrap().text().unwrap().contains("user=locker")
+    });
+}
+
+/// The findings that `redlock doctor --trust-aof` prints.
+pub(super) fn findings(url: String) -> String {
+    let builder = builder_of(vec![url], LONG).trust_aof(true);
+    let report = block_on(builder.preflight(&block_on(builder.look()).unwrap())).unwrap();
+    report.findings().iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
 
 fn is_noted(server: &RedisServer) -> bool {
@@ -43,7 +65,7 @@ fn both_sides_of_the_restart_must_write_through() {
         set_fsync(after);
         server.restart().unwrap();
         assert_eq!(policy(), after);
-        let is_kept = judged(&locks) == earlier;
+        let is_kept = judged(&locks_on(&server, true, false)) == earlier;
         assert_eq!(is_kept, (before, after) == ("always", "always"), "{before}, {after}");
     }
 }
@@ -66,28 +88,9 @@ fn a_server_that_stops_to_write_through_is_trusted_no_longer() {
 }
 
 on_every_redis!(
-    a_restart_with_a_log_that_was_rewritten_forgets_nothing,
     a_server_that_does_not_sync_while_it_saves_is_not_trusted,
     a_replica_that_was_promoted_is_not_trusted,
 );
-
-fn a_restart_with_a_log_that_was_rewritten_forgets_nothing(redis: RedisKind) {
-    let server = durable(redis).start().unwrap();
-    let earlier = incarnation(&locks_on(&server, true, true));
-    assert!(earlier.is_some());
-    server.command(&["BGREWRITEAOF"]).unwrap();
-    eventually("the log is rewritten", || {
-        let info = server.command(&["INFO", "persistence"]).unwrap();
-        ["aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"]
-            .iter()
-            .all(|line| info.text().unwrap().contains(line))
-    });
-    // The one who has judged it leaves what the next one needs.
-    for _ in 0..3 {
-        assert_eq!(judged(&locks_on(&server, true, false)), earlier);
-        server.restart().unwrap();
-    }
-}
 
 fn a_server_that_does_not_sync_while_it_saves_is_not_trusted(redis: RedisKind) {
     let server = durable(redis).arg("--no-appendfsync-on-rewrite", "yes").start().unwrap();
@@ -118,7 +121,7 @@ fn a_server_that_may_not_be_asked_how_it_writes_is_an_error() {
         .command(&["ACL", "SETUSER", "locker", "on", ">secret-of-the-test", "~*", "+@all", "-config"])
         .unwrap();
     let builder =
-        || builder_of(vec![format!("redis://locker:secret-of-the-test@{}", server.address())], MAX_TTL);
+        || builder_of(vec![format!("redis://locker:secret-of-the-test@{}", server.address())], LONG);
     let refused = block_on(builder().trust_aof(true).build()).unwrap_err();
     let BuildError::Misconfigured { nodes } = &refused else { panic!("{refused}") };
     assert_eq!(nodes[0].kind, NodeErrorKind::Denied);
@@ -129,4 +132,33 @@ fn a_server_that_may_not_be_asked_how_it_writes_is_an_error() {
     assert!(!text.contains("secret-of-the-test"));
     // Without trust nobody asks.
     block_on(builder().build()).unwrap();
+}
+
+/// Redis 6.0 ignores a failed fsync. A proxy imitates its version.
+#[test]
+fn redis_6_0_is_not_trusted() {
+    let server = Arc::new(durable(RedisKind::Installed).start().unwrap());
+    let (proxy, weak) = (HostileServer::before(&server), Arc::downgrade(&server));
+    proxy.behave(move |request| {
+        let info =
+            weak.upgrade().filter(|_| is(request, "INFO")).and_then(|server| server.command(&["INFO"]).ok());
+        info.map_or(Deed::Pass, |info| {
+            let info = format!("redis_version:6.0.20\r\n{}", info.text().unwrap().replace("_version:", ":"));
+            Deed::Replace(format!("${}\r\n{info}\r\n", info.len()).into_bytes())
+        })
+    });
+    let client = || builder_of(vec![proxy.url()], LONG).trust_aof(true);
+    let survives_restart = |meanwhile: &dyn Fn()| {
+        let earlier = judged(&block_on(client().init()).unwrap());
+        await_no_client(&server);
+        server.restart().unwrap();
+        meanwhile();
+        judged(&block_on(client().build()).unwrap()) == earlier
+    };
+    let found = findings(proxy.url());
+    assert!(found.contains("Redis 6.0 confirms a write although its fsync has failed"), "{found}");
+    assert!(!survives_restart(&|| ()));
+    assert!(is_noted(&server), "earlier clients would keep overwriting another flag");
+    assert!(!survives_restart(&|| proxy.be_honest()), "the upgrade reads the log of 6.0");
+    assert!(survives_restart(&|| ()));
 }

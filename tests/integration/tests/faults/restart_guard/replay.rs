@@ -2,18 +2,19 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::Locks;
-use redlock::testing::servers::RedisServer;
+use redlock::preflight::RestartEffect;
+use redlock::testing::servers::{ClockStep, RedisOptions, RedisServer};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::rivals::builder_of;
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::LONG;
 use tempfile::TempDir;
 
-use super::aof::durable;
+use super::aof::{await_no_client, durable, findings, init_and_leave};
 use super::{incarnation, judged, locks_on};
 
 /// The rule of the manual and the manifests.
@@ -28,10 +29,18 @@ struct Server {
 
 impl Server {
     fn start(kind: RedisKind) -> Self {
+        Self::start_with(durable(kind))
+    }
+
+    fn with_clock() -> Self {
+        Self::start_with(durable(RedisKind::Installed).clock_shim(redlock_testkit::clock_shim()))
+    }
+
+    fn start_with(options: RedisOptions) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let settings = directory.path().join("next.conf");
         fs::write(&settings, "").unwrap();
-        let redis = durable(kind).args(["--include", settings.to_str().unwrap()]).start().unwrap();
+        let redis = options.args(["--include", settings.to_str().unwrap()]).start().unwrap();
         Self { redis, settings, _directory: directory }
     }
 
@@ -53,12 +62,7 @@ impl Server {
     }
 }
 
-on_every_redis!(
-    lost_lock_means_quarantine,
-    start_without_log_means_quarantine,
-    running_client_keeps_signature_recent,
-    both_signatures_are_replayed,
-);
+on_every_redis!(lost_lock_means_quarantine, default_user_is_predicted, both_signatures_are_replayed,);
 
 fn warns_of_replay(locks: &Locks) -> bool {
     let report = block_on(locks.preflight());
@@ -94,30 +98,74 @@ fn lost_lock_means_quarantine(kind: RedisKind) {
     }
 }
 
-const MAX_TTL: Duration = Duration::from_secs(5);
-
-fn client(server: &Server) -> redlock::LocksBuilder {
-    builder_of(vec![server.redis.url()], MAX_TTL).trust_aof(true)
+fn default_user_is_predicted(kind: RedisKind) {
+    let server = Server::start(kind);
+    let url = format!("redis://ops:secret@{}", server.redis.address());
+    let client = || builder_of(vec![url.clone()], LONG).trust_aof(true);
+    server.restart_with("user default off\nuser ops on >secret ~* +@all");
+    let locks = block_on(client().init()).unwrap();
+    let earlier = judged(&locks);
+    let effect = block_on(locks.preflight()).restart_costs()[0].effect;
+    server.redis.restart().unwrap();
+    let is_trusted = judged(&block_on(client().build()).unwrap()) == earlier;
+    assert_eq!(effect == RestartEffect::Nothing, is_trusted, "{effect:?}");
 }
 
-fn start_without_log_means_quarantine(kind: RedisKind) {
-    let server = Server::start(kind);
-    let earlier = incarnation(&block_on(client(&server).init()).unwrap());
+#[test]
+fn start_without_log_means_quarantine() {
+    let server = Server::with_clock();
+    let earlier = init_and_leave(&server.redis);
     server.restart_with("appendonly no");
-    let holder = block_on(client(&server).build()).unwrap();
-    let guard = block_on(holder.lock("job").acquire()).unwrap();
-    drop((guard, holder));
+    judged(&locks_on(&server.redis, true, false));
+    await_no_client(&server.redis);
+    server.redis.step_clock(ClockStep::Forward(LONG)).unwrap();
     server.restart_with("");
-    assert_ne!(judged(&block_on(client(&server).build()).unwrap()), earlier);
+    assert_ne!(judged(&locks_on(&server.redis, true, false)), earlier);
 }
 
-fn running_client_keeps_signature_recent(kind: RedisKind) {
-    let server = Server::start(kind);
-    let locks = block_on(client(&server).init()).unwrap();
-    let (earlier, started) = (incarnation(&locks), Instant::now());
-    eventually("the first signature is too old", || started.elapsed() > MAX_TTL);
+/// A clone that waits for an address looks the same.
+#[test]
+fn idle_time_after_the_start_means_quarantine() {
+    let server = Server::with_clock();
+    let earlier = init_and_leave(&server.redis);
     server.restart_with("");
-    assert_eq!(judged(&block_on(client(&server).build()).unwrap()), earlier);
+    assert!(!findings(server.redis.url()).contains("despite trustAof"));
+    server.redis.step_clock(ClockStep::Forward(LONG)).unwrap();
+    let found = findings(server.redis.url());
+    assert!(found.contains("despite trustAof: no client has signed"), "{found}");
+    assert_ne!(judged(&locks_on(&server.redis, true, false)), earlier);
+}
+
+mod repaired_log_means_quarantine {
+    use super::*;
+
+    #[test]
+    fn on_redis_8_8() {
+        let server = Server::start(RedisKind::Redis8_8);
+        let earlier = init_and_leave(&server.redis);
+        let path = server.redis.directory().join("appendonlydir/appendonly.aof.1.incr.aof");
+        let before_lock = fs::read(&path).unwrap().len();
+        server.redis.command(&["SET", "redlock:job", "holder", "PX", "300000"]).unwrap();
+        server.redis.kill();
+        let mut log = fs::read(&path).unwrap();
+        log[before_lock] = b'?';
+        fs::write(&path, log).unwrap();
+
+        server.restart_with("aof-load-truncated no\naof-load-corrupt-tail-max-size 4096");
+        assert!(!server.has("redlock:job") && server.has("#redlock:aux:signature"));
+        let second = locks_on(&server.redis, true, false);
+        assert_ne!(judged(&second), earlier);
+        assert!(!matches!(block_on(second.lock("job").try_acquire()), Ok(Some(_))));
+        assert!(findings(server.redis.url()).contains("aof-load-corrupt-tail-max-size"));
+
+        let cost = block_on(second.preflight()).restart_costs()[0].clone();
+        assert!(matches!(cost.effect, RestartEffect::Quarantine { .. }), "{cost:?}");
+        drop(second);
+        server.restart_with(cost.advice.unwrap().split('`').nth(1).unwrap());
+        let earlier = init_and_leave(&server.redis);
+        server.redis.restart().unwrap();
+        assert_eq!(judged(&locks_on(&server.redis, true, false)), earlier);
+    }
 }
 
 /// Clients up to version 0.2.0 look for the `run_id` alone.
@@ -127,6 +175,7 @@ fn both_signatures_are_replayed(kind: RedisKind) {
     let process = block_on(locks.nodes()[0].clone().probe()).unwrap().instance.unwrap();
     block_on(locks.shutdown(Duration::from_secs(1)));
     drop(locks);
+    await_no_client(&server.redis);
     server.restart_with("");
     let get = |key| server.redis.command(&["GET", key]).unwrap().text().unwrap().to_owned();
     assert_eq!(get("#redlock:aux:log"), process);

@@ -1,4 +1,4 @@
-//! `trustAof`: a running client signs a rewritten log at once, so a restart after the rewrite needs no quarantine.
+//! `trustAof`: a rewrite of the log drops its signature, until a client signs again.
 
 use std::fs;
 use std::path::Path;
@@ -8,10 +8,10 @@ use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::eventually;
 
-use super::aof::durable;
-use super::{incarnation, judged, locks_on};
+use super::aof::{durable, findings, init_and_leave};
+use super::{judged, locks_on};
 
-on_every_redis!(every_rewritten_log_is_signed);
+on_every_redis!(unsigned_log_means_quarantine, new_client_signs_again);
 
 fn has_signature(path: &Path) -> bool {
     const KEY: &[u8] = b"#redlock:aux:signature";
@@ -22,46 +22,43 @@ fn has_signature(path: &Path) -> bool {
     is_log && fs::read(path).unwrap_or_default().windows(KEY.len()).any(|window| window == KEY)
 }
 
-fn is_rewriting(server: &RedisServer) -> bool {
-    !server.command(&["INFO", "persistence"]).unwrap().text().unwrap().contains("aof_rewrite_in_progress:0")
-}
-
-/// The regular signature comes every 10 s, which is too seldom for so many rewrites.
-fn sign_many_rewrites(server: &RedisServer) {
-    let mut rewrites = 0;
-    eventually("ten rewritten logs are signed", || {
-        if !is_rewriting(server) && has_signature(server.directory()) {
-            if rewrites == 10 {
-                return true;
-            }
-            server.command(&["BGREWRITEAOF"]).unwrap();
-            rewrites += 1;
-        }
-        false
+fn rewrite(server: &RedisServer) {
+    server.command(&["BGREWRITEAOF"]).unwrap();
+    eventually("the log is rewritten", || {
+        let info = server.command(&["INFO", "persistence"]).unwrap();
+        ["aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"]
+            .iter()
+            .all(|line| info.text().unwrap().contains(line))
     });
 }
 
-fn every_rewritten_log_is_signed(kind: RedisKind) {
+fn unsigned_log_means_quarantine(kind: RedisKind) {
     let server = durable(kind).start().unwrap();
-    let locks = locks_on(&server, true, true);
-    let earlier = incarnation(&locks);
-    sign_many_rewrites(&server);
+    let earlier = init_and_leave(&server);
+    rewrite(&server);
     server.restart().unwrap();
-    assert_eq!(judged(&locks_on(&server, true, false)), earlier);
+    let found = findings(server.url());
+    assert!(found.contains("has no signature"), "{found}");
+    assert_ne!(judged(&locks_on(&server, true, false)), earlier);
+}
+
+fn new_client_signs_again(kind: RedisKind) {
+    let server = durable(kind).start().unwrap();
+    let earlier = init_and_leave(&server);
+    rewrite(&server);
+    for _ in 0..3 {
+        assert_eq!(judged(&locks_on(&server, true, false)), earlier);
+        server.restart().unwrap();
+    }
 }
 
 #[test]
-fn one_client_watches_and_another_takes_over() {
+fn running_client_signs_again() {
     let server = durable(RedisKind::Installed).start().unwrap();
-    let watcher = || server.command(&["GET", "#redlock:aux:watcher"]).unwrap().text().map(str::to_owned);
-    let first = locks_on(&server, true, true);
-    eventually("a client watches", || watcher().is_some());
-    let earlier = watcher();
-    let _others = [(); 3].map(|()| locks_on(&server, true, false));
-    eventually("only one client polls", || {
-        server.command(&["CLIENT", "LIST"]).unwrap().text().unwrap().matches("cmd=info").count() == 1
-    });
-    drop(first);
-    eventually("another client watches", || watcher().is_some_and(|now| Some(now) != earlier));
-    sign_many_rewrites(&server);
+    let locks = locks_on(&server, true, true);
+    let earlier = judged(&locks);
+    rewrite(&server);
+    eventually("the new log is signed", || has_signature(server.directory()));
+    server.restart().unwrap();
+    assert_eq!(judged(&locks_on(&server, true, false)), earlier);
 }

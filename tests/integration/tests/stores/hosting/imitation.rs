@@ -44,8 +44,7 @@ pub(super) const REDIS: Service = Service {
     is_recorded: false,
 };
 
-pub(super) const REDIS_6_0: Service =
-    Service { info: &[("redis_version", "6.0.16"), ("total_forks", "")], is_6_0: true, ..REDIS };
+pub(super) const REDIS_6_0: Service = Service { info: &[("redis_version", "6.0.16")], is_6_0: true, ..REDIS };
 
 enum Backing {
     Single(Box<RedisServer>),

@@ -35,6 +35,7 @@ fn readings(info: String) -> Readings {
         info,
         settings,
         loads_truncated_log: false,
+        repairs_log: false,
         refusal: None,
         missing: Ok(Vec::new()),
         must_poll: false,
@@ -43,8 +44,14 @@ fn readings(info: String) -> Readings {
     }
 }
 
-const HERE: Client<'_> =
-    Client { user: "default", host: "127.0.0.1", has_tls: false, has_password: false, has_guard: true };
+const HERE: Client<'_> = Client {
+    user: "default",
+    host: "127.0.0.1",
+    has_tls: false,
+    has_password: false,
+    has_guard: true,
+    trusts_aof: false,
+};
 
 fn bad(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind> {
     let mut kinds = judge(readings, client);
@@ -76,6 +83,7 @@ fn an_empty_info_is_unknown_and_nothing_else_is_made_of_it() {
         info: String::new(),
         settings: [(); 5].map(|()| Err(denied())),
         loads_truncated_log: false,
+        repairs_log: false,
         refusal: None,
         missing: Err(Unread::new("ERR unknown subcommand")),
         must_poll: false,
@@ -242,7 +250,7 @@ proptest! {
         let info = lines.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect();
         let read: Vec<_> = settings.iter().map(|value| value.clone().ok_or_else(denied)).collect();
         let may = missing.clone().ok_or_else(denied);
-        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_log: false, refusal: None, missing: may, must_poll: false, open: None, may_replay: None };
+        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_log: false, repairs_log: false, refusal: None, missing: may, must_poll: false, open: None, may_replay: None };
         let kinds = judge(&readings, &HERE);
         let has = |wanted: fn(&FindingKind) -> bool| kinds.iter().any(wanted);
         let is_always = settings[0].as_deref() == Some("always");

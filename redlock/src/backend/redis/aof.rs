@@ -1,0 +1,145 @@
+//! Signs a server's append only file (AOF), and collects the evidence for [`judge_aof`].
+//!
+//! The signature is a key that is written to the AOF alone. Replicas never get it, and it is deleted from memory at
+//! once, so no snapshot has it. A replay brings it into memory, until a client signs again.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{join4, pending};
+
+use super::connection::Connection;
+use super::failure::not_redis;
+use super::identity::{Server, field, is_at_least};
+use super::link::Core;
+use super::loading::load;
+use super::marker::Marker;
+use super::{keys, reply, roster};
+use crate::backend::common::failure::Failure;
+use crate::backend::common::marker_text::Text;
+use crate::backend::common::task::sleep;
+use crate::id::Roster;
+use crate::protocol::safety::aof::{AofEvidence, AofMode, AofSignature, AofVerdict, judge_aof};
+
+const MIN_SIGN_INTERVAL: Duration = Duration::from_millis(250);
+const MAX_SIGN_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The number of bytes that a server may cut from a damaged AOF. Redis 7 and Valkey lack this setting.
+pub(super) const REPAIR_LIMIT: &str = "aof-load-corrupt-tail-max-size";
+
+/// Whether this version confirms a write although its fsync has failed. Later ones exit.
+pub(super) fn ignores_failed_sync(version: &str) -> bool {
+    !is_at_least(version, (6, 2))
+}
+
+/// Reads the server's persistence settings.
+pub(super) async fn read_mode(connection: &Arc<Connection>, server: &Server) -> Result<AofMode, Failure> {
+    let get = |name: &'static str| async move {
+        let frame = connection.command("CONFIG", vec!["GET".into(), name.into()]).await;
+        frame.map_err(|failure| failure.about("trustAof needs to read the server's settings with CONFIG GET"))
+    };
+    let (has_aof, fsync, pauses, repair_limit) =
+        join4(get("appendonly"), get("appendfsync"), get("no-appendfsync-on-rewrite"), get(REPAIR_LIMIT))
+            .await;
+    let is_synced = reply::second(&has_aof?) == Some("yes")
+        && reply::second(&fsync?) == Some("always")
+        // With `yes` nothing is synced while the server writes a snapshot or rewrites its AOF.
+        && reply::second(&pauses?) == Some("no");
+    if !is_synced {
+        return Ok(AofMode::Unsynced);
+    }
+    if ignores_failed_sync(&server.version) {
+        return Ok(AofMode::IgnoresFailedSync);
+    }
+    Ok(match reply::texts(&repair_limit?).as_deref() {
+        Some([] | [_, "0"]) => AofMode::Durable,
+        _ => AofMode::RepairsItself,
+    })
+}
+
+/// Names this process and its time in its AOF, if it is durable and has a valid marker.
+///
+/// Both keys are written in one transaction, like a lock and its counter. So a replay that drops locks drops the
+/// signature too. A failure is ignored: without a signature, the next restart only costs a quarantine.
+pub(super) async fn sign(connection: &Arc<Connection>, server: &Server, marker: &Marker, mode: AofMode) {
+    if mode != AofMode::Durable || marker.marker().is_none() {
+        return;
+    }
+    let script = format!("-- redlock {}\n{}", server.run_id, include_str!("sign.lua"));
+    if let Ok(hash) = load(connection, server.bind(script)).await {
+        let keys = [keys::LOG.into(), keys::SIGNATURE.into()];
+        let arguments =
+            [hash.into(), 2.into()].into_iter().chain(keys).chain([server.run_id.as_str().into()]);
+        let _ = connection.command("EVALSHA", arguments.collect()).await;
+    }
+}
+
+/// Repeats the signature, because it gets too old, and because a rewrite of the AOF drops it.
+pub(super) async fn keep_signed(core: &Core) -> Infallible {
+    if !core.config.trust_aof {
+        return pending().await;
+    }
+    let session = || core.state.now().session().cloned();
+    loop {
+        let max_ttl = session().and_then(|session| Some(session.marker.marker()?.charter.max_ttl));
+        let interval = max_ttl.unwrap_or_default() / 4;
+        sleep(&*core.env, interval.clamp(MIN_SIGN_INTERVAL, MAX_SIGN_INTERVAL)).await;
+        if let Some(session) = session() {
+            sign(&session.connection, &session.server, &session.marker, session.aof).await;
+        }
+    }
+}
+
+/// Judges a server that has the marker of an earlier process. Writes nothing.
+pub(super) async fn judge_restart(
+    core: &Core,
+    connection: &Arc<Connection>,
+    server: &Server,
+    earlier: &Text,
+    mode: AofMode,
+) -> Result<AofVerdict, Failure> {
+    let (roster, signature, stats, time) = join4(
+        roster::read(connection),
+        connection.command("GET", vec![keys::SIGNATURE.into()]),
+        connection.command("INFO", vec!["stats".into()]),
+        connection.command("TIME", vec![]),
+    )
+    .await;
+    let (signature, charter) = (signature?, earlier.marker.charter);
+    let roster = roster?.and_then(|text| Roster::parse(&text)).filter(|roster| roster.fleet == charter.fleet);
+    let evidence = AofEvidence {
+        earlier_process: &earlier.process,
+        was_synced: earlier.durable,
+        max_ttl: charter.max_ttl,
+        mode,
+        was_promoted: server.was_promoted,
+        is_outside_roster: roster.is_some_and(|roster| roster.excludes(&core.config.address())),
+        dropped_commands: reply::text(&stats?).and_then(dropped_commands),
+        signature: reply::text(&signature).and_then(parse_signature),
+        now: reply::time(&time?).ok_or_else(|| not_redis("its reply to TIME is malformed"))?,
+    };
+    Ok(judge_aof(&evidence, &core.protections))
+}
+
+/// The number of commands that failed while the server read its AOF. Some versions check the permissions of
+/// the default user then, and drop every transaction that it may not run.
+pub(super) fn dropped_commands(info: &str) -> Option<u64> {
+    field(info, "unexpected_error_replies")?.parse().ok()
+}
+
+fn parse_signature(text: &str) -> Option<AofSignature<'_>> {
+    let (process, signed_at) = text.split_once(' ')?;
+    Some(AofSignature { process, signed_at: signed_at.parse().ok()? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signature_needs_a_process_and_a_time() {
+        assert_eq!(parse_signature("a1 95"), Some(AofSignature { process: "a1", signed_at: 95 }));
+        assert_eq!(["a1", "a1 ", "a1 -1", ""].map(parse_signature), [None; 4]);
+    }
+}

@@ -1,0 +1,153 @@
+//! `trustAof`: decides whether a restarted Redis keeps its marker, and so skips its quarantine.
+//!
+//! That is safe if the server has every lock that was granted at its address. Clients sign the append only file
+//! (AOF) of a [durable](AofMode::Durable) process with its id and its time. No replica or snapshot gets the
+//! signature. So a server that has it has read the AOF of that process.
+//!
+//! Another process can have served at the address since then. It had a quarantine of `max_ttl` first, which began
+//! after the signature. So it has granted nothing while the signature is younger than that. The age counts until
+//! the verdict: a copy of a server can run for days before the address leads to it.
+//!
+//! Three cases pass, and are duties of the operator:
+//! * The AOF was cut, repaired or copied, and its last signature is recent.
+//! * Another process served without the AOF, for less than `max_ttl`.
+//! * A replica copied a restarted master before a client removed the signature from its memory.
+#![cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis has an AOF"))]
+
+use std::time::Duration;
+
+use crate::protections::Protections;
+
+/// The way in which a process writes and reads its AOF.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AofMode {
+    /// The process may reply before it syncs a write, or its settings were not read.
+    Unsynced,
+    /// The process syncs each write, but also replies if that has failed.
+    IgnoresFailedSync,
+    /// The process syncs each write, but drops a damaged end of the AOF when it starts.
+    RepairsItself,
+    /// Each confirmed write is on disk.
+    Durable,
+}
+
+impl AofMode {
+    /// The flag in the marker. It must mean the same in all versions, or their clients would keep overwriting it.
+    pub(crate) fn is_synced(self) -> bool {
+        self != Self::Unsynced
+    }
+}
+
+/// The last signature in an AOF.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct AofSignature<'a> {
+    /// The id of the process that wrote the AOF.
+    pub(crate) process: &'a str,
+    /// The server's time, in microseconds.
+    pub(crate) signed_at: u64,
+}
+
+/// The evidence about a server whose marker names an earlier process.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AofEvidence<'a> {
+    /// The process that the marker names.
+    pub(crate) earlier_process: &'a str,
+    /// Whether that process synced each write, according to the marker.
+    pub(crate) was_synced: bool,
+    /// The marker's `maxExpiration`.
+    pub(crate) max_ttl: Duration,
+    /// The mode of the present process.
+    pub(crate) mode: AofMode,
+    /// Whether the present process has been a replica.
+    pub(crate) was_promoted: bool,
+    /// Whether the server's roster lacks the address at which it was reached.
+    pub(crate) is_outside_roster: bool,
+    /// The number of commands that failed in the replay, if the server reports it.
+    pub(crate) dropped_commands: Option<u64>,
+    /// The signature that the replay left in memory.
+    pub(crate) signature: Option<AofSignature<'a>>,
+    /// The server's present time, in microseconds.
+    pub(crate) now: u64,
+}
+
+/// The verdict on a restarted server. Each one except `Trusted` is a cause of a quarantine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AofVerdict {
+    /// The server has all its locks, and keeps its marker.
+    Trusted,
+    /// The earlier process or the present one is not durable.
+    NotDurable,
+    /// The server has the data of a member that may still run.
+    Copy,
+    /// The replay dropped commands, or may have.
+    IncompleteReplay,
+    /// The earlier process left no signature. A rewrite of the AOF drops it too.
+    Unsigned,
+    /// The signature is `max_ttl` old or older, or its time has not come yet.
+    Outdated,
+}
+
+/// Judges a restarted server.
+pub(crate) fn judge_aof(evidence: &AofEvidence<'_>, protections: &Protections) -> AofVerdict {
+    if !evidence.was_synced || evidence.mode != AofMode::Durable {
+        return AofVerdict::NotDurable;
+    }
+    if evidence.was_promoted || (evidence.is_outside_roster && protections.roster()) {
+        return AofVerdict::Copy;
+    }
+    if !protections.aof_replay() {
+        return AofVerdict::Trusted;
+    }
+    if evidence.dropped_commands != Some(0) {
+        return AofVerdict::IncompleteReplay;
+    }
+    let Some(signature) = evidence.signature.filter(|found| found.process == evidence.earlier_process) else {
+        return AofVerdict::Unsigned;
+    };
+    match evidence.now.checked_sub(signature.signed_at).map(Duration::from_micros) {
+        Some(age) if age < evidence.max_ttl => AofVerdict::Trusted,
+        _ => AofVerdict::Outdated,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const COMPLETE: AofEvidence<'_> = AofEvidence {
+        earlier_process: "a1",
+        was_synced: true,
+        max_ttl: Duration::from_secs(30),
+        mode: AofMode::Durable,
+        was_promoted: false,
+        is_outside_roster: false,
+        dropped_commands: Some(0),
+        signature: Some(AofSignature { process: "a1", signed_at: 100_000_000 }),
+        now: 101_000_000,
+    };
+
+    #[test]
+    fn signature_counts_for_max_ttl() {
+        let at = |now| judge_aof(&AofEvidence { now, ..COMPLETE }, &Protections::default());
+        assert_eq!([100_000_000, 129_999_999].map(at), [AofVerdict::Trusted; 2]);
+        assert_eq!([0, 99_999_999, 130_000_000, u64::MAX].map(at), [AofVerdict::Outdated; 4]);
+    }
+
+    #[test]
+    fn each_doubt_means_quarantine() {
+        for (evidence, verdict) in [
+            (AofEvidence { was_synced: false, ..COMPLETE }, AofVerdict::NotDurable),
+            (AofEvidence { mode: AofMode::Unsynced, ..COMPLETE }, AofVerdict::NotDurable),
+            (AofEvidence { mode: AofMode::IgnoresFailedSync, ..COMPLETE }, AofVerdict::NotDurable),
+            (AofEvidence { mode: AofMode::RepairsItself, ..COMPLETE }, AofVerdict::NotDurable),
+            (AofEvidence { was_promoted: true, ..COMPLETE }, AofVerdict::Copy),
+            (AofEvidence { is_outside_roster: true, ..COMPLETE }, AofVerdict::Copy),
+            (AofEvidence { dropped_commands: Some(1), ..COMPLETE }, AofVerdict::IncompleteReplay),
+            (AofEvidence { dropped_commands: None, ..COMPLETE }, AofVerdict::IncompleteReplay),
+            (AofEvidence { signature: None, ..COMPLETE }, AofVerdict::Unsigned),
+            (AofEvidence { earlier_process: "b2", ..COMPLETE }, AofVerdict::Unsigned),
+        ] {
+            assert_eq!(judge_aof(&evidence, &Protections::default()), verdict, "{evidence:?}");
+        }
+    }
+}
