@@ -101,7 +101,7 @@ async fn examine(builder: &LocksBuilder) -> Result<(Report, Readiness), CliError
             .iter()
             .any(|found| found.node == *node && matches!(found.kind, FindingKind::Unusable { .. }))
     };
-    let mut findings = memory::findings(&nodes, readiness.is_new());
+    let mut findings = memory::findings(&nodes);
     findings.retain(|finding| finding.severity() == Severity::Good || !is_unusable(&finding.node));
     findings.extend(readiness.obstacles.iter().filter_map(|obstacle| lost_vote(obstacle, &report)));
     findings.into_iter().for_each(|finding| report.add(finding));

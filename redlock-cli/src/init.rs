@@ -4,22 +4,31 @@ mod traces;
 
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use redlock::node::{Durability, MemoryStatus, Node, NodeError};
+use redlock::LocksBuilder;
+use redlock::node::{Durability, MemoryStatus, Node, NodeError, Stage};
+use redlock::preflight::FindingKind;
 
+use crate::duration::whole_seconds;
 use crate::exit::{self, CliError};
 use crate::nodes::{confirm, listing};
 use crate::output;
-use crate::source::Source;
+use crate::source::{DEFAULT_MAX_TTL, Source};
+use traces::Traces;
+
+/// The pause between two searches for held locks.
+const PAUSE: Duration = Duration::from_millis(500);
 
 /// Let new nodes grant locks at once: you confirm that nobody holds one
 ///
 /// A restarted or flushed node may have forgotten locks. So it grants nothing until the longest TTL (maxExpiration) has passed. New servers
-/// wait too, once. This command ends the wait. Use it on new servers, or while all clients are stopped. It is also the way to change
-/// maxExpiration or the list of nodes while all clients are stopped.
+/// wait too, once. This command ends the wait. Use it in development, and to change maxExpiration or the list of nodes while all clients
+/// are stopped. In production and in deploy scripts, use `redlock wait`: it admits new and restarted nodes safely.
 ///
-/// If somebody does hold a lock, a second client can get it. The command shows the markers, locks and holders that it finds, but it
-/// cannot see locks of other prefixes, or those that restarted nodes have forgotten. So do not use it to shorten an outage while clients run.
+/// The command changes nothing beside a lock that it can see. It waits up to maxExpiration for such locks to end, and then fails.
+/// It cannot see locks that all nodes have forgotten, those of other prefixes, or any on memcached or without the Redis permission +scan.
+/// A second client can get such a lock.
 ///
 /// Nodes that are already admitted with the same settings stay unchanged, so the command can be repeated.
 /// Unless a maxExpiration is given, it keeps a stored one above 30 s. Directories, etcd and ZooKeeper need no init.
@@ -32,7 +41,7 @@ Examples:
   redlock init --nodes redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3
   redlock init --config etc/etc.toml --yes
 
-Exit codes: 0 all nodes are admitted, 1 not confirmed, 64 usage (also: no terminal and no --yes), 69 not every node \
+Exit codes: 0 all nodes are admitted, 1 not confirmed or a lock is held, 64 usage (also: no terminal and no --yes), 69 not every node \
 reached, 78 the configuration is wrong or missing")]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -40,6 +49,9 @@ pub(crate) struct Args {
     /// Confirm that no client holds a lock, instead of being asked
     #[arg(long)]
     yes: bool,
+    /// Change the nodes although they show a held lock, which can then get a second holder
+    #[arg(long)]
+    force: bool,
 }
 
 /// Shows the nodes, asks, and admits them.
@@ -55,15 +67,74 @@ impl Args {
         check_reached(&nodes).await?;
         output::line("To be admitted at once, as one fleet:");
         listing::print(&nodes);
-        traces::report(&builder, &nodes).await?;
+        Traces::find(&builder, &nodes).await?.report(&nodes).await;
         let refused = "give --yes if no client holds a lock on these nodes";
         confirm(self.yes, "No client holds a lock on these nodes?", refused)?;
+        if !self.force && await_holders(&builder, &nodes).await? == Fleet::InUse {
+            output::line("Admitted already, so nothing was changed.");
+            return Ok(ExitCode::SUCCESS);
+        }
         drop(nodes);
         let locks = builder.init().await?;
         output::line("Admitted:");
         listing::print(locks.nodes());
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// The states in which the command succeeds.
+#[derive(PartialEq)]
+enum Fleet {
+    /// No node shows a lock.
+    Idle,
+    /// Locks may be held, and no node needs a change.
+    InUse,
+}
+
+/// Waits while the nodes need a change and show a lock. Fails if the lock outlasts the longest TTL.
+async fn await_holders(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> Result<Fleet, CliError> {
+    let stored = nodes.iter().filter_map(|node| match node.standing() {
+        MemoryStatus::Marked(marker) => Some(marker.charter.max_ttl),
+        MemoryStatus::Unmarked(earlier) => Some(earlier?.max_ttl),
+        _ => None,
+    });
+    let max_ttl = stored.max().unwrap_or(DEFAULT_MAX_TTL);
+    let mut waiting_since: Option<Instant> = None;
+    loop {
+        let is_last_search = waiting_since.is_some_and(|since| since.elapsed() > max_ttl);
+        let traces = Traces::find(builder, nodes).await?;
+        let (obstacle, error): (_, fn(String) -> CliError) = match (traces.held(), traces.missing_reply()) {
+            (Some(held), _) => (held, CliError::Other),
+            (None, Some(error)) => (format!("locks may be held: {error}"), CliError::Unavailable),
+            (None, None) => return Ok(Fleet::Idle),
+        };
+        if are_admitted(builder, nodes).await? {
+            return Ok(Fleet::InUse);
+        }
+        if is_last_search {
+            return Err(error(format!(
+                "nothing was changed: {obstacle}. `redlock wait` admits new and restarted nodes while clients run. \
+                 To change a setting, stop all clients first. --force goes on, at the risk of a second holder"
+            )));
+        }
+        if waiting_since.is_none() {
+            exit::say(format_args!("waiting up to {} s: {obstacle}", whole_seconds(max_ttl)));
+            waiting_since = Some(Instant::now());
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// Whether every node is admitted, and votes for a client with these settings.
+async fn are_admitted(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> Result<bool, CliError> {
+    let report = builder.preflight(nodes).await?;
+    let is_admitted = |node: &Arc<dyn Node>| match node.standing() {
+        MemoryStatus::Marked(marker) => marker.floor.is_some() && marker.charter.stage == Stage::Settled,
+        status => status == MemoryStatus::Unguarded,
+    };
+    Ok(nodes.iter().all(is_admitted)
+        && report.readiness().start_error.is_none()
+        && !report.findings().iter().any(|found| matches!(found.kind, FindingKind::Unusable { .. })))
 }
 
 /// An error if no node keeps a marker of its memory.

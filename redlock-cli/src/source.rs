@@ -14,6 +14,9 @@ use crate::duration;
 use crate::exit::{self, CliError};
 use crate::supervise::Margins;
 
+/// The library's default `maxExpiration`.
+pub(crate) const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
+
 /// The variable with the password of nodes whose URL has none.
 pub(crate) const PASSWORD: &str = "REDLOCK_PASSWORD";
 
@@ -185,7 +188,6 @@ impl LockSource {
     /// Allows locks that others are kept out of for this time at least. Local locks have no other clients to agree with on
     /// the longest TTL.
     pub(crate) fn keeping_out(&self, builder: LocksBuilder, time: Duration) -> LocksBuilder {
-        const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
         let longest = self.ttl.unwrap_or_default().max(time);
         if self.local && longest > DEFAULT_MAX_TTL { builder.max_ttl(longest) } else { builder }
     }

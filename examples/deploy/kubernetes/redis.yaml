@@ -5,10 +5,10 @@
 # First change the passwords, here and in secret.yaml, and the image in reports.yaml and kubectl-redlock. Then run this once:
 #   kubectl apply -f secret.yaml -f redis.yaml
 #   kubectl rollout status statefulset/redlock-redis
-#   ./kubectl-redlock init --yes
+#   ./kubectl-redlock wait
 #   ./kubectl-redlock doctor --fail-on error
 #   kubectl apply -f reports.yaml
-# `init` saves the first client a wait of maxExpiration. Never run it while a client holds a lock.
+# `wait` takes maxExpiration (30 s) on new servers. It is safe at any time, so a deploy script can repeat it.
 #
 # Clients trust the volumes. Never repair, copy or restore one, and never switch the append only file off: a lock could get two
 # holders. Delete a damaged volume instead. docs/operations.md has all duties, under "Persistence".

@@ -63,7 +63,7 @@ pub(super) fn summary(
         }
         _ if !readiness.is_ready() && !readiness.is_new() => (Tone::Bad, readiness::sentence(readiness)),
         Severity::Warning if readiness.is_new() => {
-            (Tone::Warning, "Ready for `redlock init`; see the warnings.".to_owned())
+            (Tone::Warning, "Ready for `redlock wait`; see the warnings.".to_owned())
         }
         _ if attempt.and_then(Attempt::error).is_some() => {
             (Tone::Bad, "The nodes look ready, but the trial lock has failed.".to_owned())

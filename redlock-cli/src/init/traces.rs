@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock::node::{MemoryStatus, Node};
+use redlock::node::{MemoryStatus, Node, NodeError};
 use redlock::{Holder, LockName, LocksBuilder};
 
 use crate::exit::{self, CliError};
@@ -16,44 +16,61 @@ const MAX_NAMED: usize = 10;
 /// The time that a node gets to describe a holder.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Shows the locks that any node knows with their holders, and warns of the locks that nodes may have forgotten.
-pub(super) async fn report(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
-    let mut held = BTreeMap::new();
-    let mut unlisted = Vec::new();
-    for (node, list) in nodes.iter().zip(builder.held_locks(nodes).await?) {
-        match list {
-            Ok(names) => held.extend(names.into_iter().map(|name| (name, node))),
-            Err(_) if node.standing() == MemoryStatus::Unmarked(None) => {}
-            Err(error) => unlisted.push(error.node),
-        }
-    }
-    if !unlisted.is_empty() {
-        let nodes = unlisted.join(", ");
-        output::line(format_args!("Locks could not be listed on {nodes}; some may be held there."));
-    }
-    output::line(
-        "Only locks with the prefix of this configuration were looked for; init affects all prefixes.",
-    );
-    warn_of_holders(&held).await;
-    warn_of_forgotten_locks(nodes, !held.is_empty());
-    Ok(())
+/// The locks that any node shows.
+pub(super) struct Traces<'a> {
+    /// Each with one node that has it.
+    held: BTreeMap<LockName, &'a Arc<dyn Node>>,
+    /// The errors of used nodes that have not listed their locks.
+    unlisted: Vec<NodeError>,
 }
 
-async fn warn_of_holders(held: &BTreeMap<LockName, &Arc<dyn Node>>) {
-    let names = held.keys().take(MAX_NAMED).map(readable_name).collect::<Vec<_>>().join(", ");
-    let found = match held.len() {
-        0 => return,
-        1 => format!("the lock {names} is held"),
-        count @ 2..=MAX_NAMED => format!("{count} locks are held: {names}"),
-        count => format!("{count} locks are held, among them {names}"),
-    };
-    output::line("Held now:");
-    for (name, node) in held.iter().take(MAX_NAMED) {
-        output::line(format_args!("  {}  {}", readable_name(name), holder(node, name).await));
+impl<'a> Traces<'a> {
+    pub(super) async fn find(builder: &LocksBuilder, nodes: &'a [Arc<dyn Node>]) -> Result<Self, CliError> {
+        let mut traces = Self { held: BTreeMap::new(), unlisted: Vec::new() };
+        for (node, list) in nodes.iter().zip(builder.held_locks(nodes).await?) {
+            match list {
+                Ok(names) => traces.held.extend(names.into_iter().map(|name| (name, node))),
+                Err(_) if node.standing() == MemoryStatus::Unmarked(None) => {}
+                Err(error) => traces.unlisted.push(error),
+            }
+        }
+        Ok(traces)
     }
-    exit::say(format_args!(
-        "warning: {found}. If init changes a node, holders may lose their locks, or share them with other clients"
-    ));
+
+    /// A sentence that names the held locks, if there are any.
+    pub(super) fn held(&self) -> Option<String> {
+        let names = self.held.keys().take(MAX_NAMED).map(readable_name).collect::<Vec<_>>().join(", ");
+        match self.held.len() {
+            0 => None,
+            1 => Some(format!("the lock {names} is held")),
+            count @ 2..=MAX_NAMED => Some(format!("{count} locks are held: {names}")),
+            count => Some(format!("{count} locks are held, among them {names}")),
+        }
+    }
+
+    /// The error of a node that can list its locks, but has not replied.
+    pub(super) fn missing_reply(&self) -> Option<&NodeError> {
+        self.unlisted.iter().find(|error| error.kind.is_transient())
+    }
+
+    /// Shows the locks with their holders, and warns of the locks that nodes may have forgotten.
+    pub(super) async fn report(&self, nodes: &[Arc<dyn Node>]) {
+        if !self.unlisted.is_empty() {
+            let nodes = self.unlisted.iter().map(|error| &*error.node).collect::<Vec<_>>().join(", ");
+            output::line(format_args!("Locks could not be listed on {nodes}; some may be held there."));
+        }
+        output::line(
+            "Only locks with the prefix of this configuration were looked for; init affects all prefixes.",
+        );
+        if let Some(held) = self.held() {
+            output::line("Held now:");
+            for (name, node) in self.held.iter().take(MAX_NAMED) {
+                output::line(format_args!("  {}  {}", readable_name(name), holder(node, name).await));
+            }
+            exit::say(format_args!("warning: {held}. Meanwhile init changes a node only with --force"));
+        }
+        warn_of_forgotten_locks(nodes, !self.held.is_empty());
+    }
 }
 
 /// The holder according to one node. A quorum may have forgotten it.
@@ -83,7 +100,7 @@ fn warn_of_forgotten_locks(nodes: &[Arc<dyn Node>], has_holders: bool) {
     if has_holders || nodes.iter().any(has_marker) {
         exit::say(format_args!(
             "warning: clients have used these nodes, and {} may have forgotten locks that are still held. init cannot \
-             see those locks, and lets a second client take them. Stop all clients first, or let the quarantine end",
+             see those locks, and lets a second client take them. Stop all clients first, or use `redlock wait` instead",
             waiting.join(", ")
         ));
     } else {

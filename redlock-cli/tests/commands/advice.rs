@@ -36,7 +36,7 @@ fn delete_markers(fleet: &RedisFleet) {
 fn new_nodes_get_the_advice_and_it_works() {
     let fleet = RedisFleet::start(3).unwrap();
     finish(on(&fleet, &["status"])).prints(INIT);
-    finish(on(&fleet, &["doctor"])).prints(INIT);
+    finish(on(&fleet, &["doctor"])).prints("run `redlock wait`");
     finish(on(&fleet, &["run", "-n", "a", "true"])).exits(69).reports(INIT);
     finish(on(&fleet, &["init", "--yes"])).exits(0);
     finish(on(&fleet, &["run", "-w", "20", "a", "true"])).exits(0);

@@ -53,7 +53,7 @@ impl Fleet {
 #[test]
 fn new_servers_that_are_set_up_well_are_good_and_nothing_is_written_on_them() {
     let fleet = Fleet::new(3);
-    let ran = fleet.examine(&[]).exits(0).prints("redlock init");
+    let ran = fleet.examine(&[]).exits(0).prints("redlock wait");
     assert!(ran.stdout.starts_with("preflight of 3 nodes, 2 must grant: all good\n"), "{ran}");
     assert!(ran.stdout.ends_with("\nAll checks passed.\n"), "{ran}");
     assert!(fleet.servers.all_keys().unwrap().iter().all(Vec::is_empty));

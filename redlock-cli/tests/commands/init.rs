@@ -1,6 +1,6 @@
 //! `redlock init` on real servers.
 
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use redlock::testing::servers::RedisFleet;
@@ -157,17 +157,6 @@ fn a_longer_max_ttl_is_kept_unless_another_is_given() {
 }
 
 #[test]
-fn a_lock_that_only_one_node_remembers_is_named() {
-    let fleet = RedisFleet::start(3).unwrap();
-    init(&fleet).exits(0);
-    fleet.server(2).command(&["SET", "redlock:nightly", "somebody", "PX", "600000"]).unwrap();
-    let mut command = redlock(["init", "--yes"]);
-    finish(command.env("REDLOCK_NODES", fleet.admin_urls().join(",")))
-        .exits(0)
-        .reports("the lock nightly is held");
-}
-
-#[test]
 fn a_directory_needs_no_init() {
     finish(Sandbox::new().redlock("init", &["--yes"])).exits(78).reports("a directory needs no init");
 }
@@ -196,4 +185,64 @@ fn a_longer_list_of_nodes_is_refused_with_the_cure() {
 fn run_reports_a_wait_for_a_quarantine_without_a_terminal() {
     let fleet = RedisFleet::start(1).unwrap();
     finish(on(&fleet, &["run", "--max-ttl", "8", "a", "true"])).exits(0).reports("is in quarantine");
+}
+
+/// A fleet with this `maxExpiration`, of which only the last node shows a lock.
+fn fleet_with_lock(max_ttl: &str) -> RedisFleet {
+    let fleet = RedisFleet::start(3).unwrap();
+    finish(listing_init(&fleet, &["--max-ttl", max_ttl])).exits(0);
+    fleet.server(2).command(&["SET", "redlock:nightly", "somebody", "PX", "600000"]).unwrap();
+    fleet
+}
+
+/// `init --yes` as a user who may list keys.
+fn listing_init(fleet: &RedisFleet, options: &[&str]) -> Command {
+    let mut command = redlock(["init", "--yes"]);
+    command.args(options).env("REDLOCK_NODES", fleet.admin_urls().join(","));
+    command
+}
+
+fn markers(fleet: &RedisFleet) -> Vec<Option<String>> {
+    let replies = fleet.iter().map(|server| server.command(&["GET", "#redlock:marker"]).unwrap());
+    replies.map(|reply| reply.text().map(str::to_owned)).collect()
+}
+
+#[test]
+fn healthy_busy_fleet_is_a_success() {
+    let fleet = fleet_with_lock("30");
+    let ran = finish(listing_init(&fleet, &[])).exits(0);
+    ran.reports("the lock nightly is held").prints("nothing was changed");
+}
+
+#[test]
+fn restarted_nodes_stay_out_beside_a_lock_unless_forced() {
+    let fleet = fleet_with_lock("3");
+    fleet.iter().take(2).for_each(|server| server.restart().unwrap());
+    let before = markers(&fleet);
+    let ran =
+        finish(listing_init(&fleet, &[])).exits(1).reports("nothing was changed: the lock nightly is held");
+    ran.reports("`redlock wait`").reports("--force");
+    assert_eq!(markers(&fleet), before);
+    finish(listing_init(&fleet, &["--force"])).exits(0);
+    assert!(is_usable(&fleet));
+}
+
+#[test]
+fn settings_do_not_change_beside_a_lock() {
+    let fleet = fleet_with_lock("3");
+    let before = markers(&fleet);
+    let changes = [["--max-ttl", "60"], ["--node-set", "1"], ["--node-set", "7"]];
+    for running in changes.map(|options| start(&mut listing_init(&fleet, &options))) {
+        running.finish().exits(1).reports("the lock nightly is held");
+    }
+    assert_eq!(markers(&fleet), before);
+}
+
+#[test]
+fn change_follows_the_end_of_the_last_lock() {
+    let fleet = fleet_with_lock("300");
+    let running = redlock_testkit::child::Process::start(listing_init(&fleet, &["--max-ttl", "30"]));
+    running.wait_for_stderr("waiting up to 300 s");
+    fleet.server(2).command(&["DEL", "redlock:nightly"]).unwrap();
+    running.finish().exits(0).prints("maxExpiration 30s");
 }

@@ -146,6 +146,7 @@ pub(crate) fn runbook_works_in_containers() {
         ("doctor --try --fail-on error".to_owned(), 0, "Locks work"),
         ("status reports".to_owned(), 0, first.as_str()),
         ("observe --once reports".to_owned(), 0, first.as_str()),
+        ("init --yes".to_owned(), 0, "nothing was changed"),
         ("list".to_owned(), 0, "reports"),
         (format!("run --once-per 1h -w {PATIENCE} nightly -- {JOB}"), 0, "redlock "),
         ("reset nightly".to_owned(), 0, ""),
@@ -163,9 +164,9 @@ pub(crate) fn runbook_works_in_containers() {
         assert!(!refusals.lines().any(|line| ["command", "key"].contains(&line)), "{refusals}");
     }
 
-    // Setting up has run `init` and `elect`, and the test of restarts runs `leading`.
+    // Setting up has run `elect`, and the test of restarts runs `leading`.
     let run: Vec<&str> =
-        commands.iter().map(|(command, ..)| command.as_str()).chain(["init", "elect", "leading"]).collect();
+        commands.iter().map(|(command, ..)| command.as_str()).chain(["elect", "leading"]).collect();
     let spans = page::code("operations.md");
     for subcommand in spans.iter().filter_map(|span| span.strip_prefix("redlock ")?.split(' ').next()) {
         assert!(

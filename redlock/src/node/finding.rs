@@ -408,7 +408,10 @@ impl FindingKind {
             Self::PlainText => "use TLS (rediss://), or a network that nobody else can read",
             Self::NoPassword => "set requirepass or ACL users there, and log in",
             Self::UnusedPassword => "set requirepass there, or leave the password out here",
-            Self::ClockOff { .. } => "synchronise the clocks of all nodes with NTP",
+            Self::ClockOff { .. } => {
+                "let NTP slew the clocks of all nodes. Before you step a clock, stop its server, and with \
+                 trustAof delete its data. Otherwise a lock can get two holders"
+            }
             Self::Slow { .. } => "raise the node timeout with the TTL, or use nodes that are nearer",
             Self::SameServer { .. } => "every node must be a separate server",
             Self::NoQuorum { .. } => "no lock can be acquired until more of them answer",

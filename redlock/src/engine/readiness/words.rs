@@ -110,11 +110,11 @@ impl Readiness {
         if self.granting() > 0 || !self.obstacles.iter().all(is_waiting) {
             return Ok(());
         }
-        let servers = if self.quorum.nodes() == 1 { "this server is" } else { "these servers are" };
         match self.usage() {
-            Usage::New => {
-                write!(f, "; if {servers} new and no client holds a lock, `redlock init` ends the wait")
-            }
+            Usage::New => f.write_str(
+                "; `redlock wait` returns when the quarantine is over. In development, `redlock init` \
+                 skips it if no client holds a lock",
+            ),
             Usage::Used => {
                 f.write_str("; locks from earlier use may still be held, so the wait is necessary")
             }
