@@ -4,9 +4,9 @@ on:
   push:
     branches: [main]
   pull_request:
-  # Advisories appear without any change here.
+  # The nightly run has all checks.
   schedule:
-    - cron: "17 4 * * 1"
+    - cron: "17 4 * * *"
   workflow_dispatch:
 
 permissions:
@@ -23,7 +23,9 @@ env:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 180
+    env:
+      TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || '' }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -33,29 +35,30 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
       - uses: taiki-e/install-action@v2
         with:
-          tool: cargo-nextest
+          tool: cargo-nextest,cargo-semver-checks@0.51.0
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ env.TIER }}
+      # The linters, the other Redis versions and the released commands.
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/redlock-tests
+          key: tools-${{ env.TIER }}-${{ hashFiles('.ci/*', 'tests/compat/released') }}
       - name: Allow the tests to create namespaces
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: .ci/run
+      - run: .ci/run ${TIER:+"$TIER"}
       - uses: actions/upload-artifact@v6
         if: failure()
         with:
-          name: chaos-reports
-          path: target/chaos-*.html
+          name: findings
+          path: |
+            target/chaos-*.html
+            fuzz/artifacts
           if-no-files-found: ignore
-
-  msrv:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v5
-      - uses: mamba-org/setup-micromamba@v3
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      # Installs the version that Cargo.toml names.
-      - run: .ci/run msrv
 
   # `.ci/run image` builds on local base images, without optimisation. This is the build of a user.
   image:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
@@ -69,6 +72,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: Swatinem/rust-cache@v2
       - run: brew install protobuf
       - run: cargo build --locked --all-features -p redlock-quorum -p redlock-cli
       - run: target/debug/redlock run --nodes "file://$RUNNER_TEMP/locks" job -- true
@@ -86,41 +90,6 @@ jobs:
       - run: git config --global core.symlinks false
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: Swatinem/rust-cache@v2
       - run: cargo run --locked -p quick-start
       - run: ./run-tests --quick --features metrics,serde,tls
-
-  advisories:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 15
-    steps:
-      - uses: actions/checkout@v5
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - uses: mamba-org/setup-micromamba@v3
-      - run: .ci/run advisories
-
-  semver:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - uses: taiki-e/install-action@v2
-        with:
-          tool: cargo-semver-checks@0.51.0
-      - run: .ci/run semver
-
-  fuzz:
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-    runs-on: ubuntu-24.04
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v5
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: .ci/run fuzz
-      - uses: actions/upload-artifact@v6
-        if: failure()
-        with:
-          name: fuzz-findings
-          path: fuzz/artifacts
