@@ -8,9 +8,6 @@ use redlock_simulation::{ON_REAL_SERVERS, simulation};
 
 use crate::scenarios;
 
-/// On a machine that is busy a client may be too late for what it is to do.
-const TRIES: usize = 3;
-
 /// What became of the library without a safeguard; `None`: it was not missed.
 #[derive(Debug)]
 pub struct Mutant {
@@ -32,8 +29,8 @@ impl Mutant {
             simulation::first_violation(without, seeds).map(|(seed, _)| seed + 1)
         };
         let on_servers = chaos.and_then(|program| {
-            let killers = scenarios::all().filter(|scenario| scenario.kills.contains(&safeguard));
-            killers.flat_map(|scenario| [scenario; TRIES]).find_map(|scenario| {
+            let mut killers = scenarios::all().filter(|scenario| scenario.kills.contains(&safeguard));
+            killers.find_map(|scenario| {
                 let outcome = scenario.play("process", program, without).ok()?;
                 (!outcome.finding.is_good()).then_some((scenario.name, outcome.took.as_secs_f64()))
             })

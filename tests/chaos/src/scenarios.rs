@@ -27,12 +27,12 @@ use std::path::Path;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use redlock::{LockGuard, Locks, Protections};
+use redlock::{Lock, LockGuard, Locks, Protections};
 use redlock_testkit::rivals;
-use redlock_testkit::support::LIMIT;
+use redlock_testkit::support::{LIMIT, LONG};
 
 use crate::fleet;
-use scene::Scene;
+use scene::{NAME, Scene};
 
 /// Why a scenario could not be played to its end, which says nothing about the lock.
 pub type SceneError = Box<dyn Error + Send + Sync>;
@@ -124,6 +124,11 @@ impl Scenario {
         Self { ttl: Duration::from_millis(millis), ..self }
     }
 
+    /// Makes it independent of the machine's speed: no lock or quarantine ends, and no healthy node times out.
+    const fn patient(self) -> Self {
+        Self { ttl: LONG, ..self }
+    }
+
     /// Plays it on a fleet of this kind, one of [`KINDS`], that is started for it; a scenario of another store, or of several
     /// programs, starts its own servers. `program` is the `chaos` command, whose workers are clients in processes of their own.
     pub fn play(&self, fleet: &str, program: &Path, protections: Protections) -> Result<Outcome> {
@@ -197,10 +202,16 @@ fn bad_if(is_bad: bool, what: impl Into<String>) -> Result {
     if is_bad { bad(what) } else { Ok(Finding::Good) }
 }
 
-/// Somebody holds the lock and does not renew it; then nodes fail, and somebody else asks for it until it is over.
+/// Somebody holds the lock and does not renew it; then nodes fail, and somebody else asks for it.
 fn two_hold(scene: &Scene, fail: impl FnOnce() -> Result<()>) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let guard = scene.hold(&locks)?;
+    if scene.is_patient() {
+        scene.await_lock_everywhere()?;
+        fail()?;
+        scene.await_connections(&other)?;
+        return keeps_out(scene, &guard, &other.lock(NAME));
+    }
     fail()?;
     if !guard.is_valid() {
         return Err(Unplayed::TooSlow("the nodes had failed").into());
@@ -208,7 +219,12 @@ fn two_hold(scene: &Scene, fail: impl FnOnce() -> Result<()>) -> Result {
     gets_in(&guard, &other)
 }
 
-/// Whether the other one gets the lock while it is held.
+/// Whether the rival is refused, in a patient scene.
+fn keeps_out(scene: &Scene, held: &LockGuard, rival: &Lock) -> Result {
+    scene.insist(rival).map_or(Ok(Finding::Good), |second| both_hold(held, &second))
+}
+
+/// Whether the other one gets the lock at any time before it expires.
 fn gets_in(guard: &LockGuard, other: &Locks) -> Result {
     let gets_in = rivals::gets_in(guard, other);
     let left = guard.remaining();

@@ -23,7 +23,7 @@ use super::{Action, CLOCK_STEPS, Fleet, FleetError, ask, backup, text};
 
 /// The time for which a replica misses writes before a promotion without [`Action::Lag`].
 pub(super) const LAG: Duration = Duration::from_millis(300);
-pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Redis servers of this machine's own program (`redis-server` or `valkey-server`).
 ///

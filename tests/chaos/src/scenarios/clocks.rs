@@ -15,21 +15,22 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("clock-jump", clock_jump)
         .about("a node whose clock is set ahead lets a lock expire early, and with a node that never had it makes a quorum")
         .source("Kleppmann 2016")
-        .ttl(3_000).kills(&["clock_guard"]),
+        .patient().kills(&["clock_guard"]),
     scenario("clocks-jump-together", clocks_jump_together)
         .about("all nodes agree with each other that a lock has expired, for one wrong source of time has set all their clocks")
         .source("Kleppmann 2016")
-        .kills(&["own_clock"]),
+        .patient().kills(&["own_clock"]),
     scenario("fast-nodes", fast_nodes)
         .about("a holder believes in its lock for its whole TTL, and nodes whose clocks run faster have let it expire")
         .source("Redis' own page (the drift); redsync, pottery and Redisson, which allow for none")
         .ttl(3_000).kills(&["drift_allowance"]),
     scenario("memcached-clock-jump", |scene| {
-        two_hold(scene, || scene.act_on(0..3, Action::ClockForward(Duration::from_secs(60))))
+        two_hold(scene, || scene.act_on(0..3, Action::ClockForward(2 * scene.ttl())))
     })
         .about("the machine's wall clock is set ahead, and locks end by it")
         .source("Kleppmann 2016; memcached counts by a monotonic clock")
-        .on("memcached").ttl(2_000),
+        .on("memcached")
+        .patient(),
     scenario("memcached-stopped", memcached_stopped)
         .about("a server that stood still runs what has queued up by the time at which it stopped, and the lock ends early")
         .source("our own experiments: with relative exptimes two holders in 5 of 5 tries")
@@ -38,19 +39,15 @@ pub(super) const SCENARIOS: &[Scenario] = &[
 
 fn clock_jump(scene: &Scene) -> Result {
     two_hold(scene, || {
-        scene.eventually("the lock is on every node", || Ok(scene.with_lock()? == scene.nodes()))?;
         // As if the last one had not been reached when it was acquired.
         scene.command(2, &["DEL", KEY])?;
-        scene.act(0, Action::ClockForward(Duration::from_secs(60)))
+        scene.act(0, Action::ClockForward(2 * scene.ttl()))
     })
 }
 
 fn clocks_jump_together(scene: &Scene) -> Result {
-    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
-    let guard = scene.hold(&locks)?;
-    scene.act_on(0..scene.nodes(), Action::ClockForward(Duration::from_secs(60)))?;
-    // The holder gives it up as soon as it has seen the clocks.
-    gets_in(&guard, &other)
+    // The holder gives the lock up as soon as it has seen the clocks.
+    two_hold(scene, || scene.act_on(0..scene.nodes(), Action::ClockForward(2 * scene.ttl())))
 }
 
 /// Allows for clocks that are 2.5 % wrong each, so that there is time to see it.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::executor::block_on;
-use redlock::{Lock, LockGuard};
+use redlock::{Lock, LockGuard, Locks};
 use redlock_testkit::support::LIMIT;
 
 use super::scene::{NAME, built, token_of};
@@ -17,11 +17,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("handed-over", handed_over)
         .about("whose lock was handed on goes on believing that it is his, or shares his token with the next one")
         .source("Dice, Marathe and Shavit 2012 (lock cohorting); our own randomized checker")
-        .ttl(3_000).kills(&["handoff_hold", "handoff_token"]),
+        .patient().kills(&["handoff_hold", "handoff_token"]),
     scenario("handed-over-late", handed_over_late)
         .about("a lock that is about to run out is handed on, and the next one has no time to act")
         .source("Dice, Marathe and Shavit 2012 (lock cohorting); our own randomized checker")
-        .ttl(8_000).kills(&["handoff_validity"]),
+        .patient().kills(&["handoff_validity"]),
     scenario("handed-over-for-ever", handed_over_for_ever)
         .about("the tasks of one process hand a lock on among themselves, and another process waits as long as they come")
         .source("Dice, Marathe and Shavit 2012 (lock cohorting); our own randomized checker")
@@ -29,11 +29,18 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("forgotten-span", forgotten_span)
         .about("nodes lose their counters under a lock that is handed on later, and another process gets tokens of its span again")
         .source("our own randomized checker")
-        .kills(&["fence_top"]),
+        .patient().kills(&["fence_top"]),
 ];
 
+/// A client whose lock never gets too old to be handed over.
+fn unbounded(scene: &Scene) -> Result<Locks> {
+    let mut protections = scene.protections;
+    protections.handoff_bound = false;
+    scene.connect(scene.builder(0)?.protections(protections))
+}
+
 fn handed_over(scene: &Scene) -> Result {
-    let locks = scene.locks(0)?;
+    let locks = unbounded(scene)?;
     let guard = scene.acquire(&locks)?;
     let (former, token) = (guard.held(), token_of(&guard)?);
     let next = hand_over(&locks.lock(NAME), guard)?;
@@ -44,7 +51,7 @@ fn handed_over(scene: &Scene) -> Result {
 }
 
 fn handed_over_late(scene: &Scene) -> Result {
-    let locks = scene.locks(0)?;
+    let locks = unbounded(scene)?;
     // Less than what the next one needs.
     let short = locks.lock(NAME).ttl(scene.ttl() / 4);
     let guard = block_on(short.wait_at_most(LIMIT).acquire())?;
@@ -81,10 +88,7 @@ fn handed_over_for_ever(scene: &Scene) -> Result {
 }
 
 fn forgotten_span(scene: &Scene) -> Result {
-    // On a busy machine the lock would be too old to be handed over.
-    let mut protections = scene.protections;
-    protections.handoff_bound = false;
-    let (locks, other) = (built(scene.builder(0)?.protections(protections))?, scene.locks(1)?);
+    let (locks, other) = (unbounded(scene)?, scene.locks(1)?);
     (0..scene.nodes()).try_for_each(|node| scene.count_ahead(node))?;
     let guard = scene.acquire(&locks)?;
     scene.eventually("every node has granted", || Ok(scene.with_lock()? == scene.nodes()))?;

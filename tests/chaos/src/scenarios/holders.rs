@@ -1,6 +1,7 @@
 //! What a holder believes of a lock that was deleted, shortened or not extended.
 
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use futures::executor::block_on;
@@ -10,21 +11,21 @@ use redlock::{ExtendError, Instant, LockGuard, LockName, Locks, OwnerToken, Ttl}
 use redlock_testkit::network::Direction;
 
 use super::scene::{KEY, NAME};
-use super::{Result, Scenario, Scene, Unplayed, bad, bad_if, both_hold, scenario};
+use super::{Result, Scenario, Scene, bad, bad_if, both_hold, scenario};
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("deleted-and-taken", deleted_and_taken)
         .about("a holder whose lock was deleted by hand and taken by another renews it, and both believe in it")
         .source("aioredlock (extending brings a lock back); RedLock.net")
-        .kills(&["extend_owner_check", "lost_on_majority"]),
+        .patient().kills(&["extend_owner_check", "lost_on_majority"]),
     scenario("deleted-and-held-in-between", deleted_and_held_in_between)
         .about("a holder renews a lock that was deleted, held by another and released, and never learns of it")
         .source("aioredlock; RedLock.net (an extension sets a missing key anew)")
-        .kills(&["restore_new_only", "lost_on_majority"]),
+        .patient().kills(&["restore_new_only", "lost_on_majority"]),
     scenario("shortened", shortened)
         .about("an extension that asks for little, or comes late, ends a lock before the time that its holder was promised")
         .source("whoever extends by a plain PEXPIRE: redsync, node-redlock, RedLock.net")
-        .kills(&["never_shorten"]),
+        .patient().kills(&["never_shorten"]),
     scenario("told-late", told_late)
         .about("a holder is told that its lock is lost when its time is over, and has none left to stop its work")
         .source("DistributedLock (seconds late); RedLock.net, Redisson (never)")
@@ -32,7 +33,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("failed-extension", failed_extension)
         .about("one extension that fails deletes the lock on all nodes, long before its time is over")
         .source("rslock")
-        .ttl(6_000),
+        .patient(),
 ];
 
 fn deleted_and_taken(scene: &Scene) -> Result {
@@ -41,9 +42,6 @@ fn deleted_and_taken(scene: &Scene) -> Result {
     // Until now nobody could know; from the next renewal on the holder must.
     let rival = scene.hold(&other)?;
     let _ = block_on(guard.extend());
-    if !rival.is_valid() {
-        return Err(Unplayed::TooSlow("its first holder had asked for more").into());
-    }
     both_hold(&guard, &rival)
 }
 
@@ -81,11 +79,10 @@ fn shortened(scene: &Scene) -> Result {
             }
         }
     }
-    let rival = scene.acquire(&other)?;
-    let early = promised.saturating_since(rival.acquired_at());
+    thread::sleep(little.get());
     bad_if(
-        early > Duration::ZERO,
-        format!("another client holds the lock {early:.0?} before the time that was promised"),
+        scene.insist(&other.lock(NAME)).is_some(),
+        "another client holds the lock before the time that was promised",
     )
 }
 

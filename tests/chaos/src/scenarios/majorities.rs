@@ -12,22 +12,25 @@ use crate::fleet::Action;
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("slow-node", slow_node)
         .about("every acquire and release waits for the slowest node")
-        .source("redsync"),
+        .source("redsync")
+        .patient(),
     scenario("black-hole", black_hole)
         .about("one node that takes connections and never says anything keeps a client from ever acquiring")
-        .source("rslock 0.7 (still pending after 20 s)"),
+        .source("rslock 0.7 (still pending after 20 s)")
+        .patient(),
     scenario("even-split", even_split)
         .about("with two of four nodes each, two clients hang for ever, or both believe that half of the nodes is enough")
         .source("node-redlock (hangs for ever)")
-        .nodes(4).ttl(3_000),
+        .nodes(4)
+        .patient(),
     scenario("majority-down", majority_down)
         .about("without a majority a client waits for ever, or says no more than that it failed, and leaves keys on the others")
         .source("redlock-rs (keys stay), node-redlock (the error)")
-        .ttl(20_000),
+        .patient(),
     scenario("two-addresses", two_addresses)
         .about("two addresses of one server count as two nodes, and its crash alone loses every lock")
         .source("an alias in DNS, a proxy or a virtual address in the list of nodes")
-        .ttl(3_000),
+        .patient(),
 ];
 
 fn slow_node(scene: &Scene) -> Result {
@@ -105,6 +108,8 @@ fn two_addresses(scene: &Scene) -> Result {
     let password = login.rsplit_once(':').map_or("", |(_, password)| password);
     scene.command(0, &["ACL", "SETUSER", "locker", &format!(">{password}")])?;
     scene.lead(0, 1, 0);
+    // The start needs both addresses for its quorum, so it waits for both.
+    scene.way(0, 2).cut(Direction::Both);
     match built(scene.builder(0)?) {
         Err(BuildError::SameServer { .. }) => Ok(Finding::Good),
         Err(error) => Err(error.into()),

@@ -9,18 +9,14 @@ use redlock_testkit::network::Direction;
 use redlock_testkit::support::LIMIT;
 
 use super::scene::{NAME, built, patiently, token_of};
-use super::{
-    Finding, Result, Scenario, Scene, Unplayed, bad, bad_if, both_hold, gets_in, scenario, two_hold,
-};
+use super::{Finding, Result, Scenario, Scene, bad, bad_if, both_hold, keeps_out, scenario, two_hold};
 use crate::fleet::Action;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("amnesia", amnesia)
-        // The lock must outlast the restart of two containers on a busy machine.
-        .ttl(15_000)
         .about("nodes that crash and come back without their memory grant what somebody holds")
         .source("Kleppmann 2016, \"How to do distributed locking\"; the delayed restarts of Redis' own page")
-        .kills(&["quarantine"]),
+        .patient().kills(&["quarantine"]),
     scenario("flush", flush)
         .about("nodes that were told FLUSHALL grant what somebody holds, for their processes are not new")
         .source("whoever judges a node's memory by its uptime")
@@ -33,7 +29,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("promotion", promotion)
         .about("a replica that lags takes a node's place, and grants what its master had granted")
         .source("Redis' own page (asynchronous replication); Kleppmann 2016")
-        .ttl(5_000).kills(&["quarantine"]),
+        .patient().kills(&["quarantine"]),
     scenario("rolling-restart", rolling_restart)
         .about("a lock that is renewed all the time is lost as its nodes are restarted one by one, for none is given it back")
         .source("redsync")
@@ -45,19 +41,19 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("backup", |scene| goes_on_after(scene, &[Action::BackUp]))
         .about("a backup of the nodes stops all locks, for it looks as if they had got other data")
         .source("whoever takes a changed master_replid for other data; redis-cli --rdb")
-        .ttl(10_000),
+        .patient(),
     scenario("replica-for-a-moment", |scene| goes_on_after(scene, &[Action::Attach, Action::Detach]))
         .about("replicas that are attached and removed stop all locks, for it looks as if the nodes had got other data")
         .source("whoever takes a changed master_replid for other data")
-        .ttl(10_000),
+        .patient(),
     scenario("full-memory", full_memory)
         .about("nodes that refuse writes are taken for others that hold the lock, or are out for longer than they refuse")
         .source("Redis' documentation of maxmemory and noeviction")
-        .ttl(10_000),
+        .patient(),
     scenario("evicting-nodes", evicting_nodes)
         .about("nodes that evict keys when their memory is full hand out a lock that somebody holds")
         .source("Redis' documentation of maxmemory-policy; locks in a Redis that is a cache")
-        .kills(&["preflight"]),
+        .patient().kills(&["preflight"]),
     scenario("short-quarantine", short_quarantine)
         .about("a client with a small maxExpiration sets up empty nodes, which then grant a lock with a longer TTL")
         .source("docs/operations.md: restarts and upgrades")
@@ -74,7 +70,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("memcached-flushed", |scene| two_hold(scene, || scene.act_on(0..2, Action::Flush)))
         .about("servers that were told flush_all grant what somebody holds")
         .source("whoever clears a cache and does not know that it has locks in it")
-        .on("memcached").ttl(3_000).kills(&["marker_check", "quarantine"]),
+        .on("memcached").patient().kills(&["marker_check", "quarantine"]),
 ];
 
 fn amnesia(scene: &Scene) -> Result {
@@ -106,26 +102,13 @@ fn power_loss(scene: &Scene) -> Result {
 fn promotion(scene: &Scene) -> Result {
     scene.needs(Action::Promote)?;
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
+    scene.act(0, Action::Lag)?;
     // The lock is on the first two nodes.
     scene.way(0, 2).cut(Direction::Both);
-    thread::scope(|scope| {
-        let promoting = scope.spawn(|| scene.act(0, Action::Promote));
-        // The replica may follow for a moment only, so what counts is that it has copied the node.
-        scene
-            .eventually("a replica has copied the node", || Ok(scene.info(0, "stats", "sync_full:")? > 0))?;
-        scene.eventually("the replica follows it no more", || {
-            Ok(scene.info(0, "replication", "connected_slaves:")? == 0)
-        })?;
-        let guard = scene.hold(&locks)?;
-        match promoting.join() {
-            Ok(promoted) => promoted?,
-            Err(_) => return Err("a promotion has panicked".into()),
-        }
-        if !guard.is_valid() {
-            return Err(Unplayed::TooSlow("the replica had taken over").into());
-        }
-        gets_in(&guard, &other)
-    })
+    let guard = scene.hold(&locks)?;
+    scene.act(0, Action::Promote)?;
+    scene.await_connections(&other)?;
+    keeps_out(scene, &guard, &other.lock(NAME))
 }
 
 fn rolling_restart(scene: &Scene) -> Result {
@@ -158,10 +141,8 @@ fn restart_beside_dead_node(scene: &Scene) -> Result {
     let before = scene.token(&locks)?;
     scene.act_on(1..3, Action::Kill)?;
     scene.act(1, Action::Start)?;
-    // Two of the longest TTL are enough; the rest is for a machine that is busy.
-    let limit = 4 * scene.ttl();
-    match block_on(locks.lock(NAME).wait_at_most(limit).acquire()) {
-        Err(error) => bad(format!("nobody gets a lock within {limit:?}: {error}")),
+    match block_on(locks.lock(NAME).wait_at_most(LIMIT).acquire()) {
+        Err(error) => bad(format!("nobody gets a lock within {LIMIT:?}: {error}")),
         Ok(guard) => {
             let after = token_of(&guard)?;
             bad_if(after <= before, format!("the token {after} comes after {before}"))
@@ -176,12 +157,11 @@ fn goes_on_after(scene: &Scene, actions: &[Action]) -> Result {
     for &action in actions {
         scene.act_on(0..scene.nodes(), action)?;
     }
-    // A node that counts as one without memory is out for the whole TTL.
-    let limit = scene.ttl() / 2;
+    // A node that counts as one without memory is out for the whole TTL, which is longer than the wait.
     // The new client is first: it looks at the nodes anew, and whatever it finds counts for all.
-    for locks in [scene.locks(1)?, locks] {
-        match block_on(locks.lock(NAME).wait_at_most(limit).acquire()) {
-            Err(error) => return bad(format!("nobody gets a lock within {limit:?}: {error}")),
+    for locks in [built(scene.builder(1)?)?, locks] {
+        match block_on(locks.lock(NAME).wait_at_most(LIMIT).acquire()) {
+            Err(error) => return bad(format!("nobody gets a lock within {LIMIT:?}: {error}")),
             Ok(guard) => block_on(guard.release())?,
         }
     }
@@ -196,10 +176,9 @@ fn full_memory(scene: &Scene) -> Result {
         return bad(format!("where a majority takes no writes a client is told {tried:?}"));
     }
     scene.act_on(0..2, Action::Free)?;
-    let limit = scene.ttl() / 2;
-    let acquired = block_on(locks.lock(NAME).wait_at_most(limit).acquire());
+    let acquired = block_on(locks.lock(NAME).wait_at_most(LIMIT).acquire());
     Ok(acquired.map_or_else(
-        |error| Finding::Bad(format!("with room again nobody gets a lock within {limit:?}: {error}")),
+        |error| Finding::Bad(format!("with room again nobody gets a lock within {LIMIT:?}: {error}")),
         |_| Finding::Good,
     ))
 }
@@ -219,7 +198,7 @@ fn evicting_nodes(scene: &Scene) -> Result {
     set("maxmemory", "1")?;
     scene.eventually("the memory is full", || Ok(scene.with_lock()? == 0))?;
     set("maxmemory", "1gb")?;
-    gets_in(&guard, &other)
+    keeps_out(scene, &guard, &other.lock(NAME))
 }
 
 fn short_quarantine(scene: &Scene) -> Result {

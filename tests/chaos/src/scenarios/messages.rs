@@ -15,8 +15,8 @@ use redlock::testing::real_env;
 use redlock_testkit::network::{Direction, Way};
 use redlock_testkit::support::LIMIT;
 
-use super::scene::{NAME, PATIENCE, arrivals, built};
-use super::{Finding, Result, Scenario, Scene, bad_if, both_hold, joined, scenario};
+use super::scene::{KEY, NAME, PATIENCE, arrivals, built};
+use super::{Finding, Result, Scenario, Scene, Unplayed, bad_if, both_hold, joined, keeps_out, scenario};
 use crate::fleet::Action;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
@@ -35,7 +35,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("late-release", late_release)
         .about("the late release of one holder deletes the lock of the next, and a third one gets in")
         .source("Redis' own page (compare and delete); due, whose token is the locker's")
-        .kills(&["release_owner_check"]),
+        .patient().kills(&["release_owner_check"]),
     scenario("earlier-round", earlier_round)
         .about("the late release of a round that failed deletes the lock that the next round of the same client has got")
         .source("due and others, which draw one token an acquisition; our own randomized checker")
@@ -51,7 +51,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("dropped-acquire", dropped_acquire)
         .about("an acquire that was cancelled half-way leaves its keys behind")
         .source("rslock (a dropped future leaks), redsync (the clean-up is cancelled too), pottery")
-        .kills(&["adopt_stragglers"]),
+        .patient().kills(&["adopt_stragglers"]),
 ];
 
 /// Less than what a silent connection is given up after.
@@ -173,21 +173,18 @@ fn delayed_request(scene: &Scene) -> Result {
 
 fn late_release(scene: &Scene) -> Result {
     let (locks, second, third) = (scene.locks(0)?, scene.locks(1)?, scene.locks(2)?);
-    let short = locks.lock(NAME).ttl(Duration::from_millis(700)).wait_at_most(LIMIT);
-    let guard = block_on(short.acquire())?;
+    let guard = scene.acquire(&locks)?;
+    scene.await_lock_everywhere()?;
     scene.cut(0, Direction::Requests);
     drop(guard);
-    scene.eventually("the releases are on their way", || Ok(scene.ways(0).all(|way| way.waiting() > 0)))?;
+    // The lock expires while its releases are held up.
+    (0..scene.nodes()).try_for_each(|node| scene.command(node, &["PEXPIRE", KEY, "0"]).map(drop))?;
     let guard = scene.hold(&second)?;
-    let run =
-        |scene: &Scene| (0..scene.nodes()).map(|node| scene.requests_run(node)).collect::<Result<Vec<_>>>();
-    let before = run(scene)?;
     scene.mend(0)?;
-    scene.eventually("the releases have arrived", || {
-        Ok(run(scene)?.iter().zip(&before).all(|(now, before)| now > before))
-    })?;
-    let rival = scene.take(&third);
-    rival.map_or(Ok(Finding::Good), |rival| both_hold(&guard, &rival))
+    if block_on(locks.shutdown(LIMIT)).unsettled > 0 {
+        return Err(Unplayed::NotWithin("the releases have arrived").into());
+    }
+    keeps_out(scene, &guard, &third.lock(NAME))
 }
 
 /// How long the release of the first round is under way.

@@ -1,12 +1,9 @@
 //! The node set changes while locks are held, and one client keeps the old list.
 
-use std::time::Instant;
-
 use futures::executor::block_on;
 use redlock::node::{MemoryStatus, Node};
 use redlock::{AcquireError, Locks, NodeChange, NodeSetChange, NodeSetError};
 use redlock_testkit::network::Direction;
-use redlock_testkit::support::LIMIT;
 
 use super::scene::{NAME, built, patiently};
 use super::tokens::rises;
@@ -78,11 +75,7 @@ fn replaced_node(scene: &Scene) -> Result {
     scene.way(1, 1).cut(Direction::Both);
     let news = scene.acquire(&new)?;
     // Without the safeguard it takes the old client a moment to judge the markers that the change has left.
-    let mut olds = scene.take(&old);
-    let begun = Instant::now();
-    while olds.is_none() && !scene.protections().node_set_epoch && begun.elapsed() < LIMIT / 6 {
-        olds = scene.take(&old);
-    }
+    let olds = scene.insist(&old.lock(NAME));
     let both = news.is_valid() && olds.as_ref().is_some_and(|olds| olds.is_valid());
     if both {
         return bad("clients of the old and of the new list hold the lock");

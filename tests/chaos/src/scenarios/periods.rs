@@ -2,23 +2,25 @@
 
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::executor::block_on;
 use redlock::testing::faulty::{Fault, FaultyNode, Op};
-use redlock::{AcquireError, Lock, LockGuard, Locks};
+use redlock::{AcquireError, Instant, Lock, LockGuard, Locks};
 use redlock_testkit::network::Direction;
 use redlock_testkit::support::LIMIT;
 
-use super::scene::{NAME, PATIENCE, RECORD, arrivals};
-use super::{Finding, Result, Scenario, Scene, Unplayed, bad, bad_if, scenario};
+use super::scene::{NAME, RECORD, arrivals};
+use super::{Finding, Result, Scenario, Scene, bad, bad_if, scenario};
 use crate::fleet::Action;
 
 const SOURCE: &str = "docs/protocol.md: once per period";
 /// A link applies the faults of these operations to period records.
 const READ: Op = Op::Inspect;
 const WRITE: Op = Op::Release;
+/// A delay that is longer than a stall of the machine, and shorter than the node timeout of a patient scene.
+const SLOW: Duration = Duration::from_secs(5);
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("period-forgotten", period_forgotten)
@@ -29,18 +31,22 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("reset-undone", reset_undone)
         .about("a node misses the reset of a job, and its old record makes the next run skip")
         .source("a reset by DEL on a majority")
+        .patient()
         .kills(&["period_latest"]),
     scenario("record-on-minority", record_on_minority)
         .about("a start reaches one node of three, and the job then runs twice or not at all")
         .source(SOURCE)
+        .patient()
         .kills(&["period_quorum", "period_rollback", "period_token"]),
     scenario("record-on-slowest", record_on_slowest)
         .about("two nodes have lost the record of a job, and reply before the third")
         .source(SOURCE)
+        .patient()
         .kills(&["period_read_all"]),
     scenario("late-record", late_record)
         .about("the write of a reset arrives again after the next start, and the job runs once more")
         .source(SOURCE)
+        .patient()
         .kills(&["period_order"]),
     scenario("paused-starter", paused_starter)
         .about("a client finds a job due and is paused, the next holder finds it due too, and both start it")
@@ -67,6 +73,14 @@ fn start(scene: &Scene, locks: &Locks) -> Result<Option<LockGuard>> {
     Ok(guard)
 }
 
+fn await_record_everywhere(scene: &Scene) -> Result<()> {
+    (0..scene.nodes()).try_for_each(|node| {
+        scene.eventually("every node has the record", || {
+            Ok(scene.command(node, &["EXISTS", RECORD])?.as_u64() == Some(1))
+        })
+    })
+}
+
 fn period_forgotten(scene: &Scene) -> Result {
     let (first, other) = (scene.locks(0)?, scene.locks(1)?);
     let Some(_guard) = start(scene, &first)? else { return bad("a new job is skipped") };
@@ -88,7 +102,8 @@ fn reset_undone(scene: &Scene) -> Result {
     let host = scene.locks(0)?;
     let (operator, links) = scene.locks_over_links(1)?;
     drop(start(scene, &host)?);
-    links[0].hang();
+    await_record_everywhere(scene)?;
+    links[0].set(Fault::refuse());
     if block_on(job(&operator).reset_period())?.is_none() {
         return bad("the reset finds no period");
     }
@@ -119,26 +134,21 @@ fn record_on_minority(scene: &Scene) -> Result {
 fn record_on_slowest(scene: &Scene) -> Result {
     let (host, links) = scene.locks_over_links(0)?;
     drop(start(scene, &host)?);
-    scene.eventually("the slow node has the record", || {
-        Ok(scene.command(0, &["EXISTS", RECORD])?.as_u64() == Some(1))
-    })?;
+    await_record_everywhere(scene)?;
     (1..scene.nodes()).try_for_each(|node| scene.command(node, &["DEL", RECORD]).map(drop))?;
-    links[0].set_for(READ, Fault::delay(Duration::ZERO, PATIENCE / 8));
-    let started = Instant::now();
-    let runs_again = start(scene, &host)?.is_some();
-    if runs_again && started.elapsed() > 2 * PATIENCE {
-        return Err(Unplayed::TooSlow("the slow node had replied").into());
-    }
-    bad_if(runs_again, "the job runs twice, although a node still has its record")
+    links[0].set_for(READ, Fault::delay(Duration::ZERO, SLOW));
+    bad_if(start(scene, &host)?.is_some(), "the job runs twice, although a node still has its record")
 }
 
 fn late_record(scene: &Scene) -> Result {
-    const DELAY: Duration = Duration::from_millis(400);
     let (host, links) = scene.locks_over_links(0)?;
-    links.iter().for_each(|link| link.next(WRITE, Fault::duplicate(DELAY)));
+    links.iter().for_each(|link| link.next(WRITE, Fault::duplicate(SLOW)));
+    let reset = Instant::now();
     block_on(job(&host).reset_period())?;
     let has_run = start(scene, &host)?.is_some();
-    thread::sleep(DELAY + DELAY / 4);
+    scene.eventually("the write has arrived again", || {
+        Ok(links.iter().all(|link| arrivals(link, WRITE).iter().any(|at| at.saturating_since(reset) >= SLOW)))
+    })?;
     bad_if(has_run && start(scene, &host)?.is_some(), "the job runs twice after one reset")
 }
 

@@ -4,11 +4,11 @@ use std::thread;
 use std::time::Duration;
 
 use futures::executor::block_on;
-use redlock::{Instant, Lock, LockGuard, Locks};
+use redlock::{Lock, LockGuard, Locks};
 use redlock_testkit::support::LIMIT;
 
 use super::scene::{KEY, NAME};
-use super::{Finding, Result, Scenario, Scene, Unplayed, both_hold, scenario};
+use super::{Result, Scenario, Scene, keeps_out, scenario};
 
 const SOURCE: &str = "docs/protocol.md: shared locks";
 
@@ -16,18 +16,22 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("reader-after-writer", reader_after_writer)
         .about("a reader gets a lock that a writer holds")
         .source(SOURCE)
+        .patient()
         .kills(&["reader_exclusion"]),
     scenario("short-reader", short_reader)
         .about("a reader with a short TTL joins, and the key of all readers expires with it")
         .source(SOURCE)
+        .patient()
         .kills(&["reader_expiry"]),
     scenario("reader-leaves", reader_leaves)
         .about("one of two readers releases the lock, and a writer gets it")
         .source(SOURCE)
+        .patient()
         .kills(&["reader_release"]),
     scenario("readers-of-other-clock", readers_of_other_clock)
         .about("a shared key comes from a master with a slow clock, and its readers seem to have ended")
         .source("MIGRATE keeps the remaining time of a key, but not the times in its value")
+        .patient()
         .kills(&["reader_clock_shift"]),
 ];
 
@@ -42,34 +46,25 @@ fn first_reader(scene: &Scene, locks: &Locks) -> Result<LockGuard> {
     Ok(guard)
 }
 
-/// Tries `rival` once, which `held` must keep out.
-fn keeps_out(held: &LockGuard, rival: &Lock) -> Result {
-    let second = block_on(rival.try_acquire());
-    if !held.is_valid() {
-        return Err(Unplayed::TooSlow("another client had tried it").into());
-    }
-    second.ok().flatten().map_or(Ok(Finding::Good), |second| both_hold(held, &second))
-}
-
 fn reader_after_writer(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
-    keeps_out(&scene.hold(&locks)?, &reader(&other))
+    keeps_out(scene, &scene.hold(&locks)?, &reader(&other))
 }
 
 fn short_reader(scene: &Scene) -> Result {
+    const SHORT: Duration = Duration::from_secs(1);
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let long = first_reader(scene, &locks)?;
-    let short = block_on(reader(&locks).ttl(scene.ttl() / 10).acquire())?;
-    // The nodes keep an entry a little longer than its validity.
-    thread::sleep(short.valid_until().saturating_since(Instant::now()) + Duration::from_millis(100));
-    keeps_out(&long, &other.lock(NAME))
+    let _short = block_on(reader(&locks).ttl(SHORT).acquire())?;
+    thread::sleep(SHORT);
+    keeps_out(scene, &long, &other.lock(NAME))
 }
 
 fn reader_leaves(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let first = first_reader(scene, &locks)?;
     block_on(block_on(reader(&other).acquire())?.finish());
-    keeps_out(&first, &other.lock(NAME))
+    keeps_out(scene, &first, &other.lock(NAME))
 }
 
 fn readers_of_other_clock(scene: &Scene) -> Result {
@@ -80,10 +75,10 @@ fn readers_of_other_clock(scene: &Scene) -> Result {
         let value = scene.command(node, &["GET", KEY])?.into_string().unwrap_or_default();
         // The line after the header has the reader's owner, end and description.
         let end = value.lines().nth(1).and_then(|entry| entry.split(' ').nth(1));
-        let end = end.ok_or(Unplayed::TooSlow("its key was moved"))?;
+        let end = end.ok_or("a shared key has no reader")?;
         let earlier = (end.parse::<u64>()? - HOUR_IN_MILLIS).to_string();
         scene.command(node, &["SET", KEY, &value.replacen(end, &earlier, 1), "XX", "KEEPTTL"])?;
     }
     block_on(block_on(reader(&other).acquire())?.finish());
-    keeps_out(&first, &other.lock(NAME))
+    keeps_out(scene, &first, &other.lock(NAME))
 }

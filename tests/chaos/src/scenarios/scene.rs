@@ -3,8 +3,7 @@
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fred::types::Value;
 use futures::executor::block_on;
@@ -12,9 +11,9 @@ use redlock::config::Config;
 use redlock::node::Node;
 use redlock::testing::faulty::{Event, FaultyNode, Op};
 use redlock::testing::real_env;
-use redlock::{BuildError, LockGuard, Locks, LocksBuilder, Protections};
+use redlock::{BuildError, Lock, LockGuard, Locks, LocksBuilder, Protections};
 use redlock_testkit::network::{Direction, Network, Way};
-use redlock_testkit::support::LIMIT;
+use redlock_testkit::support::{LIMIT, LONG, poll, try_eventually};
 
 use super::{Finding, Result, Unplayed, bad};
 use crate::fleet::{self, Action, Fleet, FleetError};
@@ -26,11 +25,14 @@ pub(super) const RECORD: &str = "#redlock:aux:period:{redlock:a}";
 /// The start of the list of nodes in a configuration.
 const LIST: &str = "nodes = ";
 const CLIENTS: usize = 3;
-/// How long a client waits for a node: long, since machines that run many scenarios at once are slow.
+/// The node timeout of a scene that runs on real time.
 pub(super) const PATIENCE: Duration = Duration::from_millis(400);
+/// The node timeout of a patient scene.
+const LONG_PATIENCE: Duration = Duration::from_secs(10);
 /// Counters follow clocks, in microseconds.
 pub(super) const HOUR_OF_TOKENS: u64 = 3_600_000_000;
-const POLL: Duration = Duration::from_millis(2);
+/// How long a rival tries a lock that it must not get.
+const INSISTS: Duration = Duration::from_secs(1);
 
 /// Nodes in good order, ways to them, and the safeguards that the clients have.
 #[derive(Debug)]
@@ -68,6 +70,14 @@ impl Scene {
         self.ttl
     }
 
+    pub(super) fn is_patient(&self) -> bool {
+        self.ttl == LONG
+    }
+
+    fn node_timeout(&self) -> Duration {
+        if self.is_patient() { LONG_PATIENCE } else { PATIENCE.min(self.ttl) }
+    }
+
     pub(super) const fn nodes(&self) -> usize {
         self.network.nodes()
     }
@@ -79,9 +89,11 @@ impl Scene {
 
     /// A client's configuration (TOML), over the client's ways.
     pub(super) fn config(&self, client: usize) -> String {
-        let (ttl, patience) = (self.ttl.as_millis(), PATIENCE.min(self.ttl).as_millis());
+        let (ttl, patience) = (self.ttl.as_millis(), self.node_timeout().as_millis());
+        let connect =
+            if self.is_patient() { format!("connectTimeout = \"{patience}ms\"\n") } else { String::new() };
         format!(
-            "{}\nexpiration = \"{ttl}ms\"\nmaxExpiration = \"{ttl}ms\"\nnodeTimeout = \"{patience}ms\"\n",
+            "{}\nexpiration = \"{ttl}ms\"\nmaxExpiration = \"{ttl}ms\"\nnodeTimeout = \"{patience}ms\"\n{connect}",
             self.fleet.config(&self.network.reached_at(client)),
         )
     }
@@ -117,7 +129,32 @@ impl Scene {
     }
 
     pub(super) fn locks(&self, client: usize) -> Result<Locks> {
-        Ok(built(self.builder(client)?)?)
+        self.connect(self.builder(client)?)
+    }
+
+    /// Builds a client. A patient scene also waits until every node grants to it, because a start needs only a quorum.
+    pub(super) fn connect(&self, builder: LocksBuilder) -> Result<Locks> {
+        let locks = built(builder)?;
+        if self.is_patient() {
+            self.eventually("every node grants", || {
+                let guard = block_on(locks.lock("ready").wait_at_most(LIMIT).acquire())?;
+                let granted = self.with_key("redlock:ready")?;
+                block_on(guard.release())?;
+                Ok(granted == self.nodes())
+            })?;
+            // Without this safeguard, the key stays on a node that replied late.
+            if self.protections.adopt_stragglers {
+                self.eventually("every node has released", || Ok(self.with_key("redlock:ready")? == 0))?;
+            }
+        }
+        Ok(locks)
+    }
+
+    /// Waits until a client has a connection to every node.
+    pub(super) fn await_connections(&self, locks: &Locks) -> Result<()> {
+        self.eventually("the client reaches every node", || {
+            Ok(locks.nodes().iter().all(|node| block_on(Arc::clone(node).probe()).is_ok()))
+        })
     }
 
     /// A client's locks over links that can do what no TCP connection does: let a request overtake another, or arrive twice.
@@ -128,10 +165,10 @@ impl Scene {
         // One token an acquisition: where a counter stands is then what its holder knows.
         let builder =
             Locks::builder().protections(self.protections).ttl(self.ttl).max_ttl(self.ttl).handoff(0);
-        let builder = links.iter().fold(builder.node_timeout(PATIENCE), |builder, link| {
+        let builder = links.iter().fold(builder.node_timeout(self.node_timeout()), |builder, link| {
             builder.node(Arc::clone(link) as Arc<dyn Node>)
         });
-        let locks = built(builder)?;
+        let locks = self.connect(builder)?;
         // A node vouches for what went through it alone: what is still on a link it takes for settled until it has once told
         // its server a deadline.
         let other = block_on(locks.lock("other").wait_at_most(LIMIT).acquire())?;
@@ -205,7 +242,13 @@ impl Scene {
 
     /// How many nodes have the key of the lock; all of them must answer.
     pub(super) fn with_lock(&self) -> Result<usize> {
-        (0..self.nodes()).try_fold(0, |count, node| Ok(count + usize::from(self.has_lock(node)?)))
+        self.with_key(KEY)
+    }
+
+    fn with_key(&self, key: &str) -> Result<usize> {
+        (0..self.nodes()).try_fold(0, |count, node| {
+            Ok(count + self.fleet.lock_keys(node, "redlock")?.iter().filter(|&found| found == key).count())
+        })
     }
 
     pub(super) fn time(&self, node: usize) -> Result<u64> {
@@ -248,7 +291,8 @@ impl Scene {
     pub(super) fn token(&self, locks: &Locks) -> Result<u64> {
         let guard = self.hold(locks)?;
         let token = token_of(&guard)?;
-        block_on(guard.release())?;
+        // A lock that has expired meanwhile had its token all the same.
+        block_on(guard.finish());
         Ok(token)
     }
 
@@ -268,19 +312,18 @@ impl Scene {
         block_on(locks.lock(NAME).try_acquire()).ok().flatten()
     }
 
+    /// Tries a lock for a while. A client without a safeguard is expected to get it, and goes on until the limit.
+    pub(super) fn insist(&self, lock: &Lock) -> Option<LockGuard> {
+        let limit = if self.protections == Protections::default() { INSISTS } else { LIMIT };
+        poll(limit, || block_on(lock.try_acquire()).ok().flatten(), Option::is_some)
+    }
+
     pub(super) fn eventually(
         &self,
         what: &'static str,
-        mut condition: impl FnMut() -> Result<bool>,
+        condition: impl FnMut() -> Result<bool>,
     ) -> Result<()> {
-        let started = Instant::now();
-        while !condition()? {
-            if started.elapsed() > LIMIT {
-                return Err(Unplayed::NotWithin(what).into());
-            }
-            thread::sleep(POLL);
-        }
-        Ok(())
+        if try_eventually(LIMIT, condition)? { Ok(()) } else { Err(Unplayed::NotWithin(what).into()) }
     }
 
     /// Lets a client see to all that it has begun; what is left on the nodes then stays there.
@@ -301,15 +344,10 @@ pub(super) fn built(builder: LocksBuilder) -> Result<Locks, BuildError> {
     patiently(|| block_on(builder.clone().build()))
 }
 
-pub(super) fn patiently(mut build: impl FnMut() -> Result<Locks, BuildError>) -> Result<Locks, BuildError> {
-    let started = Instant::now();
-    loop {
-        match build() {
-            Err(BuildError::NoQuorum { .. } | BuildError::InitIncomplete { .. })
-                if started.elapsed() < LIMIT => {}
-            result => return result,
-        }
-    }
+pub(super) fn patiently(build: impl FnMut() -> Result<Locks, BuildError>) -> Result<Locks, BuildError> {
+    poll(LIMIT, build, |built| {
+        !matches!(built, Err(BuildError::NoQuorum { .. } | BuildError::InitIncomplete { .. }))
+    })
 }
 
 pub(super) fn token_of(guard: &LockGuard) -> Result<u64> {

@@ -1,8 +1,6 @@
 //! Locks for several holders, for one holder in a while, and holders that are told to stop.
 
 use std::sync::Arc;
-use std::thread;
-use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::node::{Reply, RevokeRequest};
@@ -12,12 +10,13 @@ use redlock_testkit::network::Direction;
 use redlock_testkit::support::LIMIT;
 
 use super::scene::NAME;
-use super::{Finding, Result, Scenario, Scene, Unplayed, bad, bad_if, scenario};
+use super::{Result, Scenario, Scene, bad, bad_if, scenario};
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("job-runs-twice", job_runs_twice)
         .about("a short job is started on several machines, ends on the first one, and runs on the next one")
         .source("cron with a plain lock; ShedLock has lockAtLeastFor against it")
+        .patient()
         .kills(&["at_least"]),
     scenario("permits-of-the-dead", permits_of_the_dead)
         .about("a client dies with its permits, and nobody gets them back, or others get more than there are")
@@ -25,10 +24,12 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("revoked-too-late", revoked_too_late)
         .about("the request to revoke a holder arrives when the next one has the lock, and takes it away")
         .source("whoever revokes by DEL or SET without a comparison")
+        .patient()
         .kills(&["revoke_seen"]),
     scenario("revoked-while-working", revoked_while_working)
         .about("a holder is told to stop, and another client gets the lock before it has stopped")
         .source("consul and etcd (a session that is destroyed frees its locks at once)")
+        .patient()
         .kills(&["revoke_keeps_out"]),
 ];
 
@@ -36,15 +37,8 @@ fn job_runs_twice(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let least = scene.ttl() / 2;
     let job = |locks: &Locks| locks.lock(NAME).hold_at_least(least).wait_at_most(LIMIT);
-    let guard = block_on(job(&locks).acquire())?;
-    let started = guard.acquired_at();
-    block_on(guard.release())?;
-    let next = block_on(job(&other).acquire())?;
-    let apart = next.acquired_at().saturating_since(started);
-    bad_if(
-        apart < least - least / 50,
-        format!("the job runs again after {apart:.0?}, and was to run once in {least:?}"),
-    )
+    block_on(block_on(job(&locks).acquire())?.release())?;
+    bad_if(scene.insist(&job(&other)).is_some(), format!("the job runs again within {least:?}"))
 }
 
 fn permits_of_the_dead(scene: &Scene) -> Result {
@@ -55,7 +49,7 @@ fn permits_of_the_dead(scene: &Scene) -> Result {
         held.extend(take(&locks).ok().flatten());
         Ok(held.len() == 2)
     })?;
-    if take(&other)?.is_some() && held.iter().all(|permit| permit.is_valid()) {
+    if matches!(take(&other), Ok(Some(_))) && held.iter().all(|permit| permit.is_valid()) {
         return bad("three clients hold a semaphore with two permits");
     }
     // From now on its renewals reach nobody.
@@ -70,7 +64,9 @@ fn revoked_too_late(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let former = scene.acquire(&locks)?;
     let owner = owner_of(&former);
+    scene.await_lock_everywhere()?;
     block_on(former.release())?;
+    scene.eventually("every node has released", || Ok(scene.with_lock()? == 0))?;
     let guard = scene.acquire(&other)?;
     scene.await_lock_everywhere()?;
     for node in locks.nodes() {
@@ -95,19 +91,15 @@ fn revoked_while_working(scene: &Scene) -> Result {
         Instant::now().saturating_add(LIMIT),
     );
     block_on(Arc::clone(&other.nodes()[0]).revoke(request))?;
-    if block_on(guard.lost()) != Some(LostReason::Revoked) {
+    // The next renewal needs the reply of that node.
+    scene.way(0, 1).cut(Direction::Replies);
+    if block_on(guard.extend()).is_ok() || block_on(guard.lost()) != Some(LostReason::Revoked) {
         return bad("a holder that was revoked is not told so");
     }
-    let left = guard.valid_until().saturating_since(Instant::now());
-    if left < Duration::from_millis(100) {
-        return Err(Unplayed::TooSlow("others could ask for it").into());
-    }
-    // It needs some time to stop, and has not let go yet.
-    while Instant::now() < guard.valid_until().saturating_sub(Duration::from_millis(20)) {
-        if scene.take(&other).is_some() {
-            return bad(format!("another client has the lock while the holder still has {left:.0?} to stop"));
-        }
-        thread::sleep(Duration::from_millis(5));
-    }
-    Ok(Finding::Good)
+    scene.mend(0)?;
+    // The holder needs some time to stop, and has not let go yet.
+    bad_if(
+        scene.insist(&other.lock(NAME)).is_some(),
+        "another client has the lock while the holder still has time to stop",
+    )
 }

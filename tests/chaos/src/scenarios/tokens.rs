@@ -8,6 +8,7 @@ use redlock::node::{AcquireRequest, Fence, Incarnation, Marker, MemoryStatus, No
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{Instant, LockGuard, LockName, Locks, OwnerToken, Ttl};
 use redlock_testkit::network::Direction;
+use redlock_testkit::support::{LIMIT, poll};
 
 use super::scene::{COUNTER, HOUR_OF_TOKENS, NAME, arrivals, token_of};
 use super::{Finding, Result, Scenario, Scene, bad_if, scenario};
@@ -17,11 +18,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("token-of-a-minority", token_of_a_minority)
         .about("the greatest counter of a quorum is on one node alone, and a later holder that meets others has a lower token")
         .source("Kleppmann 2016 (counters of several nodes would go out of sync)")
-        .ttl(3_000).kills(&["fence_quorum"]),
+        .patient().kills(&["fence_quorum"]),
     scenario("forgotten-counters", forgotten_counters)
         .about("nodes lose their counters one by one under a lock that is renewed, and the next holder has a lower token")
         .source("Kleppmann 2016 (fencing needs a counter that does not go back)")
-        .kills(&["fence_extend"]),
+        .patient().kills(&["fence_extend"]),
     scenario("forgotten-tokens", forgotten_tokens)
         .about("nodes come back without their counters, and the next holder has a token that was given before")
         .source("Kleppmann 2016 (fencing needs a counter that does not go back)")
@@ -29,11 +30,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("wrong-hint", wrong_hint)
         .about("one client with a wrong clock pushes the fencing tokens an hour ahead, and so on up to the last one")
         .source("our own randomized checker")
-        .ttl(2_000).kills(&["fence_clamp"]),
+        .patient().kills(&["fence_clamp"]),
     scenario("twice", twice)
         .about("a request that arrives twice is taken for two, and counts the fencing counter up beyond what its holder knows")
         .source("our own randomized checker; clients that repeat requests by themselves")
-        .ttl(3_000).kills(&["fence_once"]),
+        .patient().kills(&["fence_once"]),
     scenario("absent-tokens", absent_tokens)
         .about("a node forgets a token that is ahead of the time, and grants before that has passed it")
         .source("docs/protocol.md: a floor for the counters of a node that forgot")
@@ -88,7 +89,7 @@ fn forgotten_tokens(scene: &Scene) -> Result {
     (0..scene.nodes()).try_for_each(|node| scene.count_ahead(node))?;
     let token = scene.token(&locks)?;
     for lost in 0..scene.nodes() {
-        let before = incarnation(&locks.nodes()[lost]);
+        let before = poll(LIMIT, || incarnation(&locks.nodes()[lost]), Option::is_some);
         scene.act(lost, Action::Kill)?;
         scene.act(lost, Action::StartEmpty)?;
         scene.eventually("the node is in good order again, with another memory", || {
@@ -106,7 +107,7 @@ fn incarnation(node: &Arc<dyn Node>) -> Option<Incarnation> {
 }
 
 fn is_admitted(node: &Arc<dyn Node>) -> bool {
-    matches!(node.standing(), MemoryStatus::Marked(marker) if marker.floor.is_some())
+    matches!(node.standing(), MemoryStatus::Marked(marker) if marker.floor.is_some() && !marker.provisional)
 }
 
 fn wrong_hint(scene: &Scene) -> Result {
@@ -208,14 +209,8 @@ fn absent_clock(scene: &Scene) -> Result {
     let locks = scene.locks(CLIENT)?;
     scene.way(CLIENT, 1).cut(Direction::Both);
     // Watched for so long, any clock counts that runs well.
-    let started = Instant::now();
-    let token = loop {
-        match scene.take(&locks) {
-            Some(guard) => break token_of(&guard)?,
-            None if Instant::now().saturating_since(started) > scene.ttl() * 6 => return Ok(Finding::Good),
-            None => {}
-        }
-    };
+    let guard = poll(scene.ttl() * 6, || scene.take(&locks), Option::is_some);
+    let Some(token) = guard.map(|guard| token_of(&guard)).transpose()? else { return Ok(Finding::Good) };
     scene.way(CLIENT, 1).mend();
     lose_first_and_last(scene)?;
     rises(token, scene.token(&locks)?)

@@ -1,8 +1,7 @@
 //! Sentinels and Clusters that have changed their minds.
 
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant as Time};
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::executor::block_on;
@@ -12,7 +11,7 @@ use redlock::node::{AcquireRequest, Node, NodeError, ReleaseRequest};
 use redlock::testing::real_env;
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer, ServerError};
 use redlock::{Instant, LockName, OwnerToken, Protections, Ttl};
-use redlock_testkit::support::LIMIT;
+use redlock_testkit::support::{LIMIT, poll};
 
 use super::{Finding, Result, Scenario, bad_if, on_its_own};
 
@@ -63,14 +62,8 @@ fn stale_sentinel(protections: Protections) -> Result {
 }
 
 fn instance(node: &Arc<dyn Node>) -> Result<String, NodeError> {
-    let started = std::time::Instant::now();
-    loop {
-        match block_on(Arc::clone(node).probe()) {
-            Ok(identity) => return Ok(identity.instance.unwrap_or_default()),
-            Err(error) if started.elapsed() > redlock_testkit::support::LIMIT => return Err(error),
-            Err(_) => {}
-        }
-    }
+    let identity = poll(LIMIT, || block_on(Arc::clone(node).probe()), Result::is_ok)?;
+    Ok(identity.instance.unwrap_or_default())
 }
 
 fn run_id(server: &RedisServer) -> Result<String, ServerError> {
@@ -104,20 +97,10 @@ fn moved_slot(protections: Protections) -> Result {
     let myself = myself.text().unwrap_or_default();
     cluster.master(1).command(&["CLUSTER", "SETSLOT", &slot.to_string(), "NODE", myself])?;
 
-    let started = Time::now();
-    loop {
-        let request = ReleaseRequest::new(name.clone(), owner, Some(deadline));
-        match block_on(Arc::clone(&node).release(request)) {
-            Ok(released) => {
-                return bad_if(
-                    released.settled,
-                    "a request is taken for settled that a master may still run",
-                );
-            }
-            Err(error) if started.elapsed() > LIMIT => return Err(error.into()),
-            Err(_) => thread::sleep(Duration::from_millis(5)),
-        }
-    }
+    let release =
+        || block_on(Arc::clone(&node).release(ReleaseRequest::new(name.clone(), owner, Some(deadline))));
+    let released = poll(LIMIT, release, Result::is_ok)?;
+    bad_if(released.settled, "a request is taken for settled that a master may still run")
 }
 
 /// A name whose key the first master keeps.
