@@ -1,13 +1,13 @@
 //! The `chaos` command as people run it: the real binary, its exit codes, its report, and what it leaves behind.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock_testkit::child::Process;
 use redlock_testkit::support::eventually;
-use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use rustix::process::{Pid, Signal, test_kill_process};
 
 fn chaos(arguments: &[&str], folder: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_redlock-chaos"));
@@ -29,6 +29,7 @@ fn run(arguments: &[&str], folder: &Path) -> (Option<i32>, String, String) {
 const BRIEF: [&str; 8] = ["--clients", "2", "--nodes", "3", "--for", "4s", "--ttl", "1s"];
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_good_run_says_so_and_writes_its_report_and_its_history() {
     let folder = tempfile::tempdir().unwrap();
     let arguments =
@@ -43,6 +44,7 @@ fn a_good_run_says_so_and_writes_its_report_and_its_history() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn locks_withstand_what_operators_do_to_nodes() {
     let folder = tempfile::tempdir().unwrap();
     let operators = ["--faults", "outage,backup,replica,full", "--nodes", "3", "--clients", "3"];
@@ -70,26 +72,31 @@ fn a_run_is_good_on(fleet: &str, server: &str) {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn locks_on_memcached_withstand_all_that_can_be_done_to_it() {
     a_run_is_good_on("memcached", "memcached 1.");
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn locks_on_etcd_withstand_all_that_can_be_done_to_it() {
     a_run_is_good_on("etcd", "etcd 3.");
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn locks_on_zookeeper_withstand_all_that_can_be_done_to_it() {
     a_run_is_good_on("zookeeper", "zookeeper 3.");
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn locks_in_files_withstand_all_that_can_be_done_to_their_clients() {
     a_run_is_good_on("file", "files of this machine");
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn built_in_clients_survive_a_sentinel_failover() {
     let folder = tempfile::tempdir().unwrap();
     let arguments =
@@ -100,48 +107,21 @@ fn built_in_clients_survive_a_sentinel_failover() {
     assert!(!stderr.contains("injection failed"));
 }
 
-/// In which run the faults find what is switched off is chance, that one does is not.
+/// The run ends at its first violation, usually after a few seconds.
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_run_without_a_safeguard_is_violated_and_shows_where() {
-    for seed in 3..11 {
-        let folder = tempfile::tempdir().unwrap();
-        let seed = seed.to_string();
-        let brief = [
-            "--clients",
-            "5",
-            "--nodes",
-            "3",
-            "--names",
-            "1",
-            "--for",
-            "12s",
-            "--ttl",
-            "1s",
-            "--seed",
-            &seed,
-        ];
-        let without = [
-            "--without",
-            "release_owner_check",
-            "--faults",
-            "client-pause,delay",
-            "--report",
-            "r.html",
-            "--fail-fast",
-        ];
-        let (code, stdout, _) = run(&[&brief[..], &without].concat(), folder.path());
-        if code != Some(0) {
-            assert_eq!(code, Some(1));
-            assert!(stdout.starts_with("FAILED") && stdout.contains("two holders of chaos-"), "{stdout}");
-            let report = fs::read_to_string(folder.path().join("r.html")).unwrap();
-            assert!(report.contains("two holders of chaos-"));
-            return;
-        }
-    }
-    panic!("no run was violated");
+    let folder = tempfile::tempdir().unwrap();
+    let arguments = "--clients 5 --nodes 3 --names 1 --for 4m --ttl 1s --seed 3 --fail-fast \
+                     --without release_owner_check --faults client-pause,delay --report r.html";
+    let (code, stdout, _) = run(&arguments.split(' ').collect::<Vec<_>>(), folder.path());
+    assert_eq!(code, Some(1));
+    assert!(stdout.starts_with("FAILED") && stdout.contains("two holders of chaos-"), "{stdout}");
+    assert!(fs::read_to_string(folder.path().join("r.html")).unwrap().contains("two holders of chaos-"));
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn servers_of_somebody_else_are_used_and_left_as_they_were() {
     let folder = tempfile::tempdir().unwrap();
     let rights = "~redlock-chaos:* ~#redlock:* +@all";
@@ -194,6 +174,7 @@ fn what_cannot_be_done_is_said_and_nothing_is_started() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn clients_that_cannot_work_end_the_run_with_what_they_said() {
     let folder = tempfile::tempdir().unwrap();
     // Who else locks there has agreed on another longest TTL.
@@ -209,36 +190,32 @@ fn clients_that_cannot_work_end_the_run_with_what_they_said() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_run_that_is_interrupted_heals_everything_and_writes_its_report() {
     let folder = tempfile::tempdir().unwrap();
     let arguments = ["--clients", "2", "--nodes", "3", "--for", "300s", "--ttl", "1s", "--report", "r.html"];
-    let mut child =
-        chaos(&arguments, folder.path()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
-    assert!(lines.any(|line| line.contains("kill") || line.contains("pause")), "something goes wrong");
-    kill_process(Pid::from_child(&child), Signal::INT).unwrap();
-    lines.for_each(drop);
-    let output = child.wait_with_output().unwrap();
-    assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stdout));
+    let tool = Process::start(chaos(&arguments, folder.path()));
+    eventually("a fault is injected", || ["kill", "pause"].iter().any(|kind| tool.stderr().contains(kind)));
+    tool.signal(Signal::INT);
+    tool.finish().exits(0);
     assert!(folder.path().join("r.html").exists());
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_run_that_is_killed_leaves_no_client_behind() {
     let folder = tempfile::tempdir().unwrap();
     let arguments =
         ["--clients", "2", "--nodes", "1", "--for", "300s", "--faults", "client-pause", "--ttl", "1s"];
-    let mut child = chaos(&arguments, folder.path()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
-    assert!(lines.any(|line| line.contains("client-pause")), "a client is stopped");
-    let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", child.id())).unwrap();
+    let mut tool = Process::start(chaos(&arguments, folder.path()));
+    tool.wait_for_stderr("client-pause");
+    let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", tool.pid())).unwrap();
     let children: Vec<Pid> =
         children.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().unwrap())).collect();
     assert!(children.len() >= 3, "{children:?}");
     let workers: Vec<Pid> = children.into_iter().filter(|&pid| is_worker(pid)).collect();
     assert_eq!(workers.len(), 2);
-    kill_process(Pid::from_child(&child), Signal::KILL).unwrap();
-    child.wait().unwrap();
+    tool.kill();
     eventually("no client is left, the one that was stopped neither", || {
         workers.iter().all(|&pid| test_kill_process(pid).is_err() || !is_worker(pid))
     });

@@ -22,7 +22,7 @@ macro_rules! on_every_fleet {
         }
         mod in_containers {
             $(#[test]
-            #[ignore = "needs a Docker engine"]
+            #[ignore = "second tier: needs a Docker engine"]
             fn $check() {
                 super::checks::$check(super::docker_fleet($nodes));
             })*

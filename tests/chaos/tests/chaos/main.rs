@@ -8,6 +8,7 @@ mod oracle;
 mod programs;
 mod proxy;
 mod report;
+mod resource;
 mod scenarios;
 mod soak;
 mod workers;

@@ -2,7 +2,7 @@
 //! anything grows:
 //!
 //! ```text
-//! REDLOCK_SOAK=600 cargo test -p redlock-chaos --test chaos soak -- --nocapture
+//! REDLOCK_SOAK=600 cargo test -p redlock-chaos --test chaos soak -- --ignored --nocapture
 //! ```
 
 use std::time::Duration;
@@ -14,6 +14,7 @@ const BRIEFLY: Duration = Duration::from_secs(15);
 const JUDGED_FROM: Duration = Duration::from_secs(120);
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_soak_ends_with_nothing_left_and_a_forged_leak_in_it_is_noticed() {
     let length = std::env::var("REDLOCK_SOAK").map_or(BRIEFLY, |seconds| {
         Duration::from_secs(seconds.parse().expect("REDLOCK_SOAK is a number of seconds"))

@@ -150,12 +150,17 @@ impl ClientControl for Mock {
 }
 
 /// Plays, and returns what it came to and what was recorded.
-fn played(mock: &Mock, injections: &[Injection], stop: &AtomicBool) -> (Result<(), String>, Vec<RunEvent>) {
+fn played(mock: &Mock, injections: &[Injection]) -> (Result<(), String>, Vec<RunEvent>) {
     let network = Network::start(&mock.addresses(), CLIENTS).unwrap();
     let injector = Injector { fleet: mock, network: &network, clients: mock };
     let events = RefCell::new(Vec::new());
     let record = |event| events.borrow_mut().push(event);
-    let outcome = play(&injector, &brief(), injections, &record, stop, &|_| {}).map(drop);
+    // A slow machine would postpone faults beyond the end of a short plan.
+    let (plan, stop) = (Plan { length: Duration::from_secs(3600), ..brief() }, AtomicBool::new(false));
+    let outcome = play(&injector, &plan, injections, &record, &stop, &|progress| {
+        stop.store(progress.started == progress.of && progress.elapsed > brief().length, Ordering::SeqCst);
+    })
+    .map(drop);
     assert!(!network.ways().any(|way| way.is_losing_a_reply()));
     (outcome, events.into_inner())
 }
@@ -201,21 +206,16 @@ fn one(id: u64, kind: FaultKind, target: Target, figures: Figures) -> Injection 
 fn every_fault_that_lasts_is_undone() {
     let mock = Mock::default();
     let injections = injections(1);
-    let (outcome, events) = played(&mock, &injections, &AtomicBool::new(false));
+    let (outcome, events) = played(&mock, &injections);
     outcome.unwrap();
     mock.assert_healed();
-    let begun = |event: &&RunEvent| matches!(event, RunEvent::Fault { .. });
-    assert!(events.iter().filter(begun).count() > 0);
-    for injection in &injections {
+    // The mock has no client that could reach a step.
+    for injection in injections.iter().filter(|injection| !injection.kind.waits_for_step()) {
         let begins = events
             .iter()
             .position(|event| matches!(event, RunEvent::Fault { id, .. } if *id == injection.id));
         let heals = events.iter().position(|event| *event == RunEvent::Healed { id: injection.id });
-        match begins {
-            // Left out: the machine was too slow.
-            None => assert_eq!(heals, None),
-            Some(_) => assert_eq!(heals.is_some(), injection.lasts.is_some(), "{injection:?}"),
-        }
+        assert_eq!((begins.is_some(), heals.is_some()), (true, injection.lasts.is_some()), "{injection:?}");
         assert!(heals.is_none() || begins < heals);
     }
 }
@@ -224,7 +224,7 @@ fn every_fault_that_lasts_is_undone() {
 fn everything_is_healed_though_actions_fail() {
     for every in 2..6 {
         let mock = Mock { fails_every: Some(every), ..Mock::default() };
-        let (outcome, events) = played(&mock, &injections(every as u64), &AtomicBool::new(false));
+        let (outcome, events) = played(&mock, &injections(every as u64));
         outcome.unwrap();
         mock.assert_healed();
         assert!(events.iter().any(|event| matches!(event, RunEvent::Failed { .. })));
@@ -236,7 +236,7 @@ fn what_cannot_be_healed_is_an_error_that_names_it() {
     let mock = Mock { breaks_after: Some(1), ..Mock::default() };
     let injection = one(0, FaultKind::Kill, Target::Node(1), Figures::None);
     let injection = Injection { lasts: Some(Duration::from_millis(1)), ..injection };
-    let (outcome, events) = played(&mock, &[injection], &AtomicBool::new(false));
+    let (outcome, events) = played(&mock, &[injection]);
     let error = outcome.unwrap_err();
     assert!(error.contains("kill") && error.contains("Node(1)") && error.contains("it failed"), "{error}");
     assert!(events.iter().any(|event| matches!(event, RunEvent::Failed { id: 0, .. })));

@@ -27,7 +27,7 @@ async fn create(docker: &Docker, image: &str, owner: String) -> String {
 }
 
 #[test]
-#[ignore = "needs a Docker engine"]
+#[ignore = "second tier: needs a Docker engine"]
 fn a_fleet_in_containers_removes_only_those_of_dead_processes() {
     let fleet = docker_fleet(1);
     let runtime = Runtime::new().unwrap();

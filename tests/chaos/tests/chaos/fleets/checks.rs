@@ -8,7 +8,7 @@ use redlock::config::Config;
 use redlock_chaos::fleet::{Action, Fleet, FleetError, ask};
 use redlock_testkit::support::{LIMIT, eventually};
 
-use super::client::{KEY, answers, connects, get, info, set, urls, value};
+use super::client::{KEY, PATIENT, answers, connects, info, set, urls, value};
 
 pub(crate) fn a_killed_node_refuses_and_comes_back_with_its_keys(fleet: impl Fleet) {
     set(&fleet, 0, KEY, "kept");
@@ -117,8 +117,7 @@ pub(crate) fn an_action_hits_its_node_alone(fleet: impl Fleet) {
 }
 
 pub(crate) fn clients_lock_by_the_configuration(fleet: impl Fleet) {
-    let own = "expiration = \"1s\"\nmaxExpiration = \"1s\"\nnodeTimeout = \"500ms\"\n";
-    let text = fleet.config(&fleet.addresses()) + own;
+    let text = fleet.config(&fleet.addresses()) + PATIENT;
     let config = Config::from_toml_str(&text, Path::new("redlock.toml")).unwrap();
     let locks = block_on(config.into_builder().unwrap().init()).unwrap();
     let guard = block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap();
@@ -173,7 +172,7 @@ pub(crate) fn what_a_fleet_does_not_list_it_refuses(fleet: impl Fleet) {
             Err(error) => panic!("{action:?}: {error}"),
         }
     }
-    assert!(get(&fleet, 0, &["TIME"]).is_some() || answers(&fleet, 0));
+    assert_eq!(value(&fleet, 0), None);
     assert!(
         fleet.server().starts_with("redis ") || fleet.server().starts_with("valkey "),
         "{}",

@@ -9,6 +9,10 @@ use redlock_testkit::support::LIMIT;
 /// A key that clients may write.
 pub(crate) const KEY: &str = "redlock:a";
 
+/// Settings that outlast a stall of the machine.
+pub(crate) const PATIENT: &str =
+    "expiration = \"30s\"\nmaxExpiration = \"30s\"\nnodeTimeout = \"10s\"\nconnectTimeout = \"10s\"\n";
+
 /// How a fleet's clients reach its nodes.
 pub(crate) fn urls(fleet: &dyn Fleet) -> Vec<String> {
     let text = fleet.config(&fleet.addresses());

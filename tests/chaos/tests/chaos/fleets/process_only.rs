@@ -1,11 +1,9 @@
 //! What only native servers let one do: power losses, lagging replicas, clocks, and a look for what is left of them.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
 
 use redlock_chaos::fleet::{Action, Fleet as _, ProcessFleet, ask};
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::{LIMIT, eventually};
 
 use super::client::{KEY, get, info, set, urls, value};
 use super::process_fleet;
@@ -13,46 +11,19 @@ use super::process_fleet;
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_power_loss_takes_the_newest_writes_and_leaves_those_from_before_the_start() {
     let fleet = process_fleet(1);
     set(&fleet, 0, "redlock:old", "kept");
     fleet.act(0, Action::Kill).unwrap();
     fleet.act(0, Action::Start).unwrap();
-    // A machine that stands still for a second between the write and the loss keeps the write.
-    eventually("a write that was answered is lost", || {
-        set(&fleet, 0, KEY, "new");
-        let run = info(&fleet, 0, "run_id");
-        fleet.act(0, Action::LosePower).unwrap();
-        assert_ne!(info(&fleet, 0, "run_id"), run);
-        value(&fleet, 0).is_none()
-    });
+    let run = info(&fleet, 0, "run_id");
+    // Only the writes of the last second are lost.
+    set(&fleet, 0, KEY, "new");
+    fleet.act(0, Action::LosePower).unwrap();
+    assert_ne!(info(&fleet, 0, "run_id"), run);
+    assert_eq!(value(&fleet, 0), None);
     assert_eq!(get(&fleet, 0, &["GET", "redlock:old"]).as_deref(), Some("kept"));
-}
-
-/// Counts up on a node until it is cut off; says what it was answered last.
-fn count_up(url: &str, stop: &AtomicBool) -> u64 {
-    let mut last = 0;
-    while !stop.load(Ordering::SeqCst) {
-        let Ok(answer) = ask(url, &["SET", KEY, &(last + 1).to_string()], SECOND) else { break };
-        assert_eq!(answer.into_string().as_deref(), Some("OK"));
-        last += 1;
-    }
-    last
-}
-
-/// Promotes a replica while a client writes; says what the client was answered last, and what is left of it.
-fn promote_under_writes(fleet: &ProcessFleet) -> (u64, u64) {
-    let url = &urls(fleet)[0];
-    let stop = AtomicBool::new(false);
-    let answered = thread::scope(|scope| {
-        let writer = scope.spawn(|| count_up(url, &stop));
-        eventually("it has begun", || value(fleet, 0).is_some());
-        fleet.act(0, Action::Promote).unwrap();
-        stop.store(true, Ordering::SeqCst);
-        writer.join().unwrap()
-    });
-    let left = value(fleet, 0).unwrap().parse().unwrap();
-    (answered, left)
 }
 
 #[test]
@@ -60,16 +31,10 @@ fn a_promoted_replica_lags_and_is_another_process_at_the_same_address() {
     let fleet = process_fleet(1);
     set(&fleet, 0, "redlock:old", "kept");
     let (addresses, run, url) = (fleet.addresses(), info(&fleet, 0, "run_id"), urls(&fleet));
-    let mut left = 0;
-    // Whoever writes may go on at the new master, and hide what was lost; or get no turn while it lags.
-    eventually("writes that were answered are lost", || {
-        fleet.act(0, Action::Flush).unwrap();
-        set(&fleet, 0, "redlock:old", "kept");
-        let (answered, kept) = promote_under_writes(&fleet);
-        left = kept;
-        kept < answered
-    });
-    assert!(left > 0);
+    fleet.act(0, Action::Lag).unwrap();
+    set(&fleet, 0, KEY, "lost");
+    fleet.act(0, Action::Promote).unwrap();
+    assert_eq!(value(&fleet, 0), None);
     assert_eq!((fleet.addresses(), urls(&fleet)), (addresses, url));
     assert_ne!(info(&fleet, 0, "run_id"), run);
     assert_eq!(info(&fleet, 0, "role"), "master");
@@ -90,7 +55,7 @@ fn a_replica_follows_a_node_until_it_is_removed() {
 }
 
 fn pttl(fleet: &ProcessFleet) -> Duration {
-    let left = ask(&urls(fleet)[0], &["PTTL", KEY], SECOND * 5).unwrap();
+    let left = ask(&urls(fleet)[0], &["PTTL", KEY], LIMIT).unwrap();
     Duration::from_millis(left.as_u64().unwrap())
 }
 

@@ -20,6 +20,7 @@ fn master(sentinel: &str) -> String {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn failover_loses_writes_and_keeps_clients_behind_proxies() {
     let fleet = SentinelFleet::start(1).unwrap();
     // No server listens on this loopback address, so each address with it is a proxy's.

@@ -11,11 +11,12 @@ use redlock_chaos::fleet::{
 };
 use redlock_testkit::support::{LIMIT, eventually};
 
-use super::client::connects;
+use super::client::{PATIENT, connects};
 
 fn locks(fleet: &dyn Fleet) -> Locks {
-    let own = "expiration = \"2s\"\nmaxExpiration = \"2s\"\nnodeTimeout = \"500ms\"\n";
-    let text = fleet.config(&fleet.addresses()) + own;
+    // Files have no connections.
+    let settings = if fleet.kind() == "file" { "nodeTimeout = \"10s\"\n" } else { PATIENT };
+    let text = fleet.config(&fleet.addresses()) + settings;
     let config = Config::from_toml_str(&text, Path::new("redlock.toml")).unwrap();
     block_on(config.into_builder().unwrap().init()).unwrap()
 }
@@ -89,6 +90,7 @@ fn keeps_what_it_had(fleet: &dyn Fleet) {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn members_of_etcd_come_back_with_what_they_had() {
     keeps_what_it_had(&EtcdFleet::start(3).unwrap());
 }

@@ -18,48 +18,56 @@ fn assert_two_holders(options: &str, variant: &str) -> Run {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_split_finds_a_majority_of_replies() {
-    // Every run must fail. The partitions before the first split can find the bug too, and end the run.
-    let mut runs = (0..5).map(|_| assert_two_holders("--nodes 3 --faults partition", "majority-of-replies"));
-    assert!(runs.any(|run| run.read("stderr").contains("split: reaches only node")));
+    // With this seed the first partition is a split. Another kind could find the bug too, and end the run.
+    let run = assert_two_holders("--seed 3 --nodes 3 --faults partition", "majority-of-replies");
+    assert!(run.read("stderr").contains("split: reaches only node"));
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_stall_finds_a_validity_that_starts_too_late() {
     let run = assert_two_holders("--nodes 3 --faults stall", "validity-from-reply");
     assert!(run.read("stderr").contains("(at the grant by SET)"));
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_stall_finds_a_token_that_precedes_the_lock() {
     let mut run = start("--nodes 3 --faults stall", "token-before-lock");
     assert_eq!(status(&run.expect(1, "failed"), "token_order"), "failed");
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_stall_finds_a_renewal_that_starts_too_late() {
     let run = assert_two_holders("--nodes 1 --ttl 1s --faults stall", "renewal-from-reply");
     assert!(run.read("stderr").contains("(at the renewal by EVAL)"));
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_stall_finds_a_renewal_that_looks_like_the_grant() {
     let run = assert_two_holders("--nodes 1 --ttl 1s --faults stall", "renew-with-set");
     assert!(run.read("stderr").contains("(at the renewal by SET)"));
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn cutting_off_each_node_finds_a_token_that_is_not_stored() {
     let mut run = start("--nodes 3 --faults partition,late-release", "token-not-stored");
     assert_eq!(status(&run.expect(1, "failed"), "token_order"), "failed");
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_leader_that_never_steps_down_fails() {
     assert_two_holders("--nodes 1 --ttl 600ms --faults client-pause", "never-steps-down");
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_late_release_finds_get_then_del() {
     let run = assert_two_holders("--nodes 3 --faults late-release", "get-then-del");
     assert!(run.read("stderr").contains("(at the release by DEL)"));
@@ -67,6 +75,7 @@ fn a_late_release_finds_get_then_del() {
 
 /// The script grants with nil, so only the reports show which reply is a grant. Another write follows it.
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_late_grant_finds_a_missing_validity_check() {
     let script = r#"
         use_node
@@ -84,11 +93,13 @@ fn a_late_grant_finds_a_missing_validity_check() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_failover_loses_the_lock_of_one_server() {
     assert_two_holders("--nodes 1 --faults promote", "correct-job");
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn the_correct_client_passes_each_fault_at_a_step() {
     let mut run =
         start("--nodes 3 --faults stall,late-grant,late-release --min-handovers 1", "correct-fenced");

@@ -95,13 +95,14 @@ fn listening_on_all_addresses_is_refused() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_program_that_never_connects_gets_advice() {
     Run::start("--nodes 1", &["false"], &[])
         .expect_reason("error", "make `docker run IMAGE` itself the program");
 }
 
 #[test]
-#[ignore = "needs a Docker engine"]
+#[ignore = "second tier: needs a Docker engine"]
 fn kills_and_ctrl_c_reach_programs_in_containers() {
     let (image, gateway) = (Image::new(), shell(GATEWAY));
     let options = format!("--listen {gateway} --clients 1 --for 10m --ttl 1s --faults client-kill");
@@ -116,7 +117,7 @@ fn kills_and_ctrl_c_reach_programs_in_containers() {
 }
 
 #[test]
-#[ignore = "needs a Docker engine"]
+#[ignore = "second tier: needs a Docker engine"]
 fn a_killed_tool_leaves_nothing_paused_in_containers() {
     let image = Image::new();
     let run = image.run("--clients 1 --for 10m --faults client-pause", &[], SERVICE);
@@ -126,7 +127,7 @@ fn a_killed_tool_leaves_nothing_paused_in_containers() {
 }
 
 #[test]
-#[ignore = "needs a Docker engine"]
+#[ignore = "second tier: needs a Docker engine"]
 fn unreachable_proxies_are_explained_in_containers() {
     let (image, gateway) = (Image::new(), shell(GATEWAY));
     let mut run = image.run(&format!("--listen {gateway} --clients 1"), &["--network", "none"], "exit 1");
@@ -143,7 +144,7 @@ fn the_manual_shows_the_workflow() {
 
 /// Runs each step apart from the installation.
 #[test]
-#[ignore = "needs a Docker engine"]
+#[ignore = "second tier: needs a Docker engine"]
 fn the_workflow_passes_a_correct_service_in_containers() {
     let (image, folder) = (Image::new(), tempfile::tempdir().unwrap());
     let dockerfile = format!("FROM {}\nCOPY service /\nCMD [\"/bin/bash\", \"/service\"]\n", image.0);

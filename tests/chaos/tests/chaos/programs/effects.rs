@@ -7,6 +7,7 @@ use super::run::Run;
 
 /// The client asks its node for an address, as it would ask a Sentinel, and locks elsewhere.
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_lock_that_bypasses_the_proxies_is_inconclusive() {
     let server = RedisServer::start().unwrap();
     let script = format!(
@@ -36,27 +37,28 @@ fn assert_evades(options: &str, service: &str) {
         &["bash", "-c", launcher],
         &[],
     );
-    let mut service = run.start_beside("until [ -e env ]; do sleep 0.05; done; . ./env", service);
+    let _service = run.start_beside("until [ -e env ]; do sleep 0.05; done; . ./env", service);
     run.wait_for_text("warning: client 0 kept working");
     run.signal(Signal::INT);
     run.expect_reason("inconclusive", "client 0 kept working while it was paused or killed");
-    service.kill().unwrap();
-    service.wait().unwrap();
 }
 
 const REPORTS: &str = "use_node; while report enter job; do sleep 0.05; report leave; done";
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_service_that_evades_a_pause_is_inconclusive() {
     assert_evades("--faults client-pause", REPORTS);
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_service_that_evades_a_kill_is_inconclusive() {
     assert_evades("--faults client-kill", REPORTS);
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn commands_reveal_an_evasion_without_reports() {
     let service = "use_node; while echo INCR job >&4 && read -r _ <&4; do sleep 0.05; done";
     assert_evades("--faults client-pause --check true", service);

@@ -8,6 +8,7 @@ use super::run::Run;
 const HOLDS: &str = "while report enter job-$CHAOS_CLIENT; do sleep 0.1; report leave; done";
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_program_that_does_not_run_is_an_error_with_its_output() {
     Run::start("--nodes 1", &["./missing"], &[]).expect_reason("error", "cannot start ./missing");
     Run::script("", "echo no database; exit 3").expect_reason("error", "code 3. Its output:\n  no database");
@@ -16,12 +17,14 @@ fn a_program_that_does_not_run_is_an_error_with_its_output() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_missing_script_gets_no_advice_on_containers() {
     let result = Run::script("", "echo cannot open file nope.py; exit 2").expect(2, "error");
     assert!(result["reason"].as_str().unwrap().ends_with("cannot open file nope.py"));
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_malformed_or_endless_report_is_an_error() {
     for (script, expected) in [
         ("report hello", "client 0 reported \"hello\": expected `enter NAME [TOKEN]`"),
@@ -35,6 +38,7 @@ fn a_malformed_or_endless_report_is_an_error() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn clients_that_never_compete_are_inconclusive() {
     let mut run =
         Run::script("--for 2s --clients 1 --ttl 1s --faults client-pause", &format!("use_node; {HOLDS}"));
@@ -43,11 +47,13 @@ fn clients_that_never_compete_are_inconclusive() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_program_that_ignores_the_nodes_is_inconclusive() {
     Run::script("--for 0s --min-handovers 0", HOLDS).expect_reason("inconclusive", "never connected");
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_check_that_cannot_run_is_no_violation() {
     let script = format!("use_node; {HOLDS}");
     Run::script("--for 0s --check ./missing", &script).expect_reason("error", "could not be started");
@@ -56,18 +62,21 @@ fn a_check_that_cannot_run_is_no_violation() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_hold_whose_command_is_missing_is_an_error() {
     let program = ["redlock-chaos", "hold", "job", "--", "./missing"];
     Run::start("--nodes 1", &program, &[]).expect_reason("error", "cannot start ./missing");
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_leader_that_keeps_its_lock_violates_no_liveness() {
     let options = "--clients 1 --for 1s --ttl 500ms --faults reset";
     Run::script(options, "use_node; report enter job; sleep 600").expect(2, "inconclusive");
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_program_that_ignores_the_nodes_gets_a_warning_before_the_faults() {
     let mut run = Run::script("--for 10m", HOLDS);
     eventually("the faults begin", || run.read("stderr").contains("injecting faults"));
@@ -77,6 +86,7 @@ fn a_program_that_ignores_the_nodes_gets_a_warning_before_the_faults() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_program_that_only_pings_does_not_pass_its_check() {
     let script = r"while sleep 0.1; do use_node; printf '*1\r\n$4\r\nPING\r\n' >&4; done";
     let mut run = Run::script("--for 10m --ttl 200ms --faults client-pause --check true", script);
@@ -88,6 +98,7 @@ fn a_program_that_only_pings_does_not_pass_its_check() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_signal_ends_the_check() {
     let options = "--for 0s --check 'echo yes >checking; sleep 600'";
     let mut run = Run::script(options, &format!("use_node; {HOLDS}"));

@@ -5,6 +5,7 @@ use redlock::testing::servers::RedisServer;
 use super::run::Run;
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_key_without_a_ttl_is_listed() {
     // Each client enters twice, and then one of them keeps the key.
     let script = r#"
@@ -27,6 +28,7 @@ fn a_key_without_a_ttl_is_listed() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn traffic_stays_text_without_passwords() {
     let server = RedisServer::start().unwrap();
     server.command(&["ACL", "SETUSER", "app", "on", ">hunter2", "~*", "&*", "+@all"]).unwrap();

@@ -23,6 +23,7 @@ fn redlock_run(options: &str) -> Run {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_program_without_a_lock_fails_and_its_lock_name_stays_text() {
     let program = ["redlock-chaos", "hold", "<img/src=x>", "--", "sleep", "0.3"];
     let mut run = Run::start("--nodes 1 --fail-fast", &program, &[]);
@@ -32,6 +33,7 @@ fn a_program_without_a_lock_fails_and_its_lock_name_stays_text() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn two_leaders_that_never_leave_fail() {
     let program = ["redlock-chaos", "hold", "job", "--", "sleep", "600"];
     let result = Run::start("--nodes 1 --faults reset --fail-fast", &program, &[]).expect(1, "failed");
@@ -39,6 +41,7 @@ fn two_leaders_that_never_leave_fail() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn readers_that_overlap_are_no_violation() {
     let program = ["redlock-chaos", "hold", "--shared", "job", "--", "sleep", "600"];
     let result = Run::start("--nodes 1 --for 0s --ttl 200ms", &program, &[]).expect(2, "inconclusive");
@@ -46,12 +49,14 @@ fn readers_that_overlap_are_no_violation() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn redlock_py_passes_with_a_killed_minority() {
     let result = redlock_py(KILLED_MINORITY).expect(0, "passed");
     assert_eq!(status(&result, "token_order"), "not_exercised");
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn redlock_py_fails_when_a_majority_restarts_empty() {
     let mut run = redlock_py(&format!("{EMPTY_MAJORITY} --fail-fast"));
     assert_eq!(status(&run.expect(1, "failed"), "mutual_exclusion"), "failed");
@@ -59,11 +64,13 @@ fn redlock_py_fails_when_a_majority_restarts_empty() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn redlock_run_passes_with_a_killed_minority() {
     assert_eq!(status(&redlock_run(KILLED_MINORITY).expect(0, "passed"), "token_order"), "passed");
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn redlock_run_passes_when_a_majority_restarts_empty() {
     let result = redlock_run(&format!("{EMPTY_MAJORITY} --until-handovers 5")).expect(0, "passed");
     assert_eq!(status(&result, "token_order"), "passed");
@@ -72,6 +79,7 @@ fn redlock_run_passes_when_a_majority_restarts_empty() {
 
 /// The counterpart of the test above: the same faults expose an unsafe lock that reports only through `hold`.
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_plain_lock_in_a_script_fails_when_its_node_restarts_empty() {
     let script = r#"
         redis() { (use_node; echo "$*" >&4; read -r reply <&4; [[ $reply == [+:]* ]]); }

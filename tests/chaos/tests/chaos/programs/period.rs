@@ -53,6 +53,7 @@ fn a_period_below_two_ttls_is_refused() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn redlock_run_once_per_passes() {
     built("redlock");
     let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/periodic.sh");
@@ -64,6 +65,7 @@ fn redlock_run_once_per_passes() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_plain_lock_runs_the_job_twice() {
     let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
     let mut run = Run::start(&format!("{OPTIONS} --fail-fast"), &["python3", client, "correct-job"], &[]);

@@ -1,8 +1,6 @@
 //! `--check` evaluates a service that reports nothing.
 
 use std::process::Command;
-use std::thread;
-use std::time::Duration;
 
 use redlock::testing::servers::PostgresServer;
 use rustix::process::Signal;
@@ -24,16 +22,18 @@ fn until_a_late_write(mode: &str, code: i32, outcome: &str) -> Value {
     // A verdict needs three faults, and ten commands after the first. Each client may have a deposit under way.
     run.wait_for_faults("client-pause", 1);
     let enough = accepted() + 12;
-    run.wait_for_faults("client-pause", 3);
-    while accepted() < enough || counts().ends_with(" 0 refused, 0 lost\n") {
-        assert!(run.is_running(), "no write came late: {}", run.read("stderr"));
-        thread::sleep(Duration::from_millis(500));
+    for pauses in 3.. {
+        run.wait_for_faults("client-pause", pauses);
+        if accepted() >= enough && !counts().ends_with(" 0 refused, 0 lost\n") {
+            break;
+        }
     }
     run.signal(Signal::INT);
     run.expect(code, outcome)
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn the_postgresql_recipe_passes_its_check() {
     let result = until_a_late_write("fenced", 0, "passed");
     assert_eq!(status(&result, "data_check"), "passed");
@@ -41,6 +41,7 @@ fn the_postgresql_recipe_passes_its_check() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn the_same_service_fails_its_check_without_fencing() {
     let result = until_a_late_write("unfenced", 1, "failed");
     assert!(result["violations"][0]["detail"].as_str().unwrap().contains("deposits were lost"));

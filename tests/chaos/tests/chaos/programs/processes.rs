@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use redlock_testkit::child::state;
 use redlock_testkit::support::eventually;
 use rustix::process::Signal;
 
@@ -23,11 +24,8 @@ fn start(faults: &str) -> (Run, String) {
     (run, pid)
 }
 
-fn state(pid: &str) -> Option<char> {
-    fs::read_to_string(format!("/proc/{pid}/stat")).ok()?.rsplit_once(") ")?.1.chars().next()
-}
-
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_killed_client_loses_all_its_processes_and_is_restarted() {
     let (run, daemon) = start("client-kill");
     eventually("a second daemon has started", || run.read("daemons").lines().count() > 1);
@@ -35,6 +33,7 @@ fn a_killed_client_loses_all_its_processes_and_is_restarted() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn ctrl_c_terminates_the_program_and_leaves_no_process() {
     let (mut run, daemon) = start("client-pause");
     eventually("the daemon is paused", || state(&daemon) == Some('T'));
@@ -44,6 +43,7 @@ fn ctrl_c_terminates_the_program_and_leaves_no_process() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_killed_tool_leaves_no_paused_process() {
     let (run, daemon) = start("client-pause");
     eventually("the daemon is paused", || state(&daemon) == Some('T'));
@@ -52,6 +52,7 @@ fn a_killed_tool_leaves_no_paused_process() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_second_signal_leaves_no_temporary_folder() {
     let temporary = tempfile::tempdir().unwrap();
     let options = "--nodes 1 --for 10m --faults reset --check 'sleep 600'";

@@ -2,11 +2,12 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
-use std::thread;
+use std::process::Command;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use redlock_testkit::child::Process;
+use redlock_testkit::support::poll;
+use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -27,7 +28,7 @@ pub(super) fn built(name: &str) -> PathBuf {
 }
 
 pub(super) struct Run {
-    child: Child,
+    process: Process,
     folder: TempDir,
 }
 
@@ -38,19 +39,20 @@ impl Run {
         let file = |name| File::create(folder.path().join(name)).unwrap();
         let built_first =
             format!("{}:{}", Path::new(TOOL).parent().unwrap().display(), std::env::var("PATH").unwrap());
-        let child = Command::new(TOOL)
-            .args(["--json", "--seed", "1", "--report", "report.html"])
-            .args(shlex::split(options).unwrap())
-            .arg("--")
-            .args(program)
-            .env("PATH", built_first)
-            .envs(variables.iter().copied())
-            .current_dir(&folder)
-            .stdout(file("stdout"))
-            .stderr(file("stderr"))
-            .spawn()
-            .unwrap();
-        Self { child, folder }
+        let process = Process::spawn(
+            Command::new(TOOL)
+                .args(["--json", "--report", "report.html"])
+                .args((!options.contains("--seed")).then_some("--seed=1"))
+                .args(shlex::split(options).unwrap())
+                .arg("--")
+                .args(program)
+                .env("PATH", built_first)
+                .envs(variables.iter().copied())
+                .current_dir(&folder)
+                .stdout(file("stdout"))
+                .stderr(file("stderr")),
+        );
+        Self { process, folder }
     }
 
     /// Runs a script after [`PRELUDE`], with one node.
@@ -59,9 +61,9 @@ impl Run {
     }
 
     /// Runs `setup`, [`PRELUDE`] and a script in the run's directory, as a child of the test.
-    pub(super) fn start_beside(&self, setup: &str, script: &str) -> Child {
+    pub(super) fn start_beside(&self, setup: &str, script: &str) -> Process {
         let script = format!("{setup}{PRELUDE}{script}");
-        Command::new("bash").args(["-c", &script]).current_dir(&self.folder).spawn().unwrap()
+        Process::spawn(Command::new("bash").args(["-c", &script]).current_dir(&self.folder))
     }
 
     /// The content of a file in the run's directory, or nothing if it does not exist yet.
@@ -70,11 +72,11 @@ impl Run {
     }
 
     pub(super) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
+        self.process.signal(signal);
     }
 
     pub(super) fn is_running(&mut self) -> bool {
-        self.child.try_wait().unwrap().is_none()
+        self.process.is_running()
     }
 
     pub(super) fn wait_for_faults(&mut self, kind: &str, count: usize) {
@@ -86,15 +88,14 @@ impl Run {
     }
 
     fn wait_for_matches(&mut self, text: &str, count: usize) {
-        while self.read("stderr").matches(text).count() < count {
-            assert!(self.is_running(), "expected {text:?} {count} times: {}", self.read("stderr"));
-            thread::sleep(Duration::from_millis(100));
-        }
+        let read = || (self.is_running(), self.read("stderr").matches(text).count() >= count);
+        let (_, is_found) = poll(Duration::MAX, read, |&(is_running, is_found)| is_found || !is_running);
+        assert!(is_found, "expected {text:?} {count} times: {}", self.read("stderr"));
     }
 
     #[track_caller]
     pub(super) fn expect(&mut self, code: i32, outcome: &str) -> Value {
-        let status = self.child.wait().unwrap();
+        let status = self.process.wait();
         println!("{}{}", self.read("stderr"), self.read("stdout"));
         let result: Value = serde_json::from_str(&self.read("stdout")).unwrap();
         assert_eq!((status.code(), result["outcome"].as_str()), (Some(code), Some(outcome)));
@@ -106,13 +107,6 @@ impl Run {
     pub(super) fn expect_reason(&mut self, outcome: &str, text: &str) {
         let result = self.expect(2, outcome);
         assert!(result["reason"].as_str().unwrap().contains(text), "expected {text:?}");
-    }
-}
-
-impl Drop for Run {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

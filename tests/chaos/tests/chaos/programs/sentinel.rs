@@ -10,6 +10,7 @@ use super::run::{Run, built, status};
 const OPTIONS: &str = "--fleet sentinel --for 3m --clients 2";
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_plain_lock_fails_the_default_failover() {
     let python = python::interpreter(Path::new(env!("CARGO_TARGET_TMPDIR"))).unwrap();
     let program = [python.to_str().unwrap(), concat!(env!("CARGO_MANIFEST_DIR"), "/examples/sentinel.py")];
@@ -19,6 +20,7 @@ fn a_plain_lock_fails_the_default_failover() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn redlock_run_passes_a_failover() {
     built("redlock");
     let program = [concat!(env!("CARGO_MANIFEST_DIR"), "/examples/client.sh")];
