@@ -16,5 +16,4 @@ pub mod resource;
 pub mod scenarios;
 pub mod soak;
 mod text;
-pub mod traffic;
 pub mod worker;

@@ -12,14 +12,17 @@ pub use sample::{Left, METRICS, Sample};
 
 use std::fmt;
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use redlock::testing::servers::{RedisFleet, ServerError};
 use redlock::{BuildError, Locks};
+use redlock_testkit::support::try_eventually;
 use tokio::runtime::Runtime;
 
-use load::Load;
+use load::Tally;
 use sample::Sampler;
 
 const SERVERS: usize = 5;
@@ -102,18 +105,20 @@ pub fn run(length: Duration, progress: &mut dyn FnMut(String)) -> Result<Report,
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let sampler = Sampler::new(&runtime)?;
     let locks = connect(&runtime, &fleet, &sampler)?;
-    let load = Load::start(&runtime, &locks);
+    let tally = Arc::new(Tally::default());
+    let load = load::start(&runtime, locks.clone(), Arc::clone(&tally));
     let mut faults = Faults::new(&fleet, length);
     let samples = watch(length, &sampler, &mut faults, progress);
     // Also where a sample failed: a server that stands still would keep the load from its end.
     faults.end()?;
     let samples = samples?;
-    let counts = runtime.block_on(load.end());
+    let Ok(_) = runtime.block_on(load.stop());
+    let [holds, misses] = [&tally.holds, &tally.misses].map(|count| count.load(Ordering::Relaxed));
     progress("the load has ended; shutting down".to_owned());
     let left = shut_down(&runtime, locks, &fleet, &sampler)?;
     let judgements = judge(&samples, METRICS)?;
     let (restarts, hangs) = (faults.restarts, faults.hangs);
-    Ok(Report { samples, judgements, holds: counts.holds, misses: counts.misses, restarts, hangs, left })
+    Ok(Report { samples, judgements, holds, misses, restarts, hangs, left })
 }
 
 fn connect(runtime: &Runtime, fleet: &RedisFleet, sampler: &Sampler) -> Result<Vec<Locks>, SoakError> {
@@ -215,12 +220,6 @@ fn shut_down(
         left.unsettled += report.unsettled;
     }
     drop(locks);
-    let started = Instant::now();
-    loop {
-        sampler.look_for_leftovers(fleet, &mut left)?;
-        if left.is_nothing() || started.elapsed() > END {
-            return Ok(left);
-        }
-        thread::sleep(Duration::from_millis(50));
-    }
+    try_eventually(END, || sampler.look_for_leftovers(fleet, &mut left).map(|()| left.is_nothing()))?;
+    Ok(left)
 }

@@ -7,6 +7,7 @@ pub mod child;
 mod clock_shim;
 pub mod hostile;
 mod isolation;
+pub mod load;
 pub mod marked;
 pub mod network;
 pub mod python;

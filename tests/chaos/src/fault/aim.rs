@@ -7,13 +7,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use redlock_testkit::network::Protocol;
+use redlock_testkit::support::poll;
 
 use super::limits::{Limits, Place};
 use super::{FaultKind, Figures, Injection, Injector, Plan, Prolongation, Scope};
 use crate::fleet::Action;
 use crate::history::Target;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A client that holds a contested lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,11 +48,9 @@ impl<'a> Aim<'a> {
 
     /// Waits for a long hold in its early part, which will probably need renewals throughout a split.
     pub(super) fn wait_for_long_hold(&self) {
-        let (ttl, started) = (self.plan.ttl, Instant::now());
+        let ttl = self.plan.ttl;
         let is_early = |holder: &Holder| (ttl / 4..3 * ttl).contains(&holder.age());
-        while !self.injector.clients.holders().iter().any(is_early) && started.elapsed() < 2 * ttl {
-            thread::sleep(POLL_INTERVAL);
-        }
+        poll(2 * ttl, || self.injector.clients.holders(), |holders| holders.iter().any(is_early));
     }
 
     /// Extends a hold on one side of a split, so that a hold on the other side would overlap it.
@@ -123,15 +120,12 @@ impl<'a> Aim<'a> {
         {
             return Some(holder);
         }
-        loop {
+        let newest = || {
             let holders = self.injector.clients.holders().into_iter();
             let running = holders.filter(|holder| self.processes.is_idle(holder.client, planned.after));
-            let newest = running.max_by_key(|holder| holder.since);
-            if newest.is_some() || started.elapsed() >= timeout {
-                return newest;
-            }
-            thread::sleep(POLL_INTERVAL);
-        }
+            running.max_by_key(|holder| holder.since)
+        };
+        poll(timeout.saturating_sub(started.elapsed()), newest, Option::is_some)
     }
 
     /// Gives each healthy node a replica that has no current lock. The nodes of the next hold are not known yet.

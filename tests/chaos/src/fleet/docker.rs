@@ -9,14 +9,14 @@ mod watchdog;
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fred::types::Value;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::free_port;
+use redlock_testkit::support::poll;
 use testcontainers::bollard::Docker;
 
 use self::container::{Container, Plan};
@@ -104,14 +104,7 @@ impl DockerFleet {
     }
 
     fn wait_until_ready(&self, node: &DockerNode) -> Result<(), FleetError> {
-        let deadline = Instant::now() + START_LIMIT;
-        loop {
-            match self.ask(node, &["PING"]) {
-                Ok(_) => return Ok(()),
-                Err(error) if Instant::now() >= deadline => return Err(error),
-                Err(_) => thread::sleep(Duration::from_millis(10)),
-            }
-        }
+        poll(START_LIMIT, || self.ask(node, &["PING"]), Result::is_ok).map(drop)
     }
 
     fn do_to(&self, node: &DockerNode, action: Action) -> Result<(), FleetError> {

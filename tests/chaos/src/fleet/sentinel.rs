@@ -6,13 +6,14 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{mem, thread};
 
 use fred::types::Value;
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{RedisSentinels, RedisServer, ServerError, redis_is_installed};
 use redlock_testkit::network::SentinelGroup;
+use redlock_testkit::support::poll;
 
 use super::process::{self, COMMAND_TIMEOUT, LAG};
 use super::text::{FILL, FREE, RUNS, failed, not_done};
@@ -27,7 +28,6 @@ const NEVER: &str = "86400000";
 const TIMERS: [&str; 6] = ["SENTINEL", "DEBUG", "ask-period", "50", "tilt-trigger", NEVER];
 /// Leaves room for several elections, and for the TILT mode of Redis 6.2.
 const TIMEOUT: Duration = Duration::from_secs(90);
-const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 #[derive(Debug)]
 pub struct SentinelFleet {
@@ -235,13 +235,7 @@ fn send<'a>(mut servers: impl Iterator<Item = &'a RedisServer>, command: &[&str]
     })
 }
 
-fn wait_for<T>(problem: &str, poll: impl Fn() -> Option<T>) -> Result<T, FleetError> {
-    let started = Instant::now();
-    while started.elapsed() < TIMEOUT {
-        if let Some(value) = poll() {
-            return Ok(value);
-        }
-        thread::sleep(POLL_INTERVAL);
-    }
-    Err(not_done(NAME, &format!("{problem} within {TIMEOUT:?}")))
+fn wait_for<T>(problem: &str, find: impl Fn() -> Option<T>) -> Result<T, FleetError> {
+    poll(TIMEOUT, find, Option::is_some)
+        .ok_or_else(|| not_done(NAME, &format!("{problem} within {TIMEOUT:?}")))
 }

@@ -1,16 +1,16 @@
 //! Nodes that are the members of one ZooKeeper ensemble on loopback.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{ZooKeeperEnsemble, ZooKeeperMember};
 use redlock_testkit::network::Protocol;
+use redlock_testkit::support::poll;
 
 use super::{Action, Fleet, FleetError, Servers, members, text};
 
 /// How long the members may take to choose a leader.
 const LIMIT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(20);
 
 /// A ZooKeeper ensemble of this machine's own program. A member that was killed comes back with its data.
 #[derive(Debug)]
@@ -87,15 +87,7 @@ impl Fleet for ZooKeeperFleet {
     }
 
     fn leader(&self) -> Result<usize, FleetError> {
-        let started = Instant::now();
-        loop {
-            match self.ensemble.leader() {
-                Some(leader) => return Ok(leader),
-                None if started.elapsed() > LIMIT => {
-                    return Err(text::not_done("the members", "they have no leader"));
-                }
-                None => std::thread::sleep(POLL),
-            }
-        }
+        poll(LIMIT, || self.ensemble.leader(), Option::is_some)
+            .ok_or_else(|| text::not_done("the members", "they have no leader"))
     }
 }

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use redlock_testkit::support::poll;
 use rustix::process::{Pid, Signal};
 
 use super::container::{Container, DockerRun};
@@ -153,14 +154,9 @@ impl Process {
 
     /// Returns the exit code, or `None` if a process still runs after the timeout.
     pub(crate) fn wait(&mut self, timeout: Duration) -> io::Result<Option<u8>> {
-        let started = Instant::now();
-        loop {
-            let status = self.keeper.try_wait()?.filter(|_| self.reader.is_finished());
-            if status.is_some() || started.elapsed() >= timeout {
-                return Ok(status.map(keeper::exit_code));
-            }
-            thread::sleep(Duration::from_millis(2));
-        }
+        let read =
+            || Ok(self.keeper.try_wait()?.filter(|_| self.reader.is_finished()).map(keeper::exit_code));
+        poll(timeout, read, |code| !matches!(code, Ok(None)))
     }
 
     pub(super) fn kill(&mut self) -> io::Result<()> {

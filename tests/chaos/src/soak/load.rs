@@ -1,17 +1,18 @@
 //! Fifty tasks that lock, hold, renew, cancel, drop and wait, on many names.
 
+use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use redlock::{Lock, Locks};
+use redlock_testkit::load::{Load, UNTIL_STOPPED};
 use tokio::runtime::Runtime;
-use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-const TASKS: u64 = 50;
+const TASKS: usize = 50;
 /// Names that everybody wants.
 const HOT: u32 = 6;
 /// Names that are hardly ever wanted twice at once.
@@ -44,54 +45,21 @@ const HABITS: [Habit; 8] = [
     Habit::Try,
 ];
 
-/// How it went.
+/// The rounds that got their lock, and those that did not.
 #[derive(Debug, Default)]
-struct Tally {
-    holds: AtomicU64,
-    misses: AtomicU64,
+pub(super) struct Tally {
+    pub(super) holds: AtomicU64,
+    pub(super) misses: AtomicU64,
 }
 
-/// How it went, at the end.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Counts {
-    pub(super) holds: u64,
-    pub(super) misses: u64,
-}
-
-pub(super) struct Load {
-    stop: Arc<AtomicBool>,
-    tally: Arc<Tally>,
-    tasks: Vec<JoinHandle<()>>,
-}
-
-impl Load {
-    pub(super) fn start(runtime: &Runtime, locks: &[Locks]) -> Self {
-        let (stop, tally) = (Arc::new(AtomicBool::new(false)), Arc::new(Tally::default()));
-        let tasks = (0..TASKS).zip(locks.iter().cycle()).map(|(seed, locks)| {
-            let (locks, stop, tally) = (locks.clone(), Arc::clone(&stop), Arc::clone(&tally));
-            runtime.spawn(async move {
-                let mut random = StdRng::seed_from_u64(seed);
-                while !stop.load(Ordering::Relaxed) {
-                    round(&locks, &mut random, &tally).await;
-                }
-            })
-        });
-        let tasks = tasks.collect();
-        Self { stop, tally, tasks }
-    }
-
-    /// Ends it; every guard has been let go of then.
-    pub(super) async fn end(self) -> Counts {
-        self.stop.store(true, Ordering::Relaxed);
-        for task in self.tasks {
-            if let Err(error) = task.await {
-                // A panic of a task is a panic of the soak.
-                std::panic::resume_unwind(error.into_panic());
-            }
+pub(super) fn start(runtime: &Runtime, clients: Vec<Locks>, tally: Arc<Tally>) -> Load<(), Infallible> {
+    Load::start(runtime.handle(), TASKS, UNTIL_STOPPED, move |task, number| {
+        let (locks, tally) = (clients[task % clients.len()].clone(), Arc::clone(&tally));
+        async move {
+            round(&locks, &mut StdRng::seed_from_u64((number * TASKS + task) as u64), &tally).await;
+            Ok(())
         }
-        let of = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        Counts { holds: of(&self.tally.holds), misses: of(&self.tally.misses) }
-    }
+    })
 }
 
 async fn round(locks: &Locks, random: &mut StdRng, tally: &Tally) {

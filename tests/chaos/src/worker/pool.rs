@@ -5,9 +5,9 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
 
+use redlock_testkit::support::poll;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use super::log::Log;
@@ -47,26 +47,16 @@ impl WorkerPool {
 
     /// Waits until all have ended, for so long at most; returns those that have not, and those that ended with an error.
     pub fn wait(&self, limit: Duration) -> io::Result<Vec<usize>> {
-        let started = Instant::now();
-        let mut left: Vec<usize> = (0..self.members.len()).collect();
-        let mut failed = Vec::new();
-        loop {
-            let mut running = Vec::new();
-            for client in left {
-                match self.member(client)?.process.child.try_wait()? {
-                    None => running.push(client),
-                    Some(status) if status.success() => {}
-                    Some(_) => failed.push(client),
-                }
+        let (started, mut failed) = (Instant::now(), Vec::new());
+        for client in 0..self.members.len() {
+            let read = || self.member(client)?.process.child.try_wait();
+            let status =
+                poll(limit.saturating_sub(started.elapsed()), read, |status| !matches!(status, Ok(None)))?;
+            if !status.is_some_and(|status| status.success()) {
+                failed.push(client);
             }
-            left = running;
-            if left.is_empty() || started.elapsed() >= limit {
-                failed.extend(left);
-                failed.sort_unstable();
-                return Ok(failed);
-            }
-            thread::sleep(Duration::from_millis(5));
         }
+        Ok(failed)
     }
 
     /// The clients that have ended with an error up to now; what was wrong, they have said on stderr.
