@@ -1,5 +1,5 @@
-//! fred alone, doing a lock's commands: what our library is compared with. Either what a client without fencing and
-//! guards does (SET NX PX, and a script that compares and deletes), or the very scripts of the library.
+//! fred alone, doing a lock's commands: what our library is compared with. A cycle is SET NX PX, and a script
+//! that compares and deletes. Polling and renewals use the scripts of the library, without tokens.
 //!
 //! Settings of fred: `TCP_NODELAY`, no reconnect policy, `max_command_attempts` 1, no command timeout, no check
 //! for unresponsive connections. One connection a node.
@@ -9,7 +9,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use fred::{
@@ -36,18 +36,6 @@ const COMPARE_AND_DELETE: &str =
 /// One client per node.
 pub struct BareFred {
     nodes: Arc<Nodes>,
-    commands: Commands,
-}
-
-/// What is sent.
-#[derive(Clone, Copy)]
-enum Commands {
-    /// What a client needs that has neither tokens nor guards.
-    Plain,
-    /// The library's scripts, without fencing tokens and guards.
-    Scripts,
-    /// The library's scripts with fencing tokens; without guards.
-    Fenced,
 }
 
 struct Nodes {
@@ -67,25 +55,7 @@ struct Script {
 
 /// A [`Contender`] that sends SET NX PX, and a script to release.
 pub fn plain(urls: Vec<String>) -> Connecting {
-    contender(urls, Commands::Plain)
-}
-
-/// A [`Contender`] that sends the library's scripts, without tokens.
-pub fn scripts(urls: Vec<String>) -> Connecting {
-    contender(urls, Commands::Scripts)
-}
-
-/// A [`Contender`] that sends the library's scripts with fencing tokens.
-pub fn fenced(urls: Vec<String>) -> Connecting {
-    contender(urls, Commands::Fenced)
-}
-
-fn contender(urls: Vec<String>, commands: Commands) -> Connecting {
-    async move {
-        let fred = BareFred { commands, ..BareFred::connect(urls).await? };
-        Ok(Arc::new(fred) as Arc<dyn Contender>)
-    }
-    .boxed()
+    async move { Ok(Arc::new(BareFred::connect(urls).await?) as Arc<dyn Contender>) }.boxed()
 }
 
 /// A lock that is held, for renewals.
@@ -150,7 +120,6 @@ impl BareFred {
         }
     }
 
-    /// It sends the library's scripts without tokens.
     pub async fn connect(urls: Vec<String>) -> Result<Self> {
         let clients = connected(&urls).await?;
         let [acquire, extend, release] = script_texts();
@@ -162,26 +131,7 @@ impl BareFred {
                 .await?,
             clients,
         };
-        Ok(Self { nodes: Arc::new(nodes), commands: Commands::Scripts })
-    }
-
-    async fn acquire(&self, key: &Key, token: OwnerToken) -> Result<()> {
-        let nodes = &self.nodes;
-        match self.commands {
-            Commands::Plain => nodes.set(key, token).await,
-            Commands::Scripts => nodes.round(&nodes.acquire, key, unfenced(token)).await,
-            Commands::Fenced => nodes.fenced(key, token).await,
-        }
-    }
-
-    async fn release(&self, key: &Key, token: OwnerToken) -> Result<()> {
-        let nodes = &self.nodes;
-        match self.commands {
-            Commands::Plain => nodes.delete(key, token).await,
-            Commands::Scripts | Commands::Fenced => {
-                nodes.round(&nodes.release, key, token.to_hex().into()).await
-            }
-        }
+        Ok(Self { nodes: Arc::new(nodes) })
     }
 }
 
@@ -189,9 +139,9 @@ impl Contender for BareFred {
     fn cycle<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Instant>> {
         async move {
             let (key, token) = (Key::from(name), fresh_token());
-            self.acquire(&key, token).await?;
+            self.nodes.set(&key, token).await?;
             let held = Instant::now();
-            self.release(&key, token).await?;
+            self.nodes.delete(&key, token).await?;
             Ok(held)
         }
         .boxed()
@@ -201,20 +151,8 @@ impl Contender for BareFred {
 impl Nodes {
     /// Runs a script on the lock's key.
     async fn round(&self, script: &Script, key: &Key, argument: Value) -> Result<()> {
-        self.run(script, vec![key.clone()], argument).await
-    }
-
-    /// Acquires with a fencing token, whose counter has a key beside the lock's.
-    async fn fenced(&self, key: &Key, token: OwnerToken) -> Result<()> {
-        let beside = Key::from([b"#redlock:aux:{", key.as_bytes(), b"}"].concat().as_slice());
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
-        let argument = script_argument(token, u64::try_from(now).ok());
-        self.run(&self.acquire, vec![key.clone(), beside], argument.into()).await
-    }
-
-    async fn run(&self, script: &Script, keys: Vec<Key>, argument: Value) -> Result<()> {
         let replies = self.clients.iter().map(|client| {
-            let reply = client.evalsha::<Value, _, _, _>(script.sha.as_str(), keys.clone(), argument.clone());
+            let reply = client.evalsha::<Value, _, _, _>(script.sha.as_str(), key.clone(), argument.clone());
             reply.map_ok(|reply| reply.is_integer())
         });
         self.quorum(replies.collect(), script.refusal).await

@@ -10,7 +10,7 @@ use crate::section::Section;
 use crate::yardstick::Effort;
 use crate::{
     Result, contention, cost, distance, failover, hung, instructions, latency, machine, maintenance, nodes,
-    one_key, overload, permits, renewal, start, stores, throughput,
+    one_key, overload, renewal, stores, throughput,
 };
 
 /// Measures on servers that it starts itself on loopback; tables go to stdout, progress to stderr
@@ -22,7 +22,7 @@ struct Command {
     /// Put the chapter into this document, between its marks, and draw its pictures beside it
     #[arg(long, global = true, value_name = "DOCUMENT")]
     write: Option<PathBuf>,
-    /// Leave out the libraries of other languages, for which Node.js, Python and, once, the network are needed
+    /// Leave out node-redlock, which needs Node.js and, once, the network
     #[arg(long, global = true)]
     without_peers: bool,
 }
@@ -45,8 +45,6 @@ enum What {
     Distance(Effort),
     /// Many tasks of one process that want one lock, with hand-over and without
     OneKey(one_key::Effort),
-    /// Tasks that want the permits of a semaphore all the time
-    Permits(permits::Effort),
     /// More calls than can be served, beside a leader and a quiet lock
     Overload(overload::Effort),
     /// The other process with a leader and a quiet lock
@@ -72,8 +70,6 @@ enum What {
     Maintenance(maintenance::Effort),
     /// What a lock costs a node and the client
     Cost(cost::Effort),
-    /// From the start of `redlock run` to that of its command; needs the command
-    Start(start::Effort),
     /// What a cycle costs a server and the client in instructions; needs valgrind
     Instructions(instructions::Effort),
     /// The client whose instructions are counted
@@ -82,14 +78,14 @@ enum What {
 }
 
 impl What {
-    /// Whether libraries of other languages are measured, too.
+    /// Whether node-redlock is measured, too.
     fn has_peers(&self) -> bool {
         matches!(self, Self::Latency(_) | Self::Throughput(_) | Self::Nodes(_))
     }
 }
 
 /// Every benchmark in the order of the document, and how little of it is enough to see that it works.
-const ALL: [(&str, &str); 16] = [
+const ALL: [(&str, &str); 14] = [
     ("latency", "--blocks 5 --cycles 10"),
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
     ("nodes", "--blocks 5 --cycles 5 --nodes 1,3 --tasks 1,2"),
@@ -99,7 +95,6 @@ const ALL: [(&str, &str); 16] = [
         "--blocks 5 --handovers 1 --processes 2 --always 2 --flood 2 --crowd 2 --contend-millis 20 --cycles 5",
     ),
     ("one-key", "--blocks 5 --tasks 5 --waiters 10 --handoffs 4,0"),
-    ("permits", "--blocks 5 --tasks 3 --permits 2 --turns 2 --work-millis 2"),
     ("overload", "--blocks 1 --for 20ms --wait 20ms --readers 130"),
     ("hung", "--blocks 5 --cycles 10 --tasks 1 --for 1s"),
     ("failover", "--resignations 2 --faults 1 --ttl 1s"),
@@ -107,7 +102,6 @@ const ALL: [(&str, &str); 16] = [
     ("renewal", "--locks 20:1s --for 1s --bare 10"),
     ("stores", "--blocks 5 --cycles 2 --tasks 1"),
     ("cost", "--locks 1000"),
-    ("start", "--starts 1"),
     ("instructions", "--cycles 64 --rows 1"),
 ];
 
@@ -133,10 +127,7 @@ pub fn main() -> Result<()> {
     };
     let names: Vec<&str> = chosen.iter().map(|(name, _)| *name).collect();
     let document = write.map(|path| Document::open(&path, &names)).transpose()?;
-    let peers = match chosen.iter().any(|(_, what)| what.has_peers()) {
-        true => Peers::install(without_peers),
-        false => Peers::default(),
-    };
+    let peers = Peers::install(without_peers || !chosen.iter().any(|(_, what)| what.has_peers()));
     let mut machine = None;
     let count = chosen.len();
     for (index, (name, what)) in chosen.iter().enumerate() {
@@ -179,7 +170,6 @@ fn run(what: &What, peers: &Peers) -> Result<Section> {
         What::Distance(effort) => distance::run(effort),
         What::Contention(effort) => contention::run(effort),
         What::OneKey(effort) => one_key::run(effort),
-        What::Permits(effort) => permits::run(effort),
         What::Overload(effort) => overload::run(effort),
         What::Renewal(effort) => renewal::run(effort),
         What::Hung(effort) => hung::run(effort),
@@ -187,7 +177,6 @@ fn run(what: &What, peers: &Peers) -> Result<Section> {
         What::Maintenance(effort) => maintenance::run(effort),
         What::Cost(effort) => cost::run(effort),
         What::Instructions(effort) => instructions::run(effort),
-        What::Start(effort) => start::run(effort),
         What::Stores(effort) => stores::run(effort),
     }
 }

@@ -9,11 +9,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use redlock::Locks;
 use rslock::LockManager;
 
-use super::{
-    Result, bare_fred,
-    place::{Caller, Io},
-    yardstick::Entry,
-};
+use super::{Result, bare_fred, place::Caller, yardstick::Entry};
 
 /// The same for all.
 const TTL: Duration = Duration::from_secs(30);
@@ -36,37 +32,23 @@ pub const UNFENCED: &str = "redlock unfenced, current-thread";
 pub const SHARED: &str = "redlock shared, current-thread";
 /// The bare client: SET NX PX, compare and delete.
 pub const FRED: &str = "fred, current-thread";
-/// The same on a runtime with two threads.
-pub const FRED_MULTI: &str = "fred, multi-thread";
-/// The bare client on a thread of its own, as the library has one, called from a current-thread runtime.
-pub const FRED_OWN: &str = "fred, own I/O thread";
-/// The same with the library's scripts and fencing tokens.
-pub const FRED_OWN_FENCED: &str = "fred, own I/O thread, our scripts fenced";
-/// The bare client with the library's scripts, without fencing tokens.
-pub const FRED_SCRIPTS: &str = "fred, our scripts unfenced, current-thread";
-pub const FRED_FENCED: &str = "fred, our scripts fenced, current-thread";
 pub const RSLOCK: &str = "rslock, current-thread";
 /// The same on a runtime with two threads.
 pub const RSLOCK_MULTI: &str = "rslock, multi-thread";
 
 /// The entry of that name, beside the library on the same runtime; those of other libraries may fail.
 pub fn entry(name: &'static str) -> Entry {
-    let ours = if [FRED_MULTI, RSLOCK_MULTI].contains(&name) { OURS_MULTI } else { OURS };
+    let ours = if name == RSLOCK_MULTI { OURS_MULTI } else { OURS };
     if name.starts_with("redlock, ") { start(name) } else { start(name).beside(ours) }
 }
 
 fn start(name: &'static str) -> Entry {
-    let here = |caller, connect| Entry::here(name, caller, Io::Callers, connect);
+    let here = |caller, connect| Entry::here(name, caller, connect);
     match name {
         OURS_MULTI => here(Caller::MultiThread, ours),
         UNFENCED => here(Caller::CurrentThread, unfenced),
         SHARED => here(Caller::CurrentThread, shared),
         FRED => here(Caller::CurrentThread, bare_fred::plain),
-        FRED_MULTI => here(Caller::MultiThread, bare_fred::plain),
-        FRED_OWN => Entry::here(name, Caller::CurrentThread, Io::OwnThread, bare_fred::plain),
-        FRED_OWN_FENCED => Entry::here(name, Caller::CurrentThread, Io::OwnThread, bare_fred::fenced),
-        FRED_SCRIPTS => here(Caller::CurrentThread, bare_fred::scripts),
-        FRED_FENCED => here(Caller::CurrentThread, bare_fred::fenced),
         RSLOCK => here(Caller::CurrentThread, rslock).may_fail(),
         RSLOCK_MULTI => here(Caller::MultiThread, rslock).may_fail(),
         _ => here(Caller::CurrentThread, ours),

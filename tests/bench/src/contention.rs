@@ -15,7 +15,7 @@ use redlock::testing::servers::RedisFleet;
 
 use super::contender::{OURS, RSLOCK};
 use super::figures::Metric::CycleMedian;
-use super::lines::{Asked, Told};
+use super::lines::JsonProcess;
 use super::plot::{Axis, Plot};
 use super::progress::Progress;
 use super::section::Section;
@@ -304,7 +304,7 @@ impl<'a> Stage<'a> {
 }
 
 /// Clients of one kind, each a process of this very program.
-struct Crowd(Vec<Asked>);
+struct Crowd(Vec<JsonProcess>);
 
 impl Crowd {
     /// Returns when all are connected.
@@ -318,7 +318,7 @@ impl Crowd {
         let mut members = Vec::with_capacity(count);
         // One at a time: hundreds of starting processes would leave the servers no CPU time.
         for _ in 0..count {
-            let member = Asked::start(|hear| Told::start_self(&words, urls, hear))?;
+            let mut member = JsonProcess::start_self(&words, urls, drop)?;
             member.reply::<()>()?;
             members.push(member);
         }
@@ -335,15 +335,15 @@ impl Crowd {
         self.0.iter_mut().try_for_each(|member| member.tell(order))
     }
 
-    fn accounts(&self) -> Result<Vec<Account>> {
-        self.0.iter().map(Asked::reply).collect()
+    fn accounts(&mut self) -> Result<Vec<Account>> {
+        self.0.iter_mut().map(JsonProcess::reply).collect()
     }
 
     fn send(&mut self, member: usize, order: &Order) -> Result<()> {
         self.0[member].tell(order)
     }
 
-    fn account(&self, member: usize) -> Result<Account> {
+    fn account(&mut self, member: usize) -> Result<Account> {
         self.0[member].reply()
     }
 }

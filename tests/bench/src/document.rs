@@ -52,7 +52,8 @@ impl Document {
     }
 }
 
-fn marks(name: &str) -> Marks {
+/// The marks around the chapter of a benchmark.
+pub fn marks(name: &str) -> Marks {
     match name {
         "machine" => Marks::new(name, "bench all --write"),
         _ => Marks::new(name, &format!("bench {name} --write")),

@@ -11,7 +11,7 @@ use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::network::{Direction, Network, Way};
 
 use super::Result;
-use super::lines::{PATIENCE, Told};
+use super::lines::{JsonProcess, PATIENCE};
 use super::plot::{Axis, Plot};
 use super::progress::Progress;
 use super::section::Section;
@@ -75,7 +75,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
 /// All candidates of one election, each a process of this very program.
 struct Field {
     ttl: Duration,
-    candidates: Vec<Told>,
+    candidates: Vec<JsonProcess>,
     urls: Vec<Vec<String>>,
     heard: Receiver<(usize, Event)>,
     said: Sender<(usize, Event)>,
@@ -101,10 +101,10 @@ impl Field {
         Ok(field)
     }
 
-    fn candidate(&self, number: usize) -> Result<Told> {
+    fn candidate(&self, number: usize) -> Result<JsonProcess> {
         let (said, ttl) =
             (self.said.clone(), humantime::format_duration(self.ttl).to_string().replace(' ', ""));
-        Told::start_self(&["failover-candidate", "--ttl", &ttl], &self.urls[number], move |line| {
+        JsonProcess::start_self(&["failover-candidate", "--ttl", &ttl], &self.urls[number], move |line| {
             // A line that was cut off by SIGKILL is none, and the field may have gone.
             let _ = serde_json::from_str(&line).map(|event| said.send((number, event)));
         })
@@ -130,7 +130,7 @@ impl Field {
     /// Ends one by SIGKILL, and starts another in its place once somebody else leads. When it was killed, and the new leader.
     fn kill(&mut self, number: usize) -> Result<(u64, Reign)> {
         let killed = redlock::Instant::now().as_nanos();
-        self.candidates[number].kill()?;
+        self.candidates[number].kill();
         let next = self.until("a leader", |candidate, event| match event {
             Event::Leads { at, epoch } => Some(Reign { candidate, since: at, epoch }),
             _ => None,

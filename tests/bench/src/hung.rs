@@ -1,18 +1,18 @@
 //! Acquiring while nodes stand still or are gone, and memory against a node that never replies.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use redlock::Locks;
 use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock_testkit::load::{Load, UNTIL_STOPPED};
 
 use super::{
     Result,
     contender::{Contender, ours},
     figures::counted,
-    place::{Caller, Io, Place},
+    place::{Caller, Place},
     plot::{Axis, Plot},
     progress::Progress,
     section::Section,
@@ -90,9 +90,9 @@ struct Stage {
 impl Stage {
     fn new(fate: Fate) -> Result<Self> {
         let fleet = RedisFleet::start(5)?;
-        let place = Place::new(Caller::MultiThread, Io::Callers)?;
+        let place = Place::new(Caller::MultiThread)?;
         let urls = fleet.urls();
-        let contender = place.on_io(ours(urls))?;
+        let contender = place.run(ours(urls))?;
         match fate {
             Fate::Healthy | Fate::JustHung(_) => {}
             Fate::Hung(nodes) => first(&fleet, nodes).try_for_each(RedisServer::pause)?,
@@ -167,20 +167,10 @@ fn watch_memory(length: Duration, section: Section) -> Result<Section> {
     let fleet = RedisFleet::start(5)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let locks = runtime.block_on(Locks::builder().nodes(fleet.urls()).init())?;
-    let stop = Arc::new(AtomicBool::new(false));
-    let user = |number| {
-        let (locks, stop) = (locks.clone(), Arc::clone(&stop));
-        runtime.spawn(async move {
-            let mut cycles = 0_u64;
-            while !stop.load(Ordering::Relaxed) {
-                let guard = locks.lock(format!("user:{number}:{}", cycles % 1_000)).acquire().await?;
-                guard.release().await?;
-                cycles += 1;
-            }
-            Ok::<u64, Box<dyn std::error::Error + Send + Sync>>(cycles)
-        })
-    };
-    let users: Vec<_> = (0..USERS).map(user).collect();
+    let load = Load::start(runtime.handle(), USERS, UNTIL_STOPPED, move |user, cycle| {
+        let locks = locks.clone();
+        async move { locks.cycle(&format!("user:{user}:{}", cycle % 1_000)).await.map(drop) }
+    });
     thread::sleep(Duration::from_secs(1));
     let before = resident()?;
     fleet.server(0).pause()?;
@@ -190,11 +180,7 @@ fn watch_memory(length: Duration, section: Section) -> Result<Section> {
         thread::sleep(Duration::from_secs(1));
         seen.push((started.elapsed().as_secs_f64(), resident()? as f64 / 1e6));
     }
-    stop.store(true, Ordering::Relaxed);
-    let mut cycles = 0;
-    for user in users {
-        cycles += runtime.block_on(user)??;
-    }
+    let cycles = runtime.block_on(load.stop())?.len();
     fleet.server(0).resume()?;
     let most = seen.iter().map(|&(_, mb)| mb).fold(0.0, f64::max);
     let plot = Plot {

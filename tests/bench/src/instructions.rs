@@ -7,13 +7,14 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::try_join_all;
 use redlock::Locks;
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{RedisFleet, RedisServer, redis_program};
+use redlock_testkit::support::{LIMIT, poll};
 
 use super::contender::{Connecting, Contender, Reader};
 use super::progress::Progress;
@@ -163,15 +164,9 @@ fn count_server(load: Load) -> Result<u64> {
 
     // It does not reply any more. callgrind writes when the server ends by itself.
     let _ = server.command(&["SHUTDOWN", "NOSAVE"]);
-    let started = Instant::now();
-    loop {
-        match total(&counted) {
-            Ok(Some(total)) => return Ok(total),
-            _ if started.elapsed() < Duration::from_secs(30) => std::thread::sleep(Duration::from_millis(20)),
-            Ok(None) => return Err("callgrind has not said what it has counted".into()),
-            Err(error) => return Err(format!("callgrind has written nothing: {error}").into()),
-        }
-    }
+    poll(LIMIT, || total(&counted), |total| matches!(total, Ok(Some(_))))
+        .map_err(|error| format!("callgrind has written nothing: {error}"))?
+        .ok_or_else(|| "callgrind has not said what it has counted".into())
 }
 
 /// The last line of what callgrind writes has the sum.

@@ -3,12 +3,9 @@
 use redlock::testing::servers::RedisFleet;
 
 use super::Result;
-use super::contender::{
-    FRED, FRED_FENCED, FRED_MULTI, FRED_OWN, FRED_OWN_FENCED, FRED_SCRIPTS, OURS, OURS_MULTI, RSLOCK,
-    RSLOCK_MULTI, SHARED, UNFENCED, entry,
-};
+use super::contender::{FRED, OURS, OURS_MULTI, RSLOCK, RSLOCK_MULTI, SHARED, UNFENCED, entry};
 use super::figures::extent;
-use super::peers::{Library, Peers};
+use super::peers::Peers;
 use super::plot::{Axis, Plot};
 use super::section::Section;
 use super::yardstick::{self, Effort, Entry};
@@ -17,8 +14,8 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
     let fleet = RedisFleet::start(5)?;
     let all = yardstick::measure("latency", entries(peers), &fleet.admin_urls(), &[1], effort)?;
     let mut section = Section::new("One task, free locks, five nodes").text(format!(
-        "Each library has its defaults and a TTL of 30 s. rslock waits for all nodes, redlock-py asks one after the other, and the rest wait \
-         for a majority. {} redlock-py does a fifth of the cycles, and pottery a twentieth.",
+        "Each library has its defaults and a TTL of 30 s. rslock waits for all nodes, and the rest wait \
+         for a majority. {}",
         extent(&all)
     ));
     for measured in &all {
@@ -41,14 +38,9 @@ fn entries(peers: &Peers) -> Vec<Entry> {
         entry(UNFENCED),
         entry(SHARED),
         entry(FRED),
-        entry(FRED_MULTI),
-        entry(FRED_OWN),
-        entry(FRED_OWN_FENCED),
-        entry(FRED_SCRIPTS),
-        entry(FRED_FENCED),
         entry(RSLOCK),
         entry(RSLOCK_MULTI),
     ];
-    entries.extend(peers.entries(&[Library::NodeRedlock, Library::RedlockPy, Library::Pottery]));
+    entries.extend(peers.entry());
     entries
 }

@@ -1,11 +1,11 @@
 //! Processes that are told what to do by lines of JSON on stdin, and reply by lines on stdout.
 
-use std::io::{self, BufRead as _, BufReader, Write};
-use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::io::{self, Write};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use redlock_testkit::child::Process;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -15,77 +15,42 @@ use super::Result;
 /// Far longer than anything takes that is measured.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A process that was started; it ends when its stdin does.
-pub(super) struct Told {
-    child: Child,
-    stdin: Option<ChildStdin>,
-}
+/// A process that exits at the end of its stdin.
+pub(super) struct JsonProcess(Process);
 
-impl Told {
-    /// Starts it, and hands on what it says, from a thread.
-    pub(super) fn start(
-        command: &mut Command,
-        mut hear: impl FnMut(String) + Send + 'static,
-    ) -> Result<Self> {
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let stdout = BufReader::new(child.stdout.take().ok_or("no stdout")?);
-        thread::spawn(move || stdout.lines().map_while(io::Result::ok).for_each(&mut hear));
-        Ok(Self { stdin: child.stdin.take(), child })
+impl JsonProcess {
+    /// A thread passes each line of its output to `on_line`.
+    pub(super) fn start(command: &mut Command, on_line: impl FnMut(String) + Send + 'static) -> Result<Self> {
+        Ok(Self(Process::try_spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()), on_line)?))
     }
 
-    /// Another process of this very program.
+    /// Starts another process of this program.
     pub(super) fn start_self(
         words: &[&str],
         urls: &[String],
-        hear: impl FnMut(String) + Send + 'static,
+        on_line: impl FnMut(String) + Send + 'static,
     ) -> Result<Self> {
-        Self::start(Command::new(std::env::current_exe()?).args(words).args(urls), hear)
+        Self::start(Command::new(std::env::current_exe()?).args(words).args(urls), on_line)
     }
 
     pub(super) fn tell(&mut self, order: &impl Serialize) -> Result<()> {
-        write_line(self.stdin.as_mut().ok_or("no stdin")?, order)
+        write_line(self.0.stdin(), order)
     }
 
-    pub(super) fn kill(&mut self) -> io::Result<()> {
-        self.child.kill()
+    pub(super) fn reply<T: DeserializeOwned>(&mut self) -> Result<T> {
+        Ok(serde_json::from_str(&self.0.try_line()?.ok_or("its process has ended")?)?)
+    }
+
+    pub(super) fn kill(&mut self) {
+        self.0.kill();
     }
 }
 
-impl Drop for Told {
+impl Drop for JsonProcess {
     fn drop(&mut self) {
-        drop(self.stdin.take());
-        let _ = self.child.wait();
-    }
-}
-
-/// A process that gives a reply for each order.
-pub(super) struct Asked {
-    process: Told,
-    replies: Receiver<String>,
-}
-
-impl Asked {
-    pub(super) fn start(start: impl FnOnce(Box<dyn FnMut(String) + Send>) -> Result<Told>) -> Result<Self> {
-        let (said, replies) = mpsc::channel();
-        // Whoever reads may have gone.
-        let process = start(Box::new(move |line| drop(said.send(line))))?;
-        Ok(Self { process, replies })
-    }
-
-    pub(super) fn tell(&mut self, order: &impl Serialize) -> Result<()> {
-        self.process.tell(order)
-    }
-
-    pub(super) fn reply<T: DeserializeOwned>(&self) -> Result<T> {
-        match self.replies.recv_timeout(PATIENCE) {
-            Ok(line) => Ok(serde_json::from_str(&line)?),
-            Err(RecvTimeoutError::Timeout) => Err(format!("no reply within {PATIENCE:?}").into()),
-            Err(RecvTimeoutError::Disconnected) => Err("its process has ended".into()),
-        }
-    }
-
-    pub(super) fn kill(&mut self) -> io::Result<()> {
-        self.process.kill()
+        // A killed process would leave its locks to the next measurement.
+        self.0.close_stdin();
+        self.0.wait();
     }
 }
 

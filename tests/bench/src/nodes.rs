@@ -5,7 +5,7 @@ use redlock::testing::servers::RedisFleet;
 use super::Result;
 use super::contender::{FRED, OURS, RSLOCK, entry};
 use super::figures::{Measured, Metric, counted, extent, lines, table};
-use super::peers::{Library, Peers};
+use super::peers::Peers;
 use super::plot::{Axis, Plot};
 use super::section::Section;
 use super::yardstick::{self, Entry};
@@ -72,6 +72,6 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
 
 fn entries(peers: &Peers) -> Vec<Entry> {
     let mut entries = vec![entry(OURS), entry(FRED), entry(RSLOCK)];
-    entries.extend(peers.entries(&[Library::NodeRedlock]));
+    entries.extend(peers.entry());
     entries
 }

@@ -1,5 +1,5 @@
-//! Lock libraries of other languages, each in a process of its own that is driven by lines of JSON, so that its blocks take turns
-//! with ours. What they need is installed under `target/peers`, pinned.
+//! node-redlock, in a process that is driven by lines of JSON, so that its blocks take turns with ours.
+//! Its pinned packages are installed under `target/peers`.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -14,104 +14,46 @@ use serde_json::json;
 
 use super::Result;
 use super::contender::OURS;
-use super::lines::{Asked, Told};
+use super::lines::JsonProcess;
 use super::yardstick::{Block, Entry, Subject};
 
-/// A library of another language.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Library {
-    /// npm `redlock`, on ioredis.
-    NodeRedlock,
-    /// PyPI `redlock-py`.
-    RedlockPy,
-    /// PyPI `pottery`.
-    Pottery,
-}
+const NAME: &str = "node-redlock";
+/// It does so many times fewer cycles in a block.
+const SLOWER: usize = 2;
 
-/// Which of them can be measured here, and why the others cannot.
-#[derive(Debug, Default)]
-pub struct Peers {
-    there: Vec<(Library, PathBuf, PathBuf)>,
-    missing: Vec<(Library, String)>,
-}
-
-impl Library {
-    const ALL: [Self; 3] = [Self::NodeRedlock, Self::RedlockPy, Self::Pottery];
-
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::NodeRedlock => "node-redlock",
-            Self::RedlockPy => "redlock-py",
-            Self::Pottery => "pottery",
-        }
-    }
-
-    /// So many times fewer cycles are enough for a block of some length.
-    fn slower(self) -> usize {
-        match self {
-            Self::NodeRedlock => 2,
-            Self::RedlockPy => 5,
-            Self::Pottery => 20,
-        }
-    }
-}
+/// The path of the driver, or the reason why it is missing.
+#[derive(Debug)]
+pub struct Peers(Result<PathBuf>);
 
 impl Peers {
-    /// Installs what they need, once; without the network or the language they are missing, and so if they are `left_out`.
+    /// Installs the packages once, unless they are `left_out`.
     pub fn install(left_out: bool) -> Self {
-        let mut peers = Self { there: Vec::new(), missing: Vec::new() };
-        for library in Library::ALL {
-            if left_out {
-                peers.missing.push((library, "not asked for".to_owned()));
-                continue;
-            }
-            let installed = match library {
-                Library::NodeRedlock => node(),
-                Library::RedlockPy | Library::Pottery => in_python(),
-            };
-            match installed {
-                Ok((program, driver)) => peers.there.push((library, program, driver)),
-                Err(error) => peers.missing.push((library, error.to_string())),
-            }
-        }
-        peers
+        Self(if left_out { Err("not asked for".into()) } else { install_driver() })
     }
 
-    pub fn entries(&self, wanted: &[Library]) -> Vec<Entry> {
-        let wanted = self.there.iter().filter(|(library, ..)| wanted.contains(library));
-        wanted
-            .map(|(library, program, driver)| {
-                let (library, program, driver) = (*library, program.clone(), driver.clone());
-                Entry::other(library.name(), library.slower(), move |urls| {
-                    let mut command = Command::new(program);
-                    command.arg(driver).arg(library.name()).args(urls);
-                    Ok(Box::new(PeerProcess::start(&mut command)?) as Box<dyn Subject>)
-                })
-                .beside(OURS)
-            })
-            .collect()
+    pub fn entry(&self) -> Option<Entry> {
+        let driver = self.0.as_ref().ok()?.clone();
+        let start =
+            move |urls: Vec<String>| Ok(Box::new(PeerProcess::start(&driver, &urls)?) as Box<dyn Subject>);
+        Some(Entry::other(NAME, SLOWER, start).beside(OURS))
     }
 
-    /// Who is missing, and why; nothing where all are there.
+    /// A sentence that says why the library was left out.
     pub fn missing(&self) -> Option<String> {
-        let told = |(library, why): &(Library, String)| {
-            format!("**{} was left out**: {}.", library.name(), why.trim_end_matches('.'))
-        };
-        (!self.missing.is_empty()).then(|| self.missing.iter().map(told).collect::<Vec<_>>().join(" "))
+        let why = self.0.as_ref().err()?.to_string();
+        Some(format!("**{NAME} was left out**: {}.", why.trim_end_matches('.')))
     }
 
     pub fn versions(&self) -> String {
-        let told = |(library, program, driver): &(Library, PathBuf, PathBuf)| {
-            let process = PeerProcess::start(Command::new(program).arg(driver).arg(library.name()));
-            process.map_or_else(|error| format!("{}: {error}", library.name()), |it| it.versions.clone())
-        };
-        self.there.iter().map(told).collect::<Vec<_>>().join("; ")
+        let Ok(driver) = &self.0 else { return String::new() };
+        PeerProcess::start(driver, &[])
+            .map_or_else(|error| format!("{NAME}: {error}"), |peer| peer.versions.clone())
     }
 }
 
-/// The process of a library; what it is told stands in `peers/driver.py`.
+/// The process of `peers/driver.mjs`, which describes the protocol.
 struct PeerProcess {
-    process: Asked,
+    process: JsonProcess,
     versions: String,
 }
 
@@ -128,8 +70,10 @@ enum Reply {
 }
 
 impl PeerProcess {
-    fn start(command: &mut Command) -> Result<Self> {
-        let process = Asked::start(|hear| Told::start(command.stderr(Stdio::null()), hear))?;
+    fn start(driver: &Path, urls: &[String]) -> Result<Self> {
+        let mut command = Command::new("node");
+        command.arg(driver).args(urls);
+        let mut process = JsonProcess::start(command.stderr(Stdio::null()), drop)?;
         let Ready { versions } = process.reply()?;
         Ok(Self { process, versions })
     }
@@ -154,12 +98,12 @@ impl Subject for PeerProcess {
 impl Drop for PeerProcess {
     fn drop(&mut self) {
         // It may hang, or have ended by itself.
-        let _ = self.process.kill();
+        self.process.kill();
     }
 }
 
-/// Node.js, and the driver beside its packages.
-fn node() -> Result<(PathBuf, PathBuf)> {
+/// Puts the driver beside its packages.
+fn install_driver() -> Result<PathBuf> {
     const PACKAGE: &str = include_str!("peers/package.json");
     const LOCK: &str = include_str!("peers/package-lock.json");
     let cache = cache()?;
@@ -168,7 +112,7 @@ fn node() -> Result<(PathBuf, PathBuf)> {
     flock(&lock, FlockOperation::LockExclusive)?;
     if fs::read_to_string(packages.join("package-lock.json")).is_ok_and(|lock| lock == LOCK) {
         fs::write(&driver, include_str!("peers/driver.mjs"))?;
-        return Ok(("node".into(), driver));
+        return Ok(driver);
     }
     // Made elsewhere, so that what was broken off half-way is never taken for one.
     let unfinished = tempfile::tempdir_in(&cache)?;
@@ -182,15 +126,7 @@ fn node() -> Result<(PathBuf, PathBuf)> {
         fs::remove_dir_all(&packages)?;
     }
     fs::rename(unfinished.path(), &packages)?;
-    Ok(("node".into(), driver))
-}
-
-fn in_python() -> Result<(PathBuf, PathBuf)> {
-    let cache = cache()?;
-    let interpreter = python::interpreter(&cache)?;
-    let driver = cache.join("driver.py");
-    fs::write(&driver, include_str!("peers/driver.py"))?;
-    Ok((interpreter, driver))
+    Ok(driver)
 }
 
 /// Beside the directory that this program was built into.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Result, bare_fred,
-    lines::{Asked, Told, say},
+    lines::{JsonProcess, say},
     progress::Progress,
     section::Section,
     table::Table,
@@ -150,7 +150,7 @@ fn measure(many: Many, effort: &Effort) -> Result<(Found, Served)> {
     let locks = format!("{}:{}", many.locks, humantime::format_duration(many.ttl));
     let length = humantime::format_duration(effort.length).to_string();
     let words = ["renewal", "--locks", &locks, "--for", &length, "--nodes", &fleet.urls().join(",")];
-    let mut holder = Asked::start(|hear| Told::start_self(&words, &[], hear))?;
+    let mut holder = JsonProcess::start_self(&words, &[], drop)?;
     // It says when it holds them all, and is told when the nodes stand still.
     holder.reply::<()>()?;
     fleet.iter().take(hung).try_for_each(RedisServer::pause)?;

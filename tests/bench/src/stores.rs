@@ -12,7 +12,7 @@ use redlock::testing::servers::{MemcachedServer, RedisFleet, ZooKeeperEnsemble};
 use super::Result;
 use super::contender::{Connecting, Contender};
 use super::figures::{Metric, counted, extent, table};
-use super::place::{Caller, Io};
+use super::place::Caller;
 use super::plot::{Axis, Plot};
 use super::section::Section;
 use super::yardstick::{self, Effort, Entry};
@@ -53,7 +53,7 @@ pub fn run(effort: &StoresEffort) -> Result<Section> {
     let etcd = EtcdEnsemble::start(3)?;
     #[cfg(feature = "etcd")]
     stores.push(("etcd, 3 members", vec![format!("etcd://{}", etcd.addresses().join(","))]));
-    let entry = |name| Entry::here(name, Caller::CurrentThread, Io::Callers, connect);
+    let entry = |name| Entry::here(name, Caller::CurrentThread, connect);
     let entries = stores.into_iter().map(|(name, urls)| (entry(name), urls)).collect();
     let blocks = Effort { blocks: effort.blocks, cycles: effort.cycles };
     let all = yardstick::measure_each("stores", entries, &effort.tasks, &blocks)?;

@@ -3,9 +3,9 @@
 use redlock::testing::servers::RedisFleet;
 
 use super::Result;
-use super::contender::{FRED, FRED_FENCED, FRED_MULTI, OURS, OURS_MULTI, RSLOCK, RSLOCK_MULTI, entry};
+use super::contender::{FRED, OURS, OURS_MULTI, RSLOCK, RSLOCK_MULTI, entry};
 use super::figures::{Measured, Metric, counted, extent, lines, table};
-use super::peers::{Library, Peers};
+use super::peers::Peers;
 use super::plot::{Axis, Plot};
 use super::section::Section;
 use super::yardstick::{self, Entry};
@@ -33,7 +33,7 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
         lines: lines(&points, metric),
     };
     let mut section = Section::new("Many tasks, each its own lock, five nodes").text(format!(
-        "Each task acquires and releases locks that nobody else wants. Tasks are threads in Python. Where a line is flat, client and servers \
+        "Each task acquires and releases locks that nobody else wants. Where a line is flat, client and servers \
          have used up the machine. {}",
         extent(&all)
     ));
@@ -64,15 +64,7 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
 }
 
 fn entries(peers: &Peers) -> Vec<Entry> {
-    let mut entries = vec![
-        entry(OURS),
-        entry(OURS_MULTI),
-        entry(FRED),
-        entry(FRED_MULTI),
-        entry(FRED_FENCED),
-        entry(RSLOCK),
-        entry(RSLOCK_MULTI),
-    ];
-    entries.extend(peers.entries(&[Library::NodeRedlock, Library::RedlockPy, Library::Pottery]));
+    let mut entries = vec![entry(OURS), entry(OURS_MULTI), entry(FRED), entry(RSLOCK), entry(RSLOCK_MULTI)];
+    entries.extend(peers.entry());
     entries
 }

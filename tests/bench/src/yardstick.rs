@@ -9,7 +9,7 @@ use rand::{SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use super::Result;
 use super::contender::{Connecting, Contender};
 use super::figures::{Measured, Outcome};
-use super::place::{Caller, Io, Place};
+use super::place::{Caller, Place};
 use super::progress::Progress;
 use super::stats;
 
@@ -68,10 +68,10 @@ pub struct Entry {
 
 impl Entry {
     /// A contender of this process, called and connected where it is said.
-    pub fn here(name: &'static str, caller: Caller, io: Io, connect: fn(Vec<String>) -> Connecting) -> Self {
+    pub fn here(name: &'static str, caller: Caller, connect: fn(Vec<String>) -> Connecting) -> Self {
         let start: Start = Box::new(move |urls| {
-            let place = Place::new(caller, io)?;
-            let contender = place.on_io(async move { connect(urls).await })?;
+            let place = Place::new(caller)?;
+            let contender = place.run(async move { connect(urls).await })?;
             Ok(Box::new(Here { contender, place }) as Box<dyn Subject>)
         });
         Self { name, beside: None, start, slower: 1, may_fail: false }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use redlock_testkit::marked::Marks;
+use redlock_bench::document::marks;
 
 fn document() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/performance.md")
@@ -43,10 +43,6 @@ fn files(folder: &Path) -> Vec<String> {
     names
 }
 
-fn marks(benchmark: &str) -> Marks {
-    Marks::new(benchmark, &format!("bench {benchmark} --write"))
-}
-
 /// Runs a benchmark on a copy of the document in which its chapter is empty. The new chapter must have all `texts`.
 fn check_chapter(benchmark: &str, texts: &[&str]) {
     let folder = tempfile::tempdir().unwrap();
@@ -77,6 +73,7 @@ macro_rules! benchmarks {
 
         mod writes_its_chapter {
             $(#[test]
+            #[ignore = "second tier: needs real time"]
             fn $name() {
                 super::check_chapter(&stringify!($name).replace('_', "-"), &[$($text),*]);
             })*
@@ -85,12 +82,11 @@ macro_rules! benchmarks {
 }
 
 benchmarks! {
-    latency "**node-redlock was left out**: not asked for." "| fred, current-thread                   ",
+    latency "**node-redlock was left out**: not asked for." "| fred, current-thread ",
     throughput,
     nodes,
     distance,
     one_key,
-    permits,
     overload,
     contention,
     stores,
@@ -99,7 +95,6 @@ benchmarks! {
     failover,
     maintenance "3 replicas with a TTL and `maxExpiration` of 1s elect a leader",
     cost,
-    start,
     instructions,
 }
 

@@ -9,7 +9,7 @@ use redlock::Locks;
 use super::client::{Account, Order, Way};
 use super::{Crowd, NODES, Stage};
 use crate::Result;
-use crate::lines::Asked;
+use crate::lines::JsonProcess;
 use crate::progress::Progress;
 use crate::stats::{Ratio, median};
 use crate::usage::Served;
@@ -36,7 +36,7 @@ impl Stage<'_> {
         let mut crowd = Crowd::start(Way::Queue, count.into(), &self.urls)?;
         crowd.send_all(&Order::Acquire { name: "killed".into() })?;
         std::thread::sleep(SETTLE);
-        crowd.0.iter_mut().try_for_each(Asked::kill)?;
+        crowd.0.iter_mut().for_each(JsonProcess::kill);
         block_on(guard.release())?;
         let released = Instant::now();
         drop(block_on(lock.acquire())?);
@@ -83,7 +83,7 @@ impl Stage<'_> {
     }
 
     /// Lets processes wait behind a holder, and measures from its release until each has had the lock.
-    fn drain(&self, locks: &Locks, waiters: &mut [Asked]) -> Result<TurnCost> {
+    fn drain(&self, locks: &Locks, waiters: &mut [JsonProcess]) -> Result<TurnCost> {
         let guard = block_on(locks.lock("flood").acquire())?;
         let order = Order::Together { name: "flood".into(), tasks: 1, counter: self.reset_counter()? };
         for waiter in &mut *waiters {
@@ -95,7 +95,7 @@ impl Stage<'_> {
         let before = Served::by_all(&self.fleet)?;
         let released = Instant::now();
         block_on(guard.release())?;
-        waiters.iter().try_for_each(|waiter| waiter.reply::<Account>().map(drop))?;
+        waiters.iter_mut().try_for_each(|waiter| waiter.reply::<Account>().map(drop))?;
         let millis = released.elapsed().as_secs_f64() * 1e3 / count;
         self.check_counter(waiters.len())?;
         Ok(TurnCost {

@@ -1,10 +1,10 @@
 //! The operations that an operator has for any kind of server.
 
 use std::path::Path;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use redlock::LocksBuilder;
+use redlock_testkit::support::try_eventually;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::Result;
@@ -59,13 +59,10 @@ pub(super) fn with_ttl(builder: LocksBuilder, ttl: Option<Duration>) -> LocksBui
 }
 
 /// Polls until a condition holds.
-pub(super) fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
-    let started = Instant::now();
-    while !holds()? {
-        if started.elapsed() > PATIENCE {
-            return Err(format!("not within {PATIENCE:?}: {what}").into());
-        }
-        thread::sleep(Duration::from_millis(5));
+pub(super) fn until(what: &str, holds: impl FnMut() -> Result<bool>) -> Result<()> {
+    if try_eventually(PATIENCE, holds)? {
+        Ok(())
+    } else {
+        Err(format!("not within {PATIENCE:?}: {what}").into())
     }
-    Ok(())
 }

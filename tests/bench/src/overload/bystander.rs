@@ -9,7 +9,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::lines::{Asked, Told, orders, say};
+use crate::lines::{JsonProcess, orders, say};
 use crate::{Result, stats};
 
 pub(super) const LEADER_TTL: Duration = Duration::from_secs(2);
@@ -37,13 +37,13 @@ pub(super) struct Seen {
 pub(super) struct Bystanders {
     stop: oneshot::Sender<()>,
     same: JoinHandle<Result<Seen>>,
-    other: Asked,
+    other: JsonProcess,
 }
 
 impl Bystanders {
     /// Returns when both lead.
     pub(super) fn start(runtime: &Runtime, locks: &Locks, urls: &[String]) -> Result<Self> {
-        let other = Asked::start(|hear| Told::start_self(&["overload-bystander"], urls, hear))?;
+        let mut other = JsonProcess::start_self(&["overload-bystander"], urls, drop)?;
         other.reply::<()>()?;
         let (stop, stopped) = oneshot::channel();
         let leadership = runtime.block_on(lead(locks))?;

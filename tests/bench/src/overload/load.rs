@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use futures::future::try_join_all;
 use redlock::{AcquireError, Locks, Permit};
+use redlock_testkit::load::{Load as Tasks, UNTIL_STOPPED};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::Result;
@@ -128,18 +129,16 @@ impl Load {
             load => load,
         };
         let (counts, started) = (Arc::new(Counts::default()), Instant::now());
-        let tasks = (0..TASKS).map(|task| {
-            let (locks, counts) = (load.client(clients, task), Arc::clone(&counts));
-            tokio::spawn(async move {
-                loop {
-                    load.call(&locks, lasts, &counts).await;
-                    if started.elapsed() >= lasts {
-                        break;
-                    }
-                }
-            })
+        let (locks, shared) = (load.client(clients, 0), Arc::clone(&counts));
+        let tasks = Tasks::start(&Handle::current(), TASKS, UNTIL_STOPPED, move |_, _| {
+            let (locks, counts) = (locks.clone(), Arc::clone(&shared));
+            async move {
+                load.call(&locks, lasts, &counts).await;
+                Result::<()>::Ok(())
+            }
         });
-        try_join_all(tasks).await?;
+        tokio::time::sleep(lasts).await;
+        tasks.stop().await?;
         Ok(counts.served.load(Ordering::Relaxed).max(1) as f64 / started.elapsed().as_secs_f64())
     }
 

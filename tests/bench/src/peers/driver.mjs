@@ -1,6 +1,6 @@
 // Measures node-redlock in a process of its own.
 //
-//     node driver.mjs LIBRARY URL...
+//     node driver.mjs URL...
 //
 // prints a line, {"versions": "..."}, and then replies to each line of stdin, {"tasks": T, "cycles": N, "prefix": "P"}: T tasks do
 // N cycles altogether, each an acquire and a release of a new name that begins with P. The reply is
@@ -18,7 +18,7 @@ const version = (name) => `${name} ${read(`./node_modules/${name}/package.json`)
 const say = (reply) => process.stdout.write(`${JSON.stringify(reply)}\n`);
 say({ versions: `Node.js ${process.versions.node}, npm ${version("redlock")}, ${version("ioredis")}` });
 
-const [, , , ...urls] = process.argv;
+const [, , ...urls] = process.argv;
 const clients = urls.map((url) => new Redis(url));
 // By its defaults: ten retries after 200 ms and some; nobody else wants these locks.
 const redlock = new Redlock(clients);
