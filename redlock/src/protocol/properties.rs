@@ -1,9 +1,10 @@
 //! Properties of the pure protocol code that hold for any order, number and repetition of replies.
 
+mod accounts;
 mod backoffs;
 mod clocks;
 mod floors;
-mod sessions;
+mod rounds;
 mod sizes;
 mod validities;
 mod votes;
@@ -12,6 +13,11 @@ use proptest::prelude::*;
 use proptest::test_runner::RngAlgorithm;
 
 use super::Quorum;
+use crate::id::Instant;
+
+fn at(millis: u64) -> Instant {
+    Instant::from_nanos(millis * 1_000_000)
+}
 
 /// Runs `cases` cases, or `PROPTEST_CASES`. Unoptimised, the default generator takes most of a test's time.
 fn cases(cases: u32) -> ProptestConfig {
