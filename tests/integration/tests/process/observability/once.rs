@@ -16,6 +16,7 @@ use crate::observability::recorder::Recorder;
 use crate::observability::stage::Stage;
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn that_a_process_waits_for_itself_is_not_said_where_the_lock_goes_from_hand_to_hand() {
     let stage = Stage::new();
     let fleet = RedisFleet::start(3).unwrap();
@@ -78,6 +79,7 @@ fn nodes_that_are_there_from_the_beginning_are_not_worth_a_line() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn an_acquisition_is_one_span_and_one_value_whatever_becomes_of_it() {
     let stage = Stage::new();
     let fleet = RedisFleet::start(3).unwrap();

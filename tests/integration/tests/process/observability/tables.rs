@@ -14,7 +14,13 @@ use crate::observability::stage::Stage;
 const AT_ONCE: usize = 8;
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn everything_in_the_tables_happens_and_nothing_else_does() {
+    // One warning is logged only once in a process.
+    redlock_testkit::isolated(play_all_and_compare);
+}
+
+fn play_all_and_compare() {
     let before = Stage::new();
     let next = AtomicUsize::new(0);
     let run = || {
@@ -86,13 +92,26 @@ fn metrics_agree(stages: &[Stage]) {
     }
 }
 
-fn events_agree(lines: &[Line]) {
-    let row = |line: &Line| EventRow {
+/// The page has every metric and every event of one scenario.
+pub(crate) fn assert_documented(stage: &Stage) {
+    let described: BTreeSet<String> = stage.recorder.described().into_keys().collect();
+    assert_eq!(described, page::metrics().into_keys().collect(), "the library (left) and the page (right)");
+    let events = page::events();
+    for line in stage.lines().iter().filter(|line| !line.is_span) {
+        assert!(events.contains(&row(line)), "the page lacks {line:?}");
+    }
+}
+
+fn row(line: &Line) -> EventRow {
+    EventRow {
         level: line.level.clone(),
         target: line.target.clone(),
         text: line.text.clone(),
         fields: line.fields.keys().cloned().collect(),
-    };
+    }
+}
+
+fn events_agree(lines: &[Line]) {
     let ours = || lines.iter().filter(|line| line.target.starts_with("redlock"));
     let said: BTreeSet<EventRow> = ours().filter(|line| !line.is_span).map(row).collect();
     assert_eq!(page::events(), said, "the page (left), and what was said (right)");

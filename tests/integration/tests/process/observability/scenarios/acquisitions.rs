@@ -1,0 +1,133 @@
+//! Acquisitions that succeed, wait or fail.
+
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::executor::block_on;
+use redlock::backend::redis::RedisConfig;
+use redlock::testing::faulty::{Fault, Op};
+use redlock::testing::servers::RedisServer;
+use redlock::{AcquireError, Locks, Protections};
+use redlock_testkit::support::{self, CONNECT_TIMEOUT, eventually};
+
+use super::{Stage, faulty, first, fleet};
+
+/// Acquired, refused, cancelled, extended, released.
+pub(super) fn a_lock_is_used(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.build(support::builder(&fleet));
+    let guard = block_on(locks.lock(stage.name("used")).acquire()).unwrap();
+    assert!(block_on(locks.lock(stage.name("used")).try_acquire()).unwrap().is_none());
+    let lock = locks.lock(stage.name("used"));
+    assert!(lock.acquire().now_or_never().is_none(), "it waits, and is dropped");
+    block_on(guard.extend()).unwrap();
+    block_on(guard.release()).unwrap();
+}
+
+pub(super) fn a_client_is_overloaded(stage: &Stage) {
+    let fleet = fleet(1);
+    let link = faulty(fleet.server(0), false);
+    let builder =
+        Locks::builder().restart_guard(false).ttl(support::LONG).node_timeout(support::NODE_TIMEOUT);
+    let locks = stage.build(builder.node(link.clone()).max_rounds(1));
+    // The rounds of all callers would take twice the wait limit.
+    link.set_for(Op::Acquire, Fault::delay(Duration::ZERO, Duration::from_millis(100)));
+    let lock = |index| locks.lock(stage.name(&format!("many-{index}"))).wait_at_most(Duration::from_secs(5));
+    let results = block_on(futures::future::join_all((0..100).map(|index| lock(index).acquire())));
+    assert!(results.iter().any(|result| result.as_ref().is_err_and(AcquireError::is_overloaded)));
+    assert_eq!(stage.recorder.value("redlock_throttled_waiters", &[]), 0.0);
+}
+
+/// No quorum of nodes answers, also for longer than a TTL; then nothing can be acquired any more.
+pub(super) fn nobody_can_have_it(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.build(support::builder(&fleet));
+    first(&fleet, 2).for_each(RedisServer::kill);
+    let refused = block_on(locks.lock(stage.name("none")).try_acquire()).unwrap_err();
+    assert!(matches!(refused, AcquireError::Unavailable { .. }), "{refused}");
+    let lock = locks.lock(stage.name("none")).ttl(Duration::from_millis(100));
+    block_on(lock.wait_at_most(Duration::from_secs(2)).acquire()).unwrap_err();
+    let waits = stage.only("acquisition waits for nodes", "lock", &stage.name("none"));
+    assert!(waits.field("reason").contains("2 of 3 nodes are needed, "), "{waits:?}");
+    block_on(locks.shutdown(Duration::ZERO));
+    assert!(matches!(block_on(locks.lock(stage.name("none")).try_acquire()), Err(AcquireError::ShutDown)));
+}
+
+/// The fencing counters of both nodes differ, and both must store the token.
+pub(super) fn counters_are_behind(stage: &Stage) {
+    let fleet = fleet(2);
+    let locks = stage.build(support::builder(&fleet));
+    for (index, server) in fleet.iter().enumerate() {
+        let counter = format!("{}", 4_000_000_000_000_000_u64 + index as u64);
+        server
+            .command(&["SET", &format!("#redlock:aux:{{redlock:{}}}", stage.name("behind")), &counter])
+            .unwrap();
+    }
+    drop(block_on(locks.lock(stage.name("behind")).acquire()).unwrap());
+}
+
+/// Whoever waits on a node may not be told there when the lock becomes free.
+pub(super) fn a_node_does_not_tell(stage: &Stage) {
+    let fleet = fleet(1);
+    let server = fleet.server(0);
+    let rule = ["ACL", "SETUSER", "plain", "on", "nopass", "~*", "+@all", "-client|tracking"];
+    server.command(&rule).unwrap();
+    let config = RedisConfig::from_url(&server.url())
+        .unwrap()
+        .username("plain")
+        .password("any")
+        .connect_timeout(CONNECT_TIMEOUT);
+    let [holder, locks] =
+        [(); 2].map(|()| stage.build(Locks::builder().restart_guard(false).redis(config.clone())));
+    let name = stage.name("untold");
+    let _held = block_on(holder.lock(&name).acquire()).unwrap();
+    let mut waiting = locks.lock(&name).acquire().boxed();
+    let said = || {
+        stage.said("node refuses release notifications; waiters poll, in no order", "node", &server.address())
+    };
+    eventually("it is said", || (&mut waiting).now_or_never().is_none() && said() == 1);
+}
+
+/// From one task to the next one of the same client.
+pub(super) fn a_lock_is_handed_over(stage: &Stage) {
+    let fleet = fleet(3);
+    // The lock never gets too old for a hand-over.
+    let locks =
+        stage.build(support::builder(&fleet).protections(Protections::without("handoff_bound").unwrap()));
+    let lock = locks.lock(stage.name("handed over"));
+    let held = block_on(lock.acquire()).unwrap();
+    let mut next = lock.acquire().boxed();
+    assert!((&mut next).now_or_never().is_none());
+    block_on(held.release()).unwrap();
+    block_on(block_on(next).unwrap().release()).unwrap();
+    assert_eq!(stage.recorder.value("redlock_handovers_total", &[]), 1.0);
+}
+
+/// By the task that waits for it.
+pub(super) fn a_lock_is_acquired_again_by_who_holds_it(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.build(support::builder(&fleet));
+    let lock = locks.lock(stage.name("again")).ttl(Duration::from_secs(1));
+    let _guard = block_on(lock.acquire()).unwrap();
+    let error = block_on(lock.wait_at_most(Duration::from_millis(2_500)).acquire()).unwrap_err();
+    assert!(error.to_string().contains("this process held it throughout"), "{error}");
+    let said = "acquisition waits for a lock that this process holds itself";
+    assert_eq!(stage.only(said, "lock", &stage.name("again")).level, "WARN");
+}
+
+/// Where it belongs, nothing is said; in the task itself it is said once.
+pub(super) fn a_blocking_call_is_made_in_an_async_task(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet)).blocking();
+    let said = || {
+        let text = "a blocking call in an async task holds up all other tasks of its thread; call the async API, or use spawn_blocking";
+        stage.lines().iter().filter(|line| line.text == text).count()
+    };
+    let acquire = move || drop(locks.lock("blocking").acquire().unwrap());
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let elsewhere = acquire.clone();
+    runtime.block_on(async { tokio::task::spawn_blocking(elsewhere).await }).unwrap();
+    assert_eq!(said(), 0);
+    runtime.block_on(async { (0..3).for_each(|_| acquire()) });
+    assert_eq!(said(), 1);
+}

@@ -1,0 +1,96 @@
+//! Leaders and candidates.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::executor::block_on;
+use redlock::node::Node;
+use redlock::testing::faulty::{Fault, Op};
+use redlock::testing::servers::RedisServer;
+use redlock::{ExtendError, Locks, LostReason};
+use redlock_testkit::support::{self, eventually};
+
+use super::{MAX_TTL, Stage, await_key, faulty, first, fleet};
+
+/// Won, refused to another, resigned, lost, held on to; and campaigns that come to nothing.
+pub(super) fn leaders_come_and_go(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.connect(support::builder(&fleet));
+    let name = stage.name("chief");
+    let chief = [("election", name.as_str())];
+    let election = stage.election(&locks, "chief").on_overrun(|_| ());
+    let other = stage.election(&locks, "chief").wait_at_most(Duration::from_millis(100));
+    let mut leadership = block_on(election.campaign()).unwrap();
+    assert_eq!(stage.recorder.value("redlock_election_leading", &chief), 1.0);
+    assert_eq!(stage.recorder.value("redlock_election_epoch", &chief), leadership.epoch().get() as f64);
+    assert!(block_on(other.campaign()).is_err());
+    block_on(leadership.resign()).unwrap();
+    drop(leadership);
+    eventually("it has ended", || stage.said("leader has resigned", "election", &name) == 1);
+
+    let leadership = block_on(election.campaign()).unwrap();
+    await_key(&fleet, &name);
+    first(&fleet, 2).for_each(|server| drop(server.command(&["FLUSHALL"]).unwrap()));
+    eventually("the nodes say that it is lost", || {
+        matches!(block_on(leadership.verify()), Err(ExtendError::Lost(_)))
+    });
+    eventually("the work goes on", || {
+        stage.said("work of leader has not ended with its leadership", "election", &name) == 1
+    });
+    let lost = stage.only("leadership is lost", "election", &name);
+    assert_eq!(lost.field("epoch"), leadership.epoch().get().to_string());
+    drop(leadership);
+    assert_eq!(stage.said("candidate leads", "election", &name), 2);
+
+    first(&fleet, 2).for_each(RedisServer::kill);
+    assert!(block_on(election.try_campaign()).is_err());
+    block_on(locks.shutdown(Duration::ZERO));
+    assert!(block_on(election.try_campaign()).is_err());
+    assert_eq!(stage.recorder.value("redlock_election_leading", &chief), 0.0);
+    assert_eq!(stage.recorder.value("redlock_election_wins_total", &chief), 2.0);
+    assert_eq!(stage.recorder.value("redlock_election_overruns_total", &chief), 1.0);
+    for reason in ["busy", "unavailable", "invalid"] {
+        let labels = [("election", name.as_str()), ("reason", reason)];
+        assert_eq!(stage.recorder.value("redlock_election_failures_total", &labels), 1.0, "{reason}");
+    }
+    for end in ["resigned", "missing"] {
+        let labels = [("election", name.as_str()), ("end", end)];
+        assert_eq!(stage.recorder.value("redlock_election_ends_total", &labels), 1.0, "{end}");
+    }
+}
+
+pub(super) fn a_leader_stalls_and_panics(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.build(support::builder(&fleet));
+    let name = stage.name("chief-stuck");
+    let election = stage.election(&locks, "chief-stuck").ttl(MAX_TTL).heartbeat_timeout(Duration::ZERO);
+    let leadership = block_on(election.campaign()).unwrap();
+    assert_eq!(block_on(leadership.lost()), Some(LostReason::Stalled));
+    eventually("the loss is logged", || stage.said("leadership is lost", "election", &name) == 1);
+    stage.only("work of leader has stalled; leadership is not renewed any more", "election", &name);
+    assert_eq!(stage.recorder.value("redlock_election_stalls_total", &[("election", name.as_str())]), 1.0);
+    let panics = std::panic::AssertUnwindSafe(move || {
+        let _leadership = leadership;
+        panic!("a fault in the work");
+    });
+    assert!(std::panic::catch_unwind(panics).is_err());
+    stage.only("work of leader has panicked", "election", &name);
+}
+
+/// The announcement of the winner takes longer than its validity.
+pub(super) fn an_election_is_won_too_late(stage: &Stage) {
+    let fleet = fleet(1);
+    let faulty = faulty(fleet.server(0), false);
+    faulty.set_for(Op::Extend, Fault::drop_request());
+    let ttl = Duration::from_millis(300);
+    let builder = Locks::builder().node(Arc::clone(&faulty) as Arc<dyn Node>).ttl(ttl).node_timeout(ttl);
+    let locks = stage.build(builder.restart_guard(false));
+    let election = stage.election(&locks, "late");
+    let name = stage.name("late");
+    eventually("it was won too late", || {
+        assert!(block_on(election.try_campaign()).is_ok_and(|won| won.is_none()));
+        stage.said("election was won too late; campaigning again", "election", &name) > 0
+    });
+    let labels = [("election", name.as_str()), ("reason", "late")];
+    assert!(stage.recorder.value("redlock_election_failures_total", &labels) >= 1.0);
+}

@@ -1,0 +1,152 @@
+//! Held locks that are renewed, lost or released.
+
+use std::time::Duration;
+
+use futures::executor::block_on;
+use redlock::testing::servers::RedisServer;
+use redlock::{ExtendError, LockGuard, LockState, LostReason, ReleaseError};
+use redlock_testkit::support::{self, eventually};
+
+use super::{OUTLASTS_STALL, Stage, first, fleet, held_everywhere};
+
+/// A majority hangs, several renewals fail, and the next one succeeds.
+pub(super) fn renewal_fails_for_a_while(stage: &Stage) {
+    let fleet = fleet(3);
+    let builder = support::builder(&fleet).node_timeout(Duration::from_millis(50));
+    let locks = stage.build(builder);
+    let guard = block_on(locks.lock(stage.name("shaky")).acquire()).unwrap();
+    first(&fleet, 2).for_each(|server| server.pause().unwrap());
+    for _ in 0..3 {
+        assert!(matches!(block_on(guard.extend()), Err(ExtendError::Failed { .. })));
+    }
+    assert!(matches!(guard.state(), LockState::Suspect { .. }));
+    first(&fleet, 2).for_each(|server| server.resume().unwrap());
+    eventually("renewal succeeds", || block_on(guard.extend()).is_ok());
+
+    let lock = stage.name("shaky");
+    let suspect = stage.only("renewal fails; lock is held until its validity ends", "lock", &lock);
+    assert!(suspect.field("nodes").contains("127.0.0.1:"), "{suspect:?}");
+    assert!(suspect.field("remaining").contains('s'), "{suspect:?}");
+    stage.only("renewal succeeds again", "lock", &lock);
+    assert!(stage.said("renewal attempt failed", "lock", &lock) >= 2);
+    assert_eq!(stage.said("lock is lost", "lock", &lock), 0);
+    assert!(stage.recorder.count("redlock_renewal_seconds", &[("outcome", "failed")]) >= 3);
+    assert_eq!(stage.recorder.count("redlock_renewal_seconds", &[("outcome", "extended")]), 1);
+}
+
+/// Asks the nodes until they have said that the lock is lost: one that is slow says nothing in time.
+fn extended_in_vain(guard: &LockGuard) {
+    eventually("the nodes say that it is lost", || {
+        matches!(block_on(guard.extend()), Err(ExtendError::Lost(_)))
+    });
+}
+
+/// A majority was flushed.
+pub(super) fn keys_are_lost(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.connect(support::builder(&fleet));
+    let guard = held_everywhere(&locks, &fleet, &stage.name("missing"));
+    first(&fleet, 2).for_each(|server| drop(server.command(&["FLUSHALL"]).unwrap()));
+    extended_in_vain(&guard);
+    assert_eq!(guard.state(), LockState::Lost(LostReason::Missing));
+    assert!(matches!(block_on(guard.release()), Err(ReleaseError::NotHeld { reason: Some(_), .. })));
+}
+
+/// A majority has another owner.
+pub(super) fn somebody_else_has_it(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.connect(support::builder(&fleet));
+    let guard = held_everywhere(&locks, &fleet, &stage.name("superseded"));
+    for server in first(&fleet, 2) {
+        server
+            .command(&["SET", &format!("redlock:{}", stage.name("superseded")), "theirs", "PX", "60000"])
+            .unwrap();
+    }
+    extended_in_vain(&guard);
+    assert_eq!(guard.state(), LockState::Lost(LostReason::Superseded));
+}
+
+/// An operator has told its holder to stop.
+pub(super) fn somebody_revokes_it(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.build(support::builder(&fleet));
+    let lock = locks.lock(stage.name("revoked")).ttl(OUTLASTS_STALL);
+    let guard = block_on(lock.acquire()).unwrap();
+    assert!(block_on(support::connect(&fleet).revoke(stage.name("revoked"))).unwrap().is_some());
+    assert_eq!(guard.state(), LockState::Lost(LostReason::Revoked));
+}
+
+/// Nobody can renew it.
+pub(super) fn validity_ends(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.build(support::builder(&fleet));
+    let guard = block_on(locks.lock(stage.name("expired")).ttl(Duration::from_secs(1)).acquire()).unwrap();
+    first(&fleet, 2).for_each(RedisServer::kill);
+    assert_eq!(block_on(guard.lost()), Some(LostReason::Expired));
+    drop(guard);
+
+    let lost = stage.only("lock is lost", "lock", &stage.name("expired"));
+    assert!(lost.field("reason").contains("validity ended"), "{lost:?}");
+    assert_eq!(stage.recorder.value("redlock_losses_total", &[]), 1.0);
+    assert_eq!(stage.recorder.value("redlock_losses_total", &[("reason", "expired")]), 1.0);
+    assert_eq!(stage.recorder.count("redlock_hold_seconds", &[]), 1);
+    assert_eq!(stage.recorder.count("redlock_hold_seconds", &[("end", "expired")]), 1);
+    assert_eq!(stage.recorder.value("redlock_locks_held", &[]), 0.0);
+}
+
+/// The work is done, and nobody is to do it again because of what became of its lock.
+pub(super) fn work_finishes_under_a_lost_lock(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.build(support::builder(&fleet));
+    let lock = |name| locks.lock(stage.name(name)).ttl(Duration::from_millis(200));
+    let guard = block_on(lock("done late").renew_at_most(Duration::ZERO).acquire()).unwrap();
+    block_on(guard.lost());
+    block_on(guard.finish());
+    let said = "lock was not held any more when it was released";
+    let told = stage.only(said, "lock", &stage.name("done late"));
+    assert!(told.level == "WARN" && told.field("reason").contains("renewLimit"), "{told:?}");
+
+    let guard = block_on(locks.lock(stage.name("done")).acquire()).unwrap();
+    first(&fleet, 2).for_each(RedisServer::kill);
+    block_on(guard.finish());
+    let said = "release is not confirmed; it goes on in the background";
+    assert_eq!(stage.only(said, "lock", &stage.name("done")).level, "INFO");
+}
+
+/// It is not to be renewed any more.
+pub(super) fn renewal_is_limited(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.build(support::builder(&fleet));
+    let lock =
+        locks.lock(stage.name("limited")).ttl(Duration::from_millis(200)).renew_at_most(Duration::ZERO);
+    let guard = block_on(lock.acquire()).unwrap();
+    assert_eq!(block_on(guard.lost()), Some(LostReason::RenewLimit));
+}
+
+/// Nobody has noticed that they were deleted.
+pub(super) fn keys_are_gone_at_release(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.connect(support::builder(&fleet));
+    let guard = held_everywhere(&locks, &fleet, &stage.name("gone"));
+    fleet.iter().for_each(|server| {
+        drop(server.command(&["DEL", &format!("redlock:{}", stage.name("gone"))]).unwrap())
+    });
+    assert!(matches!(block_on(guard.release()), Err(ReleaseError::NotHeld { reason: None, .. })));
+}
+
+/// A majority has gone.
+pub(super) fn a_release_is_not_confirmed(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.build(support::builder(&fleet));
+    let guard = block_on(locks.lock(stage.name("unconfirmed")).acquire()).unwrap();
+    first(&fleet, 2).for_each(RedisServer::kill);
+    assert!(matches!(block_on(guard.release()), Err(ReleaseError::Unconfirmed { .. })));
+}
+
+/// Somebody still holds a lock.
+pub(super) fn a_shutdown_runs_out_of_time(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet));
+    let _guard = block_on(locks.lock(stage.name("open")).acquire()).unwrap();
+    assert_eq!(block_on(locks.shutdown(Duration::from_millis(10))).open_guards, 1);
+}

@@ -1,0 +1,98 @@
+//! Nodes that are new, restart or lose their data.
+
+use std::sync::Arc;
+
+use futures::executor::block_on;
+use redlock::Locks;
+use redlock::node::{Effect, Node, NodeErrorKind};
+use redlock::testing::faulty::{Fault, Op};
+use redlock_testkit::support::{self, eventually};
+
+use super::{MAX_TTL, OUTLASTS_STALL, Stage, faulty, fleet, guarded};
+
+/// One node of three is killed, and tried again several times, before it is back.
+pub(super) fn a_node_goes_and_comes_back(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.connect(support::builder(&fleet));
+    let server = fleet.server(0);
+    let node = server.address();
+    server.kill();
+    eventually("several attempts have failed", || {
+        // A lock is used meanwhile: nobody says more for that.
+        drop(block_on(locks.lock(stage.name("without one")).try_acquire()).unwrap());
+        stage.said("connection attempt failed", "node", &node) >= 3
+    });
+    assert_eq!(stage.recorder.value("redlock_connections", &[("node", &node)]), 0.0);
+    server.restart().unwrap();
+    eventually("it is up again", || stage.said("node is up again", "node", &node) == 1);
+    eventually("it is counted again", || {
+        stage.recorder.value("redlock_connections", &[("node", &node)]) == 1.0
+    });
+    assert!(!stage.only("node is down", "node", &node).field("reason").is_empty());
+    assert_eq!(stage.said("node is up again", "node", &node), 1);
+}
+
+/// Its nodes are in quarantine once.
+pub(super) fn a_new_fleet(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.build(guarded(&fleet));
+    assert!(block_on(locks.lock(stage.name("new")).try_acquire()).is_err(), "in quarantine");
+    drop(block_on(locks.lock(stage.name("new")).acquire()).unwrap());
+    for server in &fleet {
+        let node = server.address();
+        eventually("it is admitted", || stage.said("node is out of quarantine", "node", &node) > 0);
+        let quarantined =
+            stage.only("node is in quarantine because it is new, restarted or flushed", "node", &node);
+        assert!(quarantined.field("lasts").contains("ms"), "{quarantined:?}");
+        stage.only("node is out of quarantine", "node", &node);
+        for metric in ["redlock_quarantines_total", "redlock_admissions_total"] {
+            assert_eq!(stage.recorder.value(metric, &[("node", &node)]), 1.0, "{metric}");
+        }
+    }
+}
+
+/// A node is away for a while, comes back without its memory, and is given the lock again.
+pub(super) fn a_node_forgets(stage: &Stage) {
+    let fleet = fleet(3);
+    let ttl = OUTLASTS_STALL;
+    let locks = stage.init(guarded(&fleet).ttl(ttl).max_ttl(ttl));
+    let _guard = block_on(locks.lock(stage.name("restored")).acquire()).unwrap();
+    let node = fleet.server(0).address();
+    fleet.server(0).kill();
+    eventually("it was asked who it is", || stage.said("node probe failed", "node", &node) > 0);
+    fleet.server(0).restart().unwrap();
+    eventually("it has the lock again", || {
+        stage.recorder.value("redlock_restores_total", &[("node", &node)]) > 0.0
+    });
+    eventually("it is admitted", || {
+        stage.recorder.value("redlock_admissions_total", &[("node", &node)]) == 1.0
+    });
+}
+
+/// One node is dead, and another one loses its memory.
+pub(super) fn a_node_forgets_while_another_is_away(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.init(guarded(&fleet));
+    fleet.server(0).kill();
+    fleet.server(1).kill();
+    fleet.server(1).restart().unwrap();
+    drop(block_on(locks.lock(stage.name("left")).wait_at_most(support::LIMIT).acquire()).unwrap());
+    let (node, text) =
+        (fleet.server(1).address(), "node is out of quarantine while other nodes are unreachable");
+    eventually("it is told", || stage.said(text, "node", &node) > 0);
+    fleet.server(0).restart().unwrap();
+    let dead = fleet.server(0).address();
+    eventually("the dead one is back", || stage.said("node is out of quarantine", "node", &dead) > 0);
+    stage.only(text, "node", &node);
+}
+
+/// A node refuses to have its marker changed.
+pub(super) fn a_marker_cannot_be_changed(stage: &Stage) {
+    let fleet = fleet(1);
+    let faulty = faulty(fleet.server(0), true);
+    faulty.set_for(Op::Mark, Fault::fail(NodeErrorKind::Denied, Effect::None));
+    let builder = Locks::builder().node(Arc::clone(&faulty) as Arc<dyn Node>).ttl(MAX_TTL).max_ttl(MAX_TTL);
+    let _locks = stage.build(builder);
+    let said = || stage.said("marker of node was not changed", "node", faulty.address());
+    eventually("it was tried", || said() > 0);
+}

@@ -1,0 +1,142 @@
+//! Nodes and clients with wrong or unsafe settings.
+
+use std::collections::BTreeSet;
+
+use futures::executor::block_on;
+use redlock::Locks;
+use redlock::backend::memcached::MemcachedConfig;
+use redlock::backend::redis::RedisConfig;
+use redlock::testing::servers::{MemcachedServer, RedisCluster, RedisServer};
+use redlock_testkit::network::Network;
+use redlock_testkit::support::{self, CONNECT_TIMEOUT, eventually};
+
+use super::{MAX_TTL, Stage, fleet, guarded};
+
+/// Somebody initialises the nodes with other settings.
+pub(super) fn a_node_becomes_foreign(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.init(guarded(&fleet));
+    let _theirs = Stage::new().init(guarded(&fleet).max_ttl(2 * MAX_TTL));
+    for server in &fleet {
+        let node = server.address();
+        eventually("it is noticed", || {
+            let _ = block_on(locks.lock(stage.name("foreign")).try_acquire());
+            stage.said("node cannot be used", "node", &node) > 0
+        });
+    }
+    let node = fleet.server(0).address();
+    eventually("its vote does not count", || {
+        let _ = block_on(locks.lock(stage.name("foreign")).try_acquire());
+        stage.recorder.value("redlock_votes_total", &[("node", &node), ("vote", "foreign")]) > 3.0
+    });
+    // While the others change, the reason may.
+    let said = stage.events("node cannot be used", "node", &node);
+    let reasons: Vec<&str> = said.iter().map(|line| line.field("reason")).collect();
+    let different: BTreeSet<&str> = reasons.iter().copied().collect();
+    assert_eq!(different.len(), reasons.len(), "{reasons:?}");
+    assert!(reasons[reasons.len() - 1].contains("maxExpiration"), "{reasons:?}");
+}
+
+/// It hangs when the client starts, and would lose locks.
+pub(super) fn a_latecomer_cannot_be_a_node(stage: &Stage) {
+    let fleet = fleet(3);
+    let late = fleet.server(2);
+    for (setting, value) in [("maxmemory", "1gb"), ("maxmemory-policy", "allkeys-lru")] {
+        late.command(&["CONFIG", "SET", setting, value]).unwrap();
+    }
+    late.pause().unwrap();
+    let locks = stage.build(support::builder(&fleet));
+    drop(block_on(locks.lock(stage.name("early")).acquire()).unwrap());
+    late.resume().unwrap();
+    eventually("it is said", || stage.said("node cannot be used", "node", &late.address()) > 0);
+    let said = stage.only("node cannot be used", "node", &late.address());
+    assert!(said.field("reason").contains("noeviction"), "{said:?}");
+}
+
+/// They hang when the client starts, so that nobody sees it.
+pub(super) fn two_latecomers_are_one_server(stage: &Stage) {
+    let fleet = fleet(4);
+    let late = fleet.server(3);
+    late.pause().unwrap();
+    let other = late.url().replace("127.0.0.1", "localhost");
+    let locks = stage.build(support::builder(&fleet).nodes([other]));
+    late.resume().unwrap();
+    let names = [late.address(), late.address().replace("127.0.0.1", "localhost")];
+    let said = || names.iter().map(|node| stage.said("node cannot be used", "node", node)).sum::<usize>();
+    eventually("one of them is refused", || said() > 0);
+    drop(block_on(locks.lock(stage.name("twice")).acquire()).unwrap());
+    assert_eq!(said(), 1);
+}
+
+pub(super) fn duplicate_server_is_reported_once(stage: &Stage) {
+    let fleet = fleet(3);
+    let addresses: Vec<String> = fleet.iter().map(RedisServer::address).collect();
+    let network = Network::start(&addresses, 1).unwrap();
+    let reached_at = network.reached_at(0);
+    let config = |address| {
+        RedisConfig::from_url(&format!("redis://{address}")).unwrap().connect_timeout(CONNECT_TIMEOUT)
+    };
+    let builder = Locks::builder().restart_guard(false).node_timeout(support::NODE_TIMEOUT);
+    let locks =
+        stage.connect(reached_at.iter().fold(builder, |builder, address| builder.redis(config(address))));
+    network.way(0, 0).lead_to(&addresses[1]);
+    network.way(0, 0).reset();
+    let reports = || {
+        reached_at
+            .iter()
+            .flat_map(|node| stage.events("node cannot be used", "node", node))
+            .collect::<Vec<_>>()
+    };
+    let acquires =
+        || block_on(locks.lock(stage.name("duplicate")).try_acquire()).is_ok_and(|guard| guard.is_some());
+    eventually("it is reported", || acquires() && !reports().is_empty());
+    (0..10).for_each(|_| eventually("the two other servers grant", acquires));
+    let reports = reports();
+    assert!(matches!(&reports[..], [one] if one.field("reason").contains("same server")), "{reports:?}");
+}
+
+pub(super) fn a_node_is_several_servers(stage: &Stage) {
+    let servers = [MemcachedServer::start().unwrap(), MemcachedServer::start().unwrap()];
+    let config = MemcachedConfig::sharded(servers.each_ref().map(MemcachedServer::address))
+        .unwrap()
+        .connect_timeout(CONNECT_TIMEOUT);
+    let node = config.address();
+    let _locks = stage.build(Locks::builder().memcached(config));
+    stage.only("node is several servers, which the restart guard does not cover", "node", &node);
+}
+
+pub(super) fn a_node_is_a_cluster(stage: &Stage) {
+    let cluster = RedisCluster::start(1).unwrap();
+    let config =
+        RedisConfig::cluster([cluster.master(0).address()]).unwrap().connect_timeout(CONNECT_TIMEOUT);
+    let node = config.address();
+    let _locks = stage.build(Locks::builder().redis(config));
+    stage.only("node is a Cluster, which the restart guard does not cover", "node", &node);
+}
+
+pub(super) fn a_prefix_has_no_effect(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet).prefix("billing"));
+    let _guard = block_on(locks.lock("invoice").acquire()).unwrap();
+    assert_eq!(fleet.server(0).lock_keys().unwrap(), ["redlock:invoice"]);
+    let reason = format!("{} uses the keys redlock:NAME, not billing:NAME", fleet.server(0).address());
+    stage.only("setting has no effect", "reason", &reason);
+}
+
+pub(super) fn a_cluster_is_not_there(stage: &Stage) {
+    let fleet = fleet(1);
+    fleet.server(0).kill();
+    let config = RedisConfig::cluster([fleet.server(0).address()]).unwrap();
+    let node = config.address();
+    let _locks = stage.build(Locks::builder().restart_guard(false).redis(config).start_without_quorum());
+    eventually("it is said", || stage.said("slots of Cluster are not known", "node", &node) > 0);
+}
+
+/// Nodes without anything on disk are named together.
+pub(super) fn nodes_are_not_set_up_well(stage: &Stage) {
+    let fleet = fleet(3);
+    let _locks = stage.init(support::builder(&fleet));
+    let nodes = fleet.iter().map(RedisServer::address).collect::<Vec<_>>().join(", ");
+    let warned = stage.events("preflight warns", "nodes", &nodes);
+    assert!(warned.iter().all(|line| !line.field("advice").is_empty()) && !warned.is_empty(), "{warned:?}");
+}
