@@ -34,7 +34,7 @@ json() { jq -e "$1" out; }
 
 check "options and commands" offers "" --faults --scope --clients --for --ttl --seed --min-handovers --until-handovers \
     --fail-fast --check --check-timeout --timeout --show-output --fleet --nodes --max-ttl --json --report --history \
-    --tasks --names --no-election --without --version hold scenarios simulate model mutants soak
+    --tasks --names --no-election --without --once-per --listen --version hold scenarios simulate model mutants soak
 check "options of hold" offers hold -s --shared --token
 check "options of scenarios" offers scenarios --list --fleet --without
 check "options of simulate" offers simulate --seeds --from --plan --without
@@ -43,8 +43,9 @@ check "options of mutants" offers mutants --fast --seeds --write
 check "options of soak" offers soak --for
 # Values are parsed before --version is reached.
 faults=kill,pause,outage,amnesia,power,flush,promote,replica,backup,full,clock,slew,partition,delay,reset
+faults+=,stall,late-grant,late-release
 for option in --faults={$faults,reply-lost,client-kill,client-pause,all} --scope={minority,mixed,majority} \
-    --fleet={process,docker,memcached,etcd,zookeeper,file} --without=quarantine; do
+    --fleet={process,docker,memcached,etcd,zookeeper,file,sentinel} --without=quarantine; do
     check "$option" ends 0 "$option" --version
 done
 check "an unknown fault is refused" ends 2 --faults=other --version
@@ -69,6 +70,8 @@ check "a program without a lock fails" ends 1 "${small[@]}" --for 60s --fail-fas
 check "the result of a failure" json '
     .outcome == "failed" and any(.rules[]; [.rule, .status] == ["mutual_exclusion", "failed"] and .violations > 0)
     and (.violations[0] | [.rule, (.detail, .at_seconds, .clients | type)] == ["mutual_exclusion", "string", "number", "array"])'
+check "the explanation of a failure" json '
+    has("cause") and (.duration_seconds | type) == "number" and (.violations[0].explanation | has("cause") and has("notes"))'
 check "the default report" test -s chaos-1.html
 
 # The lines of the protocol, as a program in any language sends them.

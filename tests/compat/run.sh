@@ -1,14 +1,11 @@
 #!/usr/bin/env bash
-# Checks that programs, scripts and stored data of the released versions still work: run.sh [COMMAND]
+# Checks that programs, scripts and stored data of the released versions still work: run.sh [--installed]
 #
-# COMMAND defaults to this checkout's command, installed with its default features.
+# It uses the build of the tests, which has all features. With --installed, the command has only its default features,
+# and the programs only those that they name.
 # RELEASED_COMMANDS names a folder with redlock-COMMIT or redlock-COMMIT.xz for each commit in `released`.
 # Without that variable they are built from the repository's history.
-# CHAOS_COMMAND names a redlock-chaos that is built already. Without it, this checkout's is built.
-# FEATURES=etcd also checks the signatures of that store, and needs protoc.
 set -euo pipefail
-new=${1:+$(realpath "$1")}
-chaos=${CHAOS_COMMAND:+$(realpath "$CHAOS_COMMAND")}
 folder=${RELEASED_COMMANDS:+$(realpath -m "$RELEASED_COMMANDS")}
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . .ci/common
@@ -22,7 +19,7 @@ trap 'rm -rf "$work"' EXIT
 
 # get_released COMMIT: provides its command as $work/redlock-COMMIT.
 get_released() {
-    local name=redlock-$1 cache=$CARGO_TARGET_DIR/released/$1 hash
+    local name=redlock-$1 cache=${XDG_CACHE_HOME:-$HOME/.cache}/redlock-tests/released/$1 hash
     if [ -z "$folder" ]; then
         if [ ! -x "$cache/bin/redlock" ]; then
             hash=$(git rev-parse --quiet --verify "$1^{commit}") ||
@@ -51,8 +48,13 @@ has_features() {
     if [ -z "$missing" ]; then echo "ok      features of $1"; else echo "FAILED  $1 lacks $missing"; fi
 }
 
-run_program() { # NAME FEATURES
-    cargo run --quiet --profile demo --manifest-path tests/compat/Cargo.toml --bin "$1" --features "$2"
+has_default_features() { # FEATURE...
+    local found feature
+    found=$(cargo tree --locked -p redlock-cli --depth 0 --format '{f}') || return
+    for feature; do
+        if [[ ,$found, == *,$feature,* ]]; then echo -n "ok     "; else echo -n "FAILED "; fi
+        echo " the default command has $feature"
+    done
 }
 
 # Runs a group of checks. A compile error or a crash counts as a failed check.
@@ -61,24 +63,25 @@ group() {
 }
 
 for commit in $(released_commits); do get_released "$commit"; done
-if [ -z "$new" ]; then
+cargo build --quiet --locked --workspace --all-features --tests --bin compat --bin testing
+programs=$CARGO_TARGET_DIR/debug
+new=$programs/redlock chaos=$programs/redlock-chaos
+if [ $# != 0 ]; then
+    [ "$*" = --installed ] || fail "usage: tests/compat/run.sh [--installed]"
     install_command "$work" --path redlock-cli
-    new=$work/bin/redlock
+    cargo build --quiet --locked --profile demo -p compat --bin compat
+    cargo build --quiet --locked --profile demo -p compat --bin testing --features testing
+    programs=$CARGO_TARGET_DIR/demo new=$work/bin/redlock
 fi
-if [ -z "$chaos" ]; then
-    cargo build --quiet --locked --profile demo -p redlock-chaos
-    chaos=$CARGO_TARGET_DIR/demo/redlock-chaos
-fi
-# The programs use the workspace's versions of all dependencies.
-cp Cargo.lock tests/compat/
 {
     group has_features redlock-quorum redis memory memcached etcd zookeeper file \
         tls tls-aws-lc-rs tls-no-provider config metrics testing
     group has_features redlock-cli memcached etcd zookeeper tls metrics demo
     group has_features redlock-quorum serde
     group has_features redlock-cli production tls-aws-lc-rs
-    group run_program compat "${FEATURES:-}"
-    group run_program testing testing
+    group has_default_features memcached zookeeper tls-aws-lc-rs metrics demo
+    group "$programs/compat"
+    group "$programs/testing"
     group tests/compat/cli.sh "$new"
     group tests/compat/chaos.sh "$chaos" "$new"
     group tests/compat/rolling.sh "$new" "$work"/redlock-*
