@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
+use redlock::FencingToken;
 use redlock::testing::servers::{PostgresServer, RedisServer};
-use redlock::{FencingToken, Locks};
 use redlock_examples::fencing::redis::Accounts;
 use redlock_examples::fencing::{self, StoreError, postgres_leader, postgres_readers, postgres_row};
 use tokio::time::{sleep, timeout};
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// The tokens of two successive holders.
 async fn tokens() -> [FencingToken; 2] {
     let server = RedisServer::start().unwrap();
-    let locks = Locks::builder().nodes([server.url()]).init().await.unwrap();
+    let locks = crate::client(&[server.url()]).init().await.unwrap();
     let old = fencing::token(&locks.lock("account").acquire().await.unwrap()).unwrap();
     let new = fencing::token(&locks.lock("account").acquire().await.unwrap()).unwrap();
     [old, new]
@@ -109,7 +109,7 @@ async fn postgres_row_read_waits_for_a_write_in_progress() {
 /// The tokens of a writer, of two readers that overlap, and of the next writer.
 async fn tokens_with_readers() -> [FencingToken; 4] {
     let server = RedisServer::start().unwrap();
-    let lock = Locks::builder().nodes([server.url()]).init().await.unwrap().lock("catalog");
+    let lock = crate::client(&[server.url()]).init().await.unwrap().lock("catalog");
     let shared = lock.clone().shared();
     let old = fencing::token(&lock.acquire().await.unwrap()).unwrap();
     let readers = [shared.acquire().await.unwrap(), shared.acquire().await.unwrap()];

@@ -7,3 +7,11 @@ mod guide;
 mod nodes;
 mod run_all;
 mod service;
+
+use redlock::{Locks, LocksBuilder};
+use redlock_testkit::support::{CONNECT_TIMEOUT, NODE_TIMEOUT};
+
+/// A client with generous timeouts.
+fn client(urls: &[String]) -> LocksBuilder {
+    Locks::builder().nodes(urls).node_timeout(NODE_TIMEOUT).connect_timeout(CONNECT_TIMEOUT)
+}

@@ -1,21 +1,11 @@
 //! Runs every example and checks its output.
 
-use std::io::Read as _;
-use std::process::{Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer, redis_is_installed};
+use redlock_testkit::child::{Finished, Process};
 
-/// An example that runs for longer hangs.
-const LIMIT: Duration = Duration::from_secs(120);
-
-/// An example that has ended.
-struct Finished {
-    success: bool,
-    stdout: String,
-    stderr: String,
-}
+use crate::client;
 
 /// Runs an example successfully on servers that it starts itself.
 fn run(program: &str) -> Finished {
@@ -34,38 +24,24 @@ fn on_nodes(program: &str, nodes: &str) -> Command {
 }
 
 fn succeed(command: &mut Command) -> Finished {
-    let ran = finish(command);
-    assert!(ran.success, "{}\n{}", ran.stdout, ran.stderr);
-    ran
+    finish(command).exits(0)
 }
 
 fn finish(command: &mut Command) -> Finished {
     if command.get_envs().all(|(name, _)| name != "REDLOCK_NODES") {
         command.env_remove("REDLOCK_NODES");
     }
-    let mut child =
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let deadline = Instant::now() + LIMIT;
-    let status = loop {
-        if let Some(status) = child.try_wait().unwrap() {
-            break status;
-        }
-        if Instant::now() >= deadline {
-            child.kill().unwrap();
-            panic!("{command:?} did not end within {LIMIT:?}");
-        }
-        thread::sleep(Duration::from_millis(10));
-    };
-    // The output of an example fits into a pipe, so this need not be read earlier.
-    let (mut stdout, mut stderr) = (String::new(), String::new());
-    child.stdout.unwrap().read_to_string(&mut stdout).unwrap();
-    child.stderr.unwrap().read_to_string(&mut stderr).unwrap();
-    Finished { success: status.success(), stdout, stderr }
+    Process::start(command).finish()
 }
 
-impl Finished {
+trait Lines {
     /// Fails unless stdout has lines that contain these texts, in this order.
-    fn prints(&self, lines: &[&str]) {
+    fn prints_in_order(&self, lines: &[&str]);
+}
+
+impl Lines for Finished {
+    #[track_caller]
+    fn prints_in_order(&self, lines: &[&str]) {
         let mut rest = self.stdout.lines();
         for line in lines {
             assert!(
@@ -80,7 +56,7 @@ impl Finished {
 #[test]
 fn due_redis_counts_to_the_number_of_tasks() {
     let ran = run(env!("CARGO_BIN_EXE_due_redis"));
-    ran.prints(&["nodes: 1 started", "total   : 100", "counter : 100", "latency : "]);
+    ran.prints_in_order(&["nodes: 1 started", "total   : 100", "counter : 100", "latency : "]);
 }
 
 #[test]
@@ -91,14 +67,15 @@ fn due_redis_takes_a_file_as_it_is() {
     let file = server.directory().join("etc.toml");
     std::fs::write(&file, text).unwrap();
     let ran = succeed(Command::new(env!("CARGO_BIN_EXE_due_redis")).arg(file));
-    ran.prints(&["total   : 100", "counter : 100"]);
+    ran.prints_in_order(&["total   : 100", "counter : 100"]);
     assert!(!ran.stdout.contains("nodes:"), "{}", ran.stdout);
 }
 
 #[test]
+#[ignore = "second tier: needs real time, for the default timeouts"]
 fn quorum_lock_acquires_extends_and_releases() {
     let ran = run(env!("CARGO_BIN_EXE_quorum_lock"));
-    ran.prints(&[
+    ran.prints_in_order(&[
         "nodes: 5 started",
         "quorum: 3 of 5",
         "held: invoice:42",
@@ -109,14 +86,16 @@ fn quorum_lock_acquires_extends_and_releases() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time, for the default timeouts"]
 fn try_lock_lets_the_loser_give_up() {
     let ran = run(env!("CARGO_BIN_EXE_try_lock"));
-    ran.prints(&["winner: writes", "loser: somebody else writes it", "loser: has it after"]);
+    ran.prints_in_order(&["winner: writes", "loser: somebody else writes it", "loser: has it after"]);
 }
 
 #[test]
+#[ignore = "second tier: needs real time, for the default timeouts"]
 fn shared_lock_lets_the_writer_in_after_three_readers() {
-    run(env!("CARGO_BIN_EXE_shared_lock")).prints(&[
+    run(env!("CARGO_BIN_EXE_shared_lock")).prints_in_order(&[
         "shared by 3 readers",
         "reader 3 is done",
         "the writer is alone",
@@ -124,21 +103,27 @@ fn shared_lock_lets_the_writer_in_after_three_readers() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time, for the default timeouts"]
 fn once_per_period_repeats_only_the_failed_run() {
-    run(env!("CARGO_BIN_EXE_once_per_period")).prints(&["web-1 has failed", "web-2 has sent", "web-3 skips"]);
+    run(env!("CARGO_BIN_EXE_once_per_period")).prints_in_order(&[
+        "web-1 has failed",
+        "web-2 has sent",
+        "web-3 skips",
+    ]);
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn semaphore_lets_three_workers_in_at_a_time() {
     let ran = run(env!("CARGO_BIN_EXE_semaphore"));
     assert_eq!(ran.stdout.matches(" imports shard ").count(), 10, "{}", ran.stdout);
-    ran.prints(&["at most 3 at a time"]);
+    ran.prints_in_order(&["at most 3 at a time"]);
 }
 
 #[test]
 fn fenced_resource_refuses_the_write_of_a_holder_that_woke_too_late() {
     let ran = run(env!("CARGO_BIN_EXE_fenced_resource"));
-    ran.prints(&[
+    ran.prints_in_order(&[
         "first: reads 100",
         "second: reads 100",
         "first: wakes",
@@ -149,7 +134,7 @@ fn fenced_resource_refuses_the_write_of_a_holder_that_woke_too_late() {
 
 #[test]
 fn fenced_postgres_refuses_former_holders() {
-    run(env!("CARGO_BIN_EXE_fenced_postgres")).prints(&[
+    run(env!("CARGO_BIN_EXE_fenced_postgres")).prints_in_order(&[
         "the balance is 110",
         "former holder: refused",
         "scheduled jobs 4 to 6",
@@ -158,16 +143,23 @@ fn fenced_postgres_refuses_former_holders() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn run_with_cancellation_cancels_the_work_when_the_servers_crash() {
     let ran = run(env!("CARGO_BIN_EXE_run_with_cancellation"));
-    ran.prints(&["step 3,", "three of five servers crash", "cleaning up", "lost: its validity ended"]);
+    ran.prints_in_order(&[
+        "step 3,",
+        "three of five servers crash",
+        "cleaning up",
+        "lost: its validity ended",
+    ]);
     assert!(!ran.stdout.contains("finished"), "{}", ran.stdout);
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn leader_election_passes_the_leadership_on_and_the_watcher_sees_both() {
     let ran = run(env!("CARGO_BIN_EXE_leader_election"));
-    ran.prints(&[
+    ran.prints_in_order(&[
         "nodes: 5 started",
         ": leads",
         ".example leads",
@@ -176,7 +168,7 @@ fn leader_election_passes_the_leadership_on_and_the_watcher_sees_both() {
     ]);
     for candidate in ["first", "second"] {
         for line in ["{}: leads", "watcher: http://{}.example leads", "{}: has retired"] {
-            ran.prints(&[&line.replace("{}", candidate)]);
+            ran.prints_in_order(&[&line.replace("{}", candidate)]);
         }
     }
 }
@@ -191,20 +183,20 @@ fn blocking_lets_one_thread_in_at_a_time() {
         assert!(turn[0].contains(": begins") && turn[1].ends_with(": ends"), "{}", ran.stdout);
         assert_eq!(worker(turn[0]), worker(turn[1]), "{}", ran.stdout);
     }
-    ran.prints(&["done"]);
+    ran.prints_in_order(&["done"]);
 }
 
 #[test]
 fn in_process_lock_counts_right_with_the_lock_alone() {
     let ran = succeed(&mut Command::new(env!("CARGO_BIN_EXE_in_process_lock")));
-    ran.prints(&["without the lock: ", "with the lock: 1000 of 1000", "latency: "]);
+    ran.prints_in_order(&["without the lock: ", "with the lock: 1000 of 1000", "latency: "]);
     assert!(!ran.stdout.contains("without the lock: 1000 "), "{}", ran.stdout);
 }
 
 #[test]
 fn in_process_trylock_lets_one_of_ten_in() {
     let ran = succeed(&mut Command::new(env!("CARGO_BIN_EXE_in_process_trylock")));
-    ran.prints(&["1 of 10 had the lock"]);
+    ran.prints_in_order(&["1 of 10 had the lock"]);
     assert_eq!(ran.stdout.matches("lock failed").count(), 9, "{}", ran.stdout);
     assert_eq!(ran.stdout.matches("current counter 1\n").count(), 1, "{}", ran.stdout);
 }
@@ -212,7 +204,7 @@ fn in_process_trylock_lets_one_of_ten_in() {
 #[test]
 fn process_wide_default_says_when_it_is_missing_and_serves_all() {
     let ran = run(env!("CARGO_BIN_EXE_process_wide_default"));
-    ran.prints(&[
+    ran.prints_in_order(&[
         "too early: no process-wide default is set: call redlock::set_default",
         "transfer: both accounts are locked",
         "report: written by a thread",
@@ -221,9 +213,10 @@ fn process_wide_default_says_when_it_is_missing_and_serves_all() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn file_lock_counts_right_and_survives_a_killed_holder() {
     let ran = succeed(&mut Command::new(env!("CARGO_BIN_EXE_file_lock")));
-    ran.prints(&[
+    ran.prints_in_order(&[
         "4 processes, 25 rounds each: the counter is 100",
         "a holder was killed (SIGKILL), token ",
         "the next one has the lock ",
@@ -233,7 +226,7 @@ fn file_lock_counts_right_and_survives_a_killed_holder() {
 #[test]
 fn due_memcache_counts_to_the_number_of_tasks() {
     let ran = succeed(&mut Command::new(env!("CARGO_BIN_EXE_due_memcache")));
-    ran.prints(&["memcached: started", "total   : 100", "counter : 100", "latency : "]);
+    ran.prints_in_order(&["memcached: started", "total   : 100", "counter : 100", "latency : "]);
 }
 
 #[test]
@@ -249,14 +242,15 @@ fn due_memcache_takes_a_file_with_both_tables_as_it_is() {
     let file = server.directory().join("etc.toml");
     std::fs::write(&file, text).unwrap();
     succeed(Command::new(env!("CARGO_BIN_EXE_due_memcache")).arg(file))
-        .prints(&["total   : 100", "counter : 100"]);
+        .prints_in_order(&["total   : 100", "counter : 100"]);
 }
 
 #[cfg(feature = "etcd")]
 #[test]
+#[ignore = "second tier: needs real time"]
 fn etcd_keeps_the_lock_when_a_member_crashes() {
     let ran = succeed(&mut Command::new(env!("CARGO_BIN_EXE_etcd")));
-    ran.prints(&[
+    ran.prints_in_order(&[
         "three members",
         "held, valid",
         "one member crashes",
@@ -266,9 +260,10 @@ fn etcd_keeps_the_lock_when_a_member_crashes() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn zookeeper_serves_those_who_wait_with_rising_tokens() {
     let ran = succeed(&mut Command::new(env!("CARGO_BIN_EXE_zookeeper")));
-    ran.prints(&[
+    ran.prints_in_order(&[
         "three members",
         "held, valid",
         "one member crashes",
@@ -279,9 +274,10 @@ fn zookeeper_serves_those_who_wait_with_rising_tokens() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time, for the default timeouts"]
 fn mixed_quorum_goes_on_when_one_of_its_nodes_crashes() {
     let ran = run(env!("CARGO_BIN_EXE_mixed_quorum"));
-    ran.prints(&[
+    ran.prints_in_order(&[
         "quorum: 2 of 3",
         "held, valid",
         "a Redis crashes",
@@ -291,20 +287,22 @@ fn mixed_quorum_goes_on_when_one_of_its_nodes_crashes() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time, for the default timeouts"]
 fn nodes_can_be_given() {
     let fleet = RedisFleet::start_with(3, &RedisServer::options().persistent()).unwrap();
     let addresses: Vec<String> = fleet.iter().map(RedisServer::address).collect();
     let nodes = addresses.join(",");
     // Nobody holds a lock on new servers.
-    drop(redlock::Locks::builder().nodes(fleet.urls()).init_blocking().unwrap());
-    succeed(&mut on_nodes(env!("CARGO_BIN_EXE_quorum_lock"), &nodes)).prints(&[
+    drop(client(&fleet.urls()).init_blocking().unwrap());
+    succeed(&mut on_nodes(env!("CARGO_BIN_EXE_quorum_lock"), &nodes)).prints_in_order(&[
         "nodes: 3 of REDLOCK_NODES",
         "quorum: 2 of 3",
         "released",
     ]);
-    succeed(&mut on_nodes(env!("CARGO_BIN_EXE_due_redis"), &addresses[0])).prints(&["counter : 100"]);
+    succeed(&mut on_nodes(env!("CARGO_BIN_EXE_due_redis"), &addresses[0]))
+        .prints_in_order(&["counter : 100"]);
     // The example must not kill servers that it has not started.
-    succeed(&mut on_nodes(env!("CARGO_BIN_EXE_run_with_cancellation"), &nodes)).prints(&[
+    succeed(&mut on_nodes(env!("CARGO_BIN_EXE_run_with_cancellation"), &nodes)).prints_in_order(&[
         "step 40",
         "cleaning up",
         "finished: 40 steps",
@@ -331,13 +329,13 @@ fn quick_start_takes_turns_without_a_server() {
     // Both processes write to one pipe, which keeps the order of their lines.
     command.args(["-c", r#""$0" & "$0" && wait $!"#, env!("CARGO_BIN_EXE_quick_start")]);
     let ran = succeed(command.env("TMPDIR", directory.path()));
-    ran.prints(&["for this machine only", "holding the lock", "done", "holding the lock", "done"]);
+    ran.prints_in_order(&["for this machine only", "holding the lock", "done", "holding the lock", "done"]);
 }
 
 #[test]
 fn quick_start_runs_on_a_quorum() {
     let fleet = RedisFleet::start(3).unwrap();
-    drop(redlock::Locks::builder().nodes(fleet.urls()).init_blocking().unwrap());
+    drop(client(&fleet.urls()).init_blocking().unwrap());
     let [first, second, third] = [0, 1, 2].map(|node| fleet.server(node).address());
     let nodes = format!("{first},redis://{second},valkey://{third}");
     let ran = succeed(&mut on_nodes(env!("CARGO_BIN_EXE_quick_start"), &nodes));
@@ -348,7 +346,7 @@ fn quick_start_runs_on_a_quorum() {
 fn quick_start_on_a_new_server_advises_init() {
     let server = RedisServer::start().unwrap();
     let ran = finish(&mut on_nodes(env!("CARGO_BIN_EXE_quick_start"), &server.address()));
-    assert!(!ran.success && ran.stderr.contains("redlock init"), "{}", ran.stderr);
+    ran.exits(1).reports("redlock init");
 }
 
 #[test]
@@ -356,6 +354,5 @@ fn unreachable_nodes_are_named() {
     let server = RedisServer::start().unwrap();
     server.kill();
     let ran = finish(&mut on_nodes(env!("CARGO_BIN_EXE_quorum_lock"), &server.address()));
-    assert!(!ran.success);
-    assert!(ran.stderr.contains("no quorum") && ran.stderr.contains(&server.address()), "{}", ran.stderr);
+    ran.exits(1).reports("no quorum").reports(&server.address());
 }

@@ -1,17 +1,18 @@
 //! Runs instances of the service on the same servers.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::Command;
 use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::Duration;
 
-use redlock::Locks;
 use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock_testkit::child::Process;
 use redlock_testkit::network::{Deed, Direction, Network};
+use redlock_testkit::support::{LIMIT, poll};
+use rustix::process::Signal;
 
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::client;
 
 /// The nodes of the locks, and the Redis that has the accounts.
 struct Stage {
@@ -23,7 +24,7 @@ impl Stage {
     fn new() -> Self {
         let nodes = RedisFleet::start_with(3, &RedisServer::options().persistent()).unwrap();
         // Nobody holds a lock on new servers.
-        drop(Locks::builder().nodes(nodes.urls()).init_blocking().unwrap());
+        drop(client(&nodes.urls()).init_blocking().unwrap());
         Self { nodes, accounts: RedisServer::start().unwrap() }
     }
 
@@ -32,30 +33,24 @@ impl Stage {
     }
 
     fn start_instance_on(&self, accounts: &str) -> Instance {
-        let mut process = Command::new(env!("CARGO_BIN_EXE_service"))
-            .env("REDLOCK_NODES", self.nodes.urls().join(","))
-            .env("ACCOUNTS", accounts)
-            .env("LISTEN", "127.0.0.1:0")
-            .stdout(Stdio::piped())
-            .stderr(Stdio::inherit())
-            .spawn()
-            .unwrap();
-        let mut output = BufReader::new(process.stdout.take().unwrap());
-        let mut line = String::new();
+        let mut process = Process::start(
+            Command::new(env!("CARGO_BIN_EXE_service"))
+                .env("REDLOCK_NODES", self.nodes.urls().join(","))
+                .env("ACCOUNTS", accounts)
+                .env("LISTEN", "127.0.0.1:0"),
+        );
         let address = loop {
-            line.clear();
-            assert!(output.read_line(&mut line).unwrap() > 0, "it ended before it listened");
-            if let Some(address) = line.trim().strip_prefix("listens on http://") {
+            let line = process.try_line().unwrap().unwrap();
+            if let Some(address) = line.strip_prefix("listens on http://") {
                 break address.to_owned();
             }
         };
-        Instance { process, output, address }
+        Instance { process, address }
     }
 }
 
 struct Instance {
-    process: Child,
-    output: BufReader<ChildStdout>,
+    process: Process,
     address: String,
 }
 
@@ -90,31 +85,15 @@ impl Instance {
         assert_eq!(self.ask("PUT", &format!("/accounts/{account}"), &balance.to_string()).0, 204);
     }
 
-    fn signal(&self, signal: &str) {
-        assert!(
-            Command::new("kill").args([signal, &self.process.id().to_string()]).status().unwrap().success()
-        );
-    }
-
     /// Sends SIGTERM, waits for a successful end, and returns the rest of the output.
-    fn stop(mut self) -> String {
-        self.signal("-TERM");
-        let mut rest = String::new();
-        self.output.read_to_string(&mut rest).unwrap();
-        assert!(self.process.wait().unwrap().success(), "{rest}");
-        rest
-    }
-}
-
-impl Drop for Instance {
-    fn drop(&mut self) {
-        // After `stop` there is nothing to kill.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+    fn stop(self) -> String {
+        self.process.signal(Signal::TERM);
+        self.process.finish().exits(0).stdout
     }
 }
 
 #[test]
+#[ignore = "second tier: needs real time, for the default timeouts"]
 fn transfers_through_two_instances_lose_no_money_and_a_stop_leaves_no_lock() {
     let stage = Stage::new();
     let instances = [stage.start_instance(), stage.start_instance()];
@@ -148,6 +127,7 @@ fn transfers_through_two_instances_lose_no_money_and_a_stop_leaves_no_lock() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time, for the default timeouts"]
 fn callers_learn_whether_an_account_is_busy_or_locks_are_down_and_when_to_come_back() {
     let stage = Stage::new();
     let instance = stage.start_instance();
@@ -157,7 +137,7 @@ fn callers_learn_whether_an_account_is_busy_or_locks_are_down_and_when_to_come_b
     let (status, _, body) = instance.transfer(1, 1, 1);
     assert_eq!((status, &*body), (422, "both accounts are the same\n"));
 
-    let locks = Locks::builder().nodes(stage.nodes.urls()).build_blocking().unwrap();
+    let locks = client(&stage.nodes.urls()).build_blocking().unwrap();
     let somebody = locks.lock("account:2").acquire().unwrap();
     let (status, head, body) = instance.transfer(1, 2, 1);
     assert_eq!((status, &*body), (409, "the lock is busy\n"));
@@ -197,16 +177,20 @@ fn a_late_write_between_the_next_holders_read_and_write_creates_no_money() {
     let [first, second] =
         links.map(|link| stage.start_instance_on(&format!("redis://{}", link.reached_at())));
     let transfer_when_free = |instance: &Instance, to| {
-        let mut replies = (0..30).map(|_| instance.transfer(1, to, 100));
-        replies.find(|(_, head, _)| !head.contains("retry-after")).unwrap().0
+        poll(LIMIT, || instance.transfer(1, to, 100), |(_, head, _)| !head.contains("retry-after")).0
     };
     let statuses = thread::scope(|scope| {
         let late = scope.spawn(|| transfer_when_free(&first, 2));
         late_write.recv_timeout(LIMIT).unwrap();
-        first.signal("-STOP");
+        first.process.signal(Signal::STOP);
+        // The lock expires while its holder is stopped.
+        stage
+            .nodes
+            .iter()
+            .for_each(|node| drop(node.command(&["PEXPIRE", "redlock:account:1", "0"]).unwrap()));
         let next = scope.spawn(|| transfer_when_free(&second, 3));
         next_write.recv_timeout(LIMIT).unwrap();
-        first.signal("-CONT");
+        first.process.signal(Signal::CONT);
         links[0].mend();
         let late = late.join().unwrap();
         links[1].mend();

@@ -1,11 +1,8 @@
 //! Advice during an outage: `redlock init` only for new nodes, and only promises that come true.
 
-use std::time::Duration;
-
-use redlock::Locks;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 
-use crate::support::{Finished, finish, fleet, on, until};
+use crate::support::{Finished, at, client, eventually, finish, fleet, on, quick};
 
 const INIT: &str = "redlock init";
 
@@ -16,7 +13,7 @@ fn assert_no_init_advice(ran: &Finished) {
 
 /// Runs the command as a user who may list keys.
 fn as_admin(fleet: &RedisFleet, arguments: &[&str]) -> Finished {
-    finish(on(fleet, arguments).env("REDLOCK_NODES", fleet.admin_urls().join(",")))
+    finish(at(&fleet.admin_urls(), arguments))
 }
 
 /// The commands that change nothing come first.
@@ -45,10 +42,9 @@ fn new_nodes_get_the_advice_and_it_works() {
 #[test]
 fn restart_under_a_running_client_gets_no_advice() {
     let fleet = fleet(3);
-    let locks = Locks::builder().nodes(fleet.urls()).node_timeout(Duration::from_secs(5));
-    let locks = locks.build_blocking().unwrap();
+    let locks = client(&fleet.urls()).build_blocking().unwrap();
     fleet.iter().for_each(|server| server.restart().unwrap());
-    until("every node is in quarantine", || {
+    eventually("every node is in quarantine", || {
         let error = locks.lock("a").try_acquire().unwrap_err().to_string();
         assert!(!error.contains(INIT), "{error}");
         let has_marker = |server: &RedisServer| {
@@ -98,9 +94,9 @@ fn init_shows_holders_on_nodes_without_markers() {
 #[test]
 fn finished_quarantine_asks_for_a_client() {
     let fleet = RedisFleet::start(3).unwrap();
-    let command = |arguments: &[&str]| finish(on(&fleet, arguments).env("REDLOCK_MAX_EXPIRATION", "4"));
+    let command = |arguments: &[&str]| finish(quick(&fleet.urls(), arguments));
     command(&["run", "-n", "a", "true"]).exits(69);
-    until("the quarantine is over", || command(&["status"]).stdout.contains("or run `redlock wait`"));
+    eventually("the quarantine is over", || command(&["status"]).stdout.contains("or run `redlock wait`"));
     command(&["wait"]).exits(0);
     command(&["doctor", "--try"]).prints("Tried: a lock was taken");
 }

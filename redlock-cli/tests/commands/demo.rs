@@ -2,13 +2,12 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Stdio;
 
 use redlock::testing::servers::RedisServer;
 use rustix::process::Signal;
 
-use crate::processes::{Running, is_alive, send, start, until_gone};
-use crate::support::{Finished, Sandbox, finish, redlock, until};
+use crate::processes::{is_alive, send, until_gone};
+use crate::support::{Finished, Process, Sandbox, eventually, finish, redlock};
 
 /// So many increments that the demo does not end while a test looks at it.
 const ENDLESS: [&str; 4] = ["--rounds", "10000", "--limit", "300"];
@@ -79,8 +78,8 @@ fn a_worker_cannot_use_a_server_that_the_demo_did_not_start() {
     let sandbox = Sandbox::new();
     let mut worker =
         redlock(["demo-worker", "--first=0", "--contenders=1", "--rounds=1", "--without=quarantine"]);
-    worker.arg("--counter").arg(sandbox.write("counter", "0")).arg(server.url()).stdin(Stdio::piped());
-    let event = start(worker).line();
+    worker.arg("--counter").arg(sandbox.write("counter", "0")).arg(server.url());
+    let event = Process::start(worker).line();
     assert!(event.starts_with("failed") && event.contains("WRONGPASS"), "{event}");
     assert_eq!(server.command(&["DBSIZE"]).unwrap(), keys);
 }
@@ -100,11 +99,12 @@ fn however_the_demo_is_ended_it_leaves_no_process_and_no_directory_behind() {
         process.signal(signal);
         assert_eq!(process.finish().code, code);
         until_gone(&[servers, workers].concat());
-        until("the counter is removed", || !Path::new(&counter).parent().unwrap().exists());
+        eventually("the counter is removed", || !Path::new(&counter).parent().unwrap().exists());
     }
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_worker_that_dies_is_named_and_the_others_finish() {
     let demo = Demo::start(&["--contenders", "10", "--rounds", "100", "--processes", "2"]);
     let victim = demo.workers[0];
@@ -118,18 +118,20 @@ fn a_worker_that_dies_is_named_and_the_others_finish() {
 }
 
 #[test]
-fn a_worker_that_hangs_is_named_when_the_time_is_up() {
+fn dead_and_hung_workers_are_named() {
     let demo = Demo::start(&["--rounds", "10000", "--limit", "10"]);
     let victim = demo.workers[2];
     send(victim, Signal::STOP);
+    send(demo.workers[0], Signal::KILL);
     let ran = demo.process.finish().exits(1);
+    let ran = ran.prints(&format!("worker 1 (pid {}): ended early (signal: 9", demo.workers[0]));
     ran.prints(&format!("worker 3 (pid {victim}): not finished after 10 s"));
     until_gone(&demo.workers);
 }
 
 /// A running demo.
 struct Demo {
-    process: Running,
+    process: Process,
     servers: Vec<i32>,
     workers: Vec<i32>,
     counter: String,
@@ -138,7 +140,7 @@ struct Demo {
 impl Demo {
     /// Returns once the contenders are counting.
     fn start(options: &[&str]) -> Self {
-        let mut process = start(redlock(["demo"]).args(options));
+        let mut process = Process::start(redlock(["demo"]).args(options));
         let (mut servers, mut workers) = (Vec::new(), Vec::new());
         let counter = loop {
             let line = process.line();
@@ -153,7 +155,7 @@ impl Demo {
         };
         assert!(servers.len() == 5 && workers.len() >= 2 && workers.iter().copied().all(is_alive));
         let is_counting = || fs::read_to_string(&counter).is_ok_and(|text| text.trim() > "0000000000");
-        until("the contenders are counting", is_counting);
+        eventually("the contenders are counting", is_counting);
         Self { process, servers, workers, counter }
     }
 }

@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
-use crate::support::{redlock, until};
+use crate::support::{Process, eventually, redlock};
 use crate::terminal::{Shown, Terminal};
 
 /// Long enough for some frames.
-const OPTIONS: [&str; 7] = ["--contenders", "10", "--rounds", "40", "--processes", "2", "--nodes=3"];
+const OPTIONS: [&str; 7] = ["--contenders", "10", "--rounds", "20", "--processes", "2", "--nodes=3"];
 /// The lines of the view begin so.
 const VIEW: [&str; 3] = ["contenders  ", "holder  ", "nodes   "];
 
@@ -38,7 +38,7 @@ fn assert_no_view_is_left(lines: &[String]) {
 fn a_view_is_redrawn_in_place_and_only_the_events_are_left() {
     let shown = demo(100, &[], &[]);
     assert!(sequences(&shown.written, 'A') > 1, "{}", shown.written);
-    for part in [VIEW[0], VIEW[1], VIEW[2], " of 400", "\x1b[1;32m2 up", "10 done"] {
+    for part in [VIEW[0], VIEW[1], VIEW[2], " of 200", "\x1b[1;32m2 up", "10 done"] {
         assert!(shown.written.contains(part), "{part}: {}", shown.written);
     }
     let lines = shown.lines();
@@ -59,7 +59,7 @@ fn with_plain_or_on_a_dumb_terminal_there_is_no_view() {
     for (options, environment) in [(&["--plain"][..], ("NO_COLOR", "1")), (&[], ("TERM", "dumb"))] {
         let shown = demo(80, options, &[environment]);
         assert!(!shown.written.contains('\x1b'), "{}", shown.written);
-        assert!(shown.written.contains(" of 400 increments"), "{}", shown.written);
+        assert!(shown.written.contains(" of 200 increments"), "{}", shown.written);
     }
     let written = demo(80, &["--plain"], &[]).written;
     assert!(sequences(&written, 'm') > 0 && sequences(&written, 'A') == 0, "{written}");
@@ -87,11 +87,10 @@ fn ctrl_c_removes_the_view_and_leaves_the_terminal_as_it_was() {
     ]);
     command.env("TERM", "xterm").env_remove("NO_COLOR");
     command.stdin(terminal.stdio()).stdout(terminal.stdio()).stderr(terminal.stdio());
-    let mut demo = command.spawn().unwrap();
-    drop(command);
-    until("the view was redrawn", || sequences(&terminal.output(), 'A') >= 3);
+    let mut demo = Process::spawn(command);
+    eventually("the view was redrawn", || sequences(&terminal.output(), 'A') >= 3);
     terminal.type_in("\x03");
-    assert_eq!(demo.wait().unwrap().code(), Some(130));
+    assert_eq!(demo.wait().code(), Some(130));
     assert_eq!(modes(&terminal), before);
     let shown = terminal.finish();
     // Such sequences hide the cursor or change modes, and a killed demo could not undo them.

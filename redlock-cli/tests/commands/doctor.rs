@@ -1,12 +1,11 @@
 //! `redlock doctor` on real servers: what it prints, and its exit code. The library's own tests show what is found on which server.
 
-use std::process::Stdio;
 use std::time::Duration;
 
+use redlock::LocksBuilder;
 use redlock::testing::servers::{RedisCluster, RedisFleet, RedisServer};
-use redlock::{Locks, LocksBuilder};
 
-use crate::support::{Finished, Sandbox, finish, redlock};
+use crate::support::{Finished, Sandbox, at, client, finish, redlock};
 use crate::terminal::Terminal;
 
 /// Well configured servers, and a configuration file for them. Its limits are wide, so that a busy machine is no finding.
@@ -24,13 +23,13 @@ impl Fleet {
     }
 
     fn configure(&self, urls: &[String]) {
-        let limits = "expiration = '60s'\nnodeTimeout = '20s'\ndriftFactor = 0.1";
+        let limits = "expiration = '60s'\nnodeTimeout = '20s'\nconnectTimeout = '20s'\ndriftFactor = 0.1";
         self.sandbox.write("etc.toml", &format!("[lock.redlock]\nnodes = {urls:?}\n{limits}\n"));
     }
 
     fn client(&self) -> LocksBuilder {
         let ttl = Duration::from_secs(60);
-        Locks::builder().nodes(self.servers.admin_urls()).ttl(ttl).max_ttl(ttl)
+        client(&self.servers.admin_urls()).ttl(ttl).max_ttl(ttl)
     }
 
     fn admitted(count: usize) -> Self {
@@ -174,9 +173,9 @@ fn colours_are_for_terminals_that_want_them() {
 #[test]
 fn a_reader_that_goes_away_does_not_change_the_exit_code() {
     let fleet = Fleet::new(1);
-    let mut child = fleet.command(&[]).stdout(Stdio::piped()).spawn().unwrap();
-    drop(child.stdout.take());
-    assert_eq!(child.wait().unwrap().code(), Some(1));
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    finish(fleet.command(&[]).stdout(writer)).exits(1);
 }
 
 #[test]
@@ -185,10 +184,7 @@ fn an_evicting_cluster_needs_both_options() {
         RedisServer::options().arg("--maxmemory", "100mb").arg("--maxmemory-policy", "volatile-lru");
     let cluster = RedisCluster::start_with(1, &options).unwrap();
     let doctor = |options: &[&str]| {
-        let mut command =
-            redlock(["doctor", "--fail-on", "error", "--nodes", &cluster.master(0).admin_url()]);
-        command.args(options);
-        finish(command)
+        finish(at(&[cluster.master(0).admin_url()], &["doctor", "--fail-on", "error"]).args(options))
     };
     doctor(&[]).exits(78).prints("--cluster");
     doctor(&["--cluster", "--try"]).exits(78).prints("--allow-eviction");

@@ -1,23 +1,15 @@
 //! `redlock init` on real servers.
 
-use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::process::Command;
 
 use redlock::testing::servers::RedisFleet;
-use redlock::{Locks, LocksBuilder};
 
-use crate::processes::start;
-use crate::support::{Finished, Sandbox, finish, on, redlock};
+use crate::support::{Finished, Process, Sandbox, at, client, config, finish, listed, on, redlock};
 use crate::terminal::Terminal;
-
-fn client(fleet: &RedisFleet) -> LocksBuilder {
-    // The timeout is for busy machines.
-    Locks::builder().nodes(fleet.urls()).node_timeout(Duration::from_secs(5))
-}
 
 /// Whether a client gets a lock at once.
 fn is_usable(fleet: &RedisFleet) -> bool {
-    let locks = client(fleet).build_blocking().unwrap();
+    let locks = client(&fleet.urls()).build_blocking().unwrap();
     locks.lock("a").try_acquire().is_ok_and(|guard| guard.is_some())
 }
 
@@ -56,7 +48,7 @@ fn new_nodes_are_listed_and_admitted_at_once() {
 #[test]
 fn without_it_nodes_are_in_quarantine_and_it_says_for_how_long() {
     let fleet = RedisFleet::start(3).unwrap();
-    drop(client(&fleet).build_blocking().unwrap());
+    drop(client(&fleet.urls()).build_blocking().unwrap());
     assert!(!is_usable(&fleet));
     for state in states(&init(&fleet).exits(0), &fleet, 0) {
         let left = state.strip_prefix("quarantined for another ").unwrap().split(' ').next().unwrap();
@@ -85,7 +77,7 @@ fn on_a_terminal_it_asks_and_only_yes_is_a_yes() {
 #[test]
 fn without_a_terminal_it_refuses_unless_told_yes() {
     let fleet = RedisFleet::start(1).unwrap();
-    let mut piped = start(on(&fleet, &["init"]).stdin(Stdio::piped()));
+    let mut piped = Process::start(on(&fleet, &["init"]));
     // The command may end before it reads this.
     let _ = std::io::Write::write_all(piped.stdin(), b"y\n");
     piped.finish().exits(64).reports("--yes");
@@ -105,8 +97,7 @@ fn every_node_must_be_there_and_none_is_changed_otherwise() {
 fn the_longest_ttl_comes_from_the_file_or_an_option() {
     let fleet = RedisFleet::start(3).unwrap();
     let sandbox = Sandbox::new();
-    let text =
-        format!("[lock.redlock]\nnodes = {:?}\nexpiration = '2s'\nmaxExpiration = '5s'\n", fleet.urls());
+    let text = config(&fleet.urls(), "expiration = '4s'\nmaxExpiration = '5s'");
     let file = sandbox.write("etc.toml", &text);
     let config = ["--config", file.to_str().unwrap()];
     let nodes = fleet.admin_urls().join(",");
@@ -139,7 +130,7 @@ fn simultaneous_commands_agree_on_one_fleet() {
     let begin = |turn: usize| {
         let mut urls = fleet.urls();
         urls.rotate_left(turn % 3);
-        start(redlock(["init", "--yes"]).env("REDLOCK_NODES", urls.join(",")))
+        Process::start(at(&urls, &["init", "--yes"]))
     };
     let running: Vec<_> = (0..8).map(begin).collect();
     let mut admitted: Vec<_> =
@@ -153,7 +144,8 @@ fn simultaneous_commands_agree_on_one_fleet() {
 fn a_longer_max_ttl_is_kept_unless_another_is_given() {
     let fleet = RedisFleet::start(3).unwrap();
     let first = finish(on(&fleet, &["init", "--yes", "--max-ttl", "60"])).exits(0);
-    assert_eq!(states(&init(&fleet).exits(0), &fleet, 1), states(&first, &fleet, 1));
+    let second = finish(listed(&fleet, &["init", "--yes"])).exits(0);
+    assert_eq!(states(&second, &fleet, 1), states(&first, &fleet, 1));
 }
 
 #[test]
@@ -164,16 +156,16 @@ fn a_directory_needs_no_init() {
 #[test]
 fn servers_in_a_quorum_with_a_directory_are_admitted() {
     let (fleet, sandbox) = (RedisFleet::start(2).unwrap(), Sandbox::new());
-    let nodes = format!("{},{}", fleet.urls().join(","), sandbox.nodes());
+    let nodes = [fleet.urls(), vec![sandbox.nodes()]].concat();
     for command in [&["init", "--yes"][..], &["run", "-w", "20", "a", "true"]] {
-        finish(redlock(command).env("REDLOCK_NODES", &nodes)).exits(0);
+        finish(at(&nodes, command)).exits(0);
     }
 }
 
 #[test]
 fn a_longer_list_of_nodes_is_refused_with_the_cure() {
     let fleet = RedisFleet::start(3).unwrap();
-    finish(redlock(["init", "--yes"]).env("REDLOCK_NODES", &fleet.urls()[0])).exits(0);
+    finish(at(&fleet.urls()[..1], &["init", "--yes"])).exits(0);
     let ran = finish(on(&fleet, &["run", "-n", "a", "true"])).exits(78);
     ran.reports("a set of 1 node with").reports("`redlock init`").reports("`redlock nodes add`");
     assert!(fleet.all_keys().unwrap()[1..].iter().all(Vec::is_empty));
@@ -232,7 +224,7 @@ fn settings_do_not_change_beside_a_lock() {
     let fleet = fleet_with_lock("3");
     let before = markers(&fleet);
     let changes = [["--max-ttl", "60"], ["--node-set", "1"], ["--node-set", "7"]];
-    for running in changes.map(|options| start(&mut listing_init(&fleet, &options))) {
+    for running in changes.map(|options| Process::start(listing_init(&fleet, &options))) {
         running.finish().exits(1).reports("the lock nightly is held");
     }
     assert_eq!(markers(&fleet), before);
@@ -241,7 +233,7 @@ fn settings_do_not_change_beside_a_lock() {
 #[test]
 fn change_follows_the_end_of_the_last_lock() {
     let fleet = fleet_with_lock("300");
-    let running = redlock_testkit::child::Process::start(listing_init(&fleet, &["--max-ttl", "30"]));
+    let running = Process::start(listing_init(&fleet, &["--max-ttl", "30"]));
     running.wait_for_stderr("waiting up to 300 s");
     fleet.server(2).command(&["DEL", "redlock:nightly"]).unwrap();
     running.finish().exits(0).prints("maxExpiration 30s");

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use redlock::Locks;
 use serde_json::Value;
 
-use crate::support::{Finished, finish, fleet, on, redlock};
+use crate::support::{Finished, client, finish, fleet, on, redlock};
 
 fn described(subcommand: &str) -> BTreeSet<String> {
     let page = finish(redlock(["man", subcommand])).stdout;
@@ -44,7 +43,7 @@ fn every_key_is_in_the_manual() {
     for server in &fleet {
         server.command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap();
     }
-    let locks = Locks::builder().nodes(fleet.urls()).build_blocking().unwrap();
+    let locks = client(&fleet.urls()).build_blocking().unwrap();
     let _guard = locks.election("a").campaign().unwrap();
     let _reader = locks.lock("c").shared().acquire().unwrap();
     let _job = locks.lock("d").once_per(std::time::Duration::from_secs(3_600)).acquire().unwrap();

@@ -1,10 +1,9 @@
 //! `redlock list` on real servers.
 
-use redlock::Locks;
 use redlock::testing::servers::MemcachedServer;
 use serde_json::Value;
 
-use crate::support::{Sandbox, finish, fleet, on, redlock};
+use crate::support::{Sandbox, at, client, finish, fleet, on};
 
 #[test]
 fn all_locks_that_are_held_are_shown_with_their_holders() {
@@ -17,7 +16,7 @@ fn all_locks_that_are_held_are_shown_with_their_holders() {
     }
     assert_eq!(list(&[]).exits(0).stdout, "No lock is held.\n");
 
-    let locks = Locks::builder().nodes(fleet.urls()).build_blocking().unwrap();
+    let locks = client(&fleet.urls()).build_blocking().unwrap();
     let _guard = locks.lock("invoice:42").description("nightly\nrun").acquire().unwrap();
     let permit = locks.semaphore("import", 3).acquire().unwrap();
     drop(locks.lock("released").acquire().unwrap());
@@ -41,9 +40,9 @@ fn all_locks_that_are_held_are_shown_with_their_holders() {
 #[test]
 fn locks_of_a_directory_are_listed_and_those_of_memcached_cannot_be() {
     let sandbox = Sandbox::new();
-    let locks = Locks::builder().nodes([sandbox.nodes()]).build_blocking().unwrap();
+    let locks = client(&[sandbox.nodes()]).build_blocking().unwrap();
     let _guard = locks.lock("a b/\u{e9}").acquire().unwrap();
     finish(sandbox.redlock("list", &[])).exits(0).prints("  a b/\u{e9}  ");
     let server = MemcachedServer::start().unwrap();
-    finish(redlock(["list", "--nodes", &server.url()])).exits(78).reports("cannot list its locks");
+    finish(at(&[server.url()], &["list"])).exits(78).reports("cannot list its locks");
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use crate::support::{Finished, finish, redlock};
+use crate::support::{Finished, Process, finish, redlock};
 
 fn page(arguments: &[&str]) -> String {
     finish(redlock(["man"]).args(arguments)).exits(0).stdout
@@ -26,10 +26,11 @@ fn through(program: &[&str], input: &str) -> Option<Finished> {
     let mut command = Command::new(program[0]);
     command.args(&program[1..]).env("LC_ALL", "C.UTF-8").env("MANWIDTH", "100");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().ok()?;
+    let mut child = Process::try_spawn(&mut command, drop).ok()?;
     // A program that stops reading says why when it ends.
-    let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
-    Some(child.wait_with_output().unwrap().into())
+    let _ = child.stdin().write_all(input.as_bytes());
+    child.close_stdin();
+    Some(child.finish())
 }
 
 #[test]

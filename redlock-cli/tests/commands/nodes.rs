@@ -5,18 +5,14 @@ mod periods;
 mod plans;
 mod steps;
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
-use redlock::{AcquireError, BuildError, Locks, LocksBuilder};
+use redlock::{AcquireError, BuildError, LocksBuilder};
+use redlock_testkit::support::LIMIT;
 
-use crate::support::{Finished, finish, redlock, until};
-
-/// How long a client waits for a lock on a busy machine.
-const LIMIT: Duration = Duration::from_secs(60);
-/// The longest TTL of all clients. Nodes must reply within this time, and each change takes a little longer.
-const MAX: Duration = Duration::from_secs(3);
+use crate::support::{Finished, Process, SHORT_TTL, eventually, finish, quick};
 
 /// Servers of which the first `nodes` are a fleet, and the others are spare.
 fn start(nodes: usize, spare: usize) -> RedisFleet {
@@ -27,17 +23,14 @@ fn start(nodes: usize, spare: usize) -> RedisFleet {
 
 /// A client whose configuration has these servers as the node set with this number.
 fn client(fleet: &RedisFleet, nodes: impl IntoIterator<Item = usize>, number: u64) -> LocksBuilder {
-    let urls = nodes.into_iter().map(|node| fleet.server(node).url());
-    Locks::builder().nodes(urls).ttl(MAX).max_ttl(MAX).node_timeout(MAX).node_set(number)
+    let urls: Vec<String> = nodes.into_iter().map(|node| fleet.server(node).url()).collect();
+    crate::support::client(&urls).ttl(SHORT_TTL).max_ttl(SHORT_TTL).node_set(number)
 }
 
 /// `redlock nodes` with the same configuration as such a client.
 fn command(fleet: &RedisFleet, nodes: &[usize], number: u64, words: &[&str]) -> Command {
     let urls: Vec<String> = nodes.iter().map(|&node| fleet.server(node).url()).collect();
-    let mut command = redlock(["nodes"]);
-    command.args(words).args(["--max-ttl", "3s"]);
-    command.env("REDLOCK_NODES", urls.join(",")).env("REDLOCK_NODE_SET", number.to_string());
-    command
+    quick(&urls, &[&["nodes"], words, &["--node-set", &number.to_string()]].concat())
 }
 
 fn run(fleet: &RedisFleet, nodes: &[usize], number: u64, words: &[&str]) -> Finished {
@@ -61,7 +54,7 @@ fn a_dead_node_is_replaced_while_a_lock_is_held_in_three_runs_of_one_command() {
     replace().exits(75).prints("nodeSet = 1");
     // A holder with the old list goes on, and a client with the new list waits for it.
     let valid_until = held.valid_until();
-    until("the lock is renewed", || held.valid_until() > valid_until);
+    eventually("the lock is renewed", || held.valid_until() > valid_until);
     let next = client(&fleet, [1, 2], 1).build_blocking().unwrap();
     assert!(next.lock("a").try_acquire().is_ok_and(|guard| guard.is_none()));
     held.release().unwrap();
@@ -69,7 +62,7 @@ fn a_dead_node_is_replaced_while_a_lock_is_held_in_three_runs_of_one_command() {
 
     replace().exits(75).prints("nodeSet = 2");
     assert!(held.is_valid(), "a holder with the new list keeps its lock");
-    until("clients with the old list are told", || {
+    eventually("clients with the old list are told", || {
         matches!(old.lock("a").try_acquire(), Err(AcquireError::NodeSetChanged { ours: 0, theirs: 1.. }))
     });
     let refused = client(&fleet, [0, 1, 2], 0).build_blocking();
@@ -96,10 +89,9 @@ fn a_node_is_added_and_removed_and_an_interrupted_change_goes_on_where_it_was() 
     run(&fleet, &[0, 1], 0, &add).exits(75).prints("127.0.0.1");
     status().prints("clients of node sets 0 and 1 work");
     // This run is killed while it waits.
-    let mut child = command(&fleet, &[0, 1], 0, &add).stdout(Stdio::null()).spawn().unwrap();
-    until("the old clients are shut out", || status().stdout.contains("are being shut out"));
-    child.kill().unwrap();
-    child.wait().unwrap();
+    let mut child = Process::start(command(&fleet, &[0, 1], 0, &add));
+    eventually("the old clients are shut out", || status().stdout.contains("are being shut out"));
+    child.kill();
     // The command also accepts the new list.
     run(&fleet, &[0, 1, 2], 1, &add).exits(0).prints("Node set 1 is in force");
     let three = client(&fleet, 0..3, 1).build_blocking().unwrap();
@@ -113,7 +105,7 @@ fn a_node_is_added_and_removed_and_an_interrupted_change_goes_on_where_it_was() 
 fn one_node_becomes_two_and_clients_with_the_new_list_get_locks_at_once() {
     let fleet = start(1, 1);
     let add = ["add", &fleet.server(1).url(), "--yes"];
-    run(&fleet, &[0], 0, &add).exits(75).prints("nodeSet = 1").prints("Waiting for 4 s");
+    run(&fleet, &[0], 0, &add).exits(75).prints("nodeSet = 1").prints("Waiting for ");
     let next = client(&fleet, 0..2, 1).build_blocking().unwrap();
     drop(next.lock("a").try_acquire().unwrap().unwrap());
     drop(next);

@@ -2,7 +2,7 @@
 
 use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, ZooKeeperEnsemble};
 
-use crate::support::{Finished, finish, fleet, on, redlock};
+use crate::support::{Finished, at, finish, fleet, on};
 
 /// Each step is a new process. The period is longer than the 30 days of a relative TTL on memcached.
 fn runs_again_only_after_a_reset(call: impl Fn(&[&str]) -> Finished) {
@@ -24,8 +24,8 @@ fn runs_again_only_after_a_reset(call: impl Fn(&[&str]) -> Finished) {
     call(&job).exits(7);
 }
 
-fn at(url: &str) -> impl Fn(&[&str]) -> Finished {
-    move |arguments| finish(redlock(arguments).env("REDLOCK_NODES", url))
+fn caller(url: &str) -> impl Fn(&[&str]) -> Finished {
+    move |arguments| finish(at(&[url.to_owned()], arguments))
 }
 
 #[test]
@@ -39,27 +39,27 @@ fn redis_keeps_a_period_with_the_usual_acl_rule_and_a_node_down() {
 fn a_directory_keeps_and_lists_a_period() {
     let directory = tempfile::tempdir().unwrap();
     let url = format!("file://{}", directory.path().display());
-    runs_again_only_after_a_reset(at(&url));
-    at(&url)(&["list"]).exits(0).prints("No lock is held.").prints("39 d 23 h");
+    runs_again_only_after_a_reset(caller(&url));
+    caller(&url)(&["list"]).exits(0).prints("No lock is held.").prints("39 d 23 h");
 }
 
 #[test]
 fn memcached_keeps_a_period() {
     let server = MemcachedServer::start().unwrap();
-    at(&server.url())(&["init", "--yes"]).exits(0);
-    runs_again_only_after_a_reset(at(&server.url()));
+    caller(&server.url())(&["init", "--yes"]).exits(0);
+    runs_again_only_after_a_reset(caller(&server.url()));
 }
 
 #[test]
 fn etcd_keeps_a_period() {
     let ensemble = EtcdEnsemble::start(1).unwrap();
-    runs_again_only_after_a_reset(at(&ensemble.url()));
+    runs_again_only_after_a_reset(caller(&ensemble.url()));
 }
 
 #[test]
 fn zookeeper_keeps_a_period() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    runs_again_only_after_a_reset(at(&ensemble.url()));
+    runs_again_only_after_a_reset(caller(&ensemble.url()));
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn a_long_minimum_hold_time_is_refused_with_the_alternative() {
 #[test]
 fn a_killed_client_has_used_its_period() {
     let fleet = fleet(3);
-    finish(on(&fleet, &["run", "--ttl", "3", "--once-per", "1h", "a", "sh", "-c", "kill -9 $PPID"]));
+    finish(on(&fleet, &["run", "--ttl", "5", "--once-per", "1h", "a", "sh", "-c", "kill -9 $PPID"]));
     finish(on(&fleet, &["run", "-v", "-w", "30", "--once-per", "1h", "a", "true"]))
         .exits(1)
         .reports("a is not due");

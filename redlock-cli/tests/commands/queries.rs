@@ -5,18 +5,13 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use redlock::Occupancy;
 use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisFleet, ZooKeeperEnsemble};
-use redlock::{Locks, LocksBuilder, Occupancy};
 
-use crate::support::{Sandbox, finish, fleet, on, redlock};
+use crate::support::{Sandbox, at, client, finish, fleet, on, redlock};
 
 const READERS: [&[&str]; 5] =
     [&["status", "a"], &["list"], &["observe", "--once", "a"], &["nodes", "status"], &["doctor"]];
-
-fn client(urls: Vec<String>) -> LocksBuilder {
-    // The timeout is for busy machines.
-    Locks::builder().nodes(urls).node_timeout(Duration::from_secs(5))
-}
 
 fn allow_scan(fleet: &RedisFleet) {
     for server in fleet {
@@ -44,12 +39,12 @@ async fn a_connected_reader_notices_a_flush_with_its_next_query() {
     allow_scan(&redis);
     let mut readers = Vec::new();
     for urls in [redis.urls(), vec![memcached.url()]] {
-        finish(redlock(["init", "--yes", "--nodes", &urls[0]])).exits(0);
-        let reader = client(urls).inspector().await.unwrap();
+        finish(at(&urls, &["init", "--yes"])).exits(0);
+        let reader = client(&urls).inspector().await.unwrap();
         assert_eq!(reader.look("a").await.unwrap().occupancy(), Occupancy::Vacant);
         readers.push(reader);
     }
-    let lister = client(redis.urls()).inspector().await.unwrap();
+    let lister = client(&redis.urls()).inspector().await.unwrap();
     assert!(lister.list().await.unwrap().is_empty());
     redis.server(0).command(&["FLUSHALL"]).unwrap();
     memcached.talk("flush_all\r\n", "OK\r\n").unwrap();
@@ -74,7 +69,7 @@ fn readers_write_nothing_to_new_redis_servers() {
 fn readers_write_nothing_to_memcached() {
     let server = MemcachedServer::start().unwrap();
     for reader in READERS {
-        finish(redlock(reader).env("REDLOCK_NODES", server.url()));
+        finish(at(&[server.url()], reader));
     }
     let stats = server.talk("stats\r\n", "END\r\n").unwrap();
     assert!(stats.contains("STAT total_items 0\r") && !stats.contains("STAT cmd_get 0\r"), "{stats}");
@@ -83,7 +78,7 @@ fn readers_write_nothing_to_memcached() {
 #[test]
 fn readers_write_nothing_to_zookeeper_and_see_its_locks() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let read = |reader: &[&str]| finish(redlock(reader).env("REDLOCK_NODES", ensemble.url()));
+    let read = |reader: &[&str]| finish(at(&[ensemble.url()], reader));
     for reader in READERS {
         let ran = read(reader);
         assert!(matches!(ran.code, Some(0 | 1)), "{ran}");
@@ -91,8 +86,8 @@ fn readers_write_nothing_to_zookeeper_and_see_its_locks() {
     assert_eq!(ensemble.children("/").unwrap(), ["zookeeper"]);
     // A node that was opened for reading can still be given to a client.
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let node = runtime.block_on(client(vec![ensemble.url()]).look()).unwrap().remove(0);
-    let locks = client(Vec::new()).node(node).build_blocking().unwrap();
+    let node = runtime.block_on(client(&[ensemble.url()]).look()).unwrap().remove(0);
+    let locks = client(&[]).node(node).build_blocking().unwrap();
     let _guard = locks.lock("a").acquire().unwrap();
     read(&["status", "a"]).exits(0).prints("a: held by ").prints(" s left");
     read(&["list"]).exits(0).prints("  a  ");
@@ -109,7 +104,7 @@ fn readers_leave_a_missing_an_empty_and_a_used_directory_unchanged() {
     let assert_unchanged = || {
         let before = contents(&sandbox.path(""));
         for reader in READERS {
-            finish(redlock(reader).env("REDLOCK_NODES", sandbox.nodes()));
+            finish(at(&[sandbox.nodes()], reader));
             assert_eq!(contents(&sandbox.path("")), before, "{reader:?}");
         }
         finish(sandbox.redlock("list", &[])).exits(0).prints("No lock is held.");
@@ -136,7 +131,7 @@ fn status_does_not_promise_locks_where_run_refuses_to_start() {
 #[test]
 fn a_semaphore_in_use_is_found_by_its_name() {
     let sandbox = Sandbox::new();
-    let locks = client(vec![sandbox.nodes()]).build_blocking().unwrap();
+    let locks = client(&[sandbox.nodes()]).build_blocking().unwrap();
     let permit = locks.semaphore("import", 3).acquire().unwrap();
     let slot = permit.slot();
     finish(sandbox.redlock("status", &["import"]))
@@ -153,8 +148,8 @@ fn a_revoked_name_can_be_acquired_at_once_on_every_store() {
     std::thread::scope(|scope| {
         for urls in [redis.urls(), vec![memcached.url()], vec![etcd.url()], vec![sandbox.nodes()]] {
             scope.spawn(move || {
-                let holder = client(urls.clone()).init_blocking().unwrap();
-                let operator = client(urls).build_blocking().unwrap();
+                let holder = client(&urls).init_blocking().unwrap();
+                let operator = client(&urls).build_blocking().unwrap();
                 let guard = holder.lock("a").ttl(Duration::from_secs(5)).acquire().unwrap();
                 assert!(operator.revoke("a").unwrap().is_some() && !guard.is_valid(), "{operator:?}");
                 assert!(operator.lock("a").try_acquire().unwrap().is_some(), "{operator:?}");
@@ -169,10 +164,10 @@ fn a_list_may_take_longer_than_the_timeout_of_one_page() {
     allow_scan(&fleet);
     let fill = "for i = 1, 50000 do redis.call('SET', 'other:' .. i, '') end";
     fleet.server(0).command(&["EVAL", fill, "0"]).unwrap();
-    let locks = client(fleet.urls()).build_blocking().unwrap();
+    let locks = client(&fleet.urls()).build_blocking().unwrap();
     let _guard = locks.lock("a").acquire().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let reader = runtime.block_on(client(fleet.urls()).inspector()).unwrap();
+    let reader = runtime.block_on(client(&fleet.urls()).inspector()).unwrap();
     // The next page is requested only when the list is polled, so fifty pages take more than ten seconds.
     let mut list = Box::pin(reader.list());
     let slowly = std::future::poll_fn(|context| {

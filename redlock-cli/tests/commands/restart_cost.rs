@@ -4,9 +4,10 @@ use std::fs;
 use std::path::PathBuf;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock_testkit::support::{LIMIT, poll};
 use serde_json::Value;
 
-use crate::support::{Finished, Sandbox, finish, fleet, on, redlock};
+use crate::support::{Finished, Sandbox, at, config, finish, fleet, on, redlock};
 
 const DURABLE: &str = "appendonly yes\nappendfsync always\n";
 const ALLOWED: &str = "user ops on >secret ~* +@all\n";
@@ -31,7 +32,7 @@ impl Setup {
             options: options.iter().map(|&option| option.to_owned()).collect(),
             sandbox,
         };
-        finish(redlock(["init", "--yes", "--max-ttl", "60", "--nodes", &setup.url()])).exits(0);
+        finish(at(&[setup.url()], &["init", "--yes", "--max-ttl", "60"])).exits(0);
         setup
     }
 
@@ -40,7 +41,7 @@ impl Setup {
     }
 
     fn run(&self, arguments: &[&str]) -> Finished {
-        finish(redlock(arguments).args(&self.options).args(["--max-ttl", "60", "--nodes", &self.url()]))
+        finish(at(&[self.url()], arguments).args(&self.options).args(["--max-ttl", "60"]))
     }
 
     fn cost(&self) -> Value {
@@ -69,9 +70,10 @@ impl Setup {
         self.run(&["wait"]).exits(0);
         self.server.restart().unwrap();
         let state = || self.run(&["wait", "--timeout", "0", "--json"]).json()["nodes"][0]["state"].clone();
-        let settled =
-            std::iter::repeat_with(state).take(100).find(|state| state == "ready" || state == "quarantined");
-        settled.unwrap() == "ready"
+        let is_settled = |state: &Value| state == "ready" || state == "quarantined";
+        let state = poll(LIMIT, state, is_settled);
+        assert!(is_settled(&state), "{state}");
+        state == "ready"
     }
 }
 
@@ -131,7 +133,7 @@ fn one_node_that_trust_cannot_use_is_an_error() {
         (RedisServer::options().args(["--include", file.to_str().unwrap()]).start().unwrap(), sandbox)
     });
     let urls = setups.each_ref().map(|(server, _)| format!("redis://ops:secret@{}", server.address()));
-    let run = |arguments: &[&str]| finish(redlock(arguments).args(["--nodes", &urls.join(",")]));
+    let run = |arguments: &[&str]| finish(at(&urls, arguments));
     run(&["init", "--yes"]).exits(0);
     run(&["doctor", "--fail-on", "error"]).exits(0);
     run(&["doctor", "--fail-on", "error", "--trust-aof"]).exits(1).prints("not every node can be used");
@@ -141,8 +143,7 @@ fn one_node_that_trust_cannot_use_is_an_error() {
 fn lost_periods_are_predicted() {
     let mut setup = Setup::new(ALLOWED, &[]);
     let repeats_job = |setup: &Setup| {
-        let url = setup.url();
-        finish(redlock(["run", "--nodes", &url, "--once-per", "1h", "job", "true"])).exits(0);
+        finish(at(&[setup.url()], &["run", "--max-ttl", "60", "--once-per", "1h", "job", "true"])).exits(0);
         setup.server.restart().unwrap();
         setup.run(&["init", "--yes"]).exits(0);
         !setup.run(&["status", "--json", "job"]).json()["periods"][0].is_object()
@@ -184,7 +185,7 @@ fn other_stores_and_a_missing_guard_have_their_own_cost() {
         let ran = finish(redlock(["doctor", "--json", "--config", file.to_str().unwrap()]));
         ran.json()["restart"]["nodes"][0]["effect"].clone()
     };
-    let redis = format!("[lock.redlock]\nnodes = [{:?}]\nmaxExpiration = '60s'\n", setup.url());
+    let redis = config(&[setup.url()], "maxExpiration = '60s'");
     assert_eq!(effect(&format!("{redis}restartGuard = false")), "lost_locks");
     assert_eq!(effect(&format!("{redis}restartGuard = true")), "quarantine");
     assert_eq!(effect("[lock.file]\ndirectory = '.'"), "nothing");
@@ -192,7 +193,7 @@ fn other_stores_and_a_missing_guard_have_their_own_cost() {
     #[cfg(feature = "memcached")]
     {
         let server = redlock::testing::servers::MemcachedServer::start().unwrap();
-        assert_eq!(effect(&format!("[lock.redlock]\nnodes = [{:?}]", server.url())), "quarantine");
+        assert_eq!(effect(&config(&[server.url()], "")), "quarantine");
     }
 }
 
@@ -200,7 +201,7 @@ fn other_stores_and_a_missing_guard_have_their_own_cost() {
 fn flag_beats_variable_beats_file() {
     let fleet = RedisFleet::start_with(1, &RedisServer::options().persistent()).unwrap();
     let (sandbox, url) = (Sandbox::new(), fleet.server(0).admin_url());
-    let file = |name, on| sandbox.write(name, &format!("[lock.redlock]\nnodes = [{url:?}]\ntrustAof = {on}"));
+    let file = |name, on| sandbox.write(name, &config(&fleet.admin_urls(), &format!("trustAof = {on}")));
     let (off, on) = (file("off.toml", false), file("on.toml", true));
     let (off, on) = (off.to_str().unwrap(), on.to_str().unwrap());
     for (source, value, by_default) in [

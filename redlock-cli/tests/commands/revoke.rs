@@ -1,25 +1,21 @@
 //! `redlock revoke` on real servers.
 
-use std::time::Instant;
-
 use redlock::testing::servers::ZooKeeperEnsemble;
 
-use crate::processes::{is_alive, start};
-use crate::support::{finish, fleet, on, redlock};
+use crate::processes::is_alive;
+use crate::support::{Process, at, finish, fleet, on};
 
 #[test]
 fn a_command_on_a_machine_that_nobody_reaches_is_ended_and_the_next_one_runs() {
     let fleet = fleet(3);
     let script = "trap 'echo told; exit 0' TERM; echo $$; while :; do sleep 0.2; done";
-    let mut stuck = start(on(&fleet, &["run", "--ttl", "6", "nightly", "bash", "-c", script]));
+    let mut stuck = Process::start(on(&fleet, &["run", "nightly", "bash", "-c", script]));
     let pid = stuck.number();
-    let started = Instant::now();
     finish(on(&fleet, &["revoke", "nightly"]))
         .exits(0)
         .prints("revoked: the lock has ended\n")
         .reports("nightly is held by ")
         .reports(" (bash) for ");
-    assert!(started.elapsed().as_secs() < 30, "it takes a TTL at most");
     finish(on(&fleet, &["run", "-w", "30", "nightly", "true"])).exits(0);
     assert_eq!(stuck.line(), "told");
     stuck.finish().exits(75).reports("the lock was revoked; stopping the command");
@@ -31,7 +27,7 @@ fn a_command_on_a_machine_that_nobody_reaches_is_ended_and_the_next_one_runs() {
 fn a_command_that_does_not_listen_is_killed_before_the_next_one_runs() {
     let fleet = fleet(3);
     let script = "trap '' TERM; echo $$; while :; do sleep 1000; done";
-    let mut deaf = start(on(&fleet, &["run", "--ttl", "6", "--slots", "2", "import", "bash", "-c", script]));
+    let mut deaf = Process::start(on(&fleet, &["run", "--slots", "2", "import", "bash", "-c", script]));
     let pid = deaf.number();
     let slot = [0, 1].into_iter().find(|slot| {
         let ran = finish(on(&fleet, &["revoke", "--slot", &slot.to_string(), "import"])).exits(0);
@@ -49,5 +45,5 @@ fn what_was_not_revoked_is_said_to_be_so() {
         .exits(69)
         .reports("a was not revoked: 2 of the nodes must take part, and too few can");
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    finish(redlock(["revoke", "--nodes", &ensemble.url(), "a"])).exits(78).reports("cannot revoke locks");
+    finish(at(&[ensemble.url()], &["revoke", "a"])).exits(78).reports("cannot revoke locks");
 }

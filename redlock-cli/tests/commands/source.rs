@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-use redlock::Locks;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 
-use crate::processes::start;
-use crate::support::{Sandbox, assert_no_password, finish, fleet, on, redlock, until};
+use crate::support::{
+    Process, Sandbox, assert_no_password, client, eventually, finish, fleet, listed, on, redlock,
+};
 
 #[test]
 fn a_password_comes_from_a_file_or_a_variable_and_the_command_does_not_inherit_it() {
     // The password has characters with a meaning in URLs.
     let server = RedisServer::options().arg("--requirepass", "a#b/c").start().unwrap();
     let url = format!("redis://{}", server.address());
-    drop(Locks::builder().nodes([url.replace("://", "://:a%23b%2Fc@")]).init_blocking().unwrap());
+    drop(client(&[url.replace("://", "://:a%23b%2Fc@")]).init_blocking().unwrap());
     let sandbox = Sandbox::new();
     let print = ["a", "-c", "echo \"${REDLOCK_PASSWORD-none} $REDLOCK_NODES\""];
 
@@ -43,7 +43,7 @@ fn no_subcommand_prints_a_password() {
         &["wait", "--json", "--timeout", "0"],
         &["doctor", "--json", "--try"],
     ] {
-        assert_no_password(&fleet, &finish(on(&fleet, command)));
+        assert_no_password(&fleet, &finish(listed(&fleet, command)));
     }
 }
 
@@ -51,9 +51,9 @@ fn no_subcommand_prints_a_password() {
 fn the_longest_ttl_is_that_of_the_nodes_if_nothing_says_another() {
     let fleet = RedisFleet::start(3).unwrap();
     let max_ttl = Duration::from_secs(300);
-    drop(Locks::builder().nodes(fleet.urls()).max_ttl(max_ttl).init_blocking().unwrap());
-    for options in [&[][..], &["--ttl", "2m"], &["-w", "10"]] {
-        finish(on(&fleet, &[&["run"], options, &["a", "true"]].concat())).exits(0);
+    drop(client(&fleet.urls()).max_ttl(max_ttl).init_blocking().unwrap());
+    for options in [&[][..], &["--ttl", "2m"], &["-w", "60"]] {
+        finish(listed(&fleet, &[&["run"], options, &["a", "true"]].concat())).exits(0);
     }
 }
 
@@ -62,7 +62,11 @@ fn status_and_doctor_read_the_longest_ttl_as_run_does() {
     let fleet = RedisFleet::start(3).unwrap();
     finish(on(&fleet, &["init", "--yes", "--max-ttl", "60"])).exits(0);
     for command in ["status", "doctor"] {
-        assert_eq!(finish(on(&fleet, &[command, "--json"])).json()["readiness"]["ready"], true, "{command}");
+        assert_eq!(
+            finish(listed(&fleet, &[command, "--json"])).json()["readiness"]["ready"],
+            true,
+            "{command}"
+        );
     }
 }
 
@@ -81,7 +85,7 @@ fn the_option_states_the_longest_ttl_or_else_the_variable() {
 fn a_long_grace_is_shortened_unless_the_longest_ttl_is_stated() {
     let fleet = RedisFleet::start(1).unwrap();
     finish(on(&fleet, &["init", "--yes", "--max-ttl", "10m"])).exits(0);
-    let mut run = on(&fleet, &["run", "--ttl", "5m", "--grace", "1m", "a", "true"]);
+    let mut run = listed(&fleet, &["run", "--ttl", "5m", "--grace", "1m", "a", "true"]);
     finish(&mut run).exits(0).reports("--grace is shortened from 60s to 14s");
     assert_eq!(finish(run.env("REDLOCK_MAX_EXPIRATION", "10m")).exits(0).stderr, "");
 }
@@ -104,8 +108,8 @@ fn one_replica_or_refused_login_among_three_nodes_stops_no_command() {
 #[test]
 fn a_waiting_run_reads_the_longest_ttl_again_when_it_has_changed() {
     let fleet = RedisFleet::start(1).unwrap();
-    let waiting = start(on(&fleet, &["run", "-w", "60", "a", "true"]));
-    until("the quarantine has begun", || !fleet.server(0).keys().unwrap().is_empty());
+    let waiting = Process::start(listed(&fleet, &["run", "-w", "60", "a", "true"]));
+    eventually("the quarantine has begun", || !fleet.server(0).keys().unwrap().is_empty());
     finish(on(&fleet, &["init", "--yes", "--max-ttl", "2m"])).exits(0);
     waiting.finish().exits(0);
 }

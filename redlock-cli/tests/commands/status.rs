@@ -1,29 +1,21 @@
 //! `redlock status` on real servers.
 
-use std::time::Duration;
-
 use redlock::testing::servers::{MemcachedServer, RedisFleet};
-use redlock::{Locks, LocksBuilder};
 use serde_json::Value;
 
-use crate::support::{Finished, Sandbox, finish, fleet, on, redlock, until};
+use crate::support::{Finished, SHORT_TTL, Sandbox, at, client, eventually, finish, fleet, on, quick};
 
 fn status(fleet: &RedisFleet, arguments: &[&str]) -> Finished {
     finish(on(fleet, &[&["status"], arguments].concat()))
 }
 
-fn client(fleet: &RedisFleet) -> LocksBuilder {
-    // The timeout is for busy machines.
-    Locks::builder().nodes(fleet.urls()).node_timeout(Duration::from_secs(5))
-}
-
 #[test]
 fn five_servers_of_which_one_is_killed_show_who_holds_a_lock() {
     let fleet = fleet(5);
-    let locks = client(&fleet).build_blocking().unwrap();
+    let locks = client(&fleet.urls()).build_blocking().unwrap();
     let guard = locks.lock("invoice:42").description("nightly\nrun").acquire().unwrap();
     // Only a majority has the lock for certain.
-    until("all nodes have it", || fleet.lock_keys().unwrap().iter().all(|keys| !keys.is_empty()));
+    eventually("all nodes have it", || fleet.lock_keys().unwrap().iter().all(|keys| !keys.is_empty()));
     fleet.server(4).kill();
 
     let (pid, dead) = (std::process::id(), fleet.server(4).address());
@@ -78,7 +70,7 @@ fn new_nodes_and_their_quarantine_are_shown_and_a_look_changes_nothing() {
     let fleet = RedisFleet::start(3).unwrap();
     status(&fleet, &[]).exits(0).prints("  new");
     assert!(fleet.all_keys().unwrap().iter().all(Vec::is_empty));
-    drop(client(&fleet).build_blocking().unwrap());
+    drop(client(&fleet.urls()).build_blocking().unwrap());
     let ran = status(&fleet, &["a"]).exits(69).prints("a: unknown, somebody may hold it");
     let ran = ran.prints("No lock can be acquired now: 2 of 3 nodes are needed, 0 can grant: ");
     ran.prints(" in quarantine for another ").prints("  quarantined for ");
@@ -107,52 +99,42 @@ fn a_foreign_client_and_a_split_name_are_shown_as_they_are() {
 
 #[test]
 fn nodes_of_another_set_than_the_configured_one_are_named() {
-    // Nodes must reply within this time, and the machine may be busy. The change waits for as long.
-    const MAX: Duration = Duration::from_secs(3);
     let fleet = RedisFleet::start(3).unwrap();
-    drop(client(&fleet).ttl(MAX).max_ttl(MAX).init_blocking().unwrap());
-    assert!(!status(&fleet, &[]).stdout.contains("SET"), "there is only one set");
-    // Each run takes the change one step further. A busy machine may take several tries.
-    let remove_a_node = |code| {
-        until("the change goes on", || {
-            let remove = ["nodes", "remove", &fleet.server(0).address(), "--yes", "--max-ttl", "3s"];
-            let ran = finish(on(&fleet, &remove));
-            assert!([Some(code), Some(69)].contains(&ran.code), "{ran}");
-            ran.code == Some(code)
-        });
-    };
+    drop(client(&fleet.urls()).ttl(SHORT_TTL).max_ttl(SHORT_TTL).init_blocking().unwrap());
+    let status = |options: &[&str]| finish(quick(&fleet.urls(), &["status"]).args(options));
+    assert!(!status(&[]).stdout.contains("SET"), "there is only one set");
+    // Each run takes the change one step further.
+    let remove = ["nodes", "remove", &fleet.server(0).address(), "--yes"];
+    let remove_a_node = |code| finish(quick(&fleet.urls(), &remove)).exits(code);
     let belong_elsewhere = |view: &Value| {
         let nodes = view["nodes"].as_array().unwrap().iter();
         nodes.map(|node| node["is_of_another_set"].as_bool().unwrap()).collect::<Vec<_>>()
     };
-    let view_of_new_client = |urls: &[String]| {
-        let environment = [("REDLOCK_NODES", urls.join(",")), ("REDLOCK_NODE_SET", "1".to_owned())];
-        finish(redlock(["status", "--json"]).envs(environment)).json()
-    };
+    let view_of_new_client =
+        |urls: &[String]| finish(quick(urls, &["status", "--json", "--node-set", "1"])).json();
 
     remove_a_node(75);
     // The nodes are open to both sets, but the removed node is not in the new one.
-    let view = status(&fleet, &["--json"]).json();
+    let view = status(&["--json"]).json();
     assert_eq!((&view["node_set"], &view["nodes"][1]["node_set"]), (&0.into(), &1.into()), "{view:#}");
     assert_eq!(belong_elsewhere(&view), [false; 3], "{view:#}");
-    status(&fleet, &[]).prints("  SET  ");
+    status(&[]).prints("  SET  ");
     assert_eq!(belong_elsewhere(&view_of_new_client(&fleet.urls())), [true, false, false]);
 
     remove_a_node(0);
-    let ran =
-        status(&fleet, &[]).exits(0).prints("restart it with the list of nodes of set 1 and nodeSet = 1");
+    let ran = status(&[]).exits(0).prints("restart it with the list of nodes of set 1 and nodeSet = 1");
     assert_eq!(ran.stdout.matches("  cannot grant  ").count(), 3, "{ran}");
-    assert_eq!(belong_elsewhere(&status(&fleet, &["--json"]).json()), [true; 3]);
+    assert_eq!(belong_elsewhere(&status(&["--json"]).json()), [true; 3]);
     assert_eq!(belong_elsewhere(&view_of_new_client(&fleet.urls()[1..])), [false; 2]);
 }
 
 #[test]
 fn other_stores_are_shown_as_well() {
     let (server, sandbox) = (MemcachedServer::start().unwrap(), Sandbox::new());
-    for url in [server.url(), sandbox.nodes()] {
-        let locks = Locks::builder().nodes([&url]).init_blocking().unwrap();
+    for urls in [[server.url()], [sandbox.nodes()]] {
+        let locks = client(&urls).init_blocking().unwrap();
         let _guard = locks.lock("a").description("the only one").acquire().unwrap();
-        let ran = finish(redlock(["status", "--nodes", &url, "a"])).exits(0);
+        let ran = finish(at(&urls, &["status", "a"])).exits(0);
         ran.prints("(the only one)\n  for ").prints(" on the only node");
     }
 }

@@ -1,16 +1,20 @@
-//! Common fixtures: the binary and its results, directories with locks, and fleets of servers.
+//! Common fixtures: the binary and its configuration, directories with locks, and fleets of servers.
 
-use std::borrow::BorrowMut;
 use std::ffi::OsStr;
 use std::path::PathBuf;
-use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
-use std::{fmt, thread};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use redlock::Locks;
-use redlock::testing::servers::RedisFleet;
-use serde_json::Value;
-use tempfile::TempDir;
+use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::{Locks, LocksBuilder};
+pub(crate) use redlock_testkit::child::{Finished, Process, finish};
+use redlock_testkit::clock_shim;
+pub(crate) use redlock_testkit::support::eventually;
+use redlock_testkit::support::{CONNECT_TIMEOUT, NODE_TIMEOUT};
+use tempfile::{NamedTempFile, TempDir};
+
+/// The longest TTL in tests that wait for a quarantine. It also limits the node timeout, so it must outlast a stall.
+pub(crate) const SHORT_TTL: Duration = Duration::from_secs(4);
 
 /// The binary with these arguments, but without any configuration and without input.
 pub(crate) fn redlock<A: AsRef<OsStr>>(arguments: impl IntoIterator<Item = A>) -> Command {
@@ -21,6 +25,57 @@ pub(crate) fn redlock<A: AsRef<OsStr>>(arguments: impl IntoIterator<Item = A>) -
         command.env_remove(name);
     }
     command
+}
+
+/// The text of a configuration file with these nodes, generous timeouts, and more settings.
+pub(crate) fn config(urls: &[String], settings: &str) -> String {
+    let timeouts = format!("nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'");
+    format!("[lock.redlock]\nnodes = {urls:?}\n{timeouts}\n{settings}\n")
+}
+
+/// The binary with a file of [`config`]. No option or variable sets the timeouts.
+pub(crate) fn configured(urls: &[String], settings: &str, arguments: &[&str]) -> Command {
+    thread_local! {
+        /// The files of one test, which are removed at its end.
+        static FILES: TempDir = tempfile::tempdir().unwrap();
+    }
+    let (_, file) = FILES.with(|files| NamedTempFile::new_in(files)).unwrap().keep().unwrap();
+    std::fs::write(&file, config(urls, settings)).unwrap();
+    let mut command = redlock(arguments);
+    command.env("REDLOCK_CONFIG", file);
+    command
+}
+
+/// The binary on these nodes.
+pub(crate) fn at(urls: &[String], arguments: &[&str]) -> Command {
+    configured(urls, "", arguments)
+}
+
+/// The binary on the nodes of a fleet.
+pub(crate) fn on(fleet: &RedisFleet, arguments: &[&str]) -> Command {
+    at(&fleet.urls(), arguments)
+}
+
+/// As [`at`], with [`SHORT_TTL`].
+pub(crate) fn quick(urls: &[String], arguments: &[&str]) -> Command {
+    configured(urls, &format!("expiration = '{SHORT_TTL:?}'\nmaxExpiration = '{SHORT_TTL:?}'"), arguments)
+}
+
+/// As [`on`], without the restart guard.
+pub(crate) fn unguarded(fleet: &RedisFleet, arguments: &[&str]) -> Command {
+    configured(&fleet.urls(), "restartGuard = false", arguments)
+}
+
+/// The binary with only a list of nodes, so it reads the longest TTL from them. It has the default timeouts.
+pub(crate) fn listed(fleet: &RedisFleet, arguments: &[&str]) -> Command {
+    let mut command = redlock(arguments);
+    command.env("REDLOCK_NODES", fleet.urls().join(","));
+    command
+}
+
+/// A client in this process, with the settings of [`at`].
+pub(crate) fn client(urls: &[String]) -> LocksBuilder {
+    Locks::builder().nodes(urls).node_timeout(NODE_TIMEOUT).connect_timeout(CONNECT_TIMEOUT)
 }
 
 /// A command that another program starts, such as `unshare`.
@@ -37,60 +92,6 @@ pub(crate) fn wrapped(wrapper: &[&str], inner: &Command) -> Command {
         command.current_dir(directory);
     }
     command
-}
-
-/// A command that has ended.
-#[derive(Debug)]
-pub(crate) struct Finished {
-    /// `None` if a signal has ended it.
-    pub(crate) code: Option<i32>,
-    pub(crate) stdout: String,
-    pub(crate) stderr: String,
-}
-
-impl fmt::Display for Finished {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "code {:?}\nstdout: {}\nstderr: {}", self.code, self.stdout, self.stderr)
-    }
-}
-
-impl From<Output> for Finished {
-    fn from(Output { status, stdout, stderr }: Output) -> Self {
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        Self { code: status.code(), stdout: text(stdout), stderr: text(stderr) }
-    }
-}
-
-impl Finished {
-    #[track_caller]
-    pub(crate) fn exits(self, code: i32) -> Self {
-        assert_eq!(self.code, Some(code), "{self}");
-        self
-    }
-
-    /// Fails unless stdout contains this.
-    #[track_caller]
-    pub(crate) fn prints(self, text: &str) -> Self {
-        assert!(self.stdout.contains(text), "{text:?} is missing: {self}");
-        self
-    }
-
-    /// Fails unless stderr contains this.
-    #[track_caller]
-    pub(crate) fn reports(self, text: &str) -> Self {
-        assert!(self.stderr.contains(text), "{text:?} is missing: {self}");
-        self
-    }
-
-    #[track_caller]
-    pub(crate) fn json(&self) -> Value {
-        serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("{error}: {self}"))
-    }
-}
-
-/// Runs a command to its end.
-pub(crate) fn finish(mut command: impl BorrowMut<Command>) -> Finished {
-    command.borrow_mut().output().unwrap().into()
 }
 
 /// A temporary directory with locks of its own.
@@ -118,7 +119,7 @@ impl Sandbox {
 
     /// A subcommand on the locks of this directory, and with it as the working directory.
     pub(crate) fn redlock(&self, subcommand: &str, arguments: &[&str]) -> Command {
-        let mut command = redlock([subcommand, "--nodes", &self.nodes()]);
+        let mut command = at(&[self.nodes()], &[subcommand]);
         command.args(arguments).current_dir(&self.directory);
         command
     }
@@ -137,16 +138,15 @@ impl Sandbox {
 /// Servers that grant locks.
 pub(crate) fn fleet(count: usize) -> RedisFleet {
     let fleet = RedisFleet::start(count).unwrap();
-    // The timeout is for busy machines.
-    drop(Locks::builder().nodes(fleet.urls()).node_timeout(Duration::from_secs(5)).init_blocking().unwrap());
+    drop(client(&fleet.urls()).init_blocking().unwrap());
     fleet
 }
 
-/// The binary on the nodes of a fleet. The nodes come by the environment, as those with a password should.
-pub(crate) fn on(fleet: &RedisFleet, arguments: &[&str]) -> Command {
-    let mut command = redlock(arguments);
-    command.env("REDLOCK_NODES", fleet.urls().join(","));
-    command
+/// Servers for [`unguarded`] clients. Their clocks run ten times slower, so a stalled waiter keeps its place in the queue.
+pub(crate) fn fleet_with_slow_clocks(count: usize) -> RedisFleet {
+    let fleet = RedisFleet::start_with(count, &RedisServer::options().clock_shim(clock_shim())).unwrap();
+    fleet.iter().for_each(|server| server.slew_clock(-900_000).unwrap());
+    fleet
 }
 
 /// Fails if a text contains the password of a node.
@@ -155,15 +155,5 @@ pub(crate) fn assert_no_password(fleet: &RedisFleet, ran: &Finished) {
     for url in fleet.urls() {
         let password = url.split_once("locker:").unwrap().1.split_once('@').unwrap().0;
         assert!(!ran.stdout.contains(password) && !ran.stderr.contains(password), "{ran}");
-    }
-}
-
-/// Waits for a condition, for a minute at most: the machine may be busy.
-#[track_caller]
-pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "not within a minute: {what}");
-        thread::sleep(Duration::from_millis(10));
     }
 }

@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Termios, Winsize, tcgetattr, tcsetwinsize};
 
-use crate::support::until;
+use crate::support::eventually;
 
 pub(crate) struct Terminal {
     /// The side of the person.
@@ -59,7 +59,7 @@ impl Terminal {
     /// Waits until a text is shown, after those that were waited for before.
     #[track_caller]
     pub(crate) fn shows(&mut self, text: &str) {
-        until(&format!("{text:?} is shown"), || {
+        eventually(&format!("{text:?} is shown"), || {
             let output = self.output.lock().unwrap();
             let found = output[self.seen..].windows(text.len()).position(|part| part == text.as_bytes());
             self.seen += found.map_or(0, |at| at + text.len());

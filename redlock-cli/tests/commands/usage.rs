@@ -2,7 +2,7 @@
 
 use redlock::testing::servers::RedisFleet;
 
-use crate::support::{Sandbox, finish, redlock};
+use crate::support::{Sandbox, at, finish, redlock};
 
 #[test]
 fn a_wrong_command_line_is_64_and_runs_nothing() {
@@ -130,9 +130,9 @@ fn options_that_name_no_usable_nodes_are_78_without_telling_a_password() {
 #[test]
 fn a_wrong_password_is_78_and_is_not_printed() {
     let fleet = RedisFleet::start(1).unwrap();
-    let nodes = format!("redis://locker:wr0ng@{}", fleet.server(0).address());
+    let nodes = [format!("redis://locker:wr0ng@{}", fleet.server(0).address())];
     for command in [&["init", "--yes"][..], &["doctor"]] {
-        let ran = finish(redlock(command).args(["--nodes", &nodes])).exits(78);
+        let ran = finish(at(&nodes, command)).exits(78);
         let text = ran.stdout + &ran.stderr;
         assert!(text.contains("WRONGPASS") && !text.contains("wr0ng"), "{text}");
     }

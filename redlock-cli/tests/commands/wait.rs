@@ -2,25 +2,15 @@
 
 mod runbook;
 
-use std::process::Command;
-
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use rustix::process::Signal;
 
-use crate::processes::start;
-use crate::support::{Sandbox, finish, fleet, on, redlock, until};
+use crate::support::{Process, Sandbox, at, eventually, finish, fleet, listed, on, quick, unguarded};
 use crate::terminal::Terminal;
-
-/// The command on a fleet whose quarantines last about a second.
-fn quick(fleet: &RedisFleet, arguments: &[&str]) -> Command {
-    let mut command = on(fleet, arguments);
-    command.env("REDLOCK_MAX_EXPIRATION", "1");
-    command
-}
 
 fn quick_fleet(count: usize) -> RedisFleet {
     let fleet = RedisFleet::start(count).unwrap();
-    finish(quick(&fleet, &["init", "--yes"])).exits(0);
+    finish(quick(&fleet.urls(), &["init", "--yes"])).exits(0);
     fleet
 }
 
@@ -30,7 +20,7 @@ fn has_marker(server: &RedisServer) -> bool {
 
 /// The states by `redlock status`, which changes nothing.
 fn states(fleet: &RedisFleet) -> Vec<String> {
-    let status = finish(on(fleet, &["status", "--json"])).json();
+    let status = finish(listed(fleet, &["status", "--json"])).json();
     status["nodes"]
         .as_array()
         .unwrap()
@@ -53,23 +43,23 @@ fn starts_and_ends_a_quarantine_without_clients() {
     fleet.server(1).restart().unwrap();
     assert_eq!(states(&fleet), ["admitted", "new", "admitted"]);
     // The other nodes tell maxExpiration.
-    let ran = finish(on(&fleet, &["wait", "--json"])).exits(0);
-    assert!(ran.json()["waited_ms"].as_u64().unwrap() >= 1_000 && !ran.stderr.contains('\u{1b}'), "{ran}");
+    let ran = finish(listed(&fleet, &["wait", "--json"])).exits(0);
+    assert!(ran.json()["waited_ms"].as_u64().unwrap() >= 4_000 && !ran.stderr.contains('\u{1b}'), "{ran}");
     assert_eq!(states(&fleet), ["admitted"; 3]);
 }
 
 #[test]
 fn new_fleet_is_admitted_after_a_quarantine() {
     let fleet = RedisFleet::start(3).unwrap();
-    let result = finish(quick(&fleet, &["wait", "--json"])).exits(0).json();
-    assert!(result["waited_ms"].as_u64().unwrap() >= 1_000, "{result}");
+    let result = finish(quick(&fleet.urls(), &["wait", "--json"])).exits(0).json();
+    assert!(result["waited_ms"].as_u64().unwrap() >= 4_000, "{result}");
     assert_eq!(states(&fleet), ["admitted"; 3]);
 }
 
 #[test]
 fn guessed_max_expiration_is_reported() {
     let fleet = RedisFleet::start(1).unwrap();
-    finish(on(&fleet, &["wait", "--timeout", "0"])).exits(69).reports("they get the default of 30s");
+    finish(listed(&fleet, &["wait", "--timeout", "0"])).exits(69).reports("they get the default of 30s");
 }
 
 #[test]
@@ -78,11 +68,11 @@ fn timeout_names_the_reason_of_each_node() {
     fleet.server(0).kill();
     fleet.server(1).restart().unwrap();
     fleet.server(2).command(&["ACL", "SETUSER", "locker", "resetpass", ">another"]).unwrap();
-    let ran = finish(on(&fleet, &["wait", "--timeout", "2", "--json"])).exits(69);
+    let ran = finish(on(&fleet, &["wait", "--timeout", "4", "--json"])).exits(69);
     let result = ran.json();
     let states: Vec<_> = result["nodes"].as_array().unwrap().iter().map(|node| &node["state"]).collect();
     assert_eq!(states, ["unreached", "quarantined", "unusable", "ready", "ready"], "{ran}");
-    let ran = ran.reports("2 of 5 nodes can grant after 2.0 s: ").reports("WRONGPASS");
+    let ran = ran.reports("2 of 5 nodes can grant after 4.0 s: ").reports("WRONGPASS");
     let ran = ran.reports(&format!("{} refuses connections", fleet.server(0).address()));
     assert!(ran.stderr.lines().count() < 10, "a countdown is no news: {ran}");
 }
@@ -93,8 +83,8 @@ fn second_restart_begins_the_wait_again() {
     // The node that is down keeps the command waiting.
     fleet.server(0).kill();
     fleet.server(1).restart().unwrap();
-    let waiting = start(quick(&fleet, &["wait"]));
-    until("the restarted node is admitted", || states(&fleet)[1] == "admitted");
+    let waiting = Process::start(quick(&fleet.urls(), &["wait"]));
+    eventually("the restarted node is admitted", || states(&fleet)[1] == "admitted");
     fleet.server(1).restart().unwrap();
     fleet.server(0).restart().unwrap();
     waiting.finish().exits(0);
@@ -104,19 +94,16 @@ fn second_restart_begins_the_wait_again() {
 #[test]
 fn max_expiration_is_read_from_nodes_that_come_later() {
     let fleet = RedisFleet::start_with(3, &RedisServer::options().persistent()).unwrap();
-    finish(quick(&fleet, &["init", "--yes"])).exits(0);
+    finish(quick(&fleet.urls(), &["init", "--yes"])).exits(0);
     fleet.iter().for_each(RedisServer::kill);
     let mut terminal = Terminal::new(80);
-    let mut waiting = on(&fleet, &["wait"])
-        .stdout(terminal.stdio())
-        .stderr(terminal.stdio())
-        .env("TERM", "xterm")
-        .spawn()
-        .unwrap();
+    let mut waiting = Process::spawn(
+        listed(&fleet, &["wait"]).stdout(terminal.stdio()).stderr(terminal.stdio()).env("TERM", "xterm"),
+    );
     terminal.shows("0 of 3 nodes can grant; waited ");
     terminal.shows("refuses connections");
     fleet.iter().for_each(|server| server.restart().unwrap());
-    assert_eq!(waiting.wait().unwrap().code(), Some(0), "{}", terminal.output());
+    assert_eq!(waiting.wait().code(), Some(0), "{}", terminal.output());
     assert_eq!(states(&fleet), ["admitted"; 3]);
     let lines = terminal.finish().lines();
     assert!(
@@ -128,7 +115,7 @@ fn max_expiration_is_read_from_nodes_that_come_later() {
 #[test]
 fn wrong_settings_end_it_at_once() {
     let fleet = fleet(3);
-    let ran = finish(quick(&fleet, &["wait", "--timeout", "1h", "--json"]))
+    let ran = finish(quick(&fleet.urls(), &["wait", "--timeout", "1h", "--json"]))
         .exits(78)
         .reports("maxExpiration = 30s");
     assert!(ran.json()["ok"] == false && ran.json()["nodes"][0]["state"] == "unusable", "{ran}");
@@ -148,8 +135,8 @@ fn eviction_on_a_returning_node_ends_it() {
     finish(on(&fleet, &["init", "--yes"])).exits(0);
     fleet.server(0).kill();
     fleet.server(1).restart().unwrap();
-    let waiting = start(on(&fleet, &["wait", "--timeout", "2m"]));
-    until("the command runs", || has_marker(fleet.server(1)));
+    let waiting = Process::start(on(&fleet, &["wait", "--timeout", "2m"]));
+    eventually("the command runs", || has_marker(fleet.server(1)));
     std::fs::write(settings, "maxmemory 100mb\nmaxmemory-policy allkeys-lru").unwrap();
     fleet.server(0).restart().unwrap();
     waiting.finish().exits(78).reports("maxmemory-policy allkeys-lru");
@@ -158,8 +145,8 @@ fn eviction_on_a_returning_node_ends_it() {
 #[test]
 fn edited_address_never_becomes_ready() {
     let (fleet, stranger) = (quick_fleet(3), RedisServer::start().unwrap());
-    let nodes = [fleet.server(0).url(), fleet.server(1).url(), stranger.url()].join(",");
-    finish(redlock(["wait", "--timeout", "2", "--nodes", &nodes])).exits(69).reports("not a member");
+    let nodes = [fleet.server(0).url(), fleet.server(1).url(), stranger.url()];
+    finish(quick(&nodes, &["wait", "--timeout", "5"])).exits(69).reports("not a member");
     assert!(!has_marker(&stranger));
 }
 
@@ -167,13 +154,12 @@ fn edited_address_never_becomes_ready() {
 fn restart_during_a_change_of_nodes_ends() {
     let (fleet, new) = (quick_fleet(3), RedisServer::start().unwrap());
     let admins = fleet.admin_urls();
-    let mut replace = quick(&fleet, &["nodes", "replace", &admins[2], &new.admin_url(), "--yes"]);
-    finish(replace.env("REDLOCK_NODES", admins.join(","))).exits(75);
+    finish(quick(&admins, &["nodes", "replace", &admins[2], &new.admin_url(), "--yes"])).exits(75);
     fleet.server(1).restart().unwrap();
-    let nodes = fleet.urls()[..2].join(",");
-    let ran = finish(redlock(["wait", "--nodes", &nodes, "--node-set", "1"])).exits(0);
+    let nodes = &fleet.urls()[..2];
+    let ran = finish(quick(nodes, &["wait", "--node-set", "1"])).exits(0);
     ran.reports("a change of the node set is open");
-    finish(redlock(["run", "-w", "20", "--nodes", &nodes, "--node-set", "1", "job", "true"])).exits(0);
+    finish(quick(nodes, &["run", "-w", "20", "--node-set", "1", "job", "true"])).exits(0);
 }
 
 #[test]
@@ -181,8 +167,8 @@ fn signal_kills_it_and_leaves_the_quarantine() {
     let fleet = fleet(3);
     fleet.server(0).restart().unwrap();
 
-    let waiting = start(on(&fleet, &["wait"]));
-    until("the quarantine has begun", || has_marker(fleet.server(0)));
+    let waiting = Process::start(on(&fleet, &["wait"]));
+    eventually("the quarantine has begun", || has_marker(fleet.server(0)));
     waiting.signal(Signal::TERM);
     assert_eq!(waiting.finish().code, None);
     assert_eq!(states(&fleet), ["quarantined", "admitted", "admitted"]);
@@ -190,13 +176,11 @@ fn signal_kills_it_and_leaves_the_quarantine() {
 
 #[test]
 fn missing_guard_is_reported() {
-    let (server, sandbox) = (RedisServer::start().unwrap(), Sandbox::new());
-    let text = format!("[lock.redlock]\nnodes = [{:?}]\nrestartGuard = false", server.url());
-    let file = sandbox.write("etc.toml", &text);
-    let wait = |options: &[&str]| finish(redlock(["wait", "--config", file.to_str().unwrap()]).args(options));
+    let fleet = RedisFleet::start(1).unwrap();
+    let wait = |options: &[&str]| finish(unguarded(&fleet, &["wait"]).args(options));
     wait(&[]).exits(0).reports("without a restart guard");
     wait(&["--trust-aof"]).exits(78).reports("--trust-aof: it needs restartGuard = true");
-    server.kill();
+    fleet.server(0).kill();
     wait(&["--timeout", "0"]).exits(69);
 }
 
@@ -204,16 +188,16 @@ fn missing_guard_is_reported() {
 #[cfg(feature = "memcached")]
 fn memcached_is_admitted_after_a_quarantine() {
     let server = redlock::testing::servers::MemcachedServer::start().unwrap();
-    let nodes = ["--nodes", &server.url(), "--max-ttl", "1"];
-    let result = finish(redlock(["wait", "--json"]).args(nodes)).exits(0).json();
-    assert!(result["waited_ms"].as_u64().unwrap() >= 1_000, "{result}");
-    assert_eq!(finish(redlock(["status", "--json"]).args(nodes)).json()["nodes"][0]["state"], "admitted");
+    let nodes = [server.url()];
+    let result = finish(quick(&nodes, &["wait", "--json"])).exits(0).json();
+    assert!(result["waited_ms"].as_u64().unwrap() >= 4_000, "{result}");
+    assert_eq!(finish(quick(&nodes, &["status", "--json"])).json()["nodes"][0]["state"], "admitted");
 }
 
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 fn assert_waits_for_member(url: &str, address: &str) {
-    until("the other members serve", || {
-        let ran = finish(redlock(["wait", "--json", "--timeout", "0", "--nodes", url])).exits(69);
+    eventually("the other members serve", || {
+        let ran = finish(at(&[url.to_owned()], &["wait", "--json", "--timeout", "0"])).exits(69);
         ran.json()["nodes"][0]["state"] == "degraded"
             && ran.stderr.contains(&format!("its member {address} "))
     });
@@ -227,7 +211,7 @@ fn waits_for_every_etcd_member() {
     member.kill();
     assert_waits_for_member(&ensemble.url(), &member.address());
     member.restart().unwrap();
-    finish(redlock(["wait", "--nodes", &ensemble.url()])).exits(0);
+    finish(at(&[ensemble.url()], &["wait"])).exits(0);
 }
 
 #[test]
@@ -241,5 +225,5 @@ fn waits_for_every_zookeeper_member() {
         &format!("zookeeper://{},{}", ensemble.member(0).address(), dead.address()),
         &dead.address(),
     );
-    finish(redlock(["wait", "--nodes", &ensemble.url()])).exits(0);
+    finish(at(&[ensemble.url()], &["wait"])).exits(0);
 }

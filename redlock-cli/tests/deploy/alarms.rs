@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::manifests::{items, text};
 use crate::page;
 use crate::servers::Nodes;
-use crate::support::{Running, command, deploy, eventually, finish, read};
+use crate::support::{Process, command, deploy, eventually, finish, read};
 
 /// The metric that only the files of the command have.
 const TIMESTAMP: &str = "redlock_file_timestamp_seconds";
@@ -110,7 +110,7 @@ fn every_rule_has_a_test() {
 }
 
 #[test]
-#[ignore = "needs promtool"]
+#[ignore = "second tier: needs promtool"]
 pub(crate) fn rules_pass_their_tests_with_promtool() {
     for arguments in
         [["check", "rules", "prometheus-rules.yaml"], ["test", "rules", "prometheus-rules.test.yaml"]]
@@ -124,7 +124,7 @@ fn real_series() -> Vec<(String, f64)> {
     let nodes = Nodes::start();
     let file = nodes.folder().join("reports.prom");
     let mut elect = nodes.redlock("elect --metrics-file");
-    let _leader = Running::start(elect.arg(&file).args(["reports", "sleep", "100"]));
+    let _leader = Process::start(elect.arg(&file).args(["reports", "sleep", "100"]));
     let mut text = String::new();
     eventually("the leader writes its metrics", || {
         text = fs::read_to_string(&file).unwrap_or_default();
@@ -159,7 +159,7 @@ fn assert_results(expressions: impl Iterator<Item = (String, bool)>) {
 }
 
 #[test]
-#[ignore = "needs promtool"]
+#[ignore = "second tier: needs promtool"]
 fn real_leader_feeds_every_alarm_and_raises_none_with_promtool() {
     let inputs = rules().into_iter().flat_map(|[_, expression, _]| named(&expression));
     let inputs = inputs.map(|(name, labels)| (format!("{name}{{{labels}}}"), true));
@@ -167,7 +167,7 @@ fn real_leader_feeds_every_alarm_and_raises_none_with_promtool() {
 }
 
 #[test]
-#[ignore = "needs promtool"]
+#[ignore = "second tier: needs promtool"]
 pub(crate) fn dashboard_queries_find_data_with_promtool() {
     let dashboard: Value = serde_json::from_str(&read(&deploy("grafana-dashboard.json"))).unwrap();
     let targets = items(&dashboard["panels"]).flat_map(|panel| items(&panel["targets"]));

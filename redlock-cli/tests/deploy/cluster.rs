@@ -91,8 +91,8 @@ impl Cluster {
         }
         let starts: Vec<Command> = pods.iter().map(|pod| self.prepare(pod)).collect();
         thread::scope(|scope| {
-            for mut start in starts {
-                scope.spawn(move || finish(&mut start).exits(0));
+            for start in starts {
+                scope.spawn(move || finish(start).exits(0));
             }
         });
     }
@@ -182,7 +182,7 @@ impl Cluster {
 
     /// Starts a pod. Like one of Kubernetes it gets a new address, and keeps only its persistent volume.
     pub(crate) fn start(&mut self, name: &str) {
-        finish(&mut self.prepare(name)).exits(0);
+        finish(self.prepare(name)).exits(0);
     }
 
     fn prepare(&mut self, name: &str) -> Command {
@@ -256,6 +256,6 @@ impl Cluster {
         let pod = one_off_pod(&words(arguments));
         let (mut run, _) = self.run(text(&container(&pod)["name"]), &pod);
         run.arg("--rm");
-        finish(&mut self.complete(run, &pod))
+        finish(self.complete(run, &pod))
     }
 }

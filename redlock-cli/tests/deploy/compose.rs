@@ -31,12 +31,12 @@ struct CleanUp(String, PathBuf);
 
 impl Drop for CleanUp {
     fn drop(&mut self) {
-        finish(&mut shell(&self.0, &self.1));
+        finish(shell(&self.0, &self.1));
     }
 }
 
 #[test]
-#[ignore = "needs a Docker engine and Docker Compose"]
+#[ignore = "second tier: needs a Docker engine and Docker Compose"]
 fn instructions_work_with_compose_in_containers() {
     let sandbox = Sandbox::new();
     let file = Ports::new().insert(&read(&root().join("docker-compose.yml")));
@@ -49,7 +49,7 @@ fn instructions_work_with_compose_in_containers() {
         if has_plugin { script } else { script.replace("docker compose", "docker-compose") }
     };
     let _down = CleanUp(adapt("docker compose down --volumes"), sandbox.folder().to_owned());
-    finish(&mut shell(&adapt(&instructions(&file).join("\n")), sandbox.folder()))
+    finish(shell(&adapt(&instructions(&file).join("\n")), sandbox.folder()))
         .exits(0)
         .prints("one at a time\n")
         .prints("after the restart\n");
@@ -58,7 +58,7 @@ fn instructions_work_with_compose_in_containers() {
 #[test]
 fn servers_of_the_readme_survive_a_restart() {
     let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::new());
-    let run = |script: &str| finish(&mut shell(&ports.insert(script), folder.path())).exits(0);
+    let run = |script: &str| finish(shell(&ports.insert(script), folder.path())).exits(0);
     let servers = page::block("../README.md", "docker compose up");
     let (with_docker, servers) = servers.split_once("\n# or\n").unwrap();
     let lines = page::block("../README.md", "cargo install --path redlock-cli");

@@ -40,7 +40,7 @@ fn its_compiler_is_the_one_that_the_sources_ask_for() {
 }
 
 #[test]
-#[ignore = "needs a Docker engine"]
+#[ignore = "second tier: needs a Docker engine"]
 pub(crate) fn proposed_command_leads_in_containers() {
     let sandbox = Sandbox::new();
     let (redis, redlock) = (sandbox.redis_image(), sandbox.redlock_image());

@@ -51,7 +51,7 @@ fn replace(cluster: &mut Cluster, pod: &str) {
 }
 
 #[test]
-#[ignore = "needs a Docker engine"]
+#[ignore = "second tier: needs a Docker engine"]
 pub(crate) fn restarts_keep_the_leader_in_containers() {
     let mut cluster = Cluster::set_up(adapt_reports);
     let (nodes, replicas) = (cluster.pods_of("redlock-redis"), cluster.pods_of("reports"));
@@ -74,7 +74,7 @@ pub(crate) fn restarts_keep_the_leader_in_containers() {
     cluster.delete_volume(node);
     cluster.start(node);
     cluster.wait_until_ready(node);
-    in_pod(&cluster, &first, "wait --timeout 2s").exits(69).prints("quarantine");
+    in_pod(&cluster, &first, "wait --timeout 2s").exits(69).reports("quarantine");
     in_pod(&cluster, &first, &format!("run -w {PATIENCE} free -- {JOB}")).exits(0);
 
     assert_eq!(leader(&cluster, &replicas), first);
@@ -122,7 +122,7 @@ fn rotate_password(cluster: &Cluster, nodes: &[String]) {
 }
 
 #[test]
-#[ignore = "needs a Docker engine"]
+#[ignore = "second tier: needs a Docker engine"]
 pub(crate) fn runbook_works_in_containers() {
     let mut cluster = Cluster::set_up(|_| {});
     let (nodes, replicas) = (cluster.pods_of("redlock-redis"), cluster.pods_of("reports"));

@@ -82,7 +82,7 @@ pub(crate) fn user(name: &str) -> (Option<String>, String) {
 pub(crate) fn one_off_pod(arguments: &[String]) -> Value {
     let folder = tempfile::tempdir().unwrap();
     // A child writes the file. It would be busy if another test forked while this process had it open.
-    finish(&mut shell(r#"printf '%s\n' '#!/bin/sh' 'printf "%s\\0" "$@"' >kubectl"#, folder.path())).exits(0);
+    finish(shell(r#"printf '%s\n' '#!/bin/sh' 'printf "%s\\0" "$@"' >kubectl"#, folder.path())).exits(0);
     fs::set_permissions(folder.path().join("kubectl"), fs::Permissions::from_mode(0o755)).unwrap();
     let mut script = shell(r#""$0" "$@""#, folder.path());
     let printed = finish(script.arg(deploy("kubernetes/kubectl-redlock")).args(arguments)).exits(0).stdout;

@@ -37,11 +37,11 @@ impl Nodes {
             |line: &&str| ["nodes", "username", "password"].iter().any(|key| line.starts_with(key));
         let sample: Vec<&str> = sample.lines().filter(|line| !is_login(line)).collect();
         // The limits are wide, so that a busy machine is no finding.
-        let limits = "expiration = '30s'\nnodeTimeout = '5s'\ndriftFactor = 0.1";
+        let limits = "expiration = '30s'\nnodeTimeout = '20s'\nconnectTimeout = '20s'\ndriftFactor = 0.1";
         let nodes = Self { folder: tempfile::tempdir().unwrap(), fleet };
         let text = format!("{}\nnodes = {:?}\n{limits}\n", sample.join("\n"), nodes.fleet.urls());
         fs::write(nodes.configuration(), text).unwrap();
-        finish(&mut nodes.redlock("init --yes")).exits(0);
+        finish(nodes.redlock("init --yes")).exits(0);
         nodes
     }
 
@@ -68,16 +68,16 @@ impl Nodes {
 
 #[test]
 fn doctor_finds_nothing() {
-    finish(&mut Nodes::start().redlock("doctor --fail-on unknown")).exits(0);
+    finish(Nodes::start().redlock("doctor --fail-on unknown")).exits(0);
 }
 
 #[test]
 fn locks_survive_a_crash_of_all_nodes() {
     let nodes = Nodes::start();
-    finish(&mut nodes.redlock("run --at-least 30s held true")).exits(0);
+    finish(nodes.redlock("run --at-least 30s held true")).exits(0);
     nodes.restart_all();
-    finish(&mut nodes.redlock(&format!("run -w {PATIENCE} free true"))).exits(0);
-    finish(&mut nodes.redlock("run -n held true")).exits(1);
+    finish(nodes.redlock(&format!("run -w {PATIENCE} free true"))).exits(0);
+    finish(nodes.redlock("run -n held true")).exits(1);
 }
 
 #[test]

@@ -1,13 +1,14 @@
-//! Common fixtures: files of the repository, commands and their results, and the service `reports`.
+//! Common fixtures: files of the repository, commands, and the service `reports`.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
-use std::{env, fmt, fs, thread};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use std::{env, fs};
 
-use rustix::process::{Pid, Signal, kill_process};
+pub(crate) use redlock_testkit::child::{Finished, Process, finish};
+pub(crate) use redlock_testkit::support::eventually;
 
 pub(crate) const REDLOCK: &str = env!("CARGO_BIN_EXE_redlock");
 /// The line that `reports.c` prints when it starts, up to its token.
@@ -60,15 +61,6 @@ pub(crate) fn stop_timeout(words: &[String]) -> Duration {
     seconds(&words[words.iter().position(|word| word == "--stop-timeout").unwrap() + 1])
 }
 
-#[track_caller]
-pub(crate) fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        thread::sleep(Duration::from_millis(100));
-    }
-}
-
 /// A program without input, and without the user's configuration of redlock.
 pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
@@ -98,80 +90,4 @@ pub(crate) fn compile_service(folder: &Path) -> PathBuf {
 /// The fencing tokens with which the service has started.
 pub(crate) fn tokens(log: &str) -> Vec<u64> {
     log.lines().filter_map(|line| line.strip_prefix(WORKS)).map(|token| token.parse().unwrap()).collect()
-}
-
-/// A command that has ended.
-pub(crate) struct Finished {
-    command: String,
-    pub(crate) code: Option<i32>,
-    pub(crate) stdout: String,
-    pub(crate) stderr: String,
-}
-
-pub(crate) fn finish(command: &mut Command) -> Finished {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into());
-    Finished { command: format!("{command:?}"), code: output.status.code(), stdout, stderr }
-}
-
-impl fmt::Display for Finished {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}\ncode {:?}\nstdout: {}\nstderr: {}", self.command, self.code, self.stdout, self.stderr)
-    }
-}
-
-impl Finished {
-    #[track_caller]
-    pub(crate) fn exits(self, code: i32) -> Self {
-        assert_eq!(self.code, Some(code), "{self}");
-        self
-    }
-
-    /// Fails unless stdout or stderr contains the text.
-    #[track_caller]
-    pub(crate) fn prints(self, text: &str) -> Self {
-        assert!(self.stdout.contains(text) || self.stderr.contains(text), "{text:?} is missing: {self}");
-        self
-    }
-}
-
-/// A process that writes to a log, and is killed when it is dropped.
-pub(crate) struct Running {
-    child: Child,
-    log: tempfile::NamedTempFile,
-}
-
-impl Running {
-    pub(crate) fn start(command: &mut Command) -> Self {
-        let log = tempfile::NamedTempFile::new().unwrap();
-        let output = || log.as_file().try_clone().unwrap();
-        Self { child: command.stdout(output()).stderr(output()).spawn().unwrap(), log }
-    }
-
-    pub(crate) fn log(&self) -> String {
-        read(self.log.path())
-    }
-
-    #[track_caller]
-    pub(crate) fn wait_for(&mut self, text: &str) {
-        eventually(text, || self.child.try_wait().unwrap().is_some() || self.log().contains(text));
-        assert!(self.log().contains(text), "{text:?} is missing: {}", self.log());
-    }
-
-    pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
-    }
-
-    #[track_caller]
-    pub(crate) fn wait(&mut self) -> ExitStatus {
-        eventually("the process ends", || self.child.try_wait().unwrap().is_some());
-        self.child.wait().unwrap()
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }

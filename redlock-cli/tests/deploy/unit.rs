@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::servers::Nodes;
 use crate::support::{
-    PATIENCE, REDLOCK, Running, WORKS, command, compile_service, deploy, eventually, finish, read, seconds,
+    PATIENCE, Process, REDLOCK, WORKS, command, compile_service, deploy, eventually, finish, read, seconds,
     stop_timeout, tokens, words,
 };
 
@@ -67,21 +67,21 @@ pub(crate) fn stubborn_service_is_stopped_in_time() {
 
     let nodes = Nodes::start();
     let service = compile_service(nodes.folder());
-    let mut leader = Running::start(exec_start(&nodes, &service).env("REPORTS_IGNORES_TERM", "1"));
-    leader.wait_for(WORKS);
-    let mut standby = Running::start(&mut exec_start(&nodes, &service));
+    let mut leader = Process::start(exec_start(&nodes, &service).env("REPORTS_IGNORES_TERM", "1"));
+    leader.wait_for_stdout(WORKS);
+    let mut standby = Process::start(exec_start(&nodes, &service));
     nodes.restart_all();
-    finish(&mut nodes.redlock(&format!("run -w {PATIENCE} free true"))).exits(0);
+    finish(nodes.redlock(&format!("run -w {PATIENCE} free true"))).exits(0);
 
     leader.signal(Signal::TERM);
-    leader.wait_for("got SIGTERM");
-    assert!(!standby.log().contains(WORKS));
-    assert_eq!(leader.wait().code(), Some(137), "{}", leader.log());
-    standby.wait_for(WORKS);
-    assert!(tokens(&standby.log()) > tokens(&leader.log()));
+    leader.wait_for_stdout("got SIGTERM");
+    assert!(!standby.stdout().contains(WORKS));
+    assert_eq!(leader.wait().code(), Some(137));
+    standby.wait_for_stdout(WORKS);
+    assert!(tokens(&standby.stdout()) > tokens(&leader.stdout()));
     standby.signal(Signal::TERM);
-    assert_eq!(standby.wait().code(), Some(0), "{}", standby.log());
-    finish(&mut nodes.redlock("observe --once reports")).exits(1);
+    assert_eq!(standby.wait().code(), Some(0));
+    finish(nodes.redlock("observe --once reports")).exits(1);
 }
 
 #[test]
@@ -101,10 +101,10 @@ fn every_exit_code_of_the_service_restarts_the_unit() {
 #[test]
 fn stopped_standby_is_no_failure() {
     let nodes = Nodes::start();
-    finish(&mut nodes.redlock("run --at-least 30s reports true")).exits(0);
-    let mut standby = Running::start(&mut exec_start(&nodes, Path::new("true")));
+    finish(nodes.redlock("run --at-least 30s reports true")).exits(0);
+    let mut standby = Process::start(exec_start(&nodes, Path::new("true")));
     eventually("the standby waits", || {
-        let status = finish(&mut nodes.redlock("status --json reports")).stdout;
+        let status = finish(nodes.redlock("status --json reports")).stdout;
         serde_json::from_str::<Value>(&status).unwrap()["locks"][0]["waiters"] == 1
     });
     standby.signal(Signal::TERM);
@@ -120,7 +120,7 @@ fn systemd_247_knows_every_setting() {
 }
 
 #[test]
-#[ignore = "needs systemd-analyze"]
+#[ignore = "second tier: needs systemd-analyze"]
 fn the_unit_is_valid_and_hardened_with_systemd_analyze() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("reports.service");

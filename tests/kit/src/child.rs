@@ -129,7 +129,7 @@ impl Process {
     pub fn wait_until_idle(&self) {
         eventually("every thread of the process sleeps", || {
             let mut threads = fs::read_dir(format!("/proc/{}/task", self.pid())).unwrap();
-            threads.all(|thread| state(thread.unwrap().file_name().to_string_lossy()) == Some('S'))
+            threads.all(|thread| matches!(state(thread.unwrap().file_name().display()), None | Some('S')))
         });
     }
 

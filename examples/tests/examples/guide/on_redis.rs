@@ -6,15 +6,18 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use futures::executor::block_on;
 use redlock::testing::servers::{PostgresServer, RedisFleet, RedisServer};
 use redlock::{AcquireError, FencingToken, Lock, LockGroups, Locks, RunError};
 use redlock_examples::fencing::{connect_postgres, postgres_row};
+use redlock_testkit::support::eventually;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+
+use crate::client;
 
 async fn fresh_redis() -> Result<(RedisFleet, Locks)> {
-    let servers = redlock::testing::servers::RedisFleet::start(3)?; // Stopped on drop.
-    let locks = Locks::builder().nodes(servers.urls()).init().await?;
+    let servers = RedisFleet::start(3)?;
+    let locks = client(&servers.urls()).init().await?;
     Ok((servers, locks))
 }
 
@@ -23,13 +26,21 @@ async fn is_held(locks: &Locks, name: &str) -> Result<bool> {
 }
 
 #[tokio::test]
+async fn new_servers_grant_after_init() -> Result<()> {
+    let servers = redlock::testing::servers::RedisFleet::start(3)?; // Stopped on drop.
+    let locks = Locks::builder().nodes(servers.urls()).init().await?;
+    assert!(locks.lock("report").wait_at_most(Duration::from_secs(20)).acquire().await?.is_valid());
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_second_client_shares_the_locks() -> Result<()> {
     let (servers, first) = fresh_redis().await?;
     let urls = servers.urls().join(",");
     // For example, "redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3".
     let locks = Locks::builder().nodes(urls.split(',')).build().await?;
-    let _guard = first.lock("report").acquire().await?;
-    assert!(is_held(&locks, "report").await?);
+    let _guard = locks.lock("report").acquire().await?;
+    assert!(is_held(&first, "report").await?);
     Ok(())
 }
 
@@ -58,6 +69,7 @@ async fn a_guard_holds_the_lock_until_it_is_finished() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "second tier: needs real time"]
 async fn work_stops_when_renewals_fail() -> Result<()> {
     let (servers, locks) = fresh_redis().await?;
     let guard = locks.lock("import").ttl(Duration::from_secs(4)).acquire().await?;
@@ -207,7 +219,7 @@ async fn a_leader_works_until_the_shutdown() -> Result<()> {
 fn blocking_code_needs_no_runtime() -> Result<()> {
     let server = RedisServer::start()?;
     let urls = server.url();
-    let other = Locks::builder().nodes([&urls]).init_blocking()?;
+    let other = client(&[server.url()]).init_blocking()?;
     let files = ["a", "b"];
     let copy = |file| {
         ensure!(other.lock("backup").try_acquire()?.is_none(), "{file} is copied without the lock");
@@ -234,9 +246,7 @@ async fn a_service_starts_during_an_outage() -> Result<()> {
     assert!(!can_lock);
     servers.iter().try_for_each(RedisServer::resume)?;
     locks.lock("report").acquire().await?.finish().await;
-    while !locks.readiness().await.is_ready() {
-        sleep(Duration::from_millis(20)).await;
-    }
+    eventually("the client is ready", || block_on(locks.readiness()).is_ready());
     Ok(())
 }
 

@@ -25,7 +25,7 @@ async fn a_test_can_cause_a_loss_and_an_outage() -> Result<()> {
     let node = FaultyNode::new(store.clone(), env.clone());
     let locks = Locks::builder().node(node.clone()).env(env).build().await?;
 
-    let guard = locks.lock("report").ttl(Duration::from_secs(3)).acquire().await?;
+    let guard = locks.lock("report").ttl(Duration::from_secs(6)).acquire().await?;
     store.evict(guard.name()); // The next renewal notices.
     assert_eq!(guard.lost().await, Some(LostReason::Missing));
 

@@ -8,14 +8,26 @@ use super::*;
 /// Any subcommand, with the configuration of a client and a user who may list keys.
 fn ask(fleet: &RedisFleet, nodes: &[usize], number: u64, words: &[&str]) -> Finished {
     let urls: Vec<String> = nodes.iter().map(|&node| fleet.server(node).admin_url()).collect();
-    let mut command = redlock(words);
-    command.env("REDLOCK_NODES", urls.join(",")).env("REDLOCK_NODE_SET", number.to_string());
-    finish(command.env("REDLOCK_MAX_EXPIRATION", "3"))
+    finish(quick(&urls, words).args(["--node-set", &number.to_string()]))
 }
 
 /// Refuses the logins of clients, or accepts them again. The server keeps its memory.
 fn set_reachable(server: &RedisServer, is_reachable: bool) {
     server.command(&["ACL", "SETUSER", "locker", if is_reachable { "on" } else { "off" }]).unwrap();
+}
+
+/// Runs a command. The other servers reply only after it has connected to the first one.
+fn with_first_node_ahead(fleet: &RedisFleet, command: &mut Command) -> Finished {
+    let stats = || fleet.server(0).command(&["INFO", "commandstats"]).unwrap();
+    fleet.server(0).command(&["CONFIG", "RESETSTAT"]).unwrap();
+    fleet.iter().skip(1).for_each(|server| server.pause().unwrap());
+    let process = Process::start(command);
+    eventually("the scripts are loaded", || stats().text().unwrap().contains("cmdstat_script"));
+    // The command has sent its probe when it is idle, and the server replies to that before this request.
+    process.wait_until_idle();
+    stats();
+    fleet.iter().skip(1).for_each(|server| server.resume().unwrap());
+    process.finish()
 }
 
 #[test]
@@ -29,7 +41,7 @@ fn second_fleet_is_reported_and_flushed() {
     let current = client(&fleet, 0..3, 2).build_blocking().unwrap();
     let ask = |words: &[&str]| ask(&fleet, &[0, 1, 2], 2, words);
     let is_healthy = || ask(&["status"]).stdout.contains("3 of 3 nodes can grant");
-    until("every node is admitted", is_healthy);
+    eventually("every node is admitted", is_healthy);
     drop(current);
     fleet.server(0).restart().unwrap();
     let forgotten = client(&fleet, [0], 0).build_blocking().unwrap();
@@ -43,17 +55,15 @@ fn second_fleet_is_reported_and_flushed() {
     ask(&["status", "b"]).exits(0).prints("b: free");
     // These commands start with a quorum, so they miss a node that connects late.
     for query in [&["list"][..], &["observe", "--once", "a"], &["revoke", "a"]] {
-        until("the query names the second fleet", || {
-            let ran = ask(query);
-            matches!(ran.code, Some(69 | 78)) && ran.to_string().contains(advice)
-        });
+        let ran = with_first_node_ahead(&fleet, quick(&fleet.admin_urls(), query).args(["--node-set", "2"]));
+        assert!(matches!(ran.code, Some(69 | 78)) && ran.to_string().contains(advice), "{ran}");
     }
     assert!(held.is_valid());
 
     let current = client(&fleet, 0..3, 2).build_blocking().unwrap();
     drop((held, forgotten));
     fleet.server(0).command(&["FLUSHALL"]).unwrap();
-    until("the node is back in its fleet", is_healthy);
+    eventually("the node is back in its fleet", is_healthy);
     ask(&["doctor", "--fail-on", "error"]).exits(0);
     drop(current.lock("a").wait_at_most(LIMIT).acquire().unwrap());
 }
@@ -103,21 +113,20 @@ fn copy(from: &Path, to: &Path) {
 fn copied_marker_is_reported_and_deleted() {
     let fleet = RedisFleet::start_with(3, &RedisServer::options().persistent()).unwrap();
     // `trust_aof` reads the settings of the servers.
-    let builder = Locks::builder().nodes(fleet.admin_urls()).node_timeout(MAX).trust_aof(true);
+    let builder = crate::support::client(&fleet.admin_urls()).trust_aof(true);
     let _running = builder.init_blocking().unwrap();
     let ask = |words: &[&str]| finish(crate::support::on(&fleet, words));
     let (original, clone) = (fleet.server(0), fleet.server(2));
-    until("the copy passes for the original", || {
-        clone.kill();
-        // Redis 6.2 has one file, and later versions have a directory.
-        let logs = ["appendonly.aof", "appendonlydir"].map(|name| (original.directory().join(name), name));
-        for (log, name) in logs.into_iter().filter(|(log, _)| log.exists()) {
-            copy(&log, &clone.directory().join(name));
-        }
-        clone.restart().unwrap();
-        until("a client has seen the restart", || !ask(&["status"]).stdout.contains("restarted"));
-        ask(&["status"]).stdout.contains("cannot grant")
-    });
+    // A client signs the log of each server when it connects.
+    finish(crate::support::at(&fleet.admin_urls(), &["wait", "--trust-aof"])).exits(0);
+    clone.kill();
+    // Redis 6.2 has one file, and later versions have a directory.
+    let logs = ["appendonly.aof", "appendonlydir"].map(|name| (original.directory().join(name), name));
+    for (log, name) in logs.into_iter().filter(|(log, _)| log.exists()) {
+        copy(&log, &clone.directory().join(name));
+    }
+    clone.restart().unwrap();
+    eventually("the copy passes for the original", || ask(&["status"]).stdout.contains("cannot grant"));
     let advice = "delete the key #redlock:marker on the copy";
     ask(&["doctor"]).exits(1).prints(advice);
     ask(&["status"]).exits(0).prints(advice);
@@ -125,6 +134,6 @@ fn copied_marker_is_reported_and_deleted() {
     assert!(why.contains(advice), "{why}");
 
     clone.command(&["DEL", "#redlock:marker"]).unwrap();
-    until("the copy is in quarantine", || ask(&["status"]).stdout.contains("quarantined for"));
+    eventually("the copy is in quarantine", || ask(&["status"]).stdout.contains("quarantined for"));
     assert!(!ask(&["doctor"]).stdout.contains(advice));
 }

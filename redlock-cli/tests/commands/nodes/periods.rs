@@ -18,7 +18,7 @@ fn runs(builder: LocksBuilder, prefix: &str, name: &str) -> bool {
 
 /// A client that may use any prefix.
 fn admin(url: String, number: u64) -> LocksBuilder {
-    Locks::builder().nodes([url]).ttl(MAX).max_ttl(MAX).node_timeout(MAX).node_set(number)
+    crate::support::client(&[url]).ttl(SHORT_TTL).max_ttl(SHORT_TTL).node_set(number)
 }
 
 fn allow_scan(server: &RedisServer) {
@@ -105,7 +105,7 @@ fn last_copy_is_saved_before_its_node_may_be_stopped() {
     fleet.iter().for_each(allow_scan);
     assert!(runs(client(&fleet, 0..3, 0), "redlock", "job"));
     let key = "#redlock:aux:period:{redlock:job}";
-    until("all nodes have the record", || (0..3).all(|node| records(fleet.server(node)) == [key]));
+    eventually("all nodes have the record", || (0..3).all(|node| records(fleet.server(node)) == [key]));
     (0..2).for_each(|node| drop(fleet.server(node).command(&["DEL", key]).unwrap()));
     let replace = ["replace", &fleet.server(2).address(), &fleet.server(3).url(), "--yes"];
     run(&fleet, &[0, 1, 2], 0, &replace).exits(75);
@@ -133,18 +133,16 @@ fn memcached_receives_other_prefixes_and_cannot_list() {
     let add = ["add", &memcached.url(), "--yes"];
     run(&fleet, &[0], 0, &add).exits(75);
     run(&fleet, &[0], 0, &add).exits(0).prints("the record of 1 job");
-    let change = |nodes: &str, number: &str, words: &[&str]| {
-        let mut command = redlock(["nodes"]);
-        command.args(words).args(["--yes", "--max-ttl", "3s", "--node-set", number]);
-        finish(command.env("REDLOCK_NODES", nodes))
+    let change = |nodes: &[String], number: &str, words: &[&str]| {
+        finish(quick(nodes, &["nodes"]).args(words).args(["--yes", "--node-set", number]))
     };
-    let both = format!("{},{}", fleet.server(0).url(), memcached.url());
+    let both = [fleet.server(0).url(), memcached.url()];
     for code in [75, 0] {
         change(&both, "1", &["remove", &fleet.server(0).address()]).exits(code);
     }
     assert!(!runs(admin(memcached.url(), 2), "billing", "a job"));
     let other = MemcachedServer::start().unwrap();
-    change(&memcached.url(), "2", &["add", &other.url()])
+    change(&[memcached.url()], "2", &["add", &other.url()])
         .exits(75)
         .prints(&memcached.address())
         .prints("cannot list its period records");

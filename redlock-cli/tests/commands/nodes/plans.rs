@@ -8,14 +8,13 @@ fn second_name(server: &RedisServer) -> String {
 }
 
 /// Kills a run while it waits for the quarantine of an added node. Its plan is stored, and no old node is open.
-fn interrupt(mut command: Command, old: &RedisServer, number: u64) {
-    let mut child = command.stdout(Stdio::null()).spawn().unwrap();
-    until("the plan is stored", || {
+fn interrupt(command: Command, old: &RedisServer, number: u64) {
+    let mut child = Process::start(command);
+    eventually("the plan is stored", || {
         let roster = old.command(&["GET", "#redlock:aux:roster"]).unwrap();
         roster.text().is_some_and(|text| text.contains(&format!("plan {number} ")))
     });
-    child.kill().unwrap();
-    child.wait().unwrap();
+    child.kill();
 }
 
 #[test]

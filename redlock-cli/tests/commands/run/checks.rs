@@ -6,7 +6,7 @@ use rustix::process::Signal;
 
 use super::probes::{candidate, leading, liveness};
 use crate::processes::{children, is_alive, until_gone};
-use crate::support::{Sandbox, finish, until};
+use crate::support::{Sandbox, eventually, finish};
 
 const SERVE: &str = "echo $$; read go";
 /// A service that says when it gets SIGTERM, and goes on.
@@ -29,14 +29,14 @@ fn a_leader_that_fails_its_check_makes_way() {
     let mut first = candidate(&sandbox, "first", &options, script);
     let service = first.number();
     let mut next = candidate(&sandbox, "next", &[], SERVE);
-    until("checks pass", || lines(&sandbox, "checks").len() > 3);
+    eventually("checks pass", || lines(&sandbox, "checks").len() > 3);
     assert_eq!(lines(&sandbox, "checks")[0], "a");
-    until("it leads", || leading(&sandbox, "first").code == Some(0));
+    eventually("it leads", || leading(&sandbox, "first").code == Some(0));
 
     sandbox.write("broken", "");
     assert_eq!(first.line(), "term");
     let why = "the check has failed 3 times in a row: exit code 7";
-    until("health says why", || liveness(&sandbox, "first").stderr.contains(why));
+    eventually("health says why", || liveness(&sandbox, "first").stderr.contains(why));
     leading(&sandbox, "first").exits(1);
     assert!(!sandbox.is_free("a"), "it leads until its command has ended");
     first.close_stdin();
@@ -79,10 +79,10 @@ fn checks_leave_no_processes_behind() {
     let sandbox = Sandbox::new();
     let mut leader = candidate(&sandbox, "health", &every_moment("sleep 1000 & echo $! >> pids", &[]), SERVE);
     leader.number();
-    until("checks pass", || lines(&sandbox, "pids").len() > 5);
+    eventually("checks pass", || lines(&sandbox, "pids").len() > 5);
     let earlier = &lines(&sandbox, "pids")[..5];
     assert!(!earlier.iter().any(|pid| fs::exists(format!("/proc/{pid}")).unwrap()), "not even a zombie");
-    until("only the command is left", || children(children(leader.pid())[0]).len() == 1);
+    eventually("only the command is left", || children(children(leader.pid())[0]).len() == 1);
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_running_check_ends_with_the_command() {
         let sandbox = Sandbox::new();
         let options = every_moment("echo $$ > pid; exec sleep 1000", &["--check-timeout", "1000"]);
         let mut leader = candidate(&sandbox, "health", &options, "read go; exit 3");
-        until("the check runs", || !lines(&sandbox, "pid").is_empty());
+        eventually("the check runs", || !lines(&sandbox, "pid").is_empty());
         match signal {
             Some(signal) => leader.signal(signal),
             None => leader.close_stdin(),
@@ -108,8 +108,8 @@ fn failures_count_after_the_start_period() {
     let check = "echo >> checks; test -e up && rm up";
     let options = every_moment(check, &["--check-start-period", "1000", "--check-failures", "1"]);
     let leader = candidate(&sandbox, "health", &options, SERVE);
-    until("early checks fail", || lines(&sandbox, "checks").len() > 3);
-    until("it leads", || leading(&sandbox, "health").code == Some(0));
+    eventually("early checks fail", || lines(&sandbox, "checks").len() > 3);
+    eventually("it leads", || leading(&sandbox, "health").code == Some(0));
     sandbox.write("up", "");
     leader.finish().exits(75).reports("the check has failed: exit code 1");
 }
@@ -122,7 +122,7 @@ fn with_restart_a_stalled_leader_stands_again() {
     let first = leader.number();
     sandbox.write("broken", "");
     assert!(leader.number() != first && !is_alive(first));
-    until("it is healthy again", || leading(&sandbox, "health").code == Some(0));
+    eventually("it is healthy again", || leading(&sandbox, "health").code == Some(0));
 }
 
 #[test]

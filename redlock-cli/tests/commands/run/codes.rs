@@ -1,11 +1,9 @@
 //! Exit codes, the environment of the command, and the lock around it.
 
 use std::fs::{self, File};
-use std::io::Write as _;
-use std::process::Stdio;
 
-use crate::processes::{hold, start};
-use crate::support::{Sandbox, finish, redlock};
+use crate::processes::hold;
+use crate::support::{Process, Sandbox, finish, redlock};
 
 #[test]
 fn the_exit_code_is_that_of_the_command() {
@@ -48,7 +46,7 @@ fn a_lock_that_was_not_acquired_is_1_or_another_code_without_a_message() {
 fn the_lock_is_waited_for_and_is_free_when_the_command_has_ended() {
     let sandbox = Sandbox::new();
     let mut holder = hold(&sandbox);
-    let waiter = start(sandbox.run(&["-w", "1000", "a", "echo", "next"]));
+    let waiter = Process::start(sandbox.run(&["-w", "1000", "a", "echo", "next"]));
     assert!(!sandbox.is_free("a"));
     holder.close_stdin();
     holder.finish().exits(0);
@@ -65,7 +63,8 @@ fn the_command_is_told_the_name_and_a_token_that_rises() {
         ran.stdout.trim_end().strip_prefix("a b/").unwrap().parse::<u64>().unwrap()
     });
     assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
-    let file = sandbox.write("etc.toml", "[lock.file]\ndirectory = 'other'\nfencing = false\n");
+    let file =
+        sandbox.write("etc.toml", "[lock.file]\ndirectory = 'other'\nexpiration = '30s'\nfencing = false\n");
     let mut without_token = redlock(["run", "--config", file.to_str().unwrap(), "a", "-c", print]);
     let ran = finish(without_token.env("REDLOCK_FENCING_TOKEN", "1"));
     assert_eq!(ran.stdout, "a/\n", "the token of an outer lock is removed: {ran}");
@@ -74,8 +73,8 @@ fn the_command_is_told_the_name_and_a_token_that_rises() {
 #[test]
 fn stdin_output_and_arguments_are_the_command_s() {
     let sandbox = Sandbox::new();
-    let mut cat = start(sandbox.run(&["a", "cat"]).stdin(Stdio::piped()));
-    cat.stdin().write_all(b"through\n").unwrap();
+    let mut cat = Process::start(sandbox.run(&["a", "cat"]));
+    cat.say("through");
     assert_eq!(cat.line(), "through");
     cat.close_stdin();
     cat.finish().exits(0);
@@ -86,7 +85,8 @@ fn stdin_output_and_arguments_are_the_command_s() {
         ran.reports("redlock: a is held, fencing token").reports("err\n").reports("redlock: released\n");
     assert_eq!(ran.stdout, "out\n");
     // The configuration may come from stdin as well.
-    let text = format!("[lock.file]\ndirectory = '{}'\n", sandbox.path("locks").display());
+    let text =
+        format!("[lock.file]\ndirectory = '{}'\nexpiration = '30s'\n", sandbox.path("locks").display());
     let file = File::open(sandbox.write("etc.toml", &text)).unwrap();
     finish(redlock(["run", "--config", "/dev/stdin", "a", "true"]).stdin(file)).exits(0);
 }
@@ -123,7 +123,7 @@ fn a_command_for_the_shell_is_run_by_that_of_the_user() {
 #[test]
 fn a_command_that_wants_the_lock_it_runs_under_is_told_so() {
     let sandbox = Sandbox::new();
-    let inner = format!("{} run -w 0.5 --nodes {} a true", env!("CARGO_BIN_EXE_redlock"), sandbox.nodes());
+    let inner = format!("{} run -w 0.5 a true", env!("CARGO_BIN_EXE_redlock"));
     finish(sandbox.run(&["a", "-c", &inner])).exits(1).reports("waits for itself: it runs under a already");
 }
 
@@ -132,7 +132,8 @@ fn many_at_once_lose_no_update() {
     let sandbox = Sandbox::new();
     sandbox.write("counter", "0\n");
     let add = "n=$(cat counter); echo $((n + 1)) > counter";
-    let all: Vec<_> = (0..20).map(|_| start(sandbox.run(&["--ttl", "30", "a", "-c", add]))).collect();
+    let all: Vec<_> =
+        (0..20).map(|_| Process::start(sandbox.run(&["--ttl", "30", "a", "-c", add]))).collect();
     for one in all {
         one.finish().exits(0);
     }

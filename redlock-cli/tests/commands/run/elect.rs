@@ -1,13 +1,12 @@
 //! `redlock elect` and `redlock observe`.
 
 use std::iter;
-use std::process::Stdio;
 
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::processes::{is_alive, start};
-use crate::support::{Sandbox, finish, fleet, on, redlock, until};
+use crate::processes::{is_alive, until_gone};
+use crate::support::{Process, Sandbox, configured, eventually, finish, fleet, on, redlock};
 
 /// A command that prints the name and the epoch, and ends with 3 when stdin is closed.
 const LEAD: &[&str] = &["a", "sh", "-c", "echo $REDLOCK_NAME $REDLOCK_FENCING_TOKEN; read go; exit 3"];
@@ -19,10 +18,10 @@ fn epoch(line: &str) -> u64 {
 #[test]
 fn one_leads_at_a_time_and_the_next_one_follows_when_the_command_has_ended() {
     let sandbox = Sandbox::new();
-    let mut first = start(sandbox.redlock("elect", LEAD).stdin(Stdio::piped()));
+    let mut first = Process::start(sandbox.redlock("elect", LEAD));
     let first_epoch = epoch(&first.line());
     let lead = "echo $REDLOCK_NAME $REDLOCK_FENCING_TOKEN; exec sleep 1000";
-    let mut second = start(sandbox.redlock("elect", &["a", "sh", "-c", lead]));
+    let mut second = Process::start(sandbox.redlock("elect", &["a", "sh", "-c", lead]));
     assert!(!sandbox.is_free("a"), "the leadership is the lock of that name");
     let status =
         finish(sandbox.redlock("status", &["a"])).prints(&format!("(sh, leader with epoch {first_epoch})"));
@@ -39,7 +38,7 @@ fn one_leads_at_a_time_and_the_next_one_follows_when_the_command_has_ended() {
 fn with_restart_it_stands_again_until_it_is_told_to_end() {
     let sandbox = Sandbox::new();
     let script = "echo run; test -e again && exec sleep 1000; touch again";
-    let mut elect = start(sandbox.redlock("elect", &["--restart", "a", "sh", "-c", script]));
+    let mut elect = Process::start(sandbox.redlock("elect", &["--restart", "a", "sh", "-c", script]));
     assert_eq!([elect.line(), elect.line()], ["run", "run"]);
     elect.signal(Signal::INT);
     elect.finish().exits(130);
@@ -50,13 +49,15 @@ fn with_restart_it_stands_again_until_it_is_told_to_end() {
 fn when_the_leadership_is_lost_the_command_ends_and_it_stands_again() {
     let fleet = fleet(3);
     let script = "trap '' TERM; echo $$; while :; do sleep 1000; done";
-    let mut elect = start(on(&fleet, &["elect", "--ttl", "5", "a", "bash", "-c", script]));
+    let mut elect = Process::start(on(&fleet, &["elect", "a", "bash", "-c", script]));
     let first = elect.number();
     for server in &fleet {
-        server.command(&["SET", "redlock:a", "somebody else", "PX", "3000"]).unwrap();
+        server.command(&["SET", "redlock:a", "somebody else", "PX", "60000"]).unwrap();
     }
+    until_gone(&[first]);
+    fleet.iter().for_each(|server| drop(server.command(&["DEL", "redlock:a"]).unwrap()));
     let second = elect.number();
-    assert!(second != first && !is_alive(first) && is_alive(second));
+    assert!(second != first && is_alive(second));
 }
 
 #[test]
@@ -67,11 +68,11 @@ fn a_probe_tells_healthy_candidates_from_those_that_hang() {
     let with_health = |file: &str, command: &[&str]| {
         sandbox.redlock("elect", &[&["--health-file", file][..], command].concat())
     };
-    let mut leader = start(with_health("leader", LEAD).stdin(Stdio::piped()));
+    let mut leader = Process::start(with_health("leader", LEAD));
     leader.line();
-    let standby = start(with_health("standby", &["a", "true"]));
-    until("the leader is healthy", || probe("leader").stdout == "leading\n");
-    until("the standby is healthy", || probe("standby").stdout == "standby\n");
+    let standby = Process::start(with_health("standby", &["a", "true"]));
+    eventually("the leader is healthy", || probe("leader").stdout == "leading\n");
+    eventually("the standby is healthy", || probe("standby").stdout == "standby\n");
     standby.signal(Signal::TERM);
     standby.finish().exits(143);
     sandbox.write("old", "1 leading\n");
@@ -82,13 +83,13 @@ fn a_probe_tells_healthy_candidates_from_those_that_hang() {
 #[test]
 fn every_change_of_the_leader_is_observed() {
     let sandbox = Sandbox::new();
-    let mut observer = start(sandbox.redlock("observe", &["a"]));
-    let mut json_observer = start(sandbox.redlock("observe", &["--json", "a"]));
+    let mut observer = Process::start(sandbox.redlock("observe", &["a"]));
+    let mut json_observer = Process::start(sandbox.redlock("observe", &["--json", "a"]));
     let mut object = || serde_json::from_str::<Value>(&json_observer.line()).unwrap();
     assert_eq!(observer.line(), "no leader");
     assert_eq!(object()["event"], "no_leader");
-    let mut leader = sandbox.redlock("elect", &[&["--value", "http://here"], LEAD].concat());
-    let mut leader = start(leader.stdin(Stdio::piped()));
+    let leader = sandbox.redlock("elect", &[&["--value", "http://here"], LEAD].concat());
+    let mut leader = Process::start(leader);
     let epoch = epoch(&leader.line());
     // The leader may be seen before it has proclaimed its value.
     let line = iter::repeat_with(|| observer.line()).take(2).find(|line| line.ends_with(": http://here"));
@@ -107,8 +108,8 @@ fn observe_once_prints_the_leader_and_tells_by_its_exit_code_whether_there_is_on
     let sandbox = Sandbox::new();
     let once = || finish(sandbox.redlock("observe", &["--once", "--json", "a"]));
     assert_eq!(once().exits(1).json()["event"], "no_leader");
-    let mut leader = sandbox.redlock("elect", &[&["--value", "http://here"], LEAD].concat());
-    let mut leader = start(leader.stdin(Stdio::piped()));
+    let leader = sandbox.redlock("elect", &[&["--value", "http://here"], LEAD].concat());
+    let mut leader = Process::start(leader);
     let epoch = epoch(&leader.line());
     assert_eq!(once().exits(0).json()["value"], "http://here");
     finish(sandbox.redlock("list", &[]))
@@ -120,11 +121,11 @@ fn observe_once_prints_the_leader_and_tells_by_its_exit_code_whether_there_is_on
 #[test]
 fn an_observer_ends_when_its_reader_has_gone() {
     let sandbox = Sandbox::new();
-    let mut observer = sandbox.redlock("observe", &["a"]).stdout(Stdio::piped()).spawn().unwrap();
-    let mut first_line = [0; "no leader\n".len()];
-    std::io::Read::read_exact(&mut observer.stdout.take().unwrap(), &mut first_line).unwrap();
-    until("it has ended", || observer.try_wait().unwrap().is_some());
-    assert!(observer.wait().unwrap().success());
+    let (mut reader, writer) = std::io::pipe().unwrap();
+    let mut observer = Process::spawn(sandbox.redlock("observe", &["a"]).stdout(writer));
+    std::io::Read::read_exact(&mut reader, &mut [0; "no leader\n".len()]).unwrap();
+    drop(reader);
+    assert!(observer.wait().success());
 }
 
 #[test]
@@ -137,10 +138,10 @@ fn a_takeover_delay_makes_the_nodes_keep_the_leadership_beyond_its_ttl() {
         )
     };
     finish(elect("21")).exits(78).reports("add up to 31s");
-    let config = format!("[lock.redlock]\nnodes = [{:?}]\ntakeoverDelay = '22s'\n", sandbox.nodes());
-    let config = sandbox.write("etc.toml", &config);
-    finish(redlock(["elect", "a", "true"]).env("REDLOCK_CONFIG", config)).exits(78).reports("add up to 32s");
-    let mut leader = start(elect("20").stdin(Stdio::piped()));
+    finish(configured(&[sandbox.nodes()], "takeoverDelay = '22s'", &["elect", "a", "true"]))
+        .exits(78)
+        .reports("add up to 32s");
+    let mut leader = Process::start(elect("20"));
     leader.line();
     let status = finish(sandbox.redlock("status", &["--json", "a"])).json();
     assert!(status["locks"][0]["remaining_ms"].as_u64().unwrap() > 15_000, "{status:#}");
@@ -149,11 +150,10 @@ fn a_takeover_delay_makes_the_nodes_keep_the_leadership_beyond_its_ttl() {
 #[test]
 fn a_candidate_ends_with_an_error_when_the_nodes_get_other_settings() {
     let fleet = fleet(3);
-    let mut leader =
-        start(on(&fleet, &[&["elect", "--log", "text", "--ttl", "5"], LEAD].concat()).stdin(Stdio::piped()));
+    let mut leader = Process::start(on(&fleet, &[&["elect", "--log", "text"], LEAD].concat()));
     leader.line();
     finish(on(&fleet, &["init", "--yes", "--max-ttl", "60"])).exits(0);
-    until("it has ended", || !is_alive(leader.pid()));
+    eventually("it has ended", || !is_alive(leader.pid()));
     let ended = leader.finish().exits(78).reports("WARN redlock::command: the lock ");
     ended.reports("ERROR redlock::command: this candidate cannot win: ").reports("maxExpiration");
 }

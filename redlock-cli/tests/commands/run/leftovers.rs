@@ -1,12 +1,11 @@
 //! Processes that a command leaves running.
 
-use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use rustix::process::Signal;
 
-use crate::processes::{is_alive, send, start};
-use crate::support::{Sandbox, finish};
+use crate::processes::{is_alive, send};
+use crate::support::{Process, Sandbox, finish};
 
 #[test]
 fn leftovers_are_named_and_ended_before_the_lock_is_free() {
@@ -16,11 +15,10 @@ fn leftovers_are_named_and_ended_before_the_lock_is_free() {
     let polite = "trap 'echo told; exit' TERM; echo ready; while :; do sleep 0.1; done";
     let script =
         format!("setsid bash -c '{daemon}' < /dev/null > /dev/null 2>&1; cat daemon; ({polite}) & read go");
-    let mut command =
-        start(sandbox.run(&["--grace", "0.5", "a", "bash", "-c", &script]).stdin(Stdio::piped()));
+    let mut command = Process::start(sandbox.run(&["--grace", "3", "a", "bash", "-c", &script]));
     let daemon = command.number();
     assert_eq!(command.line(), "ready");
-    command.stdin().write_all(b"go\n").unwrap();
+    command.say("go");
     command.finish().exits(0).prints("told\n").reports("left running: bash (pid ").reports("--close");
     assert!(!is_alive(daemon));
     assert!(sandbox.is_free("a"));
@@ -40,7 +38,8 @@ fn leftovers_have_the_grace_period_to_end_by_themselves() {
 #[test]
 fn with_close_a_service_goes_on_and_the_lock_is_free() {
     let sandbox = Sandbox::new();
-    let mut command = start(sandbox.run(&["-o", "a", "-c", "nohup sleep 1000 >/dev/null 2>&1 & echo $!"]));
+    let mut command =
+        Process::start(sandbox.run(&["-o", "a", "-c", "nohup sleep 1000 >/dev/null 2>&1 & echo $!"]));
     let service = command.number();
     assert_eq!(command.finish().exits(0).stderr, "");
     assert!(sandbox.is_free("a"));

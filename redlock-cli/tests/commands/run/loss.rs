@@ -2,14 +2,14 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use rustix::process::Signal;
 
 use super::signals::assert_none_runs;
-use crate::processes::{is_alive, send, start};
-use crate::support::{Sandbox, fleet, on, redlock, until};
+use crate::processes::{is_alive, send};
+use crate::support::{Process, Sandbox, at, config, eventually, fleet, on};
 
 /// Gives the lock `a` to another owner.
 fn steal(fleet: &RedisFleet) {
@@ -22,7 +22,7 @@ fn steal(fleet: &RedisFleet) {
 fn when_renewal_fails_the_command_is_told_to_end_and_the_exit_code_is_75_whatever_its_own_is() {
     let fleet = fleet(3);
     let script = "trap 'echo told; exit 0' TERM; echo ready; while :; do sleep 0.2; done";
-    let mut command = start(on(&fleet, &["run", "--ttl", "5", "a", "bash", "-c", script]));
+    let mut command = Process::start(on(&fleet, &["run", "a", "bash", "-c", script]));
     assert_eq!(command.line(), "ready");
     fleet.iter().for_each(RedisServer::kill);
     assert_eq!(command.line(), "told");
@@ -32,7 +32,7 @@ fn when_renewal_fails_the_command_is_told_to_end_and_the_exit_code_is_75_whateve
 #[test]
 fn a_loss_names_the_refused_password() {
     let fleet = fleet(1);
-    let mut command = start(on(&fleet, &["run", "--ttl", "5", "a", "-c", "echo ready; exec sleep 100"]));
+    let mut command = Process::start(on(&fleet, &["run", "a", "-c", "echo ready; exec sleep 100"]));
     assert_eq!(command.line(), "ready");
     fleet.server(0).command(&["ACL", "SETUSER", "locker", "resetpass", ">another"]).unwrap();
     fleet.server(0).command(&["CLIENT", "KILL", "USER", "locker"]).unwrap();
@@ -50,15 +50,14 @@ fn a_rotated_password_file_causes_no_loss() {
         server.command(&["CLIENT", "KILL", "USER", "locker"]).unwrap();
         file
     };
-    let mut run =
-        redlock(["run", "--nodes", &format!("redis://locker@{}", server.address()), "--password-file"]);
+    let mut run = at(&[format!("redis://locker@{}", server.address())], &["run", "--password-file"]);
     run.arg(rotate("first")).args(["a", "sh", "-c", "echo ready; until [ -e $0 ]; do sleep 0.1; done"]);
     run.arg(sandbox.path("done"));
-    let mut command = start(run);
+    let mut command = Process::start(run);
     assert_eq!(command.line(), "ready");
     rotate("second");
     let mut previous = i64::MAX;
-    until("the lock is renewed", || {
+    eventually("the lock is renewed", || {
         let ttl = server.command(&["PTTL", "redlock:a"]).unwrap().integer().unwrap();
         ttl > std::mem::replace(&mut previous, ttl)
     });
@@ -67,18 +66,19 @@ fn a_rotated_password_file_causes_no_loss() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_command_that_ignores_sigterm_is_dead_before_somebody_else_has_the_lock() {
     let fleet = fleet(3);
     let deaf = "trap \"\" TERM; echo $$; while :; do sleep 1000; done";
     let script = format!("setsid bash -c '{deaf}' & exec bash -c '{deaf}'");
-    let mut command = start(on(&fleet, &["run", "--ttl", "10", "--grace", "1", "a", "bash", "-c", &script]));
+    let mut command =
+        Process::start(on(&fleet, &["run", "--ttl", "10", "--grace", "1", "a", "bash", "-c", &script]));
     let pids = [command.number(), command.number()];
     // The nodes refuse this client from now on, but not the administrator.
     for server in &fleet {
         server.command(&["ACL", "SETUSER", "locker", "-@all"]).unwrap();
     }
-    let nodes = fleet.admin_urls().join(",");
-    assert_none_runs(&pids, redlock(["run", "--nodes", &nodes]));
+    assert_none_runs(&pids, at(&fleet.admin_urls(), &["run"]));
     command.finish().exits(75);
 }
 
@@ -86,7 +86,7 @@ fn a_command_that_ignores_sigterm_is_dead_before_somebody_else_has_the_lock() {
 fn when_somebody_else_has_the_lock_the_command_is_killed() {
     let fleet = fleet(3);
     let script = "trap '' TERM; echo $$; while :; do sleep 1000; done";
-    let mut command = start(on(&fleet, &["run", "--ttl", "5", "a", "bash", "-c", script]));
+    let mut command = Process::start(on(&fleet, &["run", "a", "bash", "-c", script]));
     let pid = command.number();
     steal(&fleet);
     command.finish().exits(75).reports("somebody else holds it");
@@ -97,8 +97,7 @@ fn when_somebody_else_has_the_lock_the_command_is_killed() {
 fn a_command_that_ends_well_after_the_loss_is_75() {
     let fleet = fleet(3);
     let script = "echo ready; read go; exit 0";
-    let mut holder =
-        start(on(&fleet, &["run", "--ttl", "30", "a", "sh", "-c", script]).stdin(Stdio::piped()));
+    let mut holder = Process::start(on(&fleet, &["run", "--ttl", "30", "a", "sh", "-c", script]));
     assert_eq!(holder.line(), "ready");
     // The next renewal is far away, so the release finds the loss.
     steal(&fleet);
@@ -106,26 +105,38 @@ fn a_command_that_ends_well_after_the_loss_is_75() {
     holder.finish().exits(75).reports("a was not held any more");
 }
 
-/// A command of another user, as `sudo` starts it.
 #[test]
-fn a_command_that_may_not_be_killed_is_named_as_root() {
+fn unkillable_command_is_named_after_a_takeover_as_root() {
+    assert_unkillable_is_named(steal);
+}
+
+/// The front kills a keeper that is late by a fortieth of the TTL.
+#[test]
+#[ignore = "second tier: needs real time"]
+fn unkillable_command_is_named_after_an_outage_as_root() {
+    assert_unkillable_is_named(|fleet| fleet.iter().for_each(RedisServer::kill));
+}
+
+/// Runs a command of another user, as `sudo` starts it.
+fn assert_unkillable_is_named(lose_lock: fn(&RedisFleet)) {
     let (fleet, sandbox) = (fleet(3), Sandbox::new());
     let setuid = sandbox.path("sudo");
     fs::copy("/usr/bin/setpriv", &setuid).unwrap();
     fs::set_permissions(&setuid, Permissions::from_mode(0o4755)).unwrap();
     fs::set_permissions(sandbox.path(""), Permissions::from_mode(0o755)).unwrap();
     let script = "echo $$; exec sleep 1000 >/dev/null 2>&1";
+    let file = sandbox.write("etc.toml", &config(&fleet.urls(), ""));
+    fs::set_permissions(&file, Permissions::from_mode(0o644)).unwrap();
     let mut ordinary_user = Command::new("setpriv");
     ordinary_user
         .args(["--reuid", "65534", "--regid", "65534", "--clear-groups", env!("CARGO_BIN_EXE_redlock")])
         .args(["run", "--once-per", "1h", "--retry-failed"])
-        // The front kills a keeper that is late by a fortieth of the TTL.
-        .args(["--ttl", "10", "a", "./sudo", "--reuid", "0", "sh", "-c", script])
+        .args(["a", "./sudo", "--reuid", "0", "sh", "-c", script])
         .current_dir(sandbox.path(""))
-        .env("REDLOCK_NODES", fleet.urls().join(","));
-    let mut command = start(ordinary_user);
+        .env("REDLOCK_CONFIG", file);
+    let mut command = Process::start(ordinary_user);
     let pid = command.number();
-    fleet.iter().for_each(RedisServer::kill);
+    lose_lock(&fleet);
     let ran = command.finish();
     assert!(is_alive(pid));
     send(pid, Signal::KILL);

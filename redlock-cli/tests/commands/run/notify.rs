@@ -3,14 +3,14 @@
 use std::io::IoSliceMut;
 use std::mem::MaybeUninit;
 use std::os::unix::net::UnixDatagram;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg, sockopt};
 use rustix::process::Signal;
 
-use crate::processes::{Running, children, hold, send, start};
-use crate::support::{Sandbox, finish};
+use crate::processes::{children, hold, send};
+use crate::support::{Process, Sandbox, finish};
 
 /// A service that sends its argument as a notification, and then waits for the end of its stdin.
 const NOTIFYING: &str = "
@@ -37,12 +37,11 @@ impl Manager {
     fn unit(&self, subcommand: &str, message: &str) -> Command {
         let mut command = self.sandbox.redlock(subcommand, &["a", "python3", "-SIc", NOTIFYING, message]);
         command.env("NOTIFY_SOCKET", self.sandbox.path("notify")).env_remove("SYSTEMD_EXEC_PID");
-        command.stdin(Stdio::piped());
         command
     }
 
     /// The next message, which must come from the main process.
-    fn next(&self, main: &Running) -> String {
+    fn next(&self, main: &Process) -> String {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmCredentials(1))];
         let mut ancillary = RecvAncillaryBuffer::new(&mut space);
         let mut bytes = [0; 256];
@@ -59,7 +58,7 @@ fn standby_is_ready_and_the_service_is_relayed() {
     for subcommand in ["run", "elect"] {
         let manager = Manager::new();
         let mut holder = hold(&manager.sandbox);
-        let unit = start(manager.unit(subcommand, "MAINPID=1\nREADY=1\nSTOPPING=1\nSTATUS=Serving"));
+        let unit = Process::start(manager.unit(subcommand, "MAINPID=1\nREADY=1\nSTOPPING=1\nSTATUS=Serving"));
         assert_eq!(manager.next(&unit), "READY=1\nSTATUS=Standby");
         holder.close_stdin();
         let mut messages = [manager.next(&unit), manager.next(&unit)];
@@ -72,7 +71,7 @@ fn standby_is_ready_and_the_service_is_relayed() {
 fn standby_pings_the_watchdog() {
     let manager = Manager::new();
     let _holder = hold(&manager.sandbox);
-    let unit = start(manager.unit("elect", "").env("WATCHDOG_USEC", "300000"));
+    let unit = Process::start(manager.unit("elect", "").env("WATCHDOG_USEC", "300000"));
     let pings = std::iter::repeat_with(|| manager.next(&unit)).take(4);
     assert!(pings.filter(|message| message == "WATCHDOG=1").count() >= 3);
 }
@@ -89,8 +88,8 @@ fn wrong_socket_stops_no_command() {
 fn default_kill_mode_is_explained() {
     let sandbox = Sandbox::new();
     let mut unit = sandbox.redlock("elect", &["a", "sh", "-c", "echo ready; exec sleep 1000"]);
-    let mut unit = start(unit.env("INVOCATION_ID", "1").env_remove("SYSTEMD_EXEC_PID"));
+    let mut unit = Process::start(unit.env("INVOCATION_ID", "1").env_remove("SYSTEMD_EXEC_PID"));
     assert_eq!(unit.line(), "ready");
     send(children(unit.pid())[0], Signal::TERM);
-    assert!(unit.error_line().contains("set KillMode=mixed"));
+    unit.wait_for_stderr("set KillMode=mixed");
 }

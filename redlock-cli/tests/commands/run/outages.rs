@@ -1,13 +1,8 @@
 //! Nodes that are down or refuse when the command starts.
 
-use std::io::{BufRead as _, BufReader};
-use std::process::Stdio;
-use std::time::Duration;
-
-use redlock::Locks;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 
-use crate::support::{Finished, Sandbox, finish, fleet, on, redlock};
+use crate::support::{Finished, Process, finish, fleet, on, unguarded};
 
 fn run(fleet: &RedisFleet, options: &[&str]) -> Finished {
     finish(on(fleet, &[&["run"], options, &["a", "echo", "done"]].concat()))
@@ -16,24 +11,13 @@ fn run(fleet: &RedisFleet, options: &[&str]) -> Finished {
 #[test]
 fn a_wait_with_a_limit_begins_without_a_quorum_and_says_what_it_waits_for() {
     let fleet = RedisFleet::start(3).unwrap();
-    // Restarted servers are in quarantine for this time.
-    let ttl = Duration::from_secs(3);
-    drop(Locks::builder().nodes(fleet.urls()).ttl(ttl).max_ttl(ttl).init_blocking().unwrap());
     fleet.iter().take(2).for_each(RedisServer::kill);
-    let sandbox = Sandbox::new();
-    let limits = "expiration = '3s'\nmaxExpiration = '3s'";
-    let file = sandbox.write("etc.toml", &format!("[lock.redlock]\nnodes = {:?}\n{limits}\n", fleet.urls()));
-    let mut waiting =
-        redlock(["run", "--config", file.to_str().unwrap(), "-v", "-w", "1000", "a", "echo", "done"]);
-    let mut waiting = waiting.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut messages = BufReader::new(waiting.stderr.take().unwrap()).lines();
+    let waiting = Process::start(unguarded(&fleet, &["run", "-v", "-w", "1000", "a", "echo", "done"]));
     let dead = [0, 1].map(|index| fleet.server(index).address()).join(" and ");
     let expected = format!("redlock: waits: 2 of 3 nodes are needed, 1 answers: {dead} refuse connections");
-    assert_eq!(messages.next().unwrap().unwrap(), expected);
+    waiting.wait_for_stderr(&expected);
     fleet.iter().take(2).for_each(|server| server.restart().unwrap());
-    assert!(messages.any(|line| line.unwrap() == "redlock: released"));
-    let output = waiting.wait_with_output().unwrap();
-    assert_eq!((output.status.code(), &*output.stdout), (Some(0), &b"done\n"[..]));
+    assert_eq!(waiting.finish().exits(0).reports("redlock: released").stdout, "done\n");
 }
 
 #[test]

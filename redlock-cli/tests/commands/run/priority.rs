@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 use std::fs;
 
+use redlock::blocking;
 use redlock::testing::servers::RedisFleet;
-use redlock::{Locks, blocking};
 use rustix::process::Signal;
 
-use crate::processes::{Running, start};
-use crate::support::{Sandbox, finish, fleet, on, until};
+use crate::support::{
+    Process, Sandbox, client, configured, eventually, finish, fleet, fleet_with_slow_clocks, unguarded,
+};
 
 /// Candidates for one name. Each leader adds its label to a file.
 struct Replicas {
@@ -19,25 +20,25 @@ struct Replicas {
 
 impl Replicas {
     fn new() -> Self {
-        let fleet = fleet(3);
-        let locks = Locks::builder().nodes(fleet.urls()).build_blocking().unwrap();
+        let fleet = fleet_with_slow_clocks(3);
+        let locks = client(&fleet.urls()).restart_guard(false).build_blocking().unwrap();
         let sandbox = Sandbox::new();
         sandbox.write("leaders", "");
         Self { fleet, locks, sandbox }
     }
 
     /// Returns when the candidate leads, or waits as the last of `waiters`.
-    fn start(&self, label: &str, priority: &str, work: &str, waiters: usize) -> Running {
+    fn start(&self, label: &str, priority: &str, work: &str, waiters: usize) -> Process {
         let script = format!("echo {label} >>leaders; {work}");
-        let mut elect = on(&self.fleet, &["elect", "--priority", priority, "a", "sh", "-c", &script]);
-        let running = start(elect.current_dir(self.sandbox.path("")));
+        let mut elect = unguarded(&self.fleet, &["elect", "--priority", priority, "a", "sh", "-c", &script]);
+        let running = Process::start(elect.current_dir(self.sandbox.path("")));
         self.settle(waiters);
         running
     }
 
     /// Waits until a leader has begun its work, and so many candidates wait.
     fn settle(&self, waiters: usize) {
-        until("the candidates are in place", || {
+        eventually("the candidates are in place", || {
             let view = self.locks.look("a").unwrap();
             view.holder().is_some() && view.waiters() == Some(waiters) && !self.leaders().is_empty()
         });
@@ -50,7 +51,7 @@ impl Replicas {
 
 const SERVE: &str = "exec sleep 1000";
 
-fn stop(replica: Running) {
+fn stop(replica: Process) {
     replica.signal(Signal::TERM);
     assert_eq!(replica.finish().exits(143).stderr, "");
 }
@@ -64,7 +65,7 @@ fn rollout_changes_the_leader_once() {
         running.push_back(replicas.start(&format!("new-{index}"), "2015000", SERVE, 5));
         assert_eq!(replicas.leaders().len(), 1 + index.min(1), "a leader is never deposed");
         stop(running.pop_front().unwrap());
-        until("the next one leads", || replicas.leaders().len() > 1);
+        eventually("the next one leads", || replicas.leaders().len() > 1);
         replicas.settle(4);
     }
     assert_eq!(replicas.leaders(), ["old-0", "new-0"]);
@@ -94,10 +95,7 @@ fn priority_without_a_queue_warns_once() {
     assert_eq!(elect(&["--priority", "0"]).stderr, "");
 
     let with_setting = |setting: &str| {
-        let file =
-            sandbox.write("etc.toml", &format!("[lock.redlock]\nnodes = {:?}\n{setting}", fleet.urls()));
-        let file = file.to_str().unwrap();
-        finish(crate::support::redlock(["elect", "--config", file, "--priority", "1", "a", "true"])).exits(0)
+        finish(configured(&fleet.urls(), setting, &["elect", "--priority", "1", "a", "true"])).exits(0)
     };
     with_setting("waitQueue = false").reports("remove waitQueue = false");
     with_setting("acquireMaxRetries = 3").reports("remove acquireMaxRetries");

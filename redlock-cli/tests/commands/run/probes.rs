@@ -1,16 +1,14 @@
 //! The health file of `redlock elect`, as `redlock leading` and `redlock elect --probe` read it.
 
-use std::process::Stdio;
-
 use rustix::process::Signal;
 
-use crate::processes::{Running, children, send, start, until_gone};
-use crate::support::{Finished, Sandbox, finish, redlock, until};
+use crate::processes::{children, send, until_gone};
+use crate::support::{Finished, Process, Sandbox, eventually, finish, redlock};
 
 /// Starts a candidate with this health file.
-pub(super) fn candidate(sandbox: &Sandbox, file: &str, options: &[&str], script: &str) -> Running {
+pub(super) fn candidate(sandbox: &Sandbox, file: &str, options: &[&str], script: &str) -> Process {
     let arguments = [&["--health-file", file], options, &["a", "sh", "-c", script]].concat();
-    start(sandbox.redlock("elect", &arguments).stdin(Stdio::piped()))
+    Process::start(sandbox.redlock("elect", &arguments))
 }
 
 pub(super) fn leading(sandbox: &Sandbox, file: &str) -> Finished {
@@ -21,10 +19,10 @@ pub(super) fn liveness(sandbox: &Sandbox, file: &str) -> Finished {
     finish(redlock(["elect", "--probe"]).arg(sandbox.path(file)))
 }
 
-fn leader(sandbox: &Sandbox, options: &[&str], script: &str) -> Running {
+fn leader(sandbox: &Sandbox, options: &[&str], script: &str) -> Process {
     let mut leader = candidate(sandbox, "leader", options, script);
     assert_eq!(leader.line(), "up");
-    until("it leads", || leading(sandbox, "leader").code == Some(0));
+    eventually("it leads", || leading(sandbox, "leader").code == Some(0));
     leader
 }
 
@@ -36,12 +34,12 @@ fn only_the_leader_is_leading() {
     leading(&sandbox, "leader").exits(1).reports("No such file");
     let mut first = leader(&sandbox, &[], SERVE);
     let mut second = candidate(&sandbox, "standby", &[], SERVE);
-    until("the standby is healthy", || liveness(&sandbox, "standby").code == Some(0));
+    eventually("the standby is healthy", || liveness(&sandbox, "standby").code == Some(0));
     leading(&sandbox, "standby").exits(1).reports("standby");
     first.close_stdin();
     assert_eq!(second.line(), "up");
     leading(&sandbox, "leader").exits(1);
-    until("the next one leads", || leading(&sandbox, "standby").stdout == "leading\n");
+    eventually("the next one leads", || leading(&sandbox, "standby").stdout == "leading\n");
     first.finish();
     liveness(&sandbox, "leader").exits(1).reports("has ended");
 }
@@ -52,7 +50,7 @@ fn a_stopping_leader_is_healthy_but_not_leading() {
     let mut leader =
         leader(&sandbox, &[], "trap 'read go; exit' TERM; echo up; while :; do sleep 0.05; done");
     leader.signal(Signal::TERM);
-    until("it is stopping", || liveness(&sandbox, "leader").stdout == "stopping\n");
+    eventually("it is stopping", || liveness(&sandbox, "leader").stdout == "stopping\n");
     leading(&sandbox, "leader").exits(1).reports("stopping");
     assert!(!sandbox.is_free("a"));
     leader.close_stdin();
@@ -75,7 +73,7 @@ fn both_probes_fail_after_a_crash() {
 #[test]
 fn a_frozen_leader_is_not_leading_when_the_next_one_starts() {
     let sandbox = Sandbox::new();
-    let frozen = leader(&sandbox, &["--ttl", "3"], SERVE);
+    let frozen = leader(&sandbox, &["--ttl", "8"], SERVE);
     let processes = [frozen.pid(), children(frozen.pid())[0]];
     for pid in processes {
         send(pid, Signal::STOP);

@@ -1,17 +1,14 @@
 //! `redlock run --shared`, and the other subcommands on its lock.
 
-use std::process::Stdio;
-
 use redlock::testing::servers::RedisFleet;
 
-use crate::processes::{Running, start};
-use crate::support::{finish, fleet, on, until};
+use crate::support::{Process, eventually, finish, fleet, fleet_with_slow_clocks, on, unguarded};
 
 /// Two readers of `catalog`, which run until their input is closed.
-fn readers(fleet: &RedisFleet, ttl: &str) -> [Running; 2] {
+fn readers(fleet: &RedisFleet, ttl: &str) -> [Process; 2] {
     let command = ["run", "-s", "--ttl", ttl, "catalog", "sh", "-c", "echo reading; cat"];
     [(); 2].map(|()| {
-        let mut reader = start(on(fleet, &command).stdin(Stdio::piped()));
+        let mut reader = Process::start(on(fleet, &command));
         assert_eq!(reader.line(), "reading");
         reader
     })
@@ -22,8 +19,8 @@ fn a_writer_waits_for_readers_and_holds_back_new_ones() {
     let fleet = fleet(1);
     let readers = readers(&fleet, "30");
     finish(on(&fleet, &["run", "-nv", "catalog", "true"])).exits(1).reports("is shared by 2 readers");
-    let writer = start(on(&fleet, &["run", "catalog", "echo", "written"]));
-    until("a new reader yields", || {
+    let writer = Process::start(on(&fleet, &["run", "catalog", "echo", "written"]));
+    eventually("a new reader yields", || {
         let late = finish(on(&fleet, &["run", "-snv", "catalog", "true"]));
         late.code == Some(1) && late.stderr.contains("a writer is waiting")
     });
@@ -53,7 +50,7 @@ fn status_and_list_show_each_reader() {
 #[test]
 fn revoke_ends_all_readers() {
     let fleet = fleet(3);
-    let readers = readers(&fleet, "6");
+    let readers = readers(&fleet, "8");
     finish(on(&fleet, &["revoke", "catalog"])).exits(0).reports("shared by 2 readers");
     for reader in readers {
         reader.finish().exits(75).reports("revoked");
@@ -68,12 +65,14 @@ fn an_upgrade_is_reported_as_a_wait_for_itself() {
 
 #[test]
 fn a_nested_reader_behind_a_writer_is_reported_as_a_wait_for_itself() {
-    let fleet = fleet(1);
+    let fleet = fleet_with_slow_clocks(1);
     let nested = format!("echo reading; cat; {} run -s -w 2 a true", env!("CARGO_BIN_EXE_redlock"));
-    let mut reader = start(on(&fleet, &["run", "-s", "a", "sh", "-c", &nested]).stdin(Stdio::piped()));
+    let mut reader = Process::start(unguarded(&fleet, &["run", "-s", "a", "sh", "-c", &nested]));
     assert_eq!(reader.line(), "reading");
-    let writer = start(on(&fleet, &["run", "a", "true"]));
-    until("the writer waits", || finish(on(&fleet, &["status", "a"])).stdout.contains("1 client is waiting"));
+    let writer = Process::start(unguarded(&fleet, &["run", "a", "true"]));
+    eventually("the writer waits", || {
+        finish(unguarded(&fleet, &["status", "a"])).stdout.contains("1 client is waiting")
+    });
     reader.close_stdin();
     reader.finish().exits(1).reports("for itself");
     writer.finish().exits(0);

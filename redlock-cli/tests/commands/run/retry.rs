@@ -1,12 +1,11 @@
 //! `redlock run --retry-failed`. The tests of periods try it on every store.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use redlock::testing::servers::RedisFleet;
 use rustix::process::Signal;
 
-use crate::processes::start;
-use crate::support::{Sandbox, finish, fleet, on, until};
+use crate::support::{Process, Sandbox, eventually, finish, fleet, on};
 
 const RETRY: &[&str] = &["--once-per", "1h", "--retry-failed", "-w", "30"];
 
@@ -26,7 +25,7 @@ fn each_failure_gives_the_period_back() {
     finish(job(&["--max-time", "200ms", "a", "sh", "-c", "trap 'exit 0' TERM; sleep 1000 & wait"]))
         .exits(124);
     for (signal, code) in [(Signal::TERM, Some(143)), (Signal::KILL, None)] {
-        let mut running = start(job(&["a", "sh", "-c", "echo started; exec sleep 1000"]));
+        let mut running = Process::start(job(&["a", "sh", "-c", "echo started; exec sleep 1000"]));
         assert_eq!(running.line(), "started");
         running.signal(signal);
         assert_eq!(running.finish().code, code);
@@ -38,11 +37,10 @@ fn each_failure_gives_the_period_back() {
 #[test]
 fn waiting_caller_runs_the_failed_job() {
     let fleet = fleet(3);
-    let mut first =
-        start(job(&fleet, &["a", "sh", "-c", "echo started; read go; exit 7"]).stdin(Stdio::piped()));
+    let mut first = Process::start(job(&fleet, &["a", "sh", "-c", "echo started; read go; exit 7"]));
     first.line();
-    let second = start(job(&fleet, &["a", "echo", "retried"]));
-    until("the second one waits", || {
+    let second = Process::start(job(&fleet, &["a", "echo", "retried"]));
+    eventually("the second one waits", || {
         finish(on(&fleet, &["status", "--json", "a"])).json()["locks"][0]["waiters"] == 1
     });
     first.close_stdin();
@@ -53,8 +51,8 @@ fn waiting_caller_runs_the_failed_job() {
 #[test]
 fn lost_lock_is_a_failure() {
     let fleet = fleet(1);
-    let script = "trap 'exit 0' TERM; echo started; sleep 1000 & wait";
-    let mut first = start(job(&fleet, &["--ttl", "3", "a", "sh", "-c", script]));
+    let script = "trap 'exit 0' TERM; echo started; while :; do sleep 0.05; done";
+    let mut first = Process::start(job(&fleet, &["--ttl", "8", "a", "sh", "-c", script]));
     first.line();
     finish(on(&fleet, &["revoke", "a"])).exits(0);
     first.finish().exits(75);
@@ -64,8 +62,7 @@ fn lost_lock_is_a_failure() {
 #[test]
 fn outage_leaves_the_result_unknown() {
     let fleet = fleet(3);
-    let mut first =
-        start(job(&fleet, &["a", "sh", "-c", "echo started; read go; exit 7"]).stdin(Stdio::piped()));
+    let mut first = Process::start(job(&fleet, &["a", "sh", "-c", "echo started; read go; exit 7"]));
     first.line();
     fleet.iter().take(2).for_each(|server| server.kill());
     first.close_stdin();
@@ -86,7 +83,12 @@ fn retry_needs_a_period() {
 fn clean_exit_after_a_signal_uses_the_period() {
     let sandbox = Sandbox::new();
     let job = |words: &[&str]| sandbox.run(&[RETRY, words].concat());
-    let mut running = start(job(&["a", "sh", "-c", "trap 'exit 0' TERM; echo started; sleep 1000 & wait"]));
+    let mut running = Process::start(job(&[
+        "a",
+        "sh",
+        "-c",
+        "trap 'exit 0' TERM; echo started; while :; do sleep 0.05; done",
+    ]));
     assert_eq!(running.line(), "started");
     running.signal(Signal::TERM);
     running.finish().exits(0);

@@ -1,25 +1,23 @@
 //! Locks for several commands at a time, and for one command in a while.
 
 use std::collections::BTreeSet;
-use std::process::Stdio;
 
 use redlock::testing::servers::ZooKeeperEnsemble;
 
-use crate::processes::start;
-use crate::support::{Sandbox, finish, fleet, on, redlock};
+use crate::support::{Process, Sandbox, at, finish, fleet, on, redlock};
 
 #[test]
 fn so_many_run_at_a_time_as_there_are_slots_each_with_its_own() {
     let sandbox = Sandbox::new();
     let script = "echo $REDLOCK_NAME $REDLOCK_SLOT; read go";
     let import = ["--slots", "3", "import", "sh", "-c", script];
-    let mut running: Vec<_> = (0..3).map(|_| start(sandbox.run(&import).stdin(Stdio::piped()))).collect();
+    let mut running: Vec<_> = (0..3).map(|_| Process::start(sandbox.run(&import))).collect();
     let lines: BTreeSet<String> = running.iter_mut().map(|one| one.line()).collect();
     assert_eq!(lines, ["import 0", "import 1", "import 2"].map(str::to_owned).into());
     finish(sandbox.run(&["-n", "-v", "--slots", "3", "import", "true"]))
         .exits(1)
         .reports("all 3 slots of import are taken");
-    let next = start(sandbox.run(&["-w", "1000", "--slots", "3", "import", "echo", "next"]));
+    let next = Process::start(sandbox.run(&["-w", "1000", "--slots", "3", "import", "echo", "next"]));
     running[0].close_stdin();
     next.finish().exits(0).prints("next\n");
     // The variable of an outer command does not reach one without slots.
@@ -31,8 +29,8 @@ fn so_many_run_at_a_time_as_there_are_slots_each_with_its_own() {
 #[test]
 fn a_job_that_three_hosts_start_within_some_seconds_runs_once() {
     let fleet = fleet(3);
-    let job = ["run", "--at-least", "20", "nightly", "sh", "-c", "sleep 0.05; echo ran"];
-    let hosts = [(); 3].map(|()| start(on(&fleet, &job)));
+    let job = ["run", "--at-least", "30", "nightly", "sh", "-c", "sleep 0.05; echo ran"];
+    let hosts = [(); 3].map(|()| Process::start(on(&fleet, &job)));
     let ends = hosts.map(|host| host.finish());
     assert_eq!(ends.iter().filter(|end| end.stdout == "ran\n" && end.code == Some(0)).count(), 1, "{ends:?}");
     assert_eq!(ends.iter().filter(|end| end.stdout.is_empty() && end.code == Some(1)).count(), 2, "{ends:?}");
@@ -45,10 +43,10 @@ fn a_job_that_three_hosts_start_within_some_seconds_runs_once() {
 #[test]
 fn local_jobs_may_be_kept_apart_for_longer_and_zookeeper_cannot_do_it() {
     let name = format!("test-{}", std::process::id());
-    finish(redlock(["run", "--local", "--at-least", "2m", &name, "true"])).exits(0);
-    finish(redlock(["run", "--local", "--at-least", "2m", &name, "true"])).exits(1);
+    finish(redlock(["run", "--local", "--at-least", "2m", "-w", "60", &name, "true"])).exits(0);
+    finish(redlock(["run", "--local", "--at-least", "2m", "-w", "3", &name, "true"])).exits(1);
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    finish(redlock(["run", "--nodes", &ensemble.url(), "--at-least", "1", "a", "true"]))
+    finish(at(&[ensemble.url()], &["run", "--at-least", "1", "a", "true"]))
         .exits(78)
         .reports("a lock cannot outlast its holder on ");
 }

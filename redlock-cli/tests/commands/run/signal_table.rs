@@ -1,13 +1,13 @@
 //! The table of signals in the manual, cell by cell.
 
 use std::os::unix::process::CommandExt as _;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::LazyLock;
 
 use rustix::process::Signal;
 
-use crate::processes::{Running, children, hold, is_suspended, send, start};
-use crate::support::{Sandbox, finish, until, wrapped};
+use crate::processes::{children, hold, is_suspended, send};
+use crate::support::{Process, Sandbox, eventually, finish, wrapped};
 
 /// A service that prints each signal, and exits with 7 when its stdin is closed.
 const SERVICE: &str = "
@@ -41,7 +41,7 @@ struct Case<'a> {
 
 /// A running redlock, with the id of the process that gets the signals.
 struct Started {
-    running: Running,
+    running: Process,
     front: i32,
 }
 
@@ -61,9 +61,9 @@ impl Case<'_> {
         if self.setting == Setting::Pid1 {
             command = wrapped(&[PID_NAMESPACE, &["--mount-proc"]].concat(), &command);
         }
-        let running = start(command.stdin(Stdio::piped()).process_group(0));
+        let running = Process::start(command.process_group(0));
         let child = |pid| {
-            until("a child has started", || !children(pid).is_empty());
+            eventually("a child has started", || !children(pid).is_empty());
             children(pid)[0]
         };
         let front = if self.setting == Setting::Pid1 { child(running.pid()) } else { running.pid() };
@@ -102,7 +102,7 @@ impl Case<'_> {
     fn suspend_and_resume(&self, front: i32) {
         send(front, Signal::TSTP);
         if self.setting != Setting::Pid1 {
-            until("it is suspended", || is_suspended(front));
+            eventually("it is suspended", || is_suspended(front));
             send(front, Signal::CONT);
         }
     }
@@ -136,8 +136,10 @@ impl Case<'_> {
         assert_eq!(leader.running.line(), "TERM");
         if self.setting == Setting::BehindShell {
             let keeper = children(leader.front)[0];
-            until("the shell has ended", || children(keeper).into_iter().all(|pid| children(pid).is_empty()));
-            until("the shell was waited for", || children(keeper).len() == 1);
+            eventually("the shell has ended", || {
+                children(keeper).into_iter().all(|pid| children(pid).is_empty())
+            });
+            eventually("the shell was waited for", || children(keeper).len() == 1);
         }
         self.check(&sandbox, leader, cell);
     }
@@ -168,7 +170,8 @@ impl Case<'_> {
     }
 }
 
-fn check_table(setting: Setting) {
+/// Checks at most this many pairs of a signal and a subcommand in each row.
+fn check_table(setting: Setting, per_row: usize) {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/commands.md")).unwrap();
     let (_, table) = page.split_once("| signal | sent to | standby | leader | stopping leader |\n").unwrap();
     let rows: Vec<&str> = table.lines().skip(1).take_while(|line| line.starts_with('|')).collect();
@@ -179,8 +182,8 @@ fn check_table(setting: Setting) {
         let cells: Vec<&str> = row.trim_matches(['|', ' ']).split(" | ").collect();
         let [signals, subcommands, standby, leader, stopping] = cells[..] else { panic!("{row}") };
         let code = |cell| str::split(cell, '`').skip(1).step_by(2);
-        for (word, subcommand) in code(signals).flat_map(|word| code(subcommands).map(move |sub| (word, sub)))
-        {
+        let pairs = code(signals).flat_map(|word| code(subcommands).map(move |sub| (word, sub)));
+        for (word, subcommand) in pairs.take(per_row) {
             // The named signals have another meaning by default.
             let (name, options) = match word {
                 "--stop-signal" => ("WINCH", vec![word, "sigwinch"]),
@@ -203,17 +206,29 @@ const PID_NAMESPACE: &[&str] = &["unshare", "--user", "--map-root-user", "--pid"
 
 #[test]
 fn holds_for_a_plain_command() {
-    check_table(Setting::Direct);
+    check_table(Setting::Direct, usize::MAX);
 }
 
 #[test]
 fn holds_behind_a_shell() {
-    check_table(Setting::BehindShell);
+    check_table(Setting::BehindShell, 1);
 }
 
 #[test]
 fn holds_as_pid_1_in_pid_namespace() {
-    check_table(Setting::Pid1);
+    check_table(Setting::Pid1, 1);
+}
+
+#[test]
+#[ignore = "second tier: starts hundreds of processes"]
+fn holds_for_every_signal_behind_a_shell() {
+    check_table(Setting::BehindShell, usize::MAX);
+}
+
+#[test]
+#[ignore = "second tier: starts hundreds of processes"]
+fn holds_for_every_signal_as_pid_1_in_pid_namespace() {
+    check_table(Setting::Pid1, usize::MAX);
 }
 
 #[test]
@@ -221,7 +236,7 @@ fn outer_proc_works_in_pid_namespace() {
     let sandbox = Sandbox::new();
     let script =
         "setsid sh -c 'trap \"echo told; exit\" TERM; echo ready; while :; do sleep 0.05; done'; exit";
-    let mut command = start(wrapped(PID_NAMESPACE, &sandbox.run(&["a", "sh", "-c", script])));
+    let mut command = Process::start(wrapped(PID_NAMESPACE, &sandbox.run(&["a", "sh", "-c", script])));
     assert_eq!(command.line(), "ready");
     send(children(command.pid())[0], Signal::TERM);
     command.finish().exits(143).prints("told");

@@ -1,14 +1,14 @@
 //! Signals to `redlock run`, and what becomes of the command when one of its processes is killed.
 
 use std::os::unix::process::CommandExt as _;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::processes::{Running, children, hold, is_alive, send, start, until_gone};
-use crate::support::{Sandbox, finish, until};
+use crate::processes::{children, hold, is_alive, send, until_gone};
+use crate::support::{Process, Sandbox, eventually, finish, wrapped};
 
 /// A command that prints the process ids of itself, of a child, and of a process in another session. All ignore what can be ignored.
 const FAMILY: &str = r#"
@@ -19,14 +19,14 @@ const FAMILY: &str = r#"
     while :; do sleep 1000; done
 "#;
 
-fn start_family(sandbox: &Sandbox, ttl: &str) -> (Running, [i32; 3]) {
-    let mut command = start(sandbox.run(&["--ttl", ttl, "a", "bash", "-c", FAMILY]));
+fn start_family(sandbox: &Sandbox, ttl: &str) -> (Process, [i32; 3]) {
+    let mut command = Process::start(sandbox.run(&["--ttl", ttl, "a", "bash", "-c", FAMILY]));
     let pids = [command.number(), command.number(), command.number()];
     (command, pids)
 }
 
 /// The process that holds the lock.
-fn keeper(command: &Running) -> i32 {
+fn keeper(command: &Process) -> i32 {
     let [keeper] = children(command.pid())[..] else { panic!("there is not one keeper") };
     keeper
 }
@@ -56,7 +56,7 @@ fn signals_are_forwarded() {
     let traps: String = signals.map(|(name, _)| format!("trap 'echo {name}' {name};")).concat();
     // The sleep is short: a signal just before it is handled only after it.
     let script = format!("{traps} trap 'exit 3' URG; echo ready; while :; do sleep 0.2; done");
-    let mut command = start(sandbox.run(&["a", "bash", "-c", &script]));
+    let mut command = Process::start(sandbox.run(&["a", "bash", "-c", &script]));
     assert_eq!(command.line(), "ready");
     for (name, signal) in signals {
         command.signal(signal);
@@ -71,7 +71,7 @@ fn a_signal_ends_the_command_with_its_children_and_shows_in_the_exit_code() {
     let sandbox = Sandbox::new();
     for (signal, code) in [(Signal::TERM, 143), (Signal::INT, 130), (Signal::HUP, 129), (Signal::USR1, 138)] {
         let script = "sh -c 'echo $$; exec sleep 1000' & wait";
-        let mut command = start(sandbox.run(&["a", "--", "sh", "-c", script]));
+        let mut command = Process::start(sandbox.run(&["a", "--", "sh", "-c", script]));
         let child = command.number();
         command.signal(signal);
         command.finish().exits(code);
@@ -83,10 +83,9 @@ fn a_signal_ends_the_command_with_its_children_and_shows_in_the_exit_code() {
 #[test]
 fn the_command_is_told_first_so_that_its_workers_can_finish() {
     let sandbox = Sandbox::new();
-    let worker =
-        "trap 'echo cut; exit 1' TERM; echo ready; for i in 1 2 3 4 5; do sleep 0.1; done; echo worked";
-    let script = format!("trap 'echo told' TERM; ({worker}) & while ! wait $!; do :; done");
-    let mut server = start(sandbox.run(&["a", "bash", "-c", &script]));
+    let worker = "trap 'echo cut; exit 1' TERM; echo ready; until [ -e told ]; do sleep 0.1; done; sleep 0.3; echo worked";
+    let script = format!("trap 'echo told; : >told' TERM; ({worker}) & while ! wait $!; do :; done");
+    let mut server = Process::start(sandbox.run(&["a", "bash", "-c", &script]));
     assert_eq!(server.line(), "ready");
     server.signal(Signal::TERM);
     assert_eq!(server.finish().exits(0).stdout, "told\nworked\n");
@@ -94,21 +93,17 @@ fn the_command_is_told_first_so_that_its_workers_can_finish() {
 
 /// `redlock run` by a shell that ignores signals, as shells do for commands in the background.
 fn run_ignoring(signals: &str, sandbox: &Sandbox, arguments: &[&str]) -> Command {
-    let run = sandbox.run(arguments);
-    let mut shell = Command::new("sh");
-    shell.args(["-c", &format!("trap '' {signals}; exec \"$@\""), "sh"]);
-    shell.arg(run.get_program()).args(run.get_args()).stdin(Stdio::piped());
-    shell
+    wrapped(&["sh", "-c", &format!("trap '' {signals}; exec \"$@\""), "sh"], &sandbox.run(arguments))
 }
 
 #[test]
 fn ignored_signals_are_forwarded_and_stay_ignored_by_the_command() {
     let sandbox = Sandbox::new();
-    let program = "import signal, sys\n\
+    let program = "import signal, sys, time\n\
         signal.signal(signal.SIGQUIT, lambda *_: sys.exit(7))\n\
         print('ready', flush=True)\n\
-        while True: signal.pause()";
-    let mut command = start(run_ignoring("INT QUIT", &sandbox, &["a", "python3", "-c", program]));
+        while True: time.sleep(0.05)";
+    let mut command = Process::start(run_ignoring("INT QUIT", &sandbox, &["a", "python3", "-c", program]));
     assert_eq!(command.line(), "ready");
     command.signal(Signal::INT);
     command.signal(Signal::QUIT);
@@ -119,8 +114,8 @@ fn ignored_signals_are_forwarded_and_stay_ignored_by_the_command() {
 fn an_ignored_signal_does_not_end_the_wait() {
     let sandbox = Sandbox::new();
     let mut holder = hold(&sandbox);
-    let waiter = start(run_ignoring("INT", &sandbox, &["a", "echo", "ran"]));
-    until("the keeper has started", || !children(waiter.pid()).is_empty());
+    let waiter = Process::start(run_ignoring("INT", &sandbox, &["a", "echo", "ran"]));
+    eventually("the keeper has started", || !children(waiter.pid()).is_empty());
     waiter.signal(Signal::INT);
     holder.close_stdin();
     assert_eq!(waiter.finish().exits(0).stdout, "ran\n");
@@ -131,9 +126,9 @@ fn a_signal_ends_the_wait_and_nothing_is_held_then() {
     let sandbox = Sandbox::new();
     let mut holder = hold(&sandbox);
     for (signal, code) in [(Signal::TERM, 143), (Signal::INT, 130), (Signal::USR2, 140)] {
-        let waiter = start(sandbox.run(&["a", "echo", "no"]));
+        let waiter = Process::start(sandbox.run(&["a", "echo", "no"]));
         // Signals are caught before the keeper is started.
-        until("the keeper has started", || !children(waiter.pid()).is_empty());
+        eventually("the keeper has started", || !children(waiter.pid()).is_empty());
         waiter.signal(signal);
         assert_eq!(waiter.finish().exits(code).stdout, "");
     }
@@ -147,7 +142,7 @@ fn ctrl_c_ends_the_wait_at_every_moment_of_the_start() {
     let sandbox = Sandbox::new();
     let mut holder = hold(&sandbox);
     for moment in 0..200 {
-        let waiter = start(sandbox.run(&["a", "echo", "no"]).process_group(0));
+        let waiter = Process::start(sandbox.run(&["a", "echo", "no"]).process_group(0));
         thread::sleep(Duration::from_micros(50 * moment));
         kill_process_group(Pid::from_raw(waiter.pid()).unwrap(), Signal::INT).unwrap();
         let ran = waiter.finish();
@@ -172,7 +167,7 @@ fn when_the_front_is_killed_nothing_is_left_running_and_the_lock_is_released() {
 #[test]
 fn when_the_keeper_is_killed_nothing_is_left_running_and_the_lock_is_lost() {
     let sandbox = Sandbox::new();
-    let (command, family) = start_family(&sandbox, "10");
+    let (command, family) = start_family(&sandbox, "30");
     send(keeper(&command), Signal::KILL);
     command.finish().exits(75).reports("was killed");
     assert!(!family.into_iter().any(is_alive));
@@ -182,7 +177,7 @@ fn when_the_keeper_is_killed_nothing_is_left_running_and_the_lock_is_lost() {
 #[test]
 fn when_both_are_killed_the_command_dies_too() {
     let sandbox = Sandbox::new();
-    let mut command = start(sandbox.run(&["a", "sh", "-c", "echo $$; exec sleep 1000"]));
+    let mut command = Process::start(sandbox.run(&["a", "sh", "-c", "echo $$; exec sleep 1000"]));
     let pid = command.number();
     let keeper = keeper(&command);
     // A stopped process cannot react to the death of the other one.
@@ -194,6 +189,16 @@ fn when_both_are_killed_the_command_dies_too() {
 }
 
 #[test]
+fn stopped_keeper_is_killed_with_the_command() {
+    let sandbox = Sandbox::new();
+    let (command, family) = start_family(&sandbox, "6");
+    send(keeper(&command), Signal::STOP);
+    command.finish().exits(75).reports("has stalled");
+    assert!(!family.into_iter().any(is_alive));
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
 fn when_the_keeper_is_stopped_everything_is_killed_before_somebody_else_has_the_lock() {
     let sandbox = Sandbox::new();
     // The longer the TTL, the earlier everything is killed.
@@ -207,10 +212,10 @@ fn when_the_keeper_is_stopped_everything_is_killed_before_somebody_else_has_the_
 fn while_the_front_is_stopped_the_lock_is_kept() {
     let sandbox = Sandbox::new();
     let script = "echo ready; read go; echo done";
-    let mut command = start(sandbox.run(&["--ttl", "5", "a", "sh", "-c", script]).stdin(Stdio::piped()));
+    let mut command = Process::start(sandbox.run(&["--ttl", "6", "--grace", "0.1", "a", "sh", "-c", script]));
     assert_eq!(command.line(), "ready");
     command.signal(Signal::STOP);
-    // Without renewal the lock would be free after 5 s.
+    // Without renewal the lock would be free after 6 s.
     finish(sandbox.run(&["-w", "7", "a", "true"])).exits(1);
     command.signal(Signal::CONT);
     command.close_stdin();

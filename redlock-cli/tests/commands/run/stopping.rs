@@ -10,8 +10,8 @@ use redlock::testing::servers::RedisServer;
 use rustix::process::Signal;
 
 use super::signals::assert_none_runs;
-use crate::processes::{hold, is_alive, send, start};
-use crate::support::{Sandbox, finish, fleet, on, until, wrapped};
+use crate::processes::{hold, is_alive};
+use crate::support::{Process, Sandbox, eventually, finish, fleet, on, wrapped};
 
 /// A script that ignores SIGTERM, and prints its id.
 const DEAF: &str = "trap \"\" TERM; echo $$; while :; do sleep 1000; done";
@@ -22,7 +22,7 @@ fn stop_timeout_kills_all_before_the_release() {
         let sandbox = Sandbox::new();
         let script = format!("setsid sh -c '{DEAF}' & {DEAF}");
         let mut leader =
-            start(sandbox.redlock(subcommand, &["--stop-timeout", "0.2", "a", "sh", "-c", &script]));
+            Process::start(sandbox.redlock(subcommand, &["--stop-timeout", "0.2", "a", "sh", "-c", &script]));
         let pids = [leader.number(), leader.number()];
         leader.signal(Signal::TERM);
         assert_none_runs(&pids, sandbox.run(&[]));
@@ -40,7 +40,7 @@ fn drain_behind_a_shell_outlasts_grace() {
     ] {
         let sandbox = Sandbox::new();
         let arguments = [&["--grace", "0.05"], limit, &["a", "bash", "-c", wrapper, service]].concat();
-        let mut leader = start(sandbox.redlock("elect", &arguments));
+        let mut leader = Process::start(sandbox.redlock("elect", &arguments));
         assert_eq!(leader.line(), "ready");
         leader.signal(Signal::TERM);
         assert_eq!(leader.finish().stdout, "drained\n", "{wrapper}");
@@ -51,7 +51,7 @@ fn drain_behind_a_shell_outlasts_grace() {
 fn killed_leftover_is_named() {
     let script = format!("trap exit TERM; sh -c '{DEAF}' & wait");
     let sandbox = Sandbox::new();
-    let mut leader = start(sandbox.run(&["--grace", "0.1", "a", "sh", "-c", &script]));
+    let mut leader = Process::start(sandbox.run(&["--grace", "0.1", "a", "sh", "-c", &script]));
     let pid = leader.number();
     leader.signal(Signal::TERM);
     leader.finish().reports("and killed: ").reports(&format!("sh (pid {pid})"));
@@ -60,8 +60,9 @@ fn killed_leftover_is_named() {
 #[test]
 fn lease_wins_over_stop_timeout() {
     let fleet = fleet(1);
-    let arguments = ["elect", "--ttl", "3", "--stop-timeout", "99999999999", "a", "sh", "-c", DEAF];
-    let mut leader = start(on(&fleet, &arguments));
+    let arguments =
+        ["elect", "--ttl", "8", "--grace", "3", "--stop-timeout", "99999999999", "a", "sh", "-c", DEAF];
+    let mut leader = Process::start(on(&fleet, &arguments));
     let pid = leader.number();
     leader.signal(Signal::TERM);
     fleet.iter().for_each(RedisServer::kill);
@@ -74,11 +75,11 @@ fn lease_wins_over_stop_timeout() {
 fn reloaded_leader_stands_again_after_a_loss() {
     let fleet = fleet(1);
     let script = "trap 'echo reloaded' HUP; echo ready; while :; do sleep 0.05; done";
-    let mut leader = start(on(&fleet, &["elect", "--ttl", "3", "a", "sh", "-c", script]));
+    let mut leader = Process::start(on(&fleet, &["elect", "a", "sh", "-c", script]));
     assert_eq!(leader.line(), "ready");
     leader.signal(Signal::HUP);
     assert_eq!(leader.line(), "reloaded");
-    fleet.server(0).command(&["SET", "redlock:a", "somebody else", "PX", "1500"]).unwrap();
+    fleet.server(0).command(&["DEL", "redlock:a"]).unwrap();
     assert_eq!(leader.line(), "ready");
 }
 
@@ -125,8 +126,8 @@ fn max_time_is_124_whatever_the_command_does() {
 fn max_time_ends_all_before_the_release() {
     let sandbox = Sandbox::new();
     let script = format!("setsid sh -c '{DEAF}' & sleep 1000");
-    let limits = ["--close", "--max-time", "2", "--stop-timeout", "0.3"];
-    let mut job = start(sandbox.run(&[&limits[..], &["a", "sh", "-c", &script]].concat()));
+    let limits = ["--close", "--max-time", "4", "--stop-timeout", "0.3"];
+    let mut job = Process::start(sandbox.run(&[&limits[..], &["a", "sh", "-c", &script]].concat()));
     assert_none_runs(&[job.number()], sandbox.run(&[]));
     job.finish().exits(124).reports("(--stop-timeout)");
 }
@@ -144,7 +145,7 @@ fn max_time_spares_a_quick_job() {
 fn shown_pid_is_the_started_process() {
     let sandbox = Sandbox::new();
     let service = ["a", "sh", "-c", "echo ready; exec sleep 1000"];
-    let mut job = start(sandbox.run(&[&["--once-per", "1h"][..], &service].concat()));
+    let mut job = Process::start(sandbox.run(&[&["--once-per", "1h"][..], &service].concat()));
     job.line();
     let status = finish(sandbox.redlock("status", &["--json", "a"])).json();
     assert_eq!(status["locks"][0]["holder"]["pid"], job.pid());
@@ -152,7 +153,7 @@ fn shown_pid_is_the_started_process() {
     job.signal(Signal::TERM);
     job.finish().exits(143);
 
-    let mut leader = start(sandbox.redlock("elect", &service));
+    let mut leader = Process::start(sandbox.redlock("elect", &service));
     leader.line();
     let seen = finish(sandbox.redlock("observe", &["--once", "--json", "a"])).json();
     assert_eq!(seen["pid"], leader.pid());
@@ -182,17 +183,16 @@ fn blocked_output_blocks_no_supervision() {
     let started = cases.map(|(subcommand, arguments, code)| {
         let sandbox = Sandbox::new();
         let output = || Stdio::from(full.try_clone().unwrap());
-        let child =
-            sandbox.redlock(subcommand, &arguments).stdout(output()).stderr(output()).spawn().unwrap();
+        let child = Process::spawn(sandbox.redlock(subcommand, &arguments).stdout(output()).stderr(output()));
         if code == 143 {
-            until("the command runs", || sandbox.path("ready").exists());
-            send(child.id().try_into().unwrap(), Signal::TERM);
+            eventually("the command runs", || sandbox.path("ready").exists());
+            child.signal(Signal::TERM);
         }
         (sandbox, child, code)
     });
     for (sandbox, mut child, code) in started {
-        until("it has ended", || child.try_wait().unwrap().is_some());
-        assert_eq!(child.wait().unwrap().code(), Some(code));
+        eventually("it has ended", || !child.is_running());
+        assert_eq!(child.wait().code(), Some(code));
         assert!(sandbox.is_free("a"));
     }
 }
@@ -205,7 +205,7 @@ fn blocked_metrics_file_blocks_no_supervision() {
     let file = metrics.path("a.prom");
     let arguments =
         ["--metrics-file", file.to_str().unwrap(), "a", "sh", "-c", "echo ready; exec sleep 1000"];
-    let mut job = start(sandbox.run(&arguments));
+    let mut job = Process::start(sandbox.run(&arguments));
     assert_eq!(job.line(), "ready");
     job.signal(Signal::TERM);
     job.finish().exits(143).reports("not written within");

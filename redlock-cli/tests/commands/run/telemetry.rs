@@ -4,8 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::processes::start;
-use crate::support::{Sandbox, finish, fleet, on, until};
+use crate::support::{Process, Sandbox, eventually, finish, fleet, on};
 
 #[test]
 fn metrics_of_all_runs_add_up_in_one_file() {
@@ -30,9 +29,9 @@ fn metrics_of_all_runs_add_up_in_one_file() {
     }
     assert!(text.contains("redlock_acquire_wait_seconds_bucket{") && !text.contains(" gauge"), "{text}");
 
-    let mut running = start(run(&["-c", "echo held; exec sleep 1000"]));
+    let mut running = Process::start(run(&["-c", "echo held; exec sleep 1000"]));
     assert_eq!(running.line(), "held");
-    until("the gauges of a running command are there", || {
+    eventually("the gauges of a running command are there", || {
         fs::read_to_string(&file).unwrap().contains(" gauge\n")
     });
     let timestamp = || {
@@ -41,7 +40,7 @@ fn metrics_of_all_runs_add_up_in_one_file() {
         text.lines().find_map(|line| line.strip_prefix(&series)).unwrap().parse::<f64>().unwrap()
     };
     let first = timestamp();
-    until("the timestamp advances", || timestamp() > first);
+    eventually("the timestamp advances", || timestamp() > first);
 
     let other = sandbox.write("other", "root:x:0:0\n");
     finish(sandbox.run(&["--metrics-file", "other", "a", "true"])).exits(78);
@@ -62,8 +61,8 @@ fn the_log_is_text_or_json_and_has_the_messages_of_the_command() {
     event("is held, fencing token");
     assert_eq!(event("node is down")["node"], fleet.server(0).address());
 
-    let held = ["run", "--log", "text", "--ttl", "3", "q\" reason=\"x", "-c", "echo held; exec sleep 1000"];
-    let mut holder = start(on(&fleet, &held));
+    let held = ["run", "--log", "text", "q\" reason=\"x", "-c", "echo held; exec sleep 1000"];
+    let mut holder = Process::start(on(&fleet, &held));
     assert_eq!(holder.line(), "held");
     fleet.server(1).kill();
     // A name forges no field.

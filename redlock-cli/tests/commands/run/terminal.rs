@@ -1,9 +1,9 @@
 //! On a terminal: who is in the foreground, Ctrl-C and Ctrl-Z.
 
-use std::process::{Child, Command};
+use std::process::Command;
 
 use crate::processes::hold;
-use crate::support::Sandbox;
+use crate::support::{Process, Sandbox, config};
 use crate::terminal::Terminal;
 
 const CTRL_C: &str = "\u{3}";
@@ -15,22 +15,19 @@ const NO_JOB_CONTROL: &str = "-c";
 /// A terminal with a shell in a session of its own.
 struct Session {
     terminal: Terminal,
-    shell: Child,
+    _shell: Process,
 }
 
 impl Session {
     /// Runs a script, in which `$RUN` is `redlock run` on the locks of this sandbox.
     fn start(sandbox: &Sandbox, options: &str, script: &str) -> Self {
         let terminal = Terminal::new(80);
-        let shell = Command::new("setsid")
-            .args(["--ctty", "dash", options, script])
-            .env("RUN", format!("{} run --nodes {}", env!("CARGO_BIN_EXE_redlock"), sandbox.nodes()))
-            .stdin(terminal.stdio())
-            .stdout(terminal.stdio())
-            .stderr(terminal.stdio())
-            .spawn()
-            .unwrap();
-        Self { terminal, shell }
+        let mut shell = Command::new("setsid");
+        shell.args(["--ctty", "dash", options, script]);
+        let file = sandbox.write("etc.toml", &config(&[sandbox.nodes()], ""));
+        shell.env("RUN", format!("{} run --config {}", env!("CARGO_BIN_EXE_redlock"), file.display()));
+        shell.stdin(terminal.stdio()).stdout(terminal.stdio()).stderr(terminal.stdio());
+        Self { terminal, _shell: Process::spawn(shell) }
     }
 
     /// Waits for each text and types what follows it.
@@ -40,13 +37,6 @@ impl Session {
             self.terminal.shows(shown);
             self.terminal.type_in(typed);
         }
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        let _ = self.shell.kill();
-        let _ = self.shell.wait();
     }
 }
 
@@ -69,7 +59,10 @@ fn ctrl_c_ends_the_command_or_the_wait_and_the_lock_is_free() {
     for (options, script) in [
         (NO_JOB_CONTROL, "$RUN a sh -c 'echo ready; exec sleep 1000'; echo code-$?"),
         (NO_JOB_CONTROL, "$RUN a sh -c 'echo ready; exec $RUN a echo never'; echo code-$?"),
-        (JOB_CONTROL, "echo data | $RUN a bash -c 'echo ready; sleep 1000; echo never'; echo code-$?"),
+        (
+            JOB_CONTROL,
+            "echo data | $RUN a bash -c 'sh -c \"echo ready; exec sleep 1000\"; echo never'; echo code-$?",
+        ),
     ] {
         Session::start(&sandbox, options, script).converse(&[("ready", CTRL_C), ("code-130", "")]);
         assert!(sandbox.is_free("a"), "{script}");

@@ -1,50 +1,43 @@
 //! The rolling restart of `docs/operations.md`, on servers without persistence.
 
-use std::io::Write as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{env, thread};
 
-use redlock::Locks;
 use redlock::testing::servers::RedisFleet;
 
-use crate::processes::{Running, start};
-use crate::support::Sandbox;
+use crate::support::{Process, SHORT_TTL, Sandbox, client, config};
 
 /// The loop of the page. Its `ssh` prints the host, and waits until the test has restarted that server.
-fn start_loop(sandbox: &Sandbox, fleet: &RedisFleet, max_ttl: Duration) -> Running {
+fn start_loop(sandbox: &Sandbox, fleet: &RedisFleet, max_ttl: Duration) -> Process {
     let page =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations.md")).unwrap();
     let mut blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let script = blocks.find(|block| block.contains("for host in")).unwrap();
-    let config = format!(
-        "[lock.redlock]\nnodes = {:?}\nexpiration = '{max_ttl:?}'\nmaxExpiration = '{max_ttl:?}'",
-        fleet.urls()
-    );
+    let config = config(&fleet.urls(), &format!("expiration = '{max_ttl:?}'\nmaxExpiration = '{max_ttl:?}'"));
     let binaries = Path::new(env!("CARGO_BIN_EXE_redlock")).parent().unwrap();
     let mut shell = Command::new("sh");
     shell
         .arg("-c")
         .arg(format!("ssh() {{ echo \"restart $1\"; read -r code; return \"$code\"; }}\n{script}"));
     shell.env_clear().env("PATH", format!("{}:{}", binaries.display(), env::var("PATH").unwrap()));
-    start(shell.env("REDLOCK_CONFIG", sandbox.write("etc.toml", &config)).stdin(Stdio::piped()))
+    Process::start(shell.env("REDLOCK_CONFIG", sandbox.write("etc.toml", &config)))
 }
 
 /// Waits until the loop restarts a server. Returns `false` at its end.
-fn asks_for_restart(script: &mut Running) -> bool {
+fn asks_for_restart(script: &mut Process) -> bool {
     std::iter::repeat_with(|| script.line())
         .take_while(|line| !line.is_empty())
         .any(|line| line.starts_with("restart "))
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn rolling_restart_keeps_locks_and_leader() {
-    const MAX_TTL: Duration = Duration::from_secs(3);
     let (fleet, sandbox) = (RedisFleet::start(3).unwrap(), Sandbox::new());
-    let builder =
-        Locks::builder().nodes(fleet.urls()).ttl(MAX_TTL).max_ttl(MAX_TTL).node_timeout(MAX_TTL / 3);
+    let builder = client(&fleet.urls()).ttl(SHORT_TTL).max_ttl(SHORT_TTL);
     let leader = builder.clone().init_blocking().unwrap();
     let leadership = leader.election("leader").campaign().unwrap();
     let client = builder.build_blocking().unwrap();
@@ -54,19 +47,19 @@ fn rolling_restart_keeps_locks_and_leader() {
             let mut results = Vec::new();
             while !is_over.load(Ordering::SeqCst) {
                 // Restarts without pacing would stop locks for twice this time.
-                let guard = client.lock("job").wait_at_most(MAX_TTL / 2).acquire();
+                let guard = client.lock("job").wait_at_most(SHORT_TTL / 2).acquire();
                 results.push(guard.map(|guard| guard.fencing_token()).map_err(|error| error.to_string()));
                 thread::sleep(Duration::from_millis(30));
             }
             results
         });
         let restarts = scope.spawn(|| {
-            let mut script = start_loop(&sandbox, &fleet, MAX_TTL);
+            let mut script = start_loop(&sandbox, &fleet, SHORT_TTL);
             for server in &fleet {
                 assert!(asks_for_restart(&mut script), "{}", script.finish());
                 assert_eq!(super::states(&fleet), ["admitted"; 3]);
                 server.restart().unwrap();
-                writeln!(script.stdin(), "0").unwrap();
+                script.say("0");
             }
             script.finish().exits(0);
         });
@@ -90,7 +83,7 @@ fn loop_stops_when_a_node_is_unusable() {
     fleet.server(0).restart().unwrap();
     fleet.server(0).command(&["CONFIG", "SET", "maxmemory", "100mb"]).unwrap();
     fleet.server(0).command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).unwrap();
-    writeln!(script.stdin(), "0").unwrap();
+    script.say("0");
     assert!(!asks_for_restart(&mut script));
     script.finish().exits(78).reports("maxmemory-policy");
 }
