@@ -348,7 +348,8 @@ impl<L: Lease> Supervisor<'_, L> {
         if self.phase != Phase::Killed {
             (self.phase, self.stop_limit) = (Phase::Killed, None);
             if let EndReason::LockLost(Some(reason)) = reason {
-                self.keeper.warn(format!("the lock was lost: {reason}; the command was killed"));
+                let killed = if refused.is_empty() { "; the command was killed" } else { "" };
+                self.keeper.warn(format!("the lock was lost: {reason}{killed}"));
             }
         }
         if is_new_loss {
