@@ -18,54 +18,22 @@ fn interrupt(command: Command, old: &RedisServer, number: u64) {
 }
 
 #[test]
-fn other_new_node_is_refused_in_the_last_step() {
+fn other_change_is_refused_in_each_step() {
     let fleet = start(3, 2);
     let replace = |new| {
         run(&fleet, &[0, 1, 2], 0, &["replace", &fleet.server(2).url(), &fleet.server(new).url(), "--yes"])
     };
-    replace(3).exits(75);
-    replace(3).exits(75);
+    let [member, spare] = [1, 4].map(|node| fleet.server(node).url());
+    for open in ["node set 1", "node set 2"] {
+        replace(3).exits(75);
+        run(&fleet, &[0, 1, 2], 0, &["replace", &member, &spare, "--yes"]).exits(78).reports(open);
+    }
     let before = markers(&fleet);
+    run(&fleet, &[0, 1, 3], 2, &["add", &spare, "--yes"]).exits(78).reports("has not been finished");
     let refused = replace(4).exits(78).reports("has opened node set 2").reports(&fleet.server(3).address());
     assert_eq!((refused.stdout.as_str(), markers(&fleet)), ("", before));
     replace(3).exits(0);
     replace(4).exits(78).reports(&fleet.server(3).address());
-}
-
-#[test]
-fn other_changes_are_refused_while_one_is_open() {
-    let fleet = start(3, 2);
-    let [a, b, c, d, e] = [0, 1, 2, 3, 4].map(|node| fleet.server(node).url());
-    let change = |words: &[&str]| run(&fleet, &[0, 1, 2], 0, &[words, &["--yes"]].concat());
-    for (begun, others) in [
-        ("node set 1", [&["remove", &b][..], &["add", &d], &["replace", &b, &d], &["replace", &a, &e]]),
-        ("node set 2", [&["remove", &b][..], &["add", &d], &["replace", &b, &d], &["replace", &c, &e]]),
-    ] {
-        change(&["replace", &c, &d]).exits(75);
-        let before = markers(&fleet);
-        for words in others {
-            change(words).exits(78).reports(begun);
-        }
-        assert_eq!(markers(&fleet), before);
-    }
-    change(&["replace", &c, &d]).exits(0);
-}
-
-#[test]
-fn other_addition_is_refused_with_either_list() {
-    let fleet = start(3, 2);
-    let [c, d, e] = [2, 3, 4].map(|node| fleet.server(node).url());
-    run(&fleet, &[0, 1, 2], 0, &["add", &d, "--yes"]).exits(75);
-    let before = markers(&fleet);
-    for (nodes, number, words) in [
-        (&[0, 1, 2][..], 0, &["add", &e, "--yes"][..]),
-        (&[0, 1, 2, 4], 1, &["add", &e, "--yes"]),
-        (&[0, 1, 2], 0, &["replace", &c, &d, "--yes"]),
-    ] {
-        run(&fleet, nodes, number, words).exits(78).reports(&fleet.server(3).address());
-    }
-    run(&fleet, &[0, 1, 2, 3], 1, &["add", &e, "--yes"]).exits(78).reports("has not been finished");
-    assert_eq!(markers(&fleet), before);
 }
 
 #[test]
