@@ -1,7 +1,7 @@
 //! The removal of unused counters lowers no token and ends no lock.
 
 use std::io::{self, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
@@ -56,7 +56,7 @@ fn forward(
     report: &Sender<Sender<()>>,
 ) -> io::Result<()> {
     let (mut replies, mut to_client) = (server.try_clone()?, client.try_clone()?);
-    thread::spawn(move || io::copy(&mut replies, &mut to_client));
+    thread::spawn(move || io::copy(&mut replies, &mut to_client).and(to_client.shutdown(Shutdown::Both)));
     // An operation has a type, a flag, the error -1 and a path.
     let header = [0, 0, 0, operation, 0, 255, 255, 255, 255, 0, 0, 0, u8::try_from(COUNTER.len()).unwrap()];
     let wanted = [&header, COUNTER.as_bytes()].concat();
