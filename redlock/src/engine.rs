@@ -33,4 +33,5 @@ pub(crate) mod settings;
 pub(crate) mod start;
 pub(crate) mod surveys;
 mod throttle;
+pub(crate) mod vetting;
 pub(crate) mod wait_queue;

@@ -284,7 +284,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
 
     /// The incarnation of the node's current memory, as far as it is known; `None` if the node has nothing
     /// that identifies it. An extension restores an owner's name only if the memory is not the one that
-    /// granted it.
+    /// granted it. The [preflight checks](Node::examine) are repeated when it changes.
     fn incarnation(&self) -> Option<Incarnation> {
         None
     }

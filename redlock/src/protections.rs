@@ -201,4 +201,20 @@ protections! {
     period_repair,
     /// A start that has failed or was cancelled takes its period record back.
     period_rollback,
+    /// A vote counts only under a marker that the client has probed and judged.
+    judged_votes,
+    /// A client whose list mixes two fleets gives up its locks, also if a late node shows that.
+    mixed_list,
+    /// A member that has joined another fleet only loses its vote.
+    stray_member,
+    /// A running client gets no new lock from another fleet until the locks of its old fleet have ended.
+    fleet_wait,
+    /// The tokens that a running client gets from another fleet are above those of its old fleet.
+    fleet_floor,
+    /// A lease is lost when its client follows another fleet that has an admitted node.
+    lease_fleet,
+    /// A holder renews its locks as soon as it sees a new server.
+    prompt_restore,
+    /// Each process of a server must pass the preflight checks, not only the first at its address.
+    process_check,
 }

@@ -130,7 +130,11 @@ impl Locks {
     /// The nodes whose settings differ from those of this client, if they leave no quorum. Contacts no node.
     pub(crate) fn settings_conflict(&self) -> Option<Readiness> {
         let driver = &self.core.driver;
-        let foreign = driver.health.as_ref()?.foreign(driver.nodes());
+        let health = driver.health.as_ref()?;
+        if health.is_mixed(driver.nodes()) {
+            return Some(Readiness::new(driver.quorum, health.obstacles(driver.nodes(), driver.env.now())));
+        }
+        let foreign = health.foreign(driver.nodes());
         Some(Readiness::new(driver.quorum, foreign.iter().map(Obstacle::failed)))
             .filter(|found| !found.is_ready())
     }

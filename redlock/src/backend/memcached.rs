@@ -211,8 +211,9 @@ impl Node for MemcachedNode {
             let identities = try_join_all(self.shards.iter().map(|shard| probe(shard))).await?;
             // The oldest version decides what the node can do. No single server's id stands for all of them.
             let version = identities.iter().filter_map(|identity| identity.version.clone()).min();
+            let processes = identities.iter().flat_map(|identity| identity.processes.clone()).collect();
             let mut first = identities.into_iter().next().ok_or_else(|| self.no_server())?;
-            first.version = version;
+            (first.version, first.processes) = (version, processes);
             Ok(first)
         })
     }

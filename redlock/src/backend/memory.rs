@@ -334,7 +334,8 @@ impl Node for MemoryNode {
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
             let roster = self.guarded.then(|| lock(&self.table).roster.clone());
-            Ok(Identity { ceiling: Some(self.ceiling()), roster, ..Identity::default() })
+            let processes = Vec::from_iter(self.guarded.then(|| lock(&self.table).memory.process()));
+            Ok(Identity { ceiling: Some(self.ceiling()), roster, processes, ..Identity::default() })
         })
     }
 

@@ -6,8 +6,9 @@ use super::ConfigError;
 use super::document::{Entry, Table};
 use super::store::Backend;
 use crate::DriftFactor;
-use crate::engine::settings::{MOST_HANDOFF, Settings};
+use crate::engine::settings::Settings;
 use crate::id::Ttl;
+use crate::protocol::safety::lease::MOST_HANDOFF;
 
 /// The keys that every table has.
 pub(super) const KEYS: [&str; 16] = [

@@ -53,9 +53,10 @@ impl Core {
     /// Starts the background work: renewal, and the monitoring of the nodes.
     pub(crate) fn start(driver: Arc<Driver>, settings: Settings) -> Arc<Self> {
         let renewal = Renewal::start(&driver);
+        driver.renewal.get_or_init(|| Arc::downgrade(&renewal));
         // The monitor writes markers.
         if !settings.only_looks {
-            NodeMonitor::start(&driver, Arc::clone(&renewal));
+            NodeMonitor::start(&driver);
         }
         let by = settings.describe_holder.then(|| HolderInfo::of_process(settings.holder_pid()));
         let limit = RoundLimit::new(settings.steps, settings.max_rounds);
@@ -120,7 +121,7 @@ impl Drop for Core {
             return;
         }
         self.renewal.close();
-        self.driver.latecomers.close();
+        self.driver.checks.closed.send_replace(true);
         if let Some(health) = &self.driver.health {
             health.close();
         }

@@ -1,20 +1,22 @@
 //! The nodes of one `Locks`, and whether their replies count.
 
+mod checks;
 mod connecting;
-mod latecomers;
+mod judging;
 mod submit;
 mod survey;
 mod validation;
 mod watching;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use crate::engine::health::NodeHealth;
 use crate::engine::readiness::ObstacleKind;
+use crate::engine::renewal::Renewal;
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::env::{Env, Process, wait_for};
 use crate::node::{Node, NodeError, RefusalReason, Reply};
@@ -22,8 +24,9 @@ use crate::protections::Protections;
 use crate::protocol::{DriftFactor, Quorum, Vote};
 use crate::telemetry::Meters;
 
+use checks::Checks;
+pub(crate) use checks::{CheckState, Probed};
 use connecting::Outages;
-use latecomers::Latecomers;
 pub(crate) use survey::reply_within;
 use validation::Duplicates;
 pub(crate) use validation::{Doubt, Inquiry};
@@ -43,7 +46,9 @@ pub(crate) struct Driver {
     addresses: Arc<[Arc<str>]>,
     /// `None` without the restart guard.
     pub(crate) health: Option<NodeHealth>,
-    pub(crate) latecomers: Latecomers,
+    pub(crate) checks: Checks,
+    /// The schedule of all leases, once the client has started.
+    pub(crate) renewal: OnceLock<Weak<Renewal>>,
     outages: Outages,
     duplicates: Duplicates,
     pub(crate) meters: Meters,
@@ -72,11 +77,12 @@ impl Driver {
             drift,
             node_timeout,
             protections,
+            checks: Checks::new(nodes.len(), protections),
             duplicates: Duplicates::new(nodes.len()),
             nodes,
             addresses,
             health,
-            latecomers: Latecomers::default(),
+            renewal: OnceLock::new(),
             outages: Outages::default(),
             meters,
             unsettled: AtomicUsize::new(0),
@@ -162,9 +168,13 @@ impl Driver {
         clocks.get(count / 2).copied().unwrap_or(0)
     }
 
-    /// How many times our own clock was found wrong.
-    pub(crate) fn own_moves(&self) -> u64 {
-        self.health.as_ref().map_or(0, |health| health.own_moves())
+    /// The number of times that this client has given up all its leases.
+    pub(crate) fn total_losses(&self) -> u64 {
+        self.health.as_ref().map_or(0, NodeHealth::total_losses)
+    }
+
+    fn renewal(&self) -> Option<Arc<Renewal>> {
+        self.renewal.get()?.upgrade()
     }
 
     /// The reply of each node, for an error.

@@ -19,9 +19,10 @@ use crate::env::lock;
 use crate::id::{Incarnation, Instant};
 use crate::node::Node;
 use crate::protections::Protections;
-use crate::protocol::safety::membership::{RosterCopy, ServerHistory};
 use crate::protocol::safety::restart::{ConfigMismatch, RestartGuard, ShortQuarantines};
-use crate::protocol::{Clocks, Quorum};
+use crate::protocol::safety::verdict::Verdicts;
+use crate::protocol::{Clocks, LostReason, Quorum};
+pub(super) use members::known_states;
 pub(super) use shift::Shift;
 use usage::UsageRecord;
 
@@ -35,8 +36,8 @@ pub(crate) struct NodeHealth {
     /// A vote has shown a problem, or the monitor must end.
     pub(super) wake: Notify,
     pub(super) closed: AtomicBool,
-    /// How many times this client's own clock was found wrong.
-    pub(super) own_moves: AtomicU64,
+    /// The number of times that this client has given up all its leases.
+    total_losses: AtomicU64,
     /// The node set that has replaced this client's. Once it is set, the client gets no locks any more.
     pub(super) replaced: OnceLock<u64>,
     pub(crate) usage: UsageRecord,
@@ -45,14 +46,16 @@ pub(crate) struct NodeHealth {
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) clocks: Clocks,
+    pub(super) verdicts: Verdicts,
+    /// The reason why all leases were last given up.
+    total_loss: Option<LostReason>,
     pub(super) nodes: Vec<NodeRecord>,
     pub(super) short_quarantines: ShortQuarantines,
 }
 
-/// The known state of a node, apart from its clock.
+/// The known state of a node, apart from its clock and its verdict.
 #[derive(Debug, Clone, Default)]
 pub(super) struct NodeRecord {
-    pub(super) mismatch: Option<ConfigMismatch>,
     /// The minimum for its fencing counters. They may have reached it before the node's clock was set back.
     pub(super) min_floor: u64,
     /// When the node was last asked for its identity.
@@ -61,8 +64,6 @@ pub(super) struct NodeRecord {
     pub(super) logged: Option<LoggedState>,
     /// When the last logged jump of its clock was noticed.
     pub(super) moved: Option<Instant>,
-    pub(super) roster: RosterCopy,
-    pub(super) history: ServerHistory,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,6 +87,8 @@ impl NodeHealth {
         let guard = RestartGuard::new(fleet, node_set, quorum, max_ttl, drift, protections);
         let state = State {
             clocks: Clocks::new(quorum, guard.quarantine, ttl, drift),
+            verdicts: Verdicts::new(guard, nodes.iter().map(|node| node.address()), !settings.only_looks),
+            total_loss: None,
             nodes: vec![NodeRecord::default(); quorum.nodes()],
             short_quarantines: ShortQuarantines::default(),
         };
@@ -95,16 +98,25 @@ impl NodeHealth {
             state: Mutex::new(state),
             wake: Notify::new(),
             closed: AtomicBool::new(false),
-            own_moves: AtomicU64::new(0),
+            total_losses: AtomicU64::new(0),
             replaced: OnceLock::new(),
             usage: UsageRecord::default(),
         }
     }
 
-    /// How many times this client's own clock was found wrong. Anything that began before the latest time
-    /// does not count.
-    pub(crate) fn own_moves(&self) -> u64 {
-        self.own_moves.load(Ordering::SeqCst)
+    pub(crate) fn total_losses(&self) -> u64 {
+        self.total_losses.load(Ordering::SeqCst)
+    }
+
+    /// Voids the acquisitions that are under way. Call it before all leases are ended, so that none slips through.
+    pub(super) fn void_acquisitions(&self, state: &mut State, reason: LostReason) {
+        state.total_loss = Some(reason);
+        self.total_losses.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// The reason, if all leases were given up since [`total_losses`](Self::total_losses) had this value.
+    pub(crate) fn loss_since(&self, losses: u64) -> Option<LostReason> {
+        (self.total_losses() != losses).then(|| self.state().total_loss)?
     }
 
     /// The number of this client's node set and of the one that has replaced it. `None` until so many nodes

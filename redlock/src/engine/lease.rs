@@ -48,8 +48,8 @@ pub(crate) struct Lease {
     started: Instant,
     /// The deadline of the acquisition.
     give_up_at: Option<Instant>,
-    /// [`Driver::own_moves`] before the first request.
-    own_moves: u64,
+    /// [`Driver::total_losses`] before the first request.
+    total_losses: u64,
     /// The entries of the ticket that the acquire carried.
     queue: Option<Arc<QueueEntries>>,
     inner: Mutex<Inner>,
@@ -159,9 +159,9 @@ impl Lease {
         }
     }
 
-    /// Whether our clock was not found wrong since the first request.
-    pub(crate) fn is_clock_trusted(&self) -> bool {
-        self.driver.own_moves() == self.own_moves
+    /// The reason, if the client has given up all its leases since the first request.
+    pub(crate) fn voided(&self) -> Option<LostReason> {
+        self.driver.health.as_ref()?.loss_since(self.total_losses)
     }
 
     /// The state of a hold, or of the current one. Exact, because it reads the clock.

@@ -37,9 +37,9 @@ impl LeaseGuard {
         let lease = &open.lease;
         let renewal = core.renewal.add(lease);
         open.set_renewal(renewal);
-        // If the clock is found wrong after this check, `lose_all` finds the lease in the schedule.
-        if !lease.is_clock_trusted() {
-            lease.step(Event::Lose(LostReason::ClockMoved));
+        // If all leases are given up after this check, `lose_all` finds the lease in the schedule.
+        if let Some(reason) = lease.voided() {
+            lease.step(Event::Lose(reason));
         }
         // A writer must wait for readers on the nodes, where its ticket holds back new ones.
         if key.kind != LockKind::Shared {

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use crate::engine::driver::Driver;
 use crate::engine::health::NodeHealth;
-use crate::engine::renewal::Renewal;
 use crate::env::random_number;
 use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::protocol::LostReason;
@@ -37,19 +36,19 @@ impl<'a> NodeMonitor<'a> {
     }
 
     /// Monitors the nodes in the background, if they need a guard.
-    pub(crate) fn start(driver: &Arc<Driver>, renewal: Arc<Renewal>) {
+    pub(crate) fn start(driver: &Arc<Driver>) {
         let monitored = Arc::clone(driver);
         driver.spawn_service(async move {
             if let Some(monitor) = NodeMonitor::of(&monitored) {
-                monitor.run(&renewal).await;
+                monitor.run().await;
             }
         });
     }
 
     /// Inspects the nodes until it is closed.
-    async fn run(&self, renewal: &Renewal) {
+    async fn run(&self) {
         loop {
-            let odd = self.look(Some(renewal)).await;
+            let odd = self.look().await;
             let share =
                 if odd { self.health.guard.quarantine / 64 } else { self.health.guard.quarantine / 8 };
             let longest = if odd { Duration::from_millis(250) } else { Duration::from_secs(2) };
@@ -75,7 +74,7 @@ impl<'a> NodeMonitor<'a> {
 
     /// Looks at all nodes once, and does what is necessary. Returns whether there is a problem that needs
     /// another look soon.
-    pub(crate) async fn look(&self, renewal: Option<&Renewal>) -> bool {
+    pub(crate) async fn look(&self) -> bool {
         self.health.usage.observe_markers(self.driver.nodes());
         let nodes = 0..self.health.guard.quorum.nodes();
         let before: Vec<MemoryStatus> = self.driver.nodes().iter().map(|node| node.standing()).collect();
@@ -88,10 +87,12 @@ impl<'a> NodeMonitor<'a> {
         let is_at_risk = self.health.state().short_quarantines.end.is_some();
         let must_ask_all =
             is_at_risk || self.health.state().clocks.any_moved() || quarantine_over.contains(&true);
+        // A node that has never replied is left to `vetting`, so that it does not delay the start.
+        let known: Vec<usize> =
+            nodes.clone().filter(|&node| self.driver.checks.has_ever_passed(node)).collect();
         let due: Vec<usize> = {
             let mut state = self.health.state();
-            // Latecomers are asked by the task that validates them.
-            let due = nodes.clone().filter(|&node| !self.driver.latecomers.contains(node)).filter(|&node| {
+            let due = known.into_iter().filter(|&node| {
                 let is_fresh =
                     self.driver.nodes()[node].clock().is_some_and(|reading| reading.taken >= fresh);
                 let asked = &mut state.nodes[node].asked;
@@ -113,23 +114,26 @@ impl<'a> NodeMonitor<'a> {
         let observe = |node: usize| {
             self.health.guard.observed(before[node], ceilings[node], self.driver.nodes()[node].standing())
         };
-        let seen: Vec<ObservedNode> = nodes.map(observe).collect();
-        let max_ttls_are_odd = self.look_at_max_ttls(renewal, &seen);
-        let clocks_are_odd = self.look_at_clocks(renewal, &seen, timeout).await;
+        let seen: Vec<ObservedNode> = nodes.clone().map(observe).collect();
+        let max_ttls_are_odd = self.look_at_max_ttls(&seen);
+        let clocks_are_odd = self.look_at_clocks(&seen, timeout).await;
+        // A verdict on an outdated marker would replace that on the current one.
+        let seen: Vec<ObservedNode> = nodes.clone().map(observe).collect();
         let memories_are_odd = self.look_at_memories(&seen, &quarantine_over, timeout).await;
+        nodes.for_each(|node| self.driver.request_probe(node));
         max_ttls_are_odd || memories_are_odd || clocks_are_odd
     }
 
     /// Gives up all locks if clients with a smaller `maxExpiration` may soon get them. Returns whether there is
     /// such a risk.
-    fn look_at_max_ttls(&self, renewal: Option<&Renewal>, seen: &[ObservedNode]) -> bool {
+    fn look_at_max_ttls(&self, seen: &[ObservedNode]) -> bool {
         let now = self.driver.env.now();
         let times: Vec<_> = (0..seen.len()).map(|node| self.time_of(node, now)).collect();
         let risk = self.health.state().short_quarantines.observe(&self.health.guard, seen, &times, now);
-        match (risk, renewal) {
-            (Risk::New, _) => self.health.wake.notify_one(),
-            (Risk::Imminent, Some(renewal)) => renewal.lose_all(LostReason::MaxTtlLowered),
-            _ => {}
+        match risk {
+            Risk::New => self.health.wake.notify_one(),
+            Risk::Imminent => self.driver.lose_leases(LostReason::MaxTtlLowered),
+            Risk::None | Risk::Pending => {}
         }
         risk != Risk::None
     }

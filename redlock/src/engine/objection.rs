@@ -11,6 +11,15 @@ use crate::protocol::safety::restart::ConfigMismatch;
 /// The reference for the clock of a node.
 const MEDIAN: &str = "the median of the nodes' clocks";
 
+/// The reasons of grants that count as soon as their server is vetted.
+const UNCHECKED: &str = "its vote counts once it has passed the preflight checks";
+const UNJUDGED: &str = "its marker is new to this client, and is being checked";
+
+/// Whether this error stands for the grant of a server that was not vetted yet.
+pub(crate) fn awaits_vetting(error: &NodeError) -> bool {
+    [UNCHECKED, UNJUDGED].iter().any(|reason| error.detail.starts_with(reason))
+}
+
 /// The error that stands for the reply of `node`.
 #[cold]
 pub(crate) fn error(
@@ -50,9 +59,26 @@ pub(crate) fn error(
             format!("is {}, which is more than maxExpiration", Shift(by).relative_to(MEDIAN)),
             "its vote does not count with fencing tokens: synchronise the clocks",
         ),
-        Objection::Unchecked => {
-            (NodeErrorKind::NotReady, "its vote counts once it has passed the preflight checks".to_owned())
-        }
+        Objection::Unchecked => (NodeErrorKind::NotReady, UNCHECKED.to_owned()),
+        Objection::Unjudged => (NodeErrorKind::NotReady, UNJUDGED.to_owned()),
+        Objection::MixedList(stray) => (
+            NodeErrorKind::Foreign,
+            format!(
+                "it belongs to another fleet than {}, so other clients may hold the same locks; correct the list of nodes",
+                nodes[stray].address()
+            ),
+        ),
+        Objection::NewFleet(wait) => (
+            NodeErrorKind::NotReady,
+            format!(
+                "its address leads to another fleet than before; it counts in {}s, when the locks of the old fleet have ended",
+                wait.as_secs() + 1
+            ),
+        ),
+        Objection::LowToken => (
+            NodeErrorKind::NotReady,
+            "its fencing counters are being raised above the tokens of the old fleet".to_owned(),
+        ),
         Objection::Forgetful => (
             NodeErrorKind::NotReady,
             "new, restarted or flushed, so it may have lost locks that are still held".to_owned(),
@@ -113,6 +139,11 @@ impl fmt::Display for ConfigMismatch {
                 f,
                 "it serves a second fleet ({fleet:016x}, node set {theirs}), where a forgotten client with an earlier \
                  list may hold the same locks; stop that client, and then flush this server"
+            ),
+            Self::Astray { fleet } => write!(
+                f,
+                "it has joined another fleet ({fleet:016x}), so it does not vote; if the address leads to the right \
+                 server, stop the clients that use it with another list, and empty this one server"
             ),
             Self::Stranger { ours } => write!(
                 f,

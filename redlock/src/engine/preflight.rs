@@ -54,6 +54,11 @@ impl Criteria {
             drift,
         }
     }
+
+    /// The time that a node gets for a probe or an examination.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.node_timeout.saturating_mul(NODE_TIMEOUTS).max(MIN_TIMEOUT)
+    }
 }
 
 /// The reply of one node.
@@ -62,11 +67,6 @@ struct NodeReply {
     address: Arc<str>,
     /// Its identity and configuration, or why it gave none.
     reply: Result<(Identity, Examination), NodeError>,
-}
-
-/// Asks all nodes who they are and how they are configured.
-pub(crate) async fn run(env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>], criteria: Criteria) -> Report {
-    run_on_probed(env, nodes, probe(env, nodes, criteria).await, criteria).await
 }
 
 /// Asks all nodes who they are.
@@ -78,7 +78,7 @@ pub(crate) async fn probe(
     join_all(nodes.iter().map(|node| in_time(env, node, criteria, Arc::clone(node).probe()))).await
 }
 
-/// As [`run`], for nodes that have identified themselves already.
+/// Asks nodes that were probed how they are configured.
 pub(crate) async fn run_on_probed(
     env: &Arc<dyn Env>,
     nodes: &[Arc<dyn Node>],
@@ -87,6 +87,23 @@ pub(crate) async fn run_on_probed(
 ) -> Report {
     let (looked, costs) = examine(env, nodes, identities, criteria).await;
     report(&looked, costs, criteria)
+}
+
+/// As [`run_on_probed`], for one node. Its clock is compared with the known clocks of the others.
+pub(crate) async fn run_on_one(
+    env: &Arc<dyn Env>,
+    nodes: &[Arc<dyn Node>],
+    index: usize,
+    identity: &Identity,
+    criteria: Criteria,
+) -> Report {
+    let (mut looked, costs) = examine(env, &nodes[index..=index], vec![Ok(identity.clone())], criteria).await;
+    for (_, other) in nodes.iter().enumerate().filter(|&(other, _)| other != index) {
+        let clock = other.clock().filter(|_| other.abilities().settable_clock);
+        let reply = Ok((Identity::default(), Examination { clock, ..Examination::default() }));
+        looked.push(NodeReply { address: other.address().into(), reply });
+    }
+    report(&looked, costs, criteria).about(nodes[index].address())
 }
 
 /// As [`run_on_probed`], for connections that only read. They skip the checks of `trust_aof`, so a node that
@@ -141,6 +158,6 @@ async fn in_time<T>(
     criteria: Criteria,
     request: NodeFuture<T>,
 ) -> Result<T, NodeError> {
-    let timeout = criteria.node_timeout.saturating_mul(NODE_TIMEOUTS).max(MIN_TIMEOUT);
+    let timeout = criteria.timeout();
     reply_within(&**env, &node.address().into(), timeout, request).await
 }

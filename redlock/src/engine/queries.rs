@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::engine::driver::Driver;
+use crate::engine::driver::{CheckState, Driver};
 use crate::engine::look::{LockView, look};
 use crate::engine::preflight::{self, Criteria, Report};
 use crate::engine::queue::{LockKind, QueueKey};
@@ -134,14 +134,24 @@ async fn serve_preflights(driver: Arc<Driver>, next: Arc<NextPreflight>, criteri
 
 async fn examine(driver: &Driver, criteria: Criteria) -> Report {
     let (env, nodes) = (&driver.env, driver.nodes());
-    let report = if driver.was_left_by_fork() {
-        let failed = (0..nodes.len()).map(|node| Err(driver.left_with_parent(node))).collect();
-        preflight::run_on_probed(env, nodes, failed, criteria).await
-    } else {
-        preflight::run(env, nodes, criteria).await
-    };
-    match &driver.health {
-        Some(health) => report.hindered_by(health.assess(&**env, nodes).await),
-        None => report,
+    let mut probes = driver.survey(0..nodes.len(), criteria.timeout()).await;
+    probes.sort_by_key(|&(node, _)| node);
+    let replied: Vec<_> = probes.iter().filter(|(_, reply)| reply.is_ok()).map(|&(node, _)| node).collect();
+    let probes = probes.into_iter().map(|(_, reply)| reply).collect();
+    let mut report = preflight::run_on_probed(env, nodes, probes, criteria).await;
+    // The probes may have shown new servers.
+    let deadline = env.now().saturating_add(criteria.timeout());
+    for &node in &replied {
+        driver.checks.request(node);
+        driver.await_vetting(&[node], 1, deadline).await;
     }
+    if let Some(health) = &driver.health {
+        report = report.hindered_by(health.assess(&**env, nodes).await);
+    }
+    for node in replied {
+        if let CheckState::Unfit(error) = driver.checks.state(node) {
+            report.add_unfit(&error);
+        }
+    }
+    report
 }

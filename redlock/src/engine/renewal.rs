@@ -153,6 +153,12 @@ impl Renewal {
         }
     }
 
+    /// Renews every lease now.
+    pub(crate) fn hasten(&self, now: Instant) {
+        self.schedule().plan.hasten(now);
+        self.wake.notify_one();
+    }
+
     /// How many locks are being renewed.
     pub(crate) fn len(&self) -> usize {
         self.schedule().plan.len()

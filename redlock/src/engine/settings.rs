@@ -132,10 +132,6 @@ pub(crate) const DEFAULT_FENCING_RETENTION: Duration = Duration::from_secs(600);
 /// How many times a lease is handed over within a process.
 pub(crate) const DEFAULT_HANDOFF: u32 = 128;
 
-/// Each acquisition advances the fencing counter by this many microseconds. With a larger number, a name that
-/// is constantly acquired on the nodes would push its counter further and further ahead of the time.
-pub(crate) const MOST_HANDOFF: u32 = 256;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,8 +1,6 @@
-//! Lets a start continue with a quorum of nodes. Nodes that reply later (latecomers) are validated in the
-//! background before their votes count.
+//! Lets a start continue with a quorum of nodes. `vetting` handles the nodes that reply later.
 
 mod held;
-mod latecomers;
 #[cfg(test)]
 mod tests;
 
@@ -18,7 +16,6 @@ use crate::node::{Identity, Node, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 use crate::protocol::safety::membership;
 pub(crate) use held::{held_locks, warn_of_held_locks};
-pub(crate) use latecomers::validate_latecomers;
 
 /// Once a quorum has replied, the other nodes get as much time again, and at least this long. Healthy nodes
 /// reply at about the same time.

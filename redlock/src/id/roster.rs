@@ -44,6 +44,10 @@ impl Members {
         !self.addresses.is_disjoint(&list.addresses)
     }
 
+    pub(crate) fn shared_addresses(&self, other: &Self) -> usize {
+        self.addresses.intersection(&other.addresses).count()
+    }
+
     /// The addresses, as printable ASCII.
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.addresses.iter().cloned().collect()

@@ -23,6 +23,8 @@ pub struct Grant {
     pub incarnation: Option<Incarnation>,
     /// The configuration in the node's marker at the time of the grant.
     pub charter: Option<NodeSetConfig>,
+    /// The server process that has granted.
+    pub(crate) process: Option<Incarnation>,
 }
 
 impl Grant {
@@ -186,4 +188,6 @@ pub struct Identity {
     /// The stored roster, in which clients record the addresses of the members. The node does not interpret it.
     /// Empty if none is stored, and `None` if the node [keeps none](super::Node::swap_roster).
     pub roster: Option<Vec<u8>>,
+    /// The server processes, as their grants name them. Empty if the store names none.
+    pub(crate) processes: Vec<Incarnation>,
 }

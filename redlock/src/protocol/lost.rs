@@ -40,4 +40,11 @@ pub enum LostReason {
     /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout).
     #[error("its work sent no heartbeat in time")]
     Stalled,
+    /// Nodes belong to another fleet than the one that granted the lock, so somebody else may hold it there. `init`
+    /// has run, the addresses lead to other servers, or the list of nodes mixes two fleets.
+    #[error(
+        "nodes belong to another fleet than the one that granted it: `redlock init` has run, addresses have moved, or \
+         the list of nodes is wrong"
+    )]
+    OtherFleet,
 }

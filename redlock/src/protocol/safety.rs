@@ -100,11 +100,14 @@
 pub(crate) mod admit;
 pub(crate) mod aof;
 pub(crate) mod clocks;
+pub(crate) mod fleet;
 pub(crate) mod lease;
 pub(crate) mod membership;
 pub(crate) mod period;
+pub(crate) mod process;
 pub(crate) mod query;
 pub(crate) mod quorum;
 pub(crate) mod restart;
 pub(crate) mod revoke;
 pub(crate) mod session;
+pub(crate) mod verdict;

@@ -265,7 +265,7 @@ impl EndLabel {
             // Nothing is reported in a forked child, so the label does not matter.
             Some(LostReason::Expired | LostReason::Forked) => Self::Expired,
             Some(LostReason::Superseded) => Self::Superseded,
-            Some(LostReason::Missing | LostReason::MaxTtlLowered) => Self::Missing,
+            Some(LostReason::Missing | LostReason::MaxTtlLowered | LostReason::OtherFleet) => Self::Missing,
             Some(LostReason::ClockMoved) => Self::ClockMoved,
             Some(LostReason::RenewLimit) => Self::RenewLimit,
             Some(LostReason::Revoked) => Self::Revoked,

@@ -102,7 +102,7 @@ impl Lease {
                 lease::Event::Raised { round: self.rounds[0], node, counter: Some(counter) }
             }
             Event::Revoked => lease::Event::Lose(LostReason::Revoked),
-            Event::Conclude => lease::Event::Conclude { round: self.last_round(), is_clock_trusted: true },
+            Event::Conclude => lease::Event::Conclude { round: self.last_round(), may_acquire: true },
             Event::Cancel => lease::Event::Cancel(self.last_round()),
             Event::Deliver => lease::Event::Deliver,
             Event::Offer => lease::Event::Offer { hold: self.hold() },

@@ -88,6 +88,7 @@ pub(crate) fn loss_reason(variant: &str) -> &str {
         "ClockMoved" => "invalidated by a clock jump",
         "Revoked" => "revoked",
         "Forked" => "invalidated by a fork",
+        "OtherFleet" => "invalidated by another fleet",
         "MaxTtlLowered" => "invalidated by a smaller maxExpiration",
         other => other,
     }

@@ -7,14 +7,15 @@ use std::time::Duration;
 use super::{BuildError, LocksBuilder, Source};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
-use crate::engine::driver::Driver;
+use crate::engine::driver::{Driver, Probed};
 use crate::engine::monitor::NodeMonitor;
 use crate::engine::preflight::{self, Criteria};
-use crate::engine::settings::{MOST_HANDOFF, Settings};
-use crate::engine::start;
+use crate::engine::settings::Settings;
+use crate::engine::{start, vetting};
 use crate::env::{Env, RealEnv};
 use crate::id::Ttl;
 use crate::node::{Node, NodeError};
+use crate::protocol::safety::lease::MOST_HANDOFF;
 use crate::protocol::{DriftFactor, Quorum};
 use crate::telemetry::events;
 
@@ -32,11 +33,11 @@ impl LocksBuilder {
     /// Returns when every node has replied or failed once, or soon after a quorum that can grant has replied.
     /// Nodes that are replicas, or refuse the login or the TLS handshake, are logged and do not vote. They are an
     /// error only if the others are too few, or in [strict](LocksBuilder::strict) mode. A server of the wrong
-    /// kind or of another fleet is always an error. It is also an error if
+    /// kind is always an error, and so is a list that mixes two fleets. It is also an error if
     /// [preflight](crate::preflight) finds that locks can get lost ([`BuildError::Preflight`]).
     ///
     /// Nodes that have not replied by then are tried again in the background. They are checked in the same
-    /// way before their votes count. Problems are logged (ERROR, "node cannot be used").
+    /// way before their votes count, and so is each restarted server. Problems are logged (ERROR, "node cannot be used").
     ///
     /// Cancel safe: a dropped future leaves no connection and no thread.
     ///
@@ -45,11 +46,11 @@ impl LocksBuilder {
     pub async fn build(self) -> Result<Locks, BuildError> {
         let (driver, settings) = self.connect(WaitFor::Quorum).await?;
         if let Some(monitor) = NodeMonitor::of(&driver) {
-            monitor.look(None).await;
+            monitor.look().await;
             if let Some((ours, theirs)) = monitor.health.replaced() {
                 return Err(BuildError::NodeSetChanged { ours, theirs });
             }
-            let nodes = monitor.health.mismatches(driver.nodes());
+            let nodes = monitor.health.foreign(driver.nodes());
             if !nodes.is_empty() {
                 return Err(BuildError::Misconfigured { nodes });
             }
@@ -57,8 +58,9 @@ impl LocksBuilder {
         Ok(self.start(driver, settings))
     }
 
-    pub(super) fn start(self, driver: Arc<Driver>, settings: Settings) -> Locks {
-        start::validate_latecomers(&driver, Criteria::new(driver.quorum, &settings), self.strict);
+    pub(super) fn start(&self, driver: Arc<Driver>, settings: Settings) -> Locks {
+        let examines = self.protections.preflight() && !settings.only_looks;
+        vetting::start(&driver, examines.then(|| Criteria::new(driver.quorum, &settings)), self.strict);
         Locks::start(driver, settings)
     }
 
@@ -96,6 +98,11 @@ impl LocksBuilder {
         let settings = self.agreed_settings(settings, &nodes)?;
         let late: Vec<usize> = (0..nodes.len()).filter(|&node| replies[node].is_err()).collect();
         let health = self.guard(quorum, &settings, &env, &nodes, &replies);
+        let probed = |(node, reply): (&Arc<dyn Node>, &Result<_, _>)| {
+            Some(Probed { identity: reply.clone().ok()?, memory: node.incarnation() })
+        };
+        let servers: Vec<_> = nodes.iter().zip(&replies).map(probed).collect();
+        let mut examined = None;
         if self.protections.preflight() {
             let mut report =
                 preflight::run_on_probed(&env, &nodes, replies, Criteria::new(quorum, &settings)).await;
@@ -110,6 +117,7 @@ impl LocksBuilder {
             if !settings.only_looks {
                 report.log_warnings();
             }
+            examined = Some(report);
         }
         let driver = Driver::new(
             env,
@@ -120,7 +128,11 @@ impl LocksBuilder {
             self.protections,
             health,
         );
-        late.into_iter().for_each(|node| driver.latecomers.hold_back(node));
+        for (node, server) in
+            servers.into_iter().enumerate().filter_map(|(node, server)| Some((node, server?)))
+        {
+            vetting::conclude(&driver, node, server, examined.as_ref(), self.strict);
+        }
         Ok((driver, settings))
     }
 

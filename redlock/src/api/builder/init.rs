@@ -41,7 +41,7 @@ impl LocksBuilder {
                     false => BuildError::Misconfigured { nodes },
                 }
             })?;
-            monitor.look(None).await;
+            monitor.look().await;
         }
         Ok(self.start(driver, settings))
     }

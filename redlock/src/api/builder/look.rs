@@ -7,7 +7,6 @@ use futures::StreamExt as _;
 
 use super::{BuildError, LocksBuilder, Source, WaitFor, refuse_duplicates};
 use crate::api::inspector::Inspector;
-use crate::api::locks::Locks;
 use crate::engine::driver::Driver;
 use crate::engine::health::NodeHealth;
 use crate::engine::look::{self, FleetView, NodeState};
@@ -36,19 +35,9 @@ impl LocksBuilder {
         let (quorum, env) = (self.quorum_of(self.nodes.len())?, self.environment()?);
         let nodes = self.start_nodes(&env, &self.read_only_settings()?)?;
         // Slow nodes get as much time to connect as in a start that needs a quorum.
-        let identities = start::probe_quorum(&*env, &nodes, quorum, false).await;
-        let settings = self.check_start(&env, &nodes).await?;
-        let health = self.guard(quorum, &settings, &env, &nodes, &identities);
-        let driver = Driver::new(
-            env,
-            nodes,
-            quorum,
-            settings.drift_factor,
-            settings.max_node_timeout(),
-            self.protections,
-            health,
-        );
-        Ok(Inspector(Locks::start(driver, settings)))
+        start::probe_quorum(&*env, &nodes, quorum, false).await;
+        let (driver, settings) = self.check_start(&env, &nodes).await?;
+        Ok(Inspector(self.start(driver, settings)))
     }
 
     fn read_only_settings(&self) -> Result<Settings, BuildError> {
@@ -56,7 +45,11 @@ impl LocksBuilder {
     }
 
     /// Runs the checks of [`build`](LocksBuilder::build) on nodes that are started, and writes nothing.
-    async fn check_start(&self, env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>]) -> Result<Settings, BuildError> {
+    async fn check_start(
+        &self,
+        env: &Arc<dyn Env>,
+        nodes: &[Arc<dyn Node>],
+    ) -> Result<(Arc<Driver>, Settings), BuildError> {
         let started = nodes.iter().cloned().map(Source::Ready).collect();
         let mut client =
             Self { nodes: started, env: Some(Arc::clone(env)), ..self.clone() }.start_without_quorum();
@@ -64,7 +57,7 @@ impl LocksBuilder {
         let (driver, settings) = Box::pin(client.connect(WaitFor::Quorum)).await?;
         match driver.health.as_ref().map(|health| health.foreign(nodes)) {
             Some(nodes) if !nodes.is_empty() => Err(BuildError::Misconfigured { nodes }),
-            _ => Ok(settings),
+            _ => Ok((driver, settings)),
         }
     }
 
@@ -190,6 +183,9 @@ impl LocksBuilder {
         identities: &[Result<Identity, NodeError>],
     ) -> Option<NodeHealth> {
         let health = || NodeHealth::new(quorum, settings, self.protections, nodes, random_number(&**env));
-        settings.restart_guard.then(health).inspect(|health| health.note_probes(identities))
+        settings
+            .restart_guard
+            .then(health)
+            .inspect(|health| health.note_first_probes(nodes, identities, env.now()))
     }
 }

@@ -43,7 +43,13 @@ impl Shard {
             }
         };
         let roster = rest.first().map(|roster| roster.stored().unwrap_or_default());
-        Ok(Identity { version: Some(session.version.clone()), ceiling, instance: session.id.clone(), roster })
+        Ok(Identity {
+            version: Some(session.version.clone()),
+            ceiling,
+            instance: session.id.clone(),
+            roster,
+            processes: vec![session.process_at_address],
+        })
     }
 
     /// Replaces the roster if it is `expected`, and returns the stored one.

@@ -335,6 +335,7 @@ impl Vote {
 
     fn granted(&self, counter: Option<u64>) -> Reply {
         let grant = counter.map_or_else(Grant::default, Grant::with_counter);
+        let grant = Grant { process: Some(self.session.process_at_address), ..grant };
         // Several servers have several memories, so no single incarnation stands for them.
         let memory = self.session.incarnation().filter(|_| !self.shard.config.is_sharded());
         Reply::Granted(self.session.marker.sign(grant, memory))

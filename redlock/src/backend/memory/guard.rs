@@ -8,7 +8,7 @@ use crate::backend::common::rules::Decision;
 use crate::env::lock;
 use crate::id::Instant;
 use crate::node::fence::LARGEST_LEAD;
-use crate::node::{Incarnation, Mark, MarkRequest, Marker, MemoryStatus, Reply};
+use crate::node::{Grant, Incarnation, Mark, MarkRequest, Marker, MemoryStatus, Reply};
 
 /// The state of the table's memory.
 #[derive(Debug, Clone, Copy)]
@@ -18,21 +18,23 @@ pub(super) struct Memory {
     marker: Option<Marker>,
     /// How far the node's clock was set ahead of its environment's, in microseconds.
     ahead: i64,
+    /// The number of restarts.
+    process: u64,
 }
 
 impl Memory {
     pub(super) fn new(started: Instant) -> Self {
-        Self { started, marker: None, ahead: 0 }
+        Self { started, marker: None, ahead: 0, process: 0 }
     }
 
     #[cfg(feature = "testing")]
     pub(super) fn after_restart(&self, now: Instant) -> Self {
-        Self { ahead: self.ahead, ..Self::new(now) }
+        Self { ahead: self.ahead, process: self.process + 1, ..Self::new(now) }
     }
 
     #[cfg(feature = "testing")]
     pub(super) fn after_flush(&self) -> Self {
-        Self { ahead: self.ahead, ..Self::new(self.started) }
+        Self { ahead: self.ahead, process: self.process, ..Self::new(self.started) }
     }
 
     #[cfg(feature = "testing")]
@@ -55,11 +57,16 @@ impl Memory {
         let reply = match reply {
             Reply::Granted(grant) => {
                 let config = self.marker.map(|marker| marker.charter);
+                let grant = Grant { process: self.marker.map(|_| self.process()), ..grant };
                 Reply::Granted(grant.in_memory(self.incarnation()).under(config))
             }
             refused @ Reply::Refused(_) => refused,
         };
         (reply, record)
+    }
+
+    pub(super) fn process(&self) -> Incarnation {
+        Incarnation::new(self.process)
     }
 
     /// Identifies the memory, if the node keeps a marker.

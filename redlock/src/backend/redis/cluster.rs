@@ -362,10 +362,11 @@ impl Node for RedisClusterNode {
 
 /// A Cluster is identified by all its masters together.
 fn combined(masters: impl Iterator<Item = Identity>) -> Identity {
-    let (mut instances, mut versions) = (Vec::new(), Vec::new());
+    let (mut instances, mut versions, mut processes) = (Vec::new(), Vec::new(), Vec::new());
     for master in masters {
         instances.extend(master.instance);
         versions.extend(master.version);
+        processes.extend(master.processes);
     }
     instances.sort_unstable();
     versions.sort_unstable();
@@ -373,6 +374,7 @@ fn combined(masters: impl Iterator<Item = Identity>) -> Identity {
     Identity {
         instance: (!instances.is_empty()).then(|| instances.join("+")),
         version: Some(versions.join(", ")),
+        processes,
         ..Identity::default()
     }
 }

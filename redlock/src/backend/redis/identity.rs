@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::backend::common::failure::Failure;
-use crate::node::{Identity, NodeErrorKind};
+use crate::node::{Identity, Incarnation, NodeErrorKind};
 
 /// The oldest version that is accepted.
 const OLDEST: (u32, u32) = (6, 0);
@@ -146,9 +146,20 @@ impl Server {
         script.replacen('\n', &prelude, 1)
     }
 
+    /// Identifies the process, if the server reports its id.
+    pub(super) fn process(&self) -> Option<Incarnation> {
+        let digits = self.run_id.get(..16).unwrap_or(&self.run_id);
+        u64::from_str_radix(digits, 16).ok().map(Incarnation::new)
+    }
+
     pub(super) fn identity(&self) -> Identity {
         let instance = Some(self.run_id.clone()).filter(|id| id != NO_ID);
-        Identity { instance, version: Some(self.version.clone()), ..Identity::default() }
+        Identity {
+            instance,
+            processes: Vec::from_iter(self.process()),
+            version: Some(self.version.clone()),
+            ..Identity::default()
+        }
     }
 }
 

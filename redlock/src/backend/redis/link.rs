@@ -61,10 +61,7 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn incarnation(&self) -> Option<Incarnation> {
-        self.marker.incarnation(|| {
-            let digits = self.server.run_id.get(..16).unwrap_or(&self.server.run_id);
-            u64::from_str_radix(digits, 16).ok().map(Incarnation::new)
-        })
+        self.marker.incarnation(|| self.server.process())
     }
 }
 

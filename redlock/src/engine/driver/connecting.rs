@@ -170,11 +170,11 @@ impl Driver {
         let mut limit = started.saturating_add(MAX_WAIT);
         let deadline = |limit: Instant| give_up_at.map_or(limit, |at| at.min(limit));
         let mut pause = MIN_PAUSE;
-        while self.env.now() < deadline(limit) && !self.latecomers.is_rejected(node) {
+        while self.env.now() < deadline(limit) && !self.checks.is_unfit(node) {
             let timeout = deadline(limit).saturating_since(self.env.now());
             let Some((_, probed)) = self.survey([node], timeout).await.pop() else { break };
             match probed {
-                Ok(_) if self.latecomers.contains(node) => self.latecomers.knock(),
+                Ok(_) if !self.is_vetted(node) => self.checks.request(node),
                 Ok(identity) if self.is_current(node, &identity) => return Awaited::Usable(node),
                 Ok(_) => {}
                 Err(error) => match self.max_wait_after(node, &error, ttl) {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 
 use super::{Driver, IndexedReply};
 use crate::env::Env;
@@ -13,7 +13,6 @@ use crate::id::LockName;
 use crate::node::{
     Identity, Inspection, MarkRequest, NamePage, NodeError, NodeErrorKind, NodeFuture, Reply, RevokeRequest,
 };
-use crate::protocol::safety::membership::RosterCopy;
 
 /// How often the timeout of one request begins again because the caller was not running.
 const MAX_RESTARTS: usize = 2;
@@ -41,14 +40,8 @@ impl Driver {
         nodes: impl IntoIterator<Item = usize>,
         timeout: Duration,
     ) -> Vec<IndexedReply<Identity>> {
-        let probes = nodes.into_iter().map(|index| (index, Arc::clone(&self.nodes[index]).probe()));
-        let replies = self.ask_each(probes, timeout).await;
-        for (node, reply) in &replies {
-            if let (Some(health), Ok(identity)) = (&self.health, reply) {
-                health.note_roster(*node, RosterCopy::of(identity.roster.as_deref()));
-            }
-        }
-        replies
+        let probes: Vec<_> = nodes.into_iter().map(|node| (node, self.probe(node).boxed())).collect();
+        self.ask_each(probes.into_iter(), timeout).await
     }
 
     /// Inspects a name on every node, until the replies are enough. They are in no order.
@@ -125,24 +118,24 @@ impl Driver {
     }
 
     /// Returns every reply, in order of arrival. Late ones are errors.
-    async fn ask_each<T>(
+    async fn ask_each<T, F: Future<Output = Result<T, NodeError>> + Unpin>(
         &self,
-        calls: impl Iterator<Item = (usize, NodeFuture<T>)>,
+        calls: impl Iterator<Item = (usize, F)>,
         timeout: Duration,
     ) -> Vec<IndexedReply<T>> {
         self.ask_until(calls, timeout, |_| false).await
     }
 
-    pub(crate) async fn ask_until<T>(
+    pub(crate) async fn ask_until<T, F: Future<Output = Result<T, NodeError>> + Unpin>(
         &self,
-        calls: impl Iterator<Item = (usize, NodeFuture<T>)>,
+        calls: impl Iterator<Item = (usize, F)>,
         timeout: Duration,
         is_enough: impl Fn(&[IndexedReply<T>]) -> bool,
     ) -> Vec<IndexedReply<T>> {
         if self.was_left_by_fork() {
             return calls.map(|(node, _)| (node, Err(self.left_with_parent(node)))).collect();
         }
-        let ask = |(node, call): (usize, NodeFuture<T>)| async move {
+        let ask = |(node, call): (usize, F)| async move {
             (node, reply_within(&*self.env, &self.addresses[node], timeout, call).await)
         };
         let mut requests: FuturesUnordered<_> = calls.map(ask).collect();
@@ -165,7 +158,7 @@ pub(crate) async fn reply_within<T>(
     env: &dyn Env,
     address: &Arc<str>,
     timeout: Duration,
-    request: NodeFuture<T>,
+    request: impl Future<Output = Result<T, NodeError>> + Unpin,
 ) -> Result<T, NodeError> {
     // A task that has used up Tokio's budget would otherwise see the timer, but not the reply.
     let mut request = tokio::task::unconstrained(request);

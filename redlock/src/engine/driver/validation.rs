@@ -1,19 +1,24 @@
 //! Collects the evidence about replies, and applies the verdict of `protocol::safety::admit`.
 
 use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::{Driver, IndexedReply, vote_of};
-use crate::engine::health::NodeHealth;
+use futures::FutureExt;
+
+use super::{CheckState, Driver, IndexedReply, vote_of};
+use crate::engine::health::{NodeHealth, known_states};
 use crate::engine::objection;
 use crate::env::lock;
 use crate::id::{Incarnation, Instant, MemoryStatus};
-use crate::node::{Node, NodeError, NodeErrorKind, NodeFuture, Reply};
-use crate::protocol::Vote;
-use crate::protocol::safety::admit::{self, Evidence, Objection, Purpose, Servers};
+use crate::node::{Grant, NodeError, NodeErrorKind, Reply};
+use crate::protocol::safety::admit::{
+    self, Evidence, Facts, GrantFacts, Membership, Objection, Purpose, QueryFacts, Servers,
+};
+use crate::protocol::safety::process::Processes;
 use crate::protocol::safety::restart::ConfigMismatch;
+use crate::protocol::{Trust, Vote};
 use crate::telemetry::events;
 
 /// The pauses in which a node can read a changed marker.
@@ -50,18 +55,17 @@ impl Driver {
         &self,
         node: usize,
         reply: &mut Result<Reply, NodeError>,
+        is_extension: bool,
         admit: impl FnOnce(&Evidence) -> Result<(), Objection>,
     ) {
-        let mut evidence = self.identify(node, reply);
-        if let Ok(Reply::Granted(grant)) = reply {
-            evidence.is_unchecked = self.latecomers.contains(node);
-            if let Some(health) = &self.health {
-                health.examine_grant(node, grant, self.nodes[node].clock(), self.env.now(), &mut evidence);
-            }
-        }
+        let facts = match reply {
+            Ok(Reply::Granted(grant)) => Facts::Grant(self.grant_facts(node, grant, is_extension)),
+            Ok(Reply::Refused(_)) | Err(_) => Facts::Receipt,
+        };
+        let evidence = Evidence { server: self.sender(node, reply), facts };
         let objection = admit(&evidence).err();
         if let Some(health) = &self.health {
-            health.notify_of_vote(reply, &evidence, objection);
+            health.notify_of_vote(node, reply, objection);
         }
         // A round may be over before the second address replies.
         if let Some(server) = evidence.server
@@ -78,14 +82,25 @@ impl Driver {
         self.meters.voted(node, reply);
     }
 
-    /// The evidence of a reply in a round. A reply that says nothing about the lock stands for no server.
-    pub(crate) fn identify(&self, node: usize, reply: &Result<Reply, NodeError>) -> Evidence {
-        let server = match reply {
+    fn grant_facts(&self, node: usize, grant: &Grant, is_extension: bool) -> GrantFacts {
+        let store = &*self.nodes[node];
+        let is_checked = self
+            .checks
+            .observe(node, Processes { ids: grant.process.as_slice(), memory: store.incarnation() });
+        let (membership, clock, clock_too_far) = match &self.health {
+            Some(health) => health.examine_grant(node, store, grant, self.env.now()),
+            None => (Membership::Unguarded, Trust::Trusted, None),
+        };
+        GrantFacts { membership, is_checked, is_extension, counter: grant.counter, clock, clock_too_far }
+    }
+
+    /// The server of a reply in a round. A reply that says nothing about the lock stands for no server.
+    pub(crate) fn sender(&self, node: usize, reply: &Result<Reply, NodeError>) -> Option<Incarnation> {
+        match reply {
             Ok(Reply::Granted(grant)) if grant.incarnation.is_some() => grant.incarnation,
             _ if vote_of(reply) == Vote::Unknown => None,
             _ => self.nodes[node].incarnation(),
-        };
-        Evidence::new(Purpose::Vote, server)
+        }
     }
 
     /// Another node that is connected to the same server now.
@@ -100,18 +115,25 @@ impl Driver {
         if let (Objection::SameServer(first), Some(server)) = (objection, evidence.server) {
             self.report_duplicate(server, node, first);
         }
-        let error = objection::error(objection, evidence.purpose, node, &self.nodes, self.health.as_ref());
-        if objection != Objection::Unchecked {
+        let error = objection::error(objection, evidence.purpose(), node, &self.nodes, self.health.as_ref());
+        if !matches!(objection, Objection::Unchecked | Objection::Unjudged) {
             return error;
         }
-        self.latecomers.knock();
-        self.latecomers.with_cause(node, error)
+        self.checks.request(node);
+        match self.checks.state(node) {
+            CheckState::Away(cause) | CheckState::Unfit(cause) => NodeError {
+                kind: cause.kind,
+                detail: format!("{} (last result: {})", error.detail, cause.detail),
+                ..error
+            },
+            CheckState::Due | CheckState::Passed => error,
+        }
     }
 
     #[cold]
     fn report_duplicate(&self, server: Incarnation, node: usize, first: usize) {
-        // The preflight checks of a latecomer report it.
-        if self.latecomers.contains(node) || self.latecomers.contains(first) {
+        // The preflight checks of a new process report it.
+        if [node, first].iter().any(|&node| self.checks.state(node) != CheckState::Passed) {
             return;
         }
         let is_first = lock(&self.duplicates.reported).insert(server);
@@ -130,8 +152,9 @@ impl Driver {
                 return Ok(());
             }
             let is_enough = |replies: &[IndexedReply<()>]| inquiry.count(replies) >= self.quorum.size();
-            let probes = self.nodes.iter().map(confirm_marker).enumerate();
-            let mut replies = self.ask_until(probes, timeout, is_enough).await;
+            let probes: Vec<_> =
+                (0..self.nodes.len()).map(|node| (node, self.confirm_marker(node).boxed())).collect();
+            let mut replies = self.ask_until(probes.into_iter(), timeout, is_enough).await;
             let is_outdated = |(_, reply): &IndexedReply<()>| {
                 reply.as_ref().is_err_and(|error| error.kind == NodeErrorKind::NotReady)
             };
@@ -144,6 +167,14 @@ impl Driver {
             };
             self.env.sleep_until(self.env.now().saturating_add(pause)).await;
         }
+    }
+
+    /// Probes a node, which reports no ceiling if its marker has changed. It then reads the new one in the background.
+    async fn confirm_marker(&self, node: usize) -> Result<(), NodeError> {
+        self.probe(node).await?.ceiling.map(drop).ok_or_else(|| {
+            let detail = "its marker has changed; checking it again";
+            NodeError::without_effect(&self.addresses[node], NodeErrorKind::NotReady, detail)
+        })
     }
 
     /// Begins a query. Call it before the requests are sent.
@@ -175,17 +206,21 @@ impl Inquiry<'_> {
     /// For each node, the doubt about its reply. `None` if the reply counts, has failed or is missing.
     pub(crate) fn doubts<T>(&self, replies: &[IndexedReply<T>]) -> Vec<Option<Doubt>> {
         let driver = self.driver;
-        let mut evidence = Vec::with_capacity(self.servers.len());
-        for (node, &earlier_server) in driver.nodes.iter().zip(&self.servers) {
-            let clock = node.clock().map(|clock| clock.at(self.asked));
-            evidence.push(Evidence {
-                earlier_server,
-                may_have_forgotten: admit::may_have_forgotten(node.standing(), clock),
-                ..Evidence::new(self.purpose, node.incarnation().or(earlier_server))
-            });
-        }
-        if let Some(health) = self.health {
-            health.examine_replies(&driver.nodes, driver.env.now(), &mut evidence);
+        let seen = known_states(&driver.nodes);
+        driver.judge(&seen);
+        let verdicts = match self.health {
+            Some(health) => health.examine_replies(&driver.nodes, &seen, self.asked, driver.env.now()),
+            None => vec![(Membership::Unguarded, Trust::Trusted); seen.len()],
+        };
+        let mut evidence = Vec::with_capacity(seen.len());
+        for (index, (membership, clock)) in verdicts.into_iter().enumerate() {
+            let (node, earlier_server) = (&driver.nodes[index], self.servers[index]);
+            let time = node.clock().map(|clock| clock.at(self.asked));
+            let may_have_forgotten = admit::may_have_forgotten(seen[index].status, time);
+            let query = QueryFacts { membership, earlier_server, clock, may_have_forgotten };
+            let facts =
+                if self.purpose == Purpose::Record { Facts::Record(query) } else { Facts::Query(query) };
+            evidence.push(Evidence { server: node.incarnation().or(earlier_server), facts });
         }
         let (mut counted, mut doubts) = (Servers::default(), vec![None; evidence.len()]);
         for node in succeeded(replies) {
@@ -206,7 +241,7 @@ impl Inquiry<'_> {
     pub(crate) fn awaits_second_fleet<T>(&self, replies: &[IndexedReply<T>]) -> bool {
         let exclusions = self.health.map(|health| health.exclusions(&self.driver.nodes)).unwrap_or_default();
         exclusions.iter().enumerate().any(|(node, mismatch)| {
-            matches!(mismatch, Some(ConfigMismatch::SecondFleet { .. }))
+            matches!(mismatch, Some(ConfigMismatch::SecondFleet { .. } | ConfigMismatch::Astray { .. }))
                 && replies.iter().all(|reply| reply.0 != node)
         })
     }
@@ -230,18 +265,6 @@ impl Inquiry<'_> {
         self.health.is_some()
             && self.driver.nodes.iter().all(|node| node.standing() != MemoryStatus::Unguarded)
     }
-}
-
-/// Probes a node, which reports no ceiling if its marker has changed. It then reads the new one in the background.
-fn confirm_marker(node: &Arc<dyn Node>) -> NodeFuture<()> {
-    let node = Arc::clone(node);
-    Box::pin(async move {
-        let identity = Arc::clone(&node).probe().await?;
-        identity.ceiling.map(drop).ok_or_else(|| {
-            let detail = "its marker has changed; checking it again";
-            NodeError::without_effect(&node.address().into(), NodeErrorKind::NotReady, detail)
-        })
-    })
 }
 
 fn succeeded<T>(replies: &[IndexedReply<T>]) -> impl Iterator<Item = usize> {

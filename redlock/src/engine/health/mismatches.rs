@@ -2,21 +2,14 @@
 
 use std::sync::Arc;
 
-use super::NodeHealth;
+use super::{NodeHealth, known_states};
 use crate::engine::objection;
 use crate::engine::report::NodeVote;
 use crate::id::Members;
 use crate::node::{Node, NodeError, NodeErrorKind, RefusalReason};
-use crate::protocol::safety::membership::{self, Entry};
-use crate::protocol::safety::restart::{ConfigMismatch, ObservedNode};
+use crate::protocol::safety::restart::ConfigMismatch;
 
 impl NodeHealth {
-    /// The nodes that prevent a start, as the monitor last saw them.
-    pub(crate) fn mismatches(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
-        let mismatches: Vec<_> = self.state().nodes.iter().map(|known| known.mismatch).collect();
-        self.start_errors(nodes, &mismatches)
-    }
-
     /// Replaces the vote of a node that waits for a marker or an admission, if this client will never give it one.
     pub(crate) fn explain(&self, node: usize, address: &Arc<str>, vote: NodeVote) -> NodeVote {
         let is_waiting = match &vote {
@@ -24,14 +17,15 @@ impl NodeHealth {
             NodeVote::Failed(error) => error.kind == NodeErrorKind::NotReady,
             NodeVote::Granted | NodeVote::Pending => false,
         };
-        let mismatch = is_waiting.then(|| self.state().nodes.get(node)?.mismatch).flatten();
+        let mismatch = is_waiting.then(|| self.state().verdicts.exclusion(node)).flatten();
         mismatch.map_or(vote, |mismatch| NodeVote::Failed(self.error(address, mismatch)))
     }
 
     /// The nodes that this client cannot use in their current state, with the reasons. Asks and changes
     /// nothing.
     pub(crate) fn foreign(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
-        self.start_errors(nodes, &self.exclusions(nodes))
+        let exclusions = self.exclusions(nodes);
+        if self.is_tolerated(&exclusions) { Vec::new() } else { self.errors(nodes, &exclusions) }
     }
 
     /// As [`foreign`](Self::foreign), and also addresses that are no members, although they prevent no start.
@@ -47,13 +41,14 @@ impl NodeHealth {
 
     /// For each node, why this client must not count its replies. Asks and changes nothing.
     pub(crate) fn exclusions(&self, nodes: &[Arc<dyn Node>]) -> Vec<Option<ConfigMismatch>> {
-        let seen = nodes.iter().map(|node| ObservedNode { status: node.standing(), ceiling: None });
-        let judge = |list: &[Entry<'_>]| membership::judge(self.guard.wanted, list, &self.guard.on);
-        self.with_list(nodes, &seen.collect::<Vec<_>>(), judge).exclusions
+        let seen = known_states(nodes);
+        self.state().verdicts.judgement(&seen).exclusions
     }
 
-    fn start_errors(&self, nodes: &[Arc<dyn Node>], mismatches: &[Option<ConfigMismatch>]) -> Vec<NodeError> {
-        if self.is_tolerated(mismatches) { Vec::new() } else { self.errors(nodes, mismatches) }
+    /// Whether the list of nodes mixes two fleets.
+    pub(crate) fn is_mixed(&self, nodes: &[Arc<dyn Node>]) -> bool {
+        let seen = known_states(nodes);
+        self.state().verdicts.judgement(&seen).mixed.is_some()
     }
 
     /// Nodes that only lose their vote prevent no start while the others are a quorum.
@@ -82,7 +77,8 @@ impl NodeHealth {
         };
         let known = number.and_then(|number| {
             let state = self.state();
-            let members = state.nodes.iter().filter_map(|node| node.roster.roster()?.set(number));
+            let members =
+                (0..state.nodes.len()).filter_map(|node| state.verdicts.roster(node).roster()?.set(number));
             let addresses = members.map(Members::addresses).max_by_key(Vec::len)?;
             Some(format!(" (addresses of node set {number}: {})", addresses.join(", ")))
         });

@@ -9,7 +9,7 @@ use crate::env::Env;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Grant, Node};
 use crate::protocol::Trust;
-use crate::protocol::safety::admit::{Evidence, Purpose, Servers, admit};
+use crate::protocol::safety::admit::{Evidence, Facts, GrantFacts, Purpose, Servers, admit};
 
 impl NodeHealth {
     /// The nodes that would not grant now, and the state from which their return is predicted. Changes nothing.
@@ -69,9 +69,18 @@ impl NodeHealth {
                 None if status == MemoryStatus::Unknown => return None,
                 // Check whether a grant of this node would count.
                 None => {
-                    let config = status.marker().map(|marker| marker.charter);
-                    let mut evidence = Evidence::new(Purpose::Vote, node.incarnation());
-                    self.examine_grant(index, &Grant::default().under(config), reading, now, &mut evidence);
+                    let (membership, clock, clock_too_far) =
+                        self.examine_grant(index, &**node, &Grant::default(), now);
+                    // The caller reports the preflight checks itself.
+                    let grant = GrantFacts {
+                        membership,
+                        is_checked: true,
+                        is_extension: false,
+                        counter: None,
+                        clock,
+                        clock_too_far,
+                    };
+                    let evidence = Evidence { server: node.incarnation(), facts: Facts::Grant(grant) };
                     let found = admit(index, &evidence, &mut counted, &self.guard.on).err()?;
                     ObstacleKind::Failed(objection::error(found, Purpose::Vote, index, nodes, Some(self)))
                 }

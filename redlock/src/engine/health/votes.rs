@@ -3,43 +3,48 @@
 use std::sync::Arc;
 
 use super::NodeHealth;
-use crate::id::{Instant, MemoryStatus};
+use crate::id::Instant;
 use crate::node::{ClockReading, Grant, Node, NodeError, NodeErrorKind, RefusalReason, Reply};
-use crate::protocol::safety::admit::{Evidence, Objection};
-use crate::protocol::safety::restart::ConfigMismatch;
+use crate::protocol::Trust;
+use crate::protocol::safety::admit::{Membership, Objection};
+use crate::protocol::safety::restart::{ConfigMismatch, ObservedNode};
+use crate::protocol::safety::verdict::signature;
 
 impl NodeHealth {
-    /// Completes the evidence about a grant.
+    /// The verdict on a grant's marker, the trust in its clock, and that clock's distance if it is too far for a token.
     pub(crate) fn examine_grant(
         &self,
-        node: usize,
+        index: usize,
+        node: &dyn Node,
         grant: &Grant,
-        reading: Option<ClockReading>,
         now: Instant,
-        evidence: &mut Evidence,
-    ) {
-        // Use the marker that came with the grant. The known marker may be older or newer.
-        evidence.configs = grant.charter.map(|theirs| (theirs, self.guard.wanted));
-        let mut state = self.state();
-        evidence.mismatch = state.nodes.get(node).and_then(|known| {
-            // The monitor may not have seen yet that this server has returned.
-            let has_returned = known.history.has_returned(grant.incarnation, &self.guard.on);
-            known.mismatch.or(has_returned.then_some(ConfigMismatch::Returned))
+    ) -> (Membership, Trust, Option<i64>) {
+        // Prefer the marker that came with the grant. The known marker may be older or newer.
+        let signed = grant.incarnation.zip(grant.charter).or_else(|| {
+            let (incarnation, config) = signature(node.standing())?;
+            Some((grant.incarnation.unwrap_or(incarnation), grant.charter.unwrap_or(config)))
         });
-        if evidence.mismatch.is_some() || !self.is_watched(node) {
-            return;
+        let reading = node.clock();
+        let mut state = self.state();
+        let membership = state.verdicts.of(index, signed, now);
+        if !self.is_watched(index) {
+            return (membership, Trust::Trusted, None);
         }
         if let Some(reading) = reading {
-            state.clocks.observe(node, reading.least, reading.most, reading.taken);
+            state.clocks.observe(index, reading.least, reading.most, reading.taken);
         }
-        evidence.clock = state.clocks.trust(node, now);
-        evidence.clock_too_far =
-            grant.counter.and_then(|_| self.guard.clock_too_far(&state.clocks, node, now));
+        let too_far = grant.counter.and_then(|_| self.guard.clock_too_far(&state.clocks, index, now));
+        (membership, state.clocks.trust(index, now), too_far)
     }
 
-    /// Completes the evidence about the replies of all nodes to a query. Changes nothing, so it needs no monitor.
-    pub(crate) fn examine_replies(&self, nodes: &[Arc<dyn Node>], now: Instant, evidence: &mut [Evidence]) {
-        let exclusions = self.exclusions(nodes);
+    /// The verdict on each node's marker and clock, for a query that was `asked` at this time. It needs no monitor.
+    pub(crate) fn examine_replies(
+        &self,
+        nodes: &[Arc<dyn Node>],
+        seen: &[ObservedNode],
+        asked: Instant,
+        now: Instant,
+    ) -> Vec<(Membership, Trust)> {
         // Use a copy, because only a monitor clears a jump that was recorded.
         let mut clocks = self.state().clocks.clone();
         let readings = nodes.iter().enumerate().filter(|&(index, _)| self.is_watched(index));
@@ -50,28 +55,27 @@ impl NodeHealth {
         for (index, ClockReading { least, most, taken, .. }) in readings {
             clocks.observe(index, least.saturating_sub(error), most.saturating_add(error), taken);
         }
-        for (index, ((node, mismatch), evidence)) in nodes.iter().zip(exclusions).zip(evidence).enumerate() {
-            evidence.mismatch = mismatch;
-            if let MemoryStatus::Marked(marker) = node.standing() {
-                evidence.configs = Some((marker.charter, self.guard.wanted));
-            }
-            if self.is_watched(index) {
-                evidence.clock = clocks.trust(index, now);
-            }
-        }
+        let state = self.state();
+        let examine = |(index, seen): (usize, &ObservedNode)| {
+            let trust = if self.is_watched(index) { clocks.trust(index, now) } else { Trust::Trusted };
+            (state.verdicts.of(index, signature(seen.status), asked), trust)
+        };
+        seen.iter().enumerate().map(examine).collect()
     }
 
     /// Wakes the monitor if a vote shows a problem that it can handle.
     pub(crate) fn notify_of_vote(
         &self,
+        node: usize,
         reply: &Result<Reply, NodeError>,
-        evidence: &Evidence,
         objection: Option<Objection>,
     ) {
         let is_problem = match (reply, objection) {
             (_, Some(Objection::Foreign(ConfigMismatch::Returned))) => true,
-            (_, Some(Objection::Foreign(mismatch))) => evidence.mismatch != Some(mismatch),
-            (_, Some(Objection::ClockMoved(_))) => true,
+            (_, Some(Objection::Foreign(mismatch))) => {
+                self.state().verdicts.exclusion(node) != Some(mismatch)
+            }
+            (_, Some(Objection::ClockMoved(_) | Objection::LowToken)) => true,
             (Ok(Reply::Granted(_)), _) => false,
             (Ok(Reply::Refused(refusal)), _) => refusal.reason == RefusalReason::Quarantined,
             (Err(error), _) => error.kind == NodeErrorKind::NotReady,

@@ -122,7 +122,7 @@ impl Lease {
     pub(crate) async fn acquire(core: &Core, claim: Claim, options: &HoldOptions) -> RoundOutcome {
         let (driver, terms) = (&core.driver, options.terms);
         let Claim { name, owner, hint, queue, give_up_at, permit } = claim;
-        let own_moves = driver.own_moves();
+        let total_losses = driver.total_losses();
         let info = options.info.now(&*driver.env);
         let started = driver.env.now();
         // Every node counts as asked from here on, so that a release misses none.
@@ -150,7 +150,7 @@ impl Lease {
             retention: options.retention,
             started,
             give_up_at,
-            own_moves,
+            total_losses,
             queue,
             inner: Mutex::new(Inner {
                 machine,

@@ -6,7 +6,8 @@ use super::Lease;
 use super::requests::VoteRequest;
 use super::subscription::{Subscriber, Subscription, Topic};
 use crate::engine::error::{ExtendError, renewal_end};
-use crate::engine::report::{NodeReport, Nodes};
+use crate::engine::objection;
+use crate::engine::report::{NodeReport, NodeVote, Nodes};
 use crate::id::Instant;
 use crate::node::{ExtendRequest, NodeRequest, Raise};
 use crate::protocol::safety::lease::{Extension, Length, State};
@@ -22,12 +23,21 @@ impl Lease {
         self.state().held()?;
         let (env, meters) = (&*self.driver.env, &self.driver.meters);
         let began = meters.now(env);
+        let mut may_await_vetting = true;
         let result = loop {
             let deadline = self.inner().machine.session().valid_until();
-            match self.round(length).await {
-                // The caller was polled too late for this round, and renewals have kept the lock meanwhile.
-                Err(ExtendError::Failed { .. }) if self.now() >= deadline => {}
-                result => break result,
+            let result = self.round(length).await;
+            let Err(ExtendError::Failed { nodes, .. }) = &result else { break result };
+            if std::mem::take(&mut may_await_vetting) && self.await_vetting(nodes).await {
+                continue;
+            }
+            self.failed(nodes);
+            if let Err(ended) = self.state().held() {
+                break Err(ended);
+            }
+            // Otherwise the caller was polled too late for this round, and renewals have kept the lock meanwhile.
+            if self.now() < deadline {
+                break result;
             }
         };
         meters.extended(began, env, renewal_end(&result));
@@ -71,11 +81,20 @@ impl Lease {
             Conclusion::Failed => {
                 driver.hasten_connections();
                 let nodes = driver.report(replies.votes(driver.nodes().len()));
-                self.failed(&nodes);
-                self.state().held()?;
                 Err(ExtendError::Failed { name: self.name.clone(), nodes })
             }
         }
+    }
+
+    /// Waits for new servers whose grants would have made a quorum. Returns whether another round is worthwhile.
+    async fn await_vetting(&self, round: &[NodeReport]) -> bool {
+        let is_new = |&node: &usize| matches!(&round[node].vote, NodeVote::Failed(error) if objection::awaits_vetting(error));
+        let new: Vec<_> = (0..round.len()).filter(is_new).collect();
+        let granted = round.iter().filter(|node| node.vote == NodeVote::Granted).count();
+        let needed = self.driver.quorum.size().saturating_sub(granted);
+        let deadline =
+            self.inspect(|machine, now| now.saturating_add(self.node_timeout).min(machine.lost_at()));
+        needed > 0 && self.driver.await_vetting(&new, needed, deadline).await && self.state().held().is_ok()
     }
 
     fn prolonged(&self) {

@@ -15,7 +15,7 @@ use crate::node::{
     Effect, NodeError, NodeRequest, Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo,
 };
 use crate::protocol::LostReason;
-use crate::protocol::safety::admit::{Evidence, Objection, Purpose};
+use crate::protocol::safety::admit::{Evidence, Facts, Objection};
 use crate::protocol::safety::lease::Event;
 use crate::protocol::safety::session::{Leftover, NextRequest, ReleaseReply, RoundId, VoteReply};
 
@@ -45,7 +45,7 @@ impl Lease {
             entries.on_reply(node, &reply);
         }
         let admit = |evidence: &Evidence| self.inner().machine.admit(Some(round), node, evidence);
-        self.driver.validate_vote(node, &mut reply, admit);
+        self.driver.validate_vote(node, &mut reply, is_extension, admit);
         if is_extension && is_revocation(&reply, &self.owner) {
             self.step(Event::Lose(LostReason::Revoked));
         }
@@ -67,7 +67,7 @@ impl Lease {
 
     fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, mut reply: Result<Reply, NodeError>) {
         // The address may lead to another server than at the time of its grant.
-        let evidence = self.driver.identify(node, &reply);
+        let evidence = Evidence { server: self.driver.sender(node, &reply), facts: Facts::Receipt };
         let verdict = self.inner().machine.admit(Some(round), node, &evidence);
         if let Err(objection) = verdict {
             reply = Err(self.driver.reject(node, &evidence, objection));
@@ -99,7 +99,7 @@ impl Lease {
 
     /// Fails if the reply to a release must not count for its outcome.
     fn validate_release(&self, node: usize, was_held: bool) -> Result<(), NodeError> {
-        let evidence = Evidence::new(Purpose::Vote, self.driver.nodes()[node].incarnation());
+        let evidence = Evidence { server: self.driver.nodes()[node].incarnation(), facts: Facts::Receipt };
         let verdict = if was_held {
             self.inner().machine.admit(None, node, &evidence)
         } else {

@@ -125,7 +125,7 @@ impl<'a> Subscription<'a> {
     pub(super) async fn concluded(self, round: RoundId) -> (Conclusion, Replies) {
         let lease = self.lease;
         self.until(|topic, waker| {
-            let event = Event::Conclude { round, is_clock_trusted: lease.is_clock_trusted() };
+            let event = Event::Conclude { round, may_acquire: lease.voided().is_none() };
             lease.step_with(event, |inner, outcome| {
                 let Outcome::Concluded(Some(conclusion)) = outcome else {
                     inner.swap_waker(topic, waker);

@@ -1,11 +1,9 @@
 //! Finds out which clock is wrong, and protects locks from the effects.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{NodeMonitor, new_incarnation};
 use crate::engine::health::Shift;
-use crate::engine::renewal::Renewal;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::MarkRequest;
 use crate::protocol::LostReason;
@@ -15,12 +13,7 @@ use crate::telemetry::events;
 
 impl NodeMonitor<'_> {
     /// Finds out which clock is wrong, if one has moved. Returns whether there was a problem.
-    pub(super) async fn look_at_clocks(
-        &self,
-        renewal: Option<&Renewal>,
-        seen: &[ObservedNode],
-        timeout: Duration,
-    ) -> bool {
+    pub(super) async fn look_at_clocks(&self, seen: &[ObservedNode], timeout: Duration) -> bool {
         let now = self.driver.env.now();
         let culprit = {
             let mut state = self.health.state();
@@ -43,10 +36,8 @@ impl NodeMonitor<'_> {
                 self.driver.meters.own_clock_moved();
                 let are_lost = self.health.guard.after_own_clock_move(&mut self.health.state().clocks, now);
                 if are_lost {
-                    // Do this before the leases are ended, so that no acquisition that is under way slips
-                    // through.
-                    self.health.own_moves.fetch_add(1, Ordering::SeqCst);
-                    renewal.into_iter().for_each(|renewal| renewal.lose_all(LostReason::ClockMoved));
+                    self.health.void_acquisitions(&mut self.health.state(), LostReason::ClockMoved);
+                    self.driver.lose_leases(LostReason::ClockMoved);
                 }
                 return true;
             }

@@ -37,7 +37,10 @@ impl NodeMonitor<'_> {
         let mut unfinished = Vec::new();
         for pass in 1..=MAX_PASSES {
             unfinished = match self.init_pass().await {
-                Ok(marked) if marked.is_empty() => return self.start_roster(pass > 1).await,
+                Ok(marked) if marked.is_empty() => {
+                    self.health.state().verdicts.forget_home();
+                    return self.start_roster(pass > 1).await;
+                }
                 Ok(marked) => marked.into_iter().map(|node| conflict(self.driver, node)).collect(),
                 Err(errors) if errors.iter().all(|error| error.kind == NodeErrorKind::NotReady) => {
                     self.driver.env.sleep_until(self.driver.env.now().saturating_add(PAUSE * pass)).await;
@@ -56,8 +59,9 @@ impl NodeMonitor<'_> {
         let Some(fleet) = fleet else { return Ok(()) };
         let number = self.health.guard.wanted.epoch;
         let list = Members::of(nodes.iter().map(|node| node.address()));
-        let copies: Vec<Roster> =
-            self.health.state().nodes.iter().filter_map(|node| node.roster.roster().cloned()).collect();
+        let copies: Vec<Roster> = (0..nodes.len())
+            .filter_map(|node| self.health.state().verdicts.roster(node).roster().cloned())
+            .collect();
         let known = Roster::merged(fleet, &copies);
         let has_change = known.latest() > Some(number)
             || copies.iter().any(|copy| copy.plan.is_some() || copy.outside == Some(number));

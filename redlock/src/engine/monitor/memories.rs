@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::{NodeMonitor, new_incarnation};
 use crate::engine::health::LoggedState;
-use crate::id::{Instant, MemoryStatus};
+use crate::id::{Instant, Mark, MarkRequest, MemoryStatus};
 use crate::protocol::Trust;
 use crate::protocol::safety::membership;
-use crate::protocol::safety::restart::{ConfigMismatch, NodeTiming, ObservedNode, Step};
+use crate::protocol::safety::restart::{ConfigMismatch, NodeTiming, ObservedNode, RestartGuard, Step};
 use crate::telemetry::events;
 
 impl NodeMonitor<'_> {
@@ -19,11 +19,8 @@ impl NodeMonitor<'_> {
         quarantine_over: &[bool],
         timeout: Duration,
     ) -> bool {
-        let (judgement, roster) = self.health.with_list(self.driver.nodes(), seen, |list| {
-            let judgement = membership::judge(self.health.guard.wanted, list, &self.health.guard.on);
-            let roster = membership::roster_to_spread(list, &judgement);
-            (judgement, roster)
-        });
+        let Some(judgement) = self.driver.judge(seen) else { return false };
+        let roster = membership::roster_to_spread(&self.health.state().verdicts.list(seen), &judgement);
         let now = self.driver.env.now();
         let mut requests = Vec::new();
         let (mut odd, mut replaced) = (false, Vec::new());
@@ -38,12 +35,17 @@ impl NodeMonitor<'_> {
             let timing = self.timing(node, quarantine_over[node], now);
             let fresh = || new_incarnation(self.driver);
             let request = self.health.guard.next_mark(node, status, &judgement, timing, fresh);
+            let floor = judgement.agreed.marks.map(|_| self.health.state().verdicts.token_floor(node));
+            let request = request.or_else(|| RestartGuard::raise_floor(status, floor?));
             requests.extend(request.map(|request| (node, request)));
         }
         if replaced.len() >= self.health.guard.quorum.blocking() {
             self.health.note_replaced(replaced.into_iter().max());
         }
-        if let Some(roster) = roster {
+        // Our addresses in the roster would tell other clients that the new fleet was founded in place.
+        let is_new_marker = |(_, request): &(usize, MarkRequest)| !matches!(request.mark, Mark::Raise { .. });
+        let may_spread = !self.health.state().verdicts.is_waiting(now) || requests.iter().any(is_new_marker);
+        if let Some(roster) = roster.filter(|_| may_spread) {
             self.spread(&roster, &judgement, &mut requests, timeout).await;
             // A request replaces the marker that is known when it is sent. Another client may have changed that.
             let status = |node: usize| self.health.guard.effective(self.driver.nodes()[node].standing());
@@ -71,16 +73,12 @@ impl NodeMonitor<'_> {
         }
     }
 
-    /// Records the state of a node, and logs it once.
+    /// Logs each state of a node once.
     fn log_state(&self, node: usize, address: &str, status: MemoryStatus, exclusion: Option<ConfigMismatch>) {
         let mut state = self.health.state();
         let Some(known) = state.nodes.get_mut(node) else { return };
         if status == MemoryStatus::Unknown {
             return;
-        }
-        known.mismatch = exclusion;
-        if let (None, MemoryStatus::Marked(marker)) = (exclusion, status) {
-            known.history.observe(marker.incarnation);
         }
         let current = match (exclusion, status) {
             (Some(mismatch), _) => LoggedState::Foreign(mismatch),

@@ -29,7 +29,7 @@ impl NodeMonitor<'_> {
             let has_replied = judgement.seen[node].ceiling.is_some();
             judgement.exclusions[node].is_none()
                 && (is_marked_now
-                    || (is_member && has_replied && self.health.state().nodes[node].roster.lacks(known)))
+                    || (is_member && has_replied && self.health.state().verdicts.roster(node).lacks(known)))
         };
         let nodes: Vec<usize> = (0..judgement.seen.len()).filter(needs_roster).collect();
         for (node, error) in self.write_rosters(nodes, timeout, |stored| known.added_to(stored)).await {
@@ -50,7 +50,7 @@ impl NodeMonitor<'_> {
     ) -> Vec<(usize, NodeError)> {
         let change = &|stored: Option<&Roster>| Ok::<_, Infallible>(change(stored));
         let write = |node: usize| {
-            let copy = self.health.state().nodes[node].roster.clone();
+            let copy = self.health.state().verdicts.roster(node).clone();
             async move {
                 let RosterError::Node(error) =
                     roster::update(self.driver, node, copy, timeout, change).await.err()?;

@@ -74,6 +74,11 @@ impl Report {
         Self { obstacles, outlook: Some(outlook), ..self }
     }
 
+    /// Adds a node whose process a running client refuses.
+    pub(crate) fn add_unfit(&mut self, error: &NodeError) {
+        self.obstacles.push(Obstacle::failed(error));
+    }
+
     pub(crate) fn with_start_error(self, start_error: Option<String>) -> Self {
         Self { start_error, ..self }
     }

@@ -50,6 +50,8 @@ struct Slot<T> {
     /// Its position among the entries that are due at the same time. `None` in the backlog and during a renewal.
     at: Option<usize>,
     times: Times,
+    /// The latest time for the renewal after the running one.
+    hastened: Option<Instant>,
     value: T,
 }
 
@@ -63,8 +65,10 @@ impl<T> Plan<T> {
     pub(super) fn add(&mut self, value: T, times: Times) -> RenewalTicket {
         self.added += 1;
         let serial = self.added;
-        let ticket =
-            RenewalTicket { index: self.slots.insert(Slot { serial, at: None, times, value }), serial };
+        let ticket = RenewalTicket {
+            index: self.slots.insert(Slot { serial, at: None, times, hastened: None, value }),
+            serial,
+        };
         self.schedule(ticket, times);
         ticket
     }
@@ -81,11 +85,12 @@ impl<T> Plan<T> {
     }
 
     /// Sets the next renewal, and replaces an earlier one. `false` if the entry was removed.
-    pub(super) fn schedule(&mut self, ticket: RenewalTicket, times: Times) -> bool {
+    pub(super) fn schedule(&mut self, ticket: RenewalTicket, mut times: Times) -> bool {
         if self.get(ticket).is_none() {
             return false;
         }
         self.unschedule(ticket.index);
+        times.due = self.slots[ticket.index].hastened.take().map_or(times.due, |due| due.min(times.due));
         let indices = self.times.entry(times.due).or_default();
         indices.push(ticket.index);
         if let Some(slot) = self.slots.get_mut(ticket.index) {
@@ -93,6 +98,12 @@ impl<T> Plan<T> {
             slot.at = Some(indices.len() - 1);
         }
         true
+    }
+
+    /// Makes every entry due. One that is being renewed is due again right after that.
+    pub(super) fn hasten(&mut self, now: Instant) {
+        self.slots.iter_mut().for_each(|(_, slot)| slot.hastened = Some(now));
+        self.fall_due(now.saturating_add(Duration::MAX));
     }
 
     fn unschedule(&mut self, index: usize) {
@@ -139,6 +150,7 @@ impl<T> Plan<T> {
             return None;
         }
         self.backlog.pop();
+        self.slots.get_mut(ticket.index)?.hastened = None;
         Some((ticket, self.get(ticket)?))
     }
 

@@ -3,10 +3,12 @@
 #[cfg(test)]
 mod tests;
 
+use std::time::Duration;
+
 use smallvec::SmallVec;
 
-use super::restart::{ConfigMismatch, mismatch_except_fleet};
-use crate::id::{Incarnation, MemoryStatus, NodeSetConfig};
+use super::restart::ConfigMismatch;
+use crate::id::{Incarnation, MemoryStatus};
 use crate::protections::Protections;
 use crate::protocol::{Quorum, Trust};
 
@@ -21,40 +23,69 @@ pub(crate) enum Purpose {
     Record,
 }
 
-/// The known facts about a reply and its node.
+/// The verdict on the marker under which a node has replied. `verdict::Verdicts::of` gives it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Membership {
+    Unjudged,
+    Excluded(ConfigMismatch),
+    /// The node with this index shows that the client's list mixes two fleets.
+    MixedList(usize),
+    /// The node keeps no marker, or the restart guard is off.
+    Unguarded,
+    Member {
+        /// The time for which locks of the client's earlier fleet may still be valid.
+        wait: Duration,
+        /// No token of an earlier fleet exceeds this value.
+        token_floor: u64,
+    },
+}
+
+/// The known facts about a reply and its node. No fact has a default.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Evidence {
-    pub(crate) purpose: Purpose,
     /// The memory that has replied, or its process if it keeps no marker.
     pub(crate) server: Option<Incarnation>,
-    /// The server at the same address before the request was sent.
-    pub(crate) earlier_server: Option<Incarnation>,
-    /// The configuration in the node's marker, and that of the client.
-    pub(crate) configs: Option<(NodeSetConfig, NodeSetConfig)>,
-    /// A mismatch that only the markers of all nodes together show.
-    pub(crate) mismatch: Option<ConfigMismatch>,
+    pub(crate) facts: Facts,
+}
+
+/// The facts that each kind of reply needs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Facts {
+    /// A reply that gives no validity: a refusal, a release, or a raise after a grant that has counted.
+    Receipt,
+    Grant(GrantFacts),
+    Query(QueryFacts),
+    Record(QueryFacts),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct GrantFacts {
+    pub(crate) membership: Membership,
+    /// Whether the process that has granted has passed the preflight checks.
+    pub(crate) is_checked: bool,
+    pub(crate) is_extension: bool,
+    pub(crate) counter: Option<u64>,
     pub(crate) clock: Trust,
     /// The distance of the clock from the others in microseconds, if it is too large for a fencing token.
     pub(crate) clock_too_far: Option<i64>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct QueryFacts {
+    pub(crate) membership: Membership,
+    /// The server at the same address before the request was sent.
+    pub(crate) earlier_server: Option<Incarnation>,
+    pub(crate) clock: Trust,
     /// Whether the node may have lost locks that are still valid.
     pub(crate) may_have_forgotten: bool,
-    /// Whether the node has yet to pass the preflight checks.
-    pub(crate) is_unchecked: bool,
 }
 
 impl Evidence {
-    /// A reply about which only its server is known.
-    pub(crate) fn new(purpose: Purpose, server: Option<Incarnation>) -> Self {
-        Self {
-            purpose,
-            server,
-            earlier_server: None,
-            configs: None,
-            mismatch: None,
-            clock: Trust::Trusted,
-            clock_too_far: None,
-            may_have_forgotten: false,
-            is_unchecked: false,
+    pub(crate) fn purpose(&self) -> Purpose {
+        match self.facts {
+            Facts::Receipt | Facts::Grant(_) => Purpose::Vote,
+            Facts::Query(_) => Purpose::Query,
+            Facts::Record(_) => Purpose::Record,
         }
     }
 }
@@ -74,14 +105,30 @@ pub(crate) enum Objection {
     ClockUnwatched(Option<i64>),
     /// The clock is too far from the others for fencing tokens.
     ClockTooFar(i64),
+    /// The process has not passed the preflight checks.
     Unchecked,
+    /// The marker has no verdict yet.
+    Unjudged,
+    /// The node with this index belongs to another fleet, and is no member of ours.
+    MixedList(usize),
+    /// The client has followed another fleet. Locks of the old one may be valid for this long.
+    NewFleet(Duration),
+    /// The counter is not above the tokens of the client's earlier fleet.
+    LowToken,
     Forgetful,
 }
 
 impl Objection {
     /// Whether the keys in the reply to a query still count. The reply then only fails to rule out other keys.
     pub(crate) fn keeps_keys(self) -> bool {
-        matches!(self, Self::Forgetful | Self::ClockMoved(_) | Self::ClockUnwatched(_))
+        matches!(
+            self,
+            Self::Forgetful
+                | Self::Unjudged
+                | Self::NewFleet(_)
+                | Self::ClockMoved(_)
+                | Self::ClockUnwatched(_)
+        )
     }
 }
 
@@ -107,27 +154,11 @@ pub(crate) fn admit(
     counted: &mut Servers,
     on: &Protections,
 ) -> Result<(), Objection> {
-    let by_marker = |(theirs, ours)| mismatch_except_fleet(&theirs, &ours, on.node_set_epoch());
-    let compares_sets = reply.purpose == Purpose::Vote || on.query_sets();
-    if let Some(mismatch) = reply.mismatch.or(reply.configs.and_then(by_marker)).filter(|_| compares_sets) {
-        return Err(Objection::Foreign(mismatch));
-    }
-    if reply.earlier_server.zip(reply.server).is_some_and(|(before, after)| before != after) {
-        return Err(Objection::ServerChanged);
-    }
-    let objection = match (reply.purpose, reply.clock) {
-        (Purpose::Vote, Trust::Moved(moved)) => return Err(Objection::ClockMoved(moved.by)),
-        (Purpose::Vote, Trust::Unwatched(distance)) => return Err(Objection::ClockUnwatched(distance)),
-        (Purpose::Vote, Trust::Trusted) => match reply.clock_too_far {
-            Some(distance) => return Err(Objection::ClockTooFar(distance)),
-            None if reply.is_unchecked => return Err(Objection::Unchecked),
-            None => None,
-        },
-        // Only a clock that was set forward expires keys early.
-        (Purpose::Query, Trust::Moved(moved)) if moved.by > 0 => Some(Objection::ClockMoved(moved.by)),
-        (Purpose::Query, Trust::Unwatched(ahead @ Some(1..))) => Some(Objection::ClockUnwatched(ahead)),
-        (Purpose::Query, _) => reply.may_have_forgotten.then_some(Objection::Forgetful),
-        (Purpose::Record, _) => None,
+    let objection = match &reply.facts {
+        Facts::Receipt => None,
+        Facts::Grant(grant) => admit_grant(grant, on).map(|()| None)?,
+        Facts::Query(query) => admit_sender(query, reply.server, on).map(|()| doubt(query, on))?,
+        Facts::Record(query) => admit_sender(query, reply.server, on).map(|()| None)?,
     };
     if let Some(first) =
         reply.server.filter(|_| on.distinct_servers()).and_then(|server| counted.insert(server, node))
@@ -135,6 +166,55 @@ pub(crate) fn admit(
         return Err(Objection::SameServer(first));
     }
     objection.map_or(Ok(()), Err)
+}
+
+fn admit_grant(grant: &GrantFacts, on: &Protections) -> Result<(), Objection> {
+    match grant.membership {
+        Membership::Excluded(mismatch) => return Err(Objection::Foreign(mismatch)),
+        Membership::MixedList(stray) => return Err(Objection::MixedList(stray)),
+        Membership::Unjudged if !grant.is_checked => return Err(Objection::Unchecked),
+        Membership::Unjudged if on.judged_votes() => return Err(Objection::Unjudged),
+        // A lease that has survived the change of the fleet is one of those that new locks wait for.
+        Membership::Member { .. } if grant.is_extension => {}
+        Membership::Member { wait, .. } if !wait.is_zero() => return Err(Objection::NewFleet(wait)),
+        Membership::Member { token_floor, .. }
+            if grant.counter.is_some_and(|counter| counter < token_floor) =>
+        {
+            return Err(Objection::LowToken);
+        }
+        Membership::Member { .. } | Membership::Unguarded | Membership::Unjudged => {}
+    }
+    match (grant.clock, grant.clock_too_far) {
+        (Trust::Moved(moved), _) => Err(Objection::ClockMoved(moved.by)),
+        (Trust::Unwatched(distance), _) => Err(Objection::ClockUnwatched(distance)),
+        (Trust::Trusted, Some(distance)) => Err(Objection::ClockTooFar(distance)),
+        (Trust::Trusted, None) if grant.is_checked => Ok(()),
+        (Trust::Trusted, None) => Err(Objection::Unchecked),
+    }
+}
+
+/// Decides whether the content of the reply to a query counts.
+fn admit_sender(query: &QueryFacts, server: Option<Incarnation>, on: &Protections) -> Result<(), Objection> {
+    let has_changed = query.earlier_server.zip(server).is_some_and(|(before, after)| before != after);
+    match query.membership {
+        Membership::Excluded(mismatch) if on.query_sets() => Err(Objection::Foreign(mismatch)),
+        Membership::MixedList(stray) => Err(Objection::MixedList(stray)),
+        _ if has_changed => Err(Objection::ServerChanged),
+        _ => Ok(()),
+    }
+}
+
+/// The reason why the reply to a query rules out no key.
+fn doubt(query: &QueryFacts, on: &Protections) -> Option<Objection> {
+    match (query.clock, query.membership) {
+        // Only a clock that was set forward expires keys early.
+        (Trust::Moved(moved), _) if moved.by > 0 => Some(Objection::ClockMoved(moved.by)),
+        (Trust::Unwatched(ahead @ Some(1..)), _) => Some(Objection::ClockUnwatched(ahead)),
+        _ if query.may_have_forgotten => Some(Objection::Forgetful),
+        (_, Membership::Unjudged) if on.judged_votes() => Some(Objection::Unjudged),
+        (_, Membership::Member { wait, .. }) if !wait.is_zero() => Some(Objection::NewFleet(wait)),
+        _ => None,
+    }
 }
 
 /// Whether a node may have lost locks that are still valid. `clock` is its own time in microseconds.

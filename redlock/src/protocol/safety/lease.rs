@@ -22,6 +22,10 @@ use crate::protocol::LostReason;
 pub(crate) use event::{Actions, Change, Event, Outcome};
 pub(crate) use rounds::{Acquire, Extension, Length};
 
+/// The most hand-overs of one lease. Each acquisition advances the fencing counter by this many microseconds. With a
+/// larger number, a name that is constantly acquired would push its counter further and further ahead of the time.
+pub(crate) const MOST_HANDOFF: u32 = 256;
+
 /// A loss by expiry is reported this much before the validity ends, because a timer never fires early.
 const LEAD: Duration = Duration::from_millis(1);
 
@@ -126,8 +130,8 @@ impl LeaseMachine {
             Event::Raised { round, node, counter } => self.session.on_raise(round, node, counter),
             Event::ReleaseReply { node, reply } => self.session.on_release(node, reply),
             Event::RetryReleases => self.session.retry_releases(),
-            Event::Conclude { round, is_clock_trusted } => {
-                return self.conclude(round, is_clock_trusted, now);
+            Event::Conclude { round, may_acquire } => {
+                return self.conclude(round, may_acquire, now);
             }
             Event::Cancel(round) => self.cancel(round),
             Event::Tick => self.expire(now),

@@ -8,18 +8,21 @@
 //! * A server that returns to an address, after another one has served there, gets a quarantine. It knows no lock
 //!   that was granted meanwhile.
 //! * A server with two addresses counts once for floors. `admit` does the same for votes.
+//! * A node of another fleet is a member gone astray, or shows a mixed list ([`strays`]).
 //! * Each number of a node set has one list ([`plan`]), and follows the one before it by the steps of [`change`].
 
 pub(crate) mod change;
 pub(crate) mod plan;
 mod servers;
+mod strays;
 #[cfg(test)]
 mod tests;
 
 use super::restart::{self, Agreed, ConfigMismatch, ObservedNode, Step};
-use crate::id::{Members, MemoryStatus, NodeSetConfig, Roster};
+use crate::id::{Marker, Members, MemoryStatus, NodeSetConfig, Roster};
 use crate::protections::Protections;
 pub(crate) use servers::{ServerHistory, same_server};
+use strays::Stray;
 
 /// A node's copy of the roster, as it was last read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -67,6 +70,17 @@ pub(crate) struct Entry<'a> {
     pub(crate) seen: ObservedNode,
     pub(crate) copy: &'a RosterCopy,
     pub(crate) history: &'a ServerHistory,
+    /// The marker in the latest probe.
+    pub(crate) probed: Option<Marker>,
+    /// Whether this client has seen a member of its fleet at this address.
+    pub(crate) was_member: bool,
+}
+
+impl Entry<'_> {
+    /// The last known status of a node that is unreachable.
+    fn remembered(&self) -> Option<MemoryStatus> {
+        self.probed.filter(|_| self.seen.status == MemoryStatus::Unknown).map(MemoryStatus::Marked)
+    }
 }
 
 /// The decisions about all nodes.
@@ -78,16 +92,29 @@ pub(crate) struct Judgement {
     pub(crate) steps: Vec<Step>,
     /// For each node, why its replies must not count.
     pub(crate) exclusions: Vec<Option<ConfigMismatch>>,
+    /// A node that shows that the list mixes two fleets. No reply counts then.
+    pub(crate) mixed: Option<usize>,
 }
 
 const UNREACHABLE: ObservedNode = ObservedNode { status: MemoryStatus::Unknown, ceiling: None };
 
-/// Decides what to do about each node. `wanted` is the client's own configuration.
-pub(crate) fn judge(wanted: NodeSetConfig, list: &[Entry<'_>], on: &Protections) -> Judgement {
+/// Decides what to do about each node. `wanted` is the client's own configuration, and `home` its fleet so far.
+pub(crate) fn judge(
+    wanted: NodeSetConfig,
+    home: Option<u64>,
+    list: &[Entry<'_>],
+    on: &Protections,
+) -> Judgement {
     let has_epochs = on.node_set_epoch();
     let has_returned = |entry: &Entry<'_>| entry.history.has_returned(entry.seen.status.incarnation(), on);
     let mut seen: Vec<_> =
         list.iter().map(|entry| if has_returned(entry) { UNREACHABLE } else { entry.seen }).collect();
+    let strays = strays::find(wanted, home, list, &seen, on);
+    let mixed =
+        strays.iter().position(|stray| matches!(stray, Some(Stray::Mixed(_)))).filter(|_| on.mixed_list());
+    for node in (0..list.len()).filter(|&node| strays[node].is_some()) {
+        seen[node] = UNREACHABLE;
+    }
     let with_strangers = restart::agree(wanted, &seen, has_epochs);
     let own_steps = restart::steps(&seen, with_strangers, has_epochs);
 
@@ -110,12 +137,15 @@ pub(crate) fn judge(wanted: NodeSetConfig, list: &[Entry<'_>], on: &Protections)
     }
 
     let mut agreed = restart::agree(wanted, &seen, has_epochs);
-    if needs_roster && members.is_none() && may_have_unread_roster(list) {
+    if mixed.is_some() || (needs_roster && members.is_none() && may_have_unread_roster(list)) {
         agreed.marks = None;
     }
     let steps = restart::steps(&seen, agreed, has_epochs);
-    let decide = |((entry, step), own_step): ((&Entry<'_>, Step), Step)| {
-        let step = match (entry.seen.status, step, own_step) {
+    let decide = |(node, entry): (usize, &Entry<'_>)| {
+        let step = match (entry.seen.status, strays[node], own_steps[node]) {
+            (_, Some(Stray::Mixed(mismatch)), _) => Step::Foreign(mismatch),
+            (MemoryStatus::Unknown, ..) => Step::Rest,
+            (_, Some(Stray::Member { fleet }), _) => Step::Foreign(ConfigMismatch::Astray { fleet }),
             (MemoryStatus::Marked(marker), ..) if has_returned(entry) => {
                 // A quarantine of this client would have the wrong length for clients with another `max_ttl`.
                 let is_ours = marker.charter.max_ttl == wanted.max_ttl;
@@ -124,13 +154,13 @@ pub(crate) fn judge(wanted: NodeSetConfig, list: &[Entry<'_>], on: &Protections)
             }
             (_, _, Step::Foreign(mismatch)) if is_stranger(entry) => Step::Foreign(mismatch),
             _ if is_stranger(entry) => Step::Foreign(ConfigMismatch::Stranger { ours: wanted.epoch }),
-            (_, Step::Confirm, _) if is_unlisted(entry) => Step::Rest,
-            _ => step,
+            _ if steps[node] == Step::Confirm && is_unlisted(entry) => Step::Rest,
+            _ => steps[node],
         };
         (step, if let Step::Foreign(mismatch) = step { Some(mismatch) } else { None })
     };
-    let (steps, exclusions) = list.iter().zip(steps).zip(own_steps).map(decide).unzip();
-    Judgement { seen, agreed, steps, exclusions }
+    let (steps, exclusions) = list.iter().enumerate().map(decide).unzip();
+    Judgement { seen, agreed, steps, exclusions, mixed }
 }
 
 /// The roster that this client must copy to its members. `None` if it must write nothing.
@@ -173,7 +203,7 @@ pub(crate) fn pending_plan<'a>(fleet: u64, list: &[Entry<'a>]) -> Option<&'a (u6
     rosters.filter_map(|roster| roster.plan.as_ref()).find(|(number, _)| Some(*number) > latest)
 }
 
-fn merged(fleet: u64, list: &[Entry<'_>]) -> Roster {
+pub(super) fn merged(fleet: u64, list: &[Entry<'_>]) -> Roster {
     Roster::merged(fleet, list.iter().filter_map(|entry| entry.copy.roster()))
 }
 

@@ -54,8 +54,11 @@ impl NodeReply {
     /// Whether the node may have granted to a holder whose quorum need not meet the other nodes at all.
     fn may_serve_other_list(&self) -> bool {
         match self.objection {
-            Some(Objection::Foreign(ConfigMismatch::SecondFleet { .. })) => self.is_held,
+            Some(Objection::Foreign(ConfigMismatch::SecondFleet { .. } | ConfigMismatch::Astray { .. })) => {
+                self.is_held
+            }
             Some(Objection::Foreign(mismatch)) => !mismatch.is_tolerable(),
+            Some(Objection::MixedList(_)) => true,
             _ => false,
         }
     }

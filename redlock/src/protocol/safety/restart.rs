@@ -5,6 +5,7 @@
 //! from nodes that have forgotten nothing. If too few of those reply, the floor is derived from the time,
 //! one longest TTL later. Such a floor is provisional.
 
+mod floors;
 mod guard;
 mod max_ttl;
 mod settings;
@@ -14,9 +15,9 @@ mod tests;
 use std::time::Duration;
 
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
-use crate::protocol::Quorum;
 
-pub(crate) use guard::{NodeTiming, RestartGuard};
+pub(crate) use floors::{LONGEST_SPAN, floor, provisional_floor};
+pub(crate) use guard::{NodeTiming, RestartGuard, micros};
 pub(crate) use max_ttl::{DEFAULT_MAX_TTL, MaxTtlSource, Risk, ShortQuarantines};
 use settings::Support;
 
@@ -55,6 +56,7 @@ pub(crate) enum ConfigMismatch {
     Replaced { theirs: u64, ours: u64 },
     Behind { theirs: u64, ours: u64 },
     SecondFleet { fleet: u64, theirs: u64 },
+    Astray { fleet: u64 },
     Stranger { ours: u64 },
     Returned,
 }
@@ -64,7 +66,11 @@ impl ConfigMismatch {
     pub(crate) fn is_tolerable(self) -> bool {
         matches!(
             self,
-            Self::Behind { .. } | Self::SecondFleet { .. } | Self::Stranger { .. } | Self::Returned
+            Self::Behind { .. }
+                | Self::SecondFleet { .. }
+                | Self::Astray { .. }
+                | Self::Stranger { .. }
+                | Self::Returned
         )
     }
 }
@@ -190,90 +196,4 @@ pub(crate) fn mismatch_except_fleet(
         ours: ours.nodes,
         our_quorum: ours.quorum,
     })
-}
-
-/// The floor for the fencing counters of `node` when its quarantine ends. `None` if too few other nodes have
-/// reported how far their counters have come.
-///
-/// A valid token is stored by a quorum. So among any N - quorum + 1 other nodes that have forgotten nothing,
-/// at least one stores it. If a majority has lost its memory, fewer nodes than that are left. The floor is
-/// then above every known counter, and the order of tokens depends on the nodes' clocks. During a change of
-/// the node set, enough nodes must reply to intersect every quorum of both sets.
-pub(crate) fn floor(
-    node: usize,
-    seen: &[ObservedNode],
-    quorum: Quorum,
-    agreed: Agreed,
-    from_others: bool,
-) -> Option<u64> {
-    let own = seen.get(node).and_then(|seen| seen.ceiling);
-    if !from_others {
-        return own;
-    }
-    let is_provisional =
-        |seen: &ObservedNode| matches!(seen.status, MemoryStatus::Marked(marker) if marker.provisional);
-    let other_set = agreed.marks.filter(|config| config.stage != Stage::Settled);
-    let beside = other_set.map_or(0, |config| needed_beside(&agreed.ours, &config));
-    let needed = quorum.blocking().max(beside);
-    let others = || seen.iter().enumerate().filter(|(other, _)| *other != node).map(|(_, seen)| seen);
-    let remembers = |seen: &&ObservedNode| match seen.status {
-        MemoryStatus::Marked(marker) => marker.floor.is_some() && !marker.provisional,
-        MemoryStatus::Unguarded => seen.ceiling.is_some(),
-        MemoryStatus::Unknown | MemoryStatus::Unmarked(_) => false,
-    };
-    let said = others().filter(remembers).filter_map(|seen| seen.ceiling).count();
-    let unknown = others()
-        .filter(|seen| seen.status == MemoryStatus::Unknown || (remembers(seen) && seen.ceiling.is_none()))
-        .count();
-    // Nodes with a provisional floor can still be confirmed when other nodes come back.
-    let provisional = others().filter(|seen| is_provisional(seen)).count();
-    let is_to_be_confirmed = seen.get(node).is_some_and(is_provisional);
-    let may_come = unknown > 0 && (is_to_be_confirmed || said + unknown + provisional >= needed);
-    // A node that this client does not have may know more. Wait until a client of the other set has asked it,
-    // or until the set is settled with everything that its nodes know.
-    let may_be_known = other_set.is_some() || may_come;
-    if said < needed && may_be_known {
-        return None;
-    }
-    own?;
-    seen.iter().filter_map(|seen| seen.ceiling).max()
-}
-
-/// The most by which a counter that follows a hint can exceed it, in microseconds: one span of tokens.
-const LONGEST_SPAN: u64 = 257;
-
-/// The floor for the fencing counters of `node` after [`floor`] has waited too long for unreachable nodes. It
-/// is above every known counter and above the current time. `None` if the node must continue to wait.
-///
-/// At least one admitted node that serves this client must reply. Otherwise a client that missed a change of
-/// the set could form a quorum of the old set again, out of nodes that have forgotten.
-pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agreed) -> Option<u64> {
-    let is_witness = |seen: &ObservedNode| {
-        seen.ceiling.is_some()
-            && seen.status.admitted().is_some_and(|theirs| mismatch(&theirs, &agreed.ours, true).is_none())
-    };
-    let mut others = seen.iter().enumerate().filter(|(other, _)| *other != node).map(|(_, seen)| seen);
-    if agreed.marks.is_none() || !others.any(is_witness) {
-        return None;
-    }
-    // At least the node's time plus the furthest that a hint can lead.
-    let own = seen.get(node)?.ceiling?.saturating_add(LONGEST_SPAN);
-    seen.iter().filter_map(|seen| seen.ceiling).chain([own]).max()
-}
-
-/// How many other nodes of its own set a client must ask, so that during a change one of them stores every
-/// token of the other set.
-fn needed_beside(ours: &NodeSetConfig, furthest: &NodeSetConfig) -> usize {
-    let (nodes, quorum) = match furthest.stage {
-        _ if furthest.epoch != ours.epoch => (furthest.nodes, furthest.quorum),
-        Stage::Open { nodes, quorum } => (nodes, quorum),
-        // The marker no longer says which kind of change it was, so take the case that needs more nodes.
-        Stage::Closed | Stage::Settled => {
-            (ours.nodes.saturating_add(1), ours.nodes.saturating_add(1) / 2 + 1)
-        }
-    };
-    // One of the nodes that store the token may belong to the other set only.
-    let elsewhere = u32::from(nodes > ours.nodes);
-    let needed = ours.nodes.saturating_add(1 + elsewhere).saturating_sub(quorum);
-    usize::try_from(needed).unwrap_or(usize::MAX)
 }

@@ -1,12 +1,33 @@
-use std::time::Duration;
-
 use super::*;
-use crate::id::Stage;
 
 const PURPOSES: [Purpose; 3] = [Purpose::Vote, Purpose::Query, Purpose::Record];
 
+const MEMBER: Membership = Membership::Member { wait: Duration::ZERO, token_floor: 0 };
+const GRANT: GrantFacts = GrantFacts {
+    membership: MEMBER,
+    is_checked: true,
+    is_extension: false,
+    counter: Some(5),
+    clock: Trust::Trusted,
+    clock_too_far: None,
+};
+const QUERY: QueryFacts =
+    QueryFacts { membership: MEMBER, earlier_server: None, clock: Trust::Trusted, may_have_forgotten: false };
+
+fn with(facts: Facts) -> Evidence {
+    Evidence { server: Some(Incarnation::new(7)), facts }
+}
+
+fn judged(purpose: Purpose, membership: Membership, clock: Trust) -> Evidence {
+    with(match purpose {
+        Purpose::Vote => Facts::Grant(GrantFacts { membership, clock, ..GRANT }),
+        Purpose::Query => Facts::Query(QueryFacts { membership, clock, ..QUERY }),
+        Purpose::Record => Facts::Record(QueryFacts { membership, clock, ..QUERY }),
+    })
+}
+
 fn from(server: u64, purpose: Purpose) -> Evidence {
-    Evidence::new(purpose, Some(Incarnation::new(server)))
+    Evidence { server: Some(Incarnation::new(server)), ..judged(purpose, MEMBER, Trust::Trusted) }
 }
 
 fn verdicts<const N: usize>(replies: [(usize, Evidence); N]) -> [Result<(), Objection>; N] {
@@ -29,53 +50,51 @@ fn server_counts_for_one_node() {
 
 #[test]
 fn unidentified_servers_count_separately() {
-    let reply = Evidence::new(Purpose::Vote, None);
+    let reply = Evidence { server: None, facts: Facts::Grant(GRANT) };
     assert_eq!(verdicts([(0, reply), (1, reply)]), [Ok(()); 2]);
 }
 
 #[test]
 fn rejected_vote_leaves_its_server_to_another_node() {
     let good = from(7, Purpose::Vote);
-    let found = verdicts([(0, Evidence { is_unchecked: true, ..good }), (1, good)]);
+    let found = verdicts([(0, with(Facts::Grant(GrantFacts { is_checked: false, ..GRANT }))), (1, good)]);
     assert_eq!(found, [Err(Objection::Unchecked), Ok(())]);
 }
 
 #[test]
 fn keys_of_a_forgetful_server_count_once() {
-    let reply = Evidence { may_have_forgotten: true, ..from(7, Purpose::Query) };
+    let reply = with(Facts::Query(QueryFacts { may_have_forgotten: true, ..QUERY }));
     let found = verdicts([(0, reply), (1, reply)]).map(|verdict| verdict.unwrap_err().keeps_keys());
     assert_eq!(found, [true, false]);
 }
 
 #[test]
 fn reply_across_a_change_of_server_is_void() {
-    let reply = Evidence { earlier_server: Some(Incarnation::new(6)), ..from(7, Purpose::Query) };
+    let reply = with(Facts::Query(QueryFacts { earlier_server: Some(Incarnation::new(6)), ..QUERY }));
     assert_eq!(alone(reply), Err(Objection::ServerChanged));
 }
 
 #[test]
-fn other_configurations_count_for_no_purpose() {
-    let ours = NodeSetConfig::new(1, 4, 3, 2, Duration::from_secs(30));
-    let next = NodeSetConfig { epoch: 5, nodes: 4, quorum: 3, ..ours };
-    let longer = NodeSetConfig { max_ttl: Duration::from_secs(60), ..ours };
-    for purpose in PURPOSES {
-        let under = |theirs| alone(Evidence { configs: Some((theirs, ours)), ..from(7, purpose) });
-        assert_eq!(under(next.at(Stage::Open { nodes: 3, quorum: 2 })), Ok(()));
-        for theirs in [next.at(Stage::Closed), next, longer, NodeSetConfig { epoch: 3, ..ours }] {
-            assert!(matches!(under(theirs), Err(Objection::Foreign(_))), "{theirs:?}");
-        }
-        let fleet = ConfigMismatch::Fleet { theirs: 2, ours: 1 };
-        let reply = Evidence { mismatch: Some(fleet), ..from(7, purpose) };
-        assert_eq!(alone(reply), Err(Objection::Foreign(fleet)));
-    }
+fn only_members_vote_or_rule_out_holders() {
+    let counts =
+        |membership| PURPOSES.map(|purpose| alone(judged(purpose, membership, Trust::Trusted)).is_ok());
+    assert_eq!(counts(Membership::Excluded(ConfigMismatch::Returned)), [false; 3]);
+    assert_eq!(counts(Membership::MixedList(1)), [false; 3]);
+    assert_eq!(counts(Membership::Unjudged), [false, false, true]);
+    assert_eq!(counts(Membership::Member { wait: Duration::MAX, token_floor: 0 }), [false, false, true]);
+    assert_eq!(counts(Membership::Member { wait: Duration::ZERO, token_floor: 6 }), [false, true, true]);
+}
+
+#[test]
+fn new_fleet_extends_without_a_wait() {
+    let membership = Membership::Member { wait: Duration::MAX, token_floor: 6 };
+    assert_eq!(alone(with(Facts::Grant(GrantFacts { membership, is_extension: true, ..GRANT }))), Ok(()));
 }
 
 #[test]
 fn queries_doubt_only_clocks_that_are_ahead() {
-    let counts = |distance| {
-        PURPOSES
-            .map(|purpose| alone(Evidence { clock: Trust::Unwatched(distance), ..from(7, purpose) }).is_ok())
-    };
+    let counts =
+        |distance| PURPOSES.map(|purpose| alone(judged(purpose, MEMBER, Trust::Unwatched(distance))).is_ok());
     assert_eq!(counts(Some(5)), [false, false, true]);
     assert_eq!([counts(Some(-5)), counts(None)], [[false, true, true]; 2]);
 }

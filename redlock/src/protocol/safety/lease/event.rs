@@ -23,10 +23,10 @@ pub(crate) enum Event {
     },
     /// The pause after failed releases is over.
     RetryReleases,
-    /// The caller of a round asks for its result. A grant is void if our clock was found wrong since the start.
+    /// The caller of a round asks for its result. A grant is void if the client has given up all leases since its start.
     Conclude {
         round: RoundId,
-        is_clock_trusted: bool,
+        may_acquire: bool,
     },
     /// The caller of a round has gone.
     Cancel(RoundId),

@@ -126,9 +126,9 @@ impl LeaseMachine {
         }
     }
 
-    pub(super) fn conclude(&mut self, round: RoundId, is_clock_trusted: bool, now: Instant) -> Outcome {
+    pub(super) fn conclude(&mut self, round: RoundId, may_acquire: bool, now: Instant) -> Outcome {
         let is_acquiring = self.state == State::Acquiring;
-        let may_hold = if is_acquiring { is_clock_trusted } else { self.is_open() };
+        let may_hold = if is_acquiring { may_acquire } else { self.is_open() };
         let conclusion = self.session.conclude(round, may_hold, now);
         match conclusion {
             Some(Conclusion::Held { token, .. }) if is_acquiring => self.granted(token, now),

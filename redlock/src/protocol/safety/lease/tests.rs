@@ -22,13 +22,13 @@ fn at(millis: u64) -> Instant {
 }
 
 /// A lease that was asked for at 0, and whose caller takes the grant at `millis`.
-fn granted(terms: Terms, is_clock_trusted: bool, millis: u64) -> LeaseMachine {
+fn granted(terms: Terms, may_acquire: bool, millis: u64) -> LeaseMachine {
     let quorum = Quorum::majority(1).unwrap();
     let (mut lease, Acquire { round, .. }) =
         LeaseMachine::acquire(quorum, Protections::default(), DriftFactor::DEFAULT, terms, None, at(0));
     let leftover = Some(Leftover::Key(None));
     let vote = VoteReply { round, node: 0, vote: Vote::Granted, counter: Some(9), leftover };
-    for event in [Event::Vote(vote), Event::Conclude { round, is_clock_trusted }] {
+    for event in [Event::Vote(vote), Event::Conclude { round, may_acquire }] {
         let _ = lease.step(event, at(millis));
     }
     lease
@@ -97,7 +97,7 @@ fn only_a_grant_that_has_run_out_is_restored() {
                 now,
             );
         }
-        let _ = lease.step(Event::Conclude { round, is_clock_trusted: true }, now);
+        let _ = lease.step(Event::Conclude { round, may_acquire: true }, now);
     };
     grant(&mut lease, round, &[0, 1, 2], Some(Leftover::Key(None)), at(0));
     let _ = lease.step(Event::Deliver, at(0));

@@ -49,9 +49,11 @@ fn judged_after(
         seen: ObservedNode { status: states[node], ceiling: Some(1) },
         copy,
         history: if node == 0 { first } else { &none },
+        probed: None,
+        was_member: false,
     };
     let list = [0, 1, 2].map(entry);
-    let judgement = judge(config(), &list, &Protections::default());
+    let judgement = judge(config(), None, &list, &Protections::default());
     let roster = roster_to_spread(&list, &judgement);
     (judgement, roster)
 }

@@ -108,6 +108,12 @@ impl RestartGuard {
         Some(MarkRequest::new(config, mark))
     }
 
+    /// The change that lifts an admitted node above the tokens of the client's earlier fleet.
+    pub(crate) fn raise_floor(status: MemoryStatus, floor: u64) -> Option<MarkRequest> {
+        let marker = status.marker()?;
+        (marker.floor? < floor).then(|| MarkRequest::new(marker.charter, Mark::Raise { floor }))
+    }
+
     /// The mark that ends a quarantine, or makes a provisional floor final. `None` if the node must wait.
     fn admission(
         &self,
@@ -177,6 +183,6 @@ impl RestartGuard {
     }
 }
 
-fn micros(duration: Duration) -> u64 {
+pub(crate) fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

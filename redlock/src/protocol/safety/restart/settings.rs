@@ -20,6 +20,15 @@ pub(super) enum Support {
 }
 
 impl Support {
+    /// Compares the admitted nodes of our fleet with the client, or all markers if there is no such node. A marker is
+    /// *equal*, has a *shorter* `maxExpiration`, or has *other* settings. The first row that applies decides.
+    ///
+    /// | markers | support |
+    /// |---|---|
+    /// | A majority of all nodes is admitted and equal | `Majority` |
+    /// | Some are equal and none is other. Admitted shorter ones do not outnumber the equal ones | `Leading` |
+    /// | Some are shorter or other | `Opposed` |
+    /// | Otherwise | `Open` |
     pub(super) fn of(ours: &NodeSetConfig, seen: &[ObservedNode], has_epochs: bool) -> Self {
         let statuses = || seen.iter().map(|seen| seen.status);
         let mut deciding: Vec<_> = statuses()
@@ -51,6 +60,14 @@ impl Support {
     }
 
     /// Whether this marker was left by a client with wrong settings, and must give way to a new quarantine.
+    ///
+    /// | difference | fleet | node | `Majority` | `Leading` |
+    /// |---|---|---|---|---|
+    /// | `maxExpiration`, in a set of our size | any | in quarantine | yes | unless its `maxExpiration` is longer |
+    /// | `maxExpiration`, in a set of our size | ours | admitted or restarted | yes | no |
+    /// | size or quorum | ours | in quarantine | yes | unless its `maxExpiration` is longer |
+    ///
+    /// Every other marker stays, because it may serve another list. So does one of a later or a changing set.
     pub(super) fn overrules(
         self,
         status: MemoryStatus,
@@ -58,19 +75,26 @@ impl Support {
         ours: &NodeSetConfig,
     ) -> bool {
         let Some(theirs) = status.stored() else { return false };
-        let is_quarantined = matches!(status, MemoryStatus::Marked(marker) if marker.floor.is_none());
-        let is_same_fleet = theirs.fleet == ours.fleet;
-        // A node that serves another list of nodes must be left alone.
-        let is_our_node = match mismatch {
-            ConfigMismatch::MaxTtl { .. } if theirs.nodes == ours.nodes => is_same_fleet || is_quarantined,
-            ConfigMismatch::MaxTtl { .. } | ConfigMismatch::Size { .. } => is_same_fleet && is_quarantined,
+        if theirs.epoch > ours.epoch || theirs.stage != Stage::Settled {
+            return false;
+        }
+        let difference = match mismatch {
+            ConfigMismatch::MaxTtl { .. } if theirs.nodes == ours.nodes => Difference::MaxTtl,
+            ConfigMismatch::MaxTtl { .. } | ConfigMismatch::Size { .. } => Difference::Size,
+            _ => return false,
+        };
+        let is_quarantined = status.marker().is_some_and(|marker| marker.floor.is_none());
+        match (difference, theirs.fleet == ours.fleet, is_quarantined) {
+            (Difference::MaxTtl, _, true) | (Difference::Size, true, true) => {
+                self == Self::Majority || (self == Self::Leading && theirs.max_ttl <= ours.max_ttl)
+            }
+            (Difference::MaxTtl, true, false) => self == Self::Majority,
             _ => false,
-        };
-        let prevails = match self {
-            Self::Majority => true,
-            Self::Leading => is_quarantined && theirs.max_ttl <= ours.max_ttl,
-            Self::Open | Self::Opposed => false,
-        };
-        is_our_node && prevails && theirs.epoch <= ours.epoch && theirs.stage == Stage::Settled
+        }
     }
+}
+
+enum Difference {
+    MaxTtl,
+    Size,
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::*;
 use crate::id::{Incarnation, Instant, Mark, Marker};
 use crate::protections::Protections;
-use crate::protocol::DriftFactor;
 use crate::protocol::safety::membership::Judgement;
+use crate::protocol::{DriftFactor, Quorum};
 
 fn config_of(fleet: u64) -> NodeSetConfig {
     NodeSetConfig::new(fleet, 0, 5, 3, Duration::from_secs(30))
@@ -116,7 +116,7 @@ fn floor_meets_the_quorums_of_both_sets() {
     for (before, after) in (2..9_u32).flat_map(|nodes| [(nodes, nodes + 1), (nodes + 1, nodes)]) {
         let open = Stage::Open { nodes: before, quorum: before / 2 + 1 };
         for (ours, other) in [(set(5, after), before), (set(4, before), after)] {
-            let needed = needed_beside(&ours, &set(5, after).at(open)) as u32;
+            let needed = floors::witnesses_in_change(&ours, &set(5, after).at(open)) as u32;
             // Not counted: the node itself, which has forgotten its tokens, and the node that is only in
             // the other set.
             let elsewhere = u32::from(other > ours.nodes);
@@ -143,6 +143,9 @@ fn floor_meets_every_quorum() {
     assert_eq!(floor([good(Some(7)), good(Some(9)), good(None), lost]), None);
     assert_eq!(floor([good(Some(7)), good(Some(9)), lost, lost]), Some(9), "no three are left that know");
     assert_eq!(floor([lost, lost, lost, lost]), Some(5));
+    assert_eq!(floor([good(Some(7)), unknown, lost, lost]), Some(7), "the silent node makes no three");
+    let changing = Agreed { marks: Some(set(5, 4).at(OPEN)), ..settled(5) };
+    assert_eq!(super::floor(0, &[lost; 5], quorum, changing, true), None);
     let single = Quorum::majority(1).unwrap();
     assert_eq!(super::floor(0, &[lost], single, settled(1), true), Some(5));
     assert_eq!(super::floor(0, &[seen(marked(1, None), None)], single, settled(1), true), None);
@@ -228,6 +231,30 @@ fn admitted_foreign_node_is_left_alone() {
     assert!(matches!(steps[..], [Step::Foreign(_), Step::Rest, Step::Rest]), "{steps:?}");
 }
 
+#[test]
+fn wrong_markers_give_way_as_the_table_says() {
+    let ours = set(4, 3);
+    let with_ttl = |seconds| NodeSetConfig { max_ttl: Duration::from_secs(seconds), ..ours };
+    let foreign = |config| NodeSetConfig { fleet: 2, ..config };
+    for (theirs, floor, to_majority, to_leading) in [
+        (foreign(with_ttl(5)), None, true, true),
+        (with_ttl(60), None, true, false),
+        (with_ttl(5), Some(0), true, false),
+        (set(4, 5), None, true, true),
+        (foreign(with_ttl(5)), Some(0), false, false),
+        (foreign(set(4, 5)), None, false, false),
+        (set(4, 5), Some(0), false, false),
+        (NodeSetConfig { epoch: 5, ..with_ttl(5) }, None, false, false),
+        (with_ttl(5).at(Stage::Closed), None, false, false),
+    ] {
+        let status = MemoryStatus::Marked(Marker::new(Incarnation::new(1), theirs, 0, floor));
+        let overrules =
+            |support: Support| support.overrules(status, mismatch(&theirs, &ours, true).unwrap(), &ours);
+        let found = [Support::Majority, Support::Leading, Support::Open, Support::Opposed].map(overrules);
+        assert_eq!(found, [to_majority, to_leading, false, false], "{status:?}");
+    }
+}
+
 fn guard() -> RestartGuard {
     let quorum = Quorum::majority(5).unwrap();
     RestartGuard::new(5, 0, quorum, DEFAULT_MAX_TTL, DriftFactor::DEFAULT, Protections::default())
@@ -238,7 +265,8 @@ fn admission_needs_a_trusted_clock_and_later_ceilings() {
     let seen =
         [None, Some(1), Some(1), Some(1), Some(1)].map(|floor| seen(marked(5, floor), Some(70))).to_vec();
     let agreed = super::agree(config_of(5), &seen, true);
-    let judgement = Judgement { steps: steps(&seen, agreed, true), seen, agreed, exclusions: vec![None; 5] };
+    let judgement =
+        Judgement { steps: steps(&seen, agreed, true), seen, agreed, exclusions: vec![None; 5], mixed: None };
     let mark = |timing| {
         Some(guard().next_mark(0, marked(5, None), &judgement, timing, || Incarnation::new(2))?.mark)
     };

@@ -1,0 +1,129 @@
+//! Records which server processes have passed the preflight checks. `engine::vetting` runs the checks.
+
+use std::sync::Mutex;
+
+use tokio::sync::{Notify, watch};
+
+use crate::env::lock;
+use crate::id::Incarnation;
+use crate::node::{Identity, NodeError};
+use crate::protections::Protections;
+use crate::protocol::safety::process::{Processes, is_checked};
+
+/// A server as a probe has shown it.
+#[derive(Debug, Clone)]
+pub(crate) struct Probed {
+    pub(crate) identity: Identity,
+    pub(crate) memory: Option<Incarnation>,
+}
+
+impl Probed {
+    pub(crate) fn processes(&self) -> Processes<'_> {
+        Processes { ids: &self.identity.processes, memory: self.memory }
+    }
+}
+
+/// The state of the latest process at an address.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) enum CheckState {
+    #[default]
+    Due,
+    /// The node did not reply to the checks.
+    Away(NodeError),
+    /// Somebody must change a setting. The checks are repeated, but no caller waits for them.
+    Unfit(NodeError),
+    Passed,
+}
+
+#[derive(Debug, Default)]
+struct Record {
+    passed: Option<Probed>,
+    state: CheckState,
+}
+
+/// The checks of all nodes.
+#[derive(Debug)]
+pub(crate) struct Checks {
+    on: Protections,
+    records: Mutex<Vec<Record>>,
+    /// For each node, wakes the task that vets it.
+    wake: Box<[Notify]>,
+    /// Signals the end of each attempt to vet a node.
+    pub(crate) attempted: Notify,
+    pub(crate) closed: watch::Sender<bool>,
+}
+
+impl Checks {
+    pub(super) fn new(nodes: usize, on: Protections) -> Self {
+        Self {
+            on,
+            records: Mutex::new((0..nodes).map(|_| Record::default()).collect()),
+            wake: (0..nodes).map(|_| Notify::new()).collect(),
+            attempted: Notify::new(),
+            closed: watch::Sender::new(false),
+        }
+    }
+
+    /// Whether a reply comes from processes that have passed. If not, their checks become due.
+    pub(crate) fn observe(&self, node: usize, reply: Processes<'_>) -> bool {
+        let mut records = lock(&self.records);
+        let record = &mut records[node];
+        let is_checked = is_checked(record.passed.as_ref().map(Probed::processes), reply, &self.on);
+        if !is_checked && record.state == CheckState::Passed {
+            record.state = CheckState::Due;
+            drop(records);
+            self.request(node);
+        }
+        is_checked
+    }
+
+    /// Lets the votes of a server count. Fails with another node that has passed, and `is_twin` of this one.
+    pub(crate) fn pass(
+        &self,
+        node: usize,
+        server: Probed,
+        is_twin: impl Fn(usize, &Identity) -> bool,
+    ) -> Result<(), usize> {
+        let mut records = lock(&self.records);
+        let twin = records.iter().enumerate().position(|(other, record)| {
+            other != node
+                && record.state == CheckState::Passed
+                && record.passed.as_ref().is_some_and(|passed| is_twin(other, &passed.identity))
+        });
+        if let Some(twin) = twin {
+            return Err(twin);
+        }
+        records[node] = Record { passed: Some(server), state: CheckState::Passed };
+        Ok(())
+    }
+
+    /// Records a failed attempt, unless the latest process needs no check.
+    pub(crate) fn fail(&self, node: usize, result: CheckState) {
+        let state = &mut lock(&self.records)[node].state;
+        if *state != CheckState::Passed {
+            *state = result;
+        }
+    }
+
+    pub(crate) fn state(&self, node: usize) -> CheckState {
+        lock(&self.records)[node].state.clone()
+    }
+
+    pub(crate) fn is_unfit(&self, node: usize) -> bool {
+        matches!(lock(&self.records)[node].state, CheckState::Unfit(_))
+    }
+
+    /// Whether any process at this address has ever passed.
+    pub(crate) fn has_ever_passed(&self, node: usize) -> bool {
+        lock(&self.records)[node].passed.is_some()
+    }
+
+    /// Wakes the task that vets this node.
+    pub(crate) fn request(&self, node: usize) {
+        self.wake[node].notify_one();
+    }
+
+    pub(crate) async fn requested(&self, node: usize) {
+        self.wake[node].notified().await;
+    }
+}

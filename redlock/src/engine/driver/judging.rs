@@ -1,0 +1,102 @@
+//! Passes probes and markers to `protocol::safety::verdict`, and carries out the effects on the leases.
+
+use std::sync::Arc;
+
+use super::{CheckState, Driver};
+use crate::engine::deadline::before;
+use crate::engine::health::known_states;
+use crate::id::Instant;
+use crate::node::{Identity, NodeError};
+use crate::protocol::LostReason;
+use crate::protocol::safety::membership::Judgement;
+use crate::protocol::safety::process::Processes;
+use crate::protocol::safety::restart::ObservedNode;
+
+impl Driver {
+    /// Probes a node, and judges the server that replies.
+    pub(super) async fn probe(&self, node: usize) -> Result<Identity, NodeError> {
+        let store = &self.nodes[node];
+        let (status, sent) = (store.standing(), self.env.now());
+        let identity = Arc::clone(store).probe().await?;
+        self.checks.observe(node, Processes { ids: &identity.processes, memory: store.incarnation() });
+        if self
+            .health
+            .as_ref()
+            .is_some_and(|health| health.note_probe(node, &**store, &identity, status, sent))
+        {
+            self.judge_promptly();
+        }
+        self.request_probe(node);
+        Ok(identity)
+    }
+
+    /// Judges the known markers, without waiting for the monitor's next look.
+    pub(crate) fn judge_promptly(&self) {
+        if self.protections.judged_votes() {
+            self.judge(&known_states(&self.nodes));
+        }
+    }
+
+    /// Judges all nodes. Returns `None` without the restart guard.
+    pub(crate) fn judge(&self, seen: &[ObservedNode]) -> Option<Judgement> {
+        let (health, now) = (self.health.as_ref()?, self.env.now());
+        let mut state = health.state();
+        let (judgement, effects) = state.verdicts.judge(seen, now);
+        if effects.ends_leases {
+            // No vote must count under the new verdicts before this.
+            health.void_acquisitions(&mut state, LostReason::OtherFleet);
+        }
+        drop(state);
+        if effects.ends_leases {
+            self.lose_leases(LostReason::OtherFleet);
+        } else if effects.has_new_voter {
+            self.restore_leases();
+        }
+        if effects.has_changed {
+            health.wake.notify_one();
+        }
+        Some(judgement)
+    }
+
+    pub(crate) fn lose_leases(&self, reason: LostReason) {
+        self.renewal().inspect(|renewal| renewal.lose_all(reason));
+    }
+
+    /// Renews all leases now, because a server lacks their keys. `init` could end its quarantine at any time.
+    pub(crate) fn restore_leases(&self) {
+        if let Some(renewal) = self.renewal().filter(|_| self.protections.prompt_restore()) {
+            renewal.hasten(self.env.now());
+        }
+    }
+
+    /// Has the node probed in the background, if its marker needs that.
+    pub(crate) fn request_probe(&self, node: usize) {
+        if self.needs_probe(node) {
+            self.checks.request(node);
+        }
+    }
+
+    fn needs_probe(&self, node: usize) -> bool {
+        let status = self.nodes[node].standing();
+        self.health.as_ref().is_some_and(|health| health.state().verdicts.needs_probe(node, status))
+    }
+
+    /// Whether the node's known process has passed the checks, and its known marker was probed.
+    pub(crate) fn is_vetted(&self, node: usize) -> bool {
+        self.checks.state(node) == CheckState::Passed && !self.needs_probe(node)
+    }
+
+    /// Waits until `needed` of these nodes are vetted. Returns whether they are by the deadline.
+    pub(crate) async fn await_vetting(&self, nodes: &[usize], needed: usize, deadline: Instant) -> bool {
+        loop {
+            let attempted = self.checks.attempted.notified();
+            if nodes.iter().filter(|&&node| self.is_vetted(node)).count() >= needed {
+                return true;
+            }
+            let may_pass = nodes.iter().filter(|&&node| !self.checks.is_unfit(node)).count() >= needed;
+            if !may_pass || before(&*self.env, Some(deadline), attempted).await.is_none() {
+                return false;
+            }
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Decides whether a node of another fleet is a member gone astray, or shows that the client's list is mixed.
+//!
+//! | the address of the node | result |
+//! |---|---|
+//! | led to a member while this client ran | astray |
+//! | is in its own fleet's roster, beside members that ours lacks | mixed: two lists claim it |
+//! | is in our fleet's roster | astray |
+//! | is not, or there is no roster | mixed |
+
+use super::{Entry, is_duplicate, merged};
+use crate::id::{Members, NodeSetConfig};
+use crate::protections::Protections;
+use crate::protocol::safety::restart::{self, Agreed, ConfigMismatch, ObservedNode, Step};
+
+/// A node of another fleet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stray {
+    /// The node has no vote, and the others serve.
+    Member { fleet: u64 },
+    /// Other clients may hold the same locks in that node's fleet, so no node has a vote.
+    Mixed(ConfigMismatch),
+}
+
+/// Classifies each node. `None` leaves it to the rules of `restart`.
+pub(super) fn find(
+    wanted: NodeSetConfig,
+    home: Option<u64>,
+    list: &[Entry<'_>],
+    seen: &[ObservedNode],
+    on: &Protections,
+) -> Vec<Option<Stray>> {
+    let mut strays = vec![None; list.len()];
+    // A list stays mixed while the node that has shown it is unreachable.
+    let remember = |(entry, seen): (&Entry<'_>, &ObservedNode)| {
+        entry.remembered().map_or(*seen, |status| ObservedNode { status, ceiling: None })
+    };
+    let known: Vec<_> = list.iter().zip(seen).map(remember).collect();
+    let Some(fleet) = deciding_fleet(wanted, home, &known, on) else { return strays };
+    let ours = NodeSetConfig { fleet, ..wanted };
+    let steps = restart::steps(&known, Agreed { ours, marks: Some(ours) }, on.node_set_epoch());
+    for (node, entry) in list.iter().enumerate() {
+        let Some(theirs) = known[node].status.stored().filter(|theirs| theirs.fleet != fleet) else {
+            continue;
+        };
+        let roster = merged(fleet, list);
+        let members = roster.set(wanted.epoch).filter(|set| list.iter().any(|entry| set.has(entry.address)));
+        let is_member = entry.was_member
+            || members.is_some_and(|set| set.has(entry.address) && !has_rival_list(entry, &theirs, set));
+        let other_fleet = ConfigMismatch::Fleet { theirs: theirs.fleet, ours: fleet };
+        strays[node] = match steps[node] {
+            // A later set shows that this client may be a forgotten one.
+            Step::Foreign(later @ ConfigMismatch::Replaced { .. }) => {
+                (!entry.was_member).then_some(Stray::Mixed(later))
+            }
+            Step::Foreign(mismatch) if !mismatch.is_tolerable() && is_member => {
+                on.stray_member().then_some(Stray::Member { fleet: theirs.fleet })
+            }
+            Step::Foreign(mismatch) if !mismatch.is_tolerable() => Some(Stray::Mixed(mismatch)),
+            // The node is in quarantine or has an earlier set. That is harmless only at a member's address.
+            _ if entry.was_member || known[node].status.marker().is_none() => None,
+            _ => members.filter(|set| !set.has(entry.address)).map(|_| Stray::Mixed(other_fleet)),
+        };
+    }
+    // Without a quorum beside them, the advice to empty these nodes may be wrong.
+    if list.len() - strays.iter().flatten().count() < wanted.quorum as usize {
+        for stray in &mut strays {
+            stray.take_if(|stray| matches!(stray, Stray::Member { .. }));
+        }
+    }
+    strays
+}
+
+/// The fleet whose roster decides. It has an admitted node with the client's settings. Of several such fleets it is
+/// the one with a quorum of markers, or else the client's home.
+fn deciding_fleet(
+    wanted: NodeSetConfig,
+    home: Option<u64>,
+    known: &[ObservedNode],
+    on: &Protections,
+) -> Option<u64> {
+    let fits = |theirs: &NodeSetConfig| {
+        restart::mismatch_except_fleet(theirs, &wanted, on.node_set_epoch()).is_none()
+    };
+    let fleets =
+        || known.iter().filter_map(|seen| seen.status.admitted()).filter(fits).map(|theirs| theirs.fleet);
+    let has_quorum = |&fleet: &u64| {
+        let is_in = |&node: &usize| {
+            known[node].status.marker().is_some_and(|marker| marker.charter.fleet == fleet)
+                && !is_duplicate(node, known)
+        };
+        (0..known.len()).filter(is_in).count() >= wanted.quorum as usize
+    };
+    let only = fleets().next().filter(|&first| fleets().all(|fleet| fleet == first));
+    only.or_else(|| fleets().find(has_quorum)).or_else(|| fleets().find(|&fleet| Some(fleet) == home))
+}
+
+/// Whether the node's own fleet knows it under this address, beside members that `ours` lacks.
+fn has_rival_list(entry: &Entry<'_>, theirs: &NodeSetConfig, ours: &Members) -> bool {
+    let roster = entry.copy.roster().filter(|roster| roster.fleet == theirs.fleet);
+    let set = roster.and_then(|roster| roster.set(theirs.epoch));
+    set.is_some_and(|set| set.has(entry.address) && set.shared_addresses(ours) < set.nodes)
+}

@@ -1,0 +1,35 @@
+//! Binds the preflight checks to the server processes that have passed them. A restart can change any setting.
+
+use crate::id::Incarnation;
+use crate::protections::Protections;
+
+/// The processes behind one address.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Processes<'a> {
+    /// Several for a Cluster. Empty if the node names none.
+    pub(crate) ids: &'a [Incarnation],
+    /// The node's incarnation. It stands for a process that has no id.
+    pub(crate) memory: Option<Incarnation>,
+}
+
+/// Whether a reply comes from the processes that have `passed` the checks.
+pub(crate) fn is_checked(passed: Option<Processes<'_>>, reply: Processes<'_>, on: &Protections) -> bool {
+    match passed {
+        None => false,
+        Some(_) if !on.process_check() => true,
+        Some(passed) if passed.ids.is_empty() || reply.ids.is_empty() => passed.memory == reply.memory,
+        Some(passed) => reply.ids.iter().all(|id| passed.ids.contains(id)),
+    }
+}
+
+#[test]
+fn checks_cover_only_their_processes() {
+    let ids = [1, 2, 3].map(Incarnation::new);
+    let of = |ids, memory| Processes { ids, memory: Some(Incarnation::new(memory)) };
+    let covers = |passed, reply| is_checked(passed, reply, &Protections::default());
+    assert!(!covers(None, of(&[], 7)));
+    assert!(covers(Some(of(&ids[..2], 7)), of(&ids[1..2], 8)), "a flush changes no setting");
+    assert!(!covers(Some(of(&ids[..2], 7)), of(&ids[2..], 7)), "an AOF keeps the incarnation");
+    assert!(covers(Some(of(&[], 7)), of(&ids, 7)));
+    assert!(!covers(Some(of(&[], 7)), of(&[], 8)));
+}
