@@ -219,7 +219,7 @@ fn two_hold(scene: &Scene, fail: impl FnOnce() -> Result<()>) -> Result {
     gets_in(&guard, &other)
 }
 
-/// Whether the rival is refused, in a patient scene.
+/// Whether the rival is refused. The held lock must be renewed, or the scene patient.
 fn keeps_out(scene: &Scene, held: &LockGuard, rival: &Lock) -> Result {
     scene.insist(rival).map_or(Ok(Finding::Good), |second| both_hold(held, &second))
 }

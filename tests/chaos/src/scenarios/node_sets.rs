@@ -7,7 +7,7 @@ use redlock_testkit::network::Direction;
 
 use super::scene::{NAME, built, patiently};
 use super::tokens::rises;
-use super::{Finding, Result, Scenario, Scene, Unplayed, bad, gets_in, scenario};
+use super::{Finding, Result, Scenario, Scene, Unplayed, bad, gets_in, keeps_out, scenario};
 use crate::fleet::Action;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
@@ -159,7 +159,7 @@ fn added_nodes(scene: &Scene) -> Result {
         Ok(matches!(old.nodes()[1].standing(), MemoryStatus::Marked(marker)
             if marker.floor.is_some() && marker.charter.epoch == 0))
     })?;
-    gets_in(&scene.hold(&new)?, &old)
+    keeps_out(scene, &scene.acquire(&new)?, &old.lock(NAME))
 }
 
 /// Over whose ways.

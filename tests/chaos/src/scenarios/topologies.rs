@@ -75,6 +75,10 @@ fn run_id(server: &RedisServer) -> Result<String, ServerError> {
 fn moved_slot(protections: Protections) -> Result {
     const TTL: Duration = Duration::from_secs(60);
     let cluster = RedisCluster::start(3)?;
+    // The Cluster would refuse all requests once it has given up the paused master.
+    for master in 0..3 {
+        cluster.master(master).command(&["CONFIG", "SET", "cluster-node-timeout", "300000"])?;
+    }
     let config = RedisConfig::cluster(cluster.addresses())?;
     let env = real_env()?;
     let node: Arc<dyn Node> =
