@@ -1,5 +1,7 @@
 //! The steps of a change: their output, `--step`, and the validation before the first one.
 
+use redlock::testing::servers::MemcachedServer;
+
 use super::*;
 
 /// The numbers of the printed lists, and the advice that ends the output.
@@ -100,4 +102,13 @@ fn replace_validates_the_new_node_first() {
     }
     fleet.server(5).restart().unwrap();
     assert_eq!(markers(&fleet), before);
+}
+
+#[test]
+fn new_node_of_another_store_has_the_connect_timeout() {
+    let (fleet, new) = (start(2, 0), MemcachedServer::start().unwrap());
+    new.pause().unwrap();
+    let replace = ["replace", &fleet.server(1).address(), &new.url(), "--yes"];
+    let timeout = redlock_testkit::support::CONNECT_TIMEOUT;
+    run(&fleet, &[0, 1], 0, &replace).exits(69).reports(&format!("within {timeout:?} (connectTimeout)"));
 }

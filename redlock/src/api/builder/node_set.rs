@@ -88,9 +88,16 @@ impl LocksBuilder {
         Ok(NodeSetChange { change: Change { driver, plan, has_old_list, gone: Vec::new() }, after })
     }
 
-    /// Takes credentials and TLS settings from the first node, where the URL has none.
+    /// Takes credentials and TLS settings from the first node, where the URL has none. A node of any store also
+    /// gets the longest connect timeout of the list.
     fn complete(&self, config: NodeConfig) -> NodeConfig {
         let first = self.node_configs().next();
-        first.iter().fold(config, NodeConfig::completed_by)
+        let mut config = first.iter().fold(config, NodeConfig::completed_by);
+        if let Some(access) = config.access_mut() {
+            let timeouts =
+                self.node_configs().filter_map(|mut node| Some(node.access_mut()?.connect_timeout));
+            access.connect_timeout = timeouts.max().unwrap_or(access.connect_timeout);
+        }
+        config
     }
 }
