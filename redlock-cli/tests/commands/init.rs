@@ -189,9 +189,7 @@ fn fleet_with_lock(max_ttl: &str) -> RedisFleet {
 
 /// `init --yes` as a user who may list keys.
 fn listing_init(fleet: &RedisFleet, options: &[&str]) -> Command {
-    let mut command = redlock(["init", "--yes"]);
-    command.args(options).env("REDLOCK_NODES", fleet.admin_urls().join(","));
-    command
+    at(&fleet.admin_urls(), &[&["init", "--yes"], options].concat())
 }
 
 fn markers(fleet: &RedisFleet) -> Vec<Option<String>> {
@@ -208,11 +206,12 @@ fn healthy_busy_fleet_is_a_success() {
 
 #[test]
 fn restarted_nodes_stay_out_beside_a_lock_unless_forced() {
-    let fleet = fleet_with_lock("3");
+    let fleet = fleet_with_lock("4");
     fleet.iter().take(2).for_each(|server| server.restart().unwrap());
     let before = markers(&fleet);
-    let ran =
-        finish(listing_init(&fleet, &[])).exits(1).reports("nothing was changed: the lock nightly is held");
+    let ran = finish(listing_init(&fleet, &["--max-ttl", "4"]))
+        .exits(1)
+        .reports("nothing was changed: the lock nightly is held");
     ran.reports("`redlock wait`").reports("--force");
     assert_eq!(markers(&fleet), before);
     finish(listing_init(&fleet, &["--force"])).exits(0);
@@ -221,9 +220,10 @@ fn restarted_nodes_stay_out_beside_a_lock_unless_forced() {
 
 #[test]
 fn settings_do_not_change_beside_a_lock() {
-    let fleet = fleet_with_lock("3");
+    let fleet = fleet_with_lock("4");
     let before = markers(&fleet);
-    let changes = [["--max-ttl", "60"], ["--node-set", "1"], ["--node-set", "7"]];
+    let changes =
+        [["--max-ttl=60", "--node-set=0"], ["--max-ttl=4", "--node-set=1"], ["--max-ttl=4", "--node-set=7"]];
     for running in changes.map(|options| Process::start(listing_init(&fleet, &options))) {
         running.finish().exits(1).reports("the lock nightly is held");
     }

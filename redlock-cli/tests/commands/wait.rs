@@ -5,7 +5,7 @@ mod runbook;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use rustix::process::Signal;
 
-use crate::support::{Process, Sandbox, at, eventually, finish, fleet, listed, on, quick, unguarded};
+use crate::support::{Process, Sandbox, at, client, eventually, finish, fleet, listed, on, quick, unguarded};
 use crate::terminal::Terminal;
 
 fn quick_fleet(count: usize) -> RedisFleet {
@@ -18,9 +18,9 @@ fn has_marker(server: &RedisServer) -> bool {
     server.command(&["EXISTS", "#redlock:marker"]).unwrap().integer() == Some(1)
 }
 
-/// The states by `redlock status`, which changes nothing.
+/// The states of a quick fleet by `redlock status`, which changes nothing.
 fn states(fleet: &RedisFleet) -> Vec<String> {
-    let status = finish(listed(fleet, &["status", "--json"])).json();
+    let status = finish(quick(&fleet.urls(), &["status", "--json"])).json();
     status["nodes"]
         .as_array()
         .unwrap()
@@ -67,6 +67,8 @@ fn timeout_names_the_reason_of_each_node() {
     let fleet = fleet(5);
     fleet.server(0).kill();
     fleet.server(1).restart().unwrap();
+    let _running = client(&fleet.urls()).build_blocking().unwrap();
+    eventually("the quarantine has begun", || has_marker(fleet.server(1)));
     fleet.server(2).command(&["ACL", "SETUSER", "locker", "resetpass", ">another"]).unwrap();
     let ran = finish(on(&fleet, &["wait", "--timeout", "4", "--json"])).exits(69);
     let result = ran.json();
@@ -171,7 +173,7 @@ fn signal_kills_it_and_leaves_the_quarantine() {
     eventually("the quarantine has begun", || has_marker(fleet.server(0)));
     waiting.signal(Signal::TERM);
     assert_eq!(waiting.finish().code, None);
-    assert_eq!(states(&fleet), ["quarantined", "admitted", "admitted"]);
+    finish(on(&fleet, &["status"])).prints("2 of 3 nodes can grant").prints("quarantined for");
 }
 
 #[test]

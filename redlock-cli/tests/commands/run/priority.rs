@@ -30,7 +30,10 @@ impl Replicas {
     /// Returns when the candidate leads, or waits as the last of `waiters`.
     fn start(&self, label: &str, priority: &str, work: &str, waiters: usize) -> Process {
         let script = format!("echo {label} >>leaders; {work}");
-        let mut elect = unguarded(&self.fleet, &["elect", "--priority", priority, "a", "sh", "-c", &script]);
+        let mut elect = unguarded(
+            &self.fleet,
+            &["elect", "--ttl", "30", "--priority", priority, "a", "sh", "-c", &script],
+        );
         let running = Process::start(elect.current_dir(self.sandbox.path("")));
         self.settle(waiters);
         running
