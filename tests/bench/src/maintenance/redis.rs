@@ -100,11 +100,17 @@ impl Servers for Redis {
 
     fn wait(&self, command: &Path) -> Result<()> {
         let duration = |duration| humantime::format_duration(duration).to_string().replace(' ', "");
-        let mut command = Command::new(command);
-        command
-            .args(["wait", "--timeout", &duration(PATIENCE)])
-            .env("REDLOCK_NODES", self.fleet.urls().join(","));
-        let output = command.envs(self.ttl.map(|ttl| ("REDLOCK_MAX_EXPIRATION", duration(ttl)))).output()?;
+        let mut config = format!("[lock.redlock]\nnodes = {:?}\n", self.fleet.urls());
+        if let Some(ttl) = self.ttl {
+            let (ttl, timeout) = (duration(ttl), duration(ttl / 2));
+            config += &format!("expiration = {ttl:?}\nmaxExpiration = {ttl:?}\nnodeTimeout = {timeout:?}\n");
+        }
+        let file = self.directory.path().join("clients.toml");
+        fs::write(&file, config)?;
+        let output = Command::new(command)
+            .args(["wait", "--timeout", &duration(PATIENCE), "--config"])
+            .arg(file)
+            .output()?;
         if !output.status.success() {
             return Err(format!(
                 "redlock wait: {}: {}",
