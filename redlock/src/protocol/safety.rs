@@ -1,4 +1,4 @@
-//! The audit guide, and every client-side rule that can cause two holders.
+//! The audit guide, and the pure rules that prevent two holders.
 //!
 //! The code here has no I/O, lock or clock. `docs/protocol.md` has the proofs, and `docs/guarantees.md` lists
 //! their assumptions. Read the modules in the order of this table.
@@ -36,6 +36,7 @@
 //! | A query meets the quorums of neighbouring sets | `admit::witnesses` | `query_sets` | `scenarios::query_during_change` |
 //! | **restart** | | | |
 //! | A new memory gets a quarantine | `RestartGuard::next_mark` | `quarantine` | `scenarios::amnesia` |
+//! | Only a marker with wrong settings gives way to a new one | `Support::of`, `Support::overrules` | | `wrong_markers_give_way_as_the_table_says` |
 //! | Its counters then start above every token | `restart::floor` | `fence_floor` | `scenarios::forgotten_tokens` |
 //! | A floor from the time comes later, and is provisional | `RestartGuard::admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens` |
 //! | A quarantine that is too short is noticed in time | `ShortQuarantines::observe` | `max_ttl_lowered` | `scenarios::short_quarantine` |
@@ -53,6 +54,13 @@
 //! | A change begins only after the previous one | `View::progress` | | `change_begins_only_after_the_previous_one` |
 //! | Every node that stays refuses old clients, or is gone | `View::validate_presence` | `node_set_closed` | `scenarios::added_nodes` |
 //! | The new set settles after the old locks, above their tokens | `View::closure`, `View::floor_after` | `node_set_wait`, `node_set_floor` | `scenarios::removed_holders` |
+//! | **verdict, process, fleet** | | | |
+//! | A grant counts only under a marker that was probed and judged | `Verdicts::of`, `Verdicts::record_probe`, `admit::admit_grant` | `judged_votes` | `scenarios::late_stranger` |
+//! | It counts only from a process that has passed the preflight checks | `process::is_checked` | `process_check` | `scenarios::eviction_returns` |
+//! | A mixed list stops its client, and a stray member only loses its vote | `membership::judge` | `mixed_list`, `stray_member` | `scenarios::mixed_list`, `scenarios::stray_member` |
+//! | Another fleet counts after the old locks, above their tokens | `Home::is_founded_in_place`, `Home::outlast_old_fleet` | `fleet_wait`, `fleet_floor` | `scenarios::blue_green` |
+//! | A lease ends if the new fleet may have granted its lock | `Home::may_have_granted` | `lease_fleet` | `scenarios::init_beside_holder` |
+//! | A holder renews as soon as a new server votes | `Verdicts::judge` | `prompt_restore` | `scenarios::init_before_renewal` |
 //! | **period** | | | |
 //! | Each read meets each earlier write | `period::is_quorum`, `period::awaited_nodes` | `period_quorum`, `period_read_all` | `scenarios::record_on_minority` |
 //! | The greatest version counts, and is copied | `Reading::latest`, `Reading::repair` | `period_latest`, `period_repair` | `scenarios::reset_undone` |
@@ -63,39 +71,52 @@
 //! | A tombstone outlasts the key | `Revocation::missing_tombstones` | | `tombstone_outlasts_the_key_and_spares_others` |
 //!
 //! # Files outside
-//! The engine collects the evidence for these rules, and keeps the order of their steps.
+//! The engine collects the evidence for these rules, and keeps the order of their steps. A fault in these files can
+//! cause two holders too. The tables cover the library on Redis. They leave out the command, the reading of the
+//! configuration, and the dependencies.
 //!
 //! | file | check | switch |
 //! |---|---|---|
+//! | `id/time.rs`, `id/owner_token.rs`, `id/owner.rs`, `id/name.rs`, `id/slot.rs`, `id/fencing_token.rs`, `id/period.rs`, `protocol/node_mask.rs` | Arithmetic saturates. Different owners, names and slots never compare as equal | |
+//! | `id/marker.rs`, `id/mark.rs`, `id/roster.rs`, `engine/roster.rs`, `engine/monitor/roster.rs` | A roster only grows, merges within one fleet, and changes by compare-and-set | |
+//! | `protections.rs`, `engine/settings.rs`, `api/builder/max_ttl.rs` | Every switch is on, and the rules get the configured values | |
 //! | `api/lock/request.rs` | No TTL, delay or hold time exceeds `maxExpiration`. Every quarantine depends on that | |
-//! | `api/guard.rs`, `api/lock/both.rs` | A lock in two groups is valid only in both, with one token | |
+//! | `api/guard.rs`, `api/lock/both.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs`, `engine/sequence.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | |
 //! | `engine/lease.rs`, `engine/lease` | A round reads the clock before it sends, a step under the mutex. Replies become events | |
-//! | `engine/monitor.rs`, `engine/monitor/clocks.rs`, `engine/lease_guard.rs` | A wrong own clock or a short quarantine ends every lease, also a new one | |
+//! | `engine/monitor.rs`, `engine/monitor/clocks.rs`, `engine/driver/judging.rs`, `engine/health.rs`, `engine/renewal.rs`, `engine/lease_guard.rs` | A wrong own clock, a short quarantine or another fleet ends every lease, also a new one | |
 //! | `engine/acquisition.rs` | Each round has a new owner token | `fresh_owner` |
-//! | `engine/driver/validation.rs`, `engine/health/votes.rs` | Every vote passes `admit` | |
+//! | `engine/acquisition/local.rs`, `engine/queue.rs` | An offered lease reaches one waiter for the same lock | |
+//! | `engine/driver.rs`, `engine/driver/submit.rs`, `engine/driver/survey.rs` | A reply keeps its node's index, and a timeout has an unknown effect | |
+//! | `engine/driver/validation.rs`, `engine/health/votes.rs`, `engine/health/members.rs` | Every vote passes `admit`, with the facts of its own server | |
 //! | `engine/monitor/memories.rs`, `engine/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | |
-//! | `engine/node_set.rs` | The order is plan, list, marker, wait | |
-//! | `engine/look.rs` | Replies become a `Snapshot` | |
-//! | `engine/period.rs`, `engine/period/copy.rs` | A failed start is taken back. A change of the node set copies all records | `period_rollback`, `copy_all_periods` |
-//! | `api/builder/connect.rs`, `engine/start/latecomers.rs` | No node votes before the preflight checks | `preflight` |
-//! | `api/election.rs`, `api/election/run.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` |
-//! | `env/clock.rs`, `env/process.rs` | The clock counts suspend time. A forked child holds nothing | |
+//! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | |
+//! | `engine/look.rs`, `engine/look/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | |
+//! | `engine/period.rs`, `engine/period`, `api/lock/period.rs` | A failed start is taken back. A change of the node set copies all records | `period_rollback`, `copy_all_periods` |
+//! | `api/builder/connect.rs`, `engine/health/mismatches.rs`, `engine/vetting.rs`, `engine/driver/checks.rs`, `engine/preflight.rs`, `engine/preflight/fleet.rs`, `engine/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` |
+//! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` |
+//! | `env/clock.rs`, `env/timer.rs`, `env/real.rs`, `env.rs`, `env/process.rs` | The clock and the timers count suspend time. Owner tokens are random. A forked child holds nothing | |
 //!
 //! The store must keep the contract in `node.rs`, which `testing::conformance` checks. For Redis these files do that.
 //! Each other store has its contract and limits on its page in `backend`.
 //!
 //! | file | check | switch |
 //! |---|---|---|
+//! | `node.rs`, `node/request.rs`, `node/reply.rs`, `node/clock.rs`, `backend/redis.rs` | The contract. A deadline is never late in the node's time | |
+//! | `backend/redis/link.rs`, `backend/redis/identity.rs`, `backend/redis/loading.rs` | A session reads the ids, then the marker, and loads its scripts only into that process | |
+//! | `backend/redis/scripts.rs` | Each script contains its process and marker. `acquire.snapshot` shows one as it runs | |
+//! | `backend/redis/keys.rs`, `backend/common/main_key.rs`, `backend/redis/request.rs`, `backend/redis/operation.rs` | A name has one key, and a TTL is never rounded down | |
+//! | `backend/common/marker_text.rs`, `backend/common/marker_change.rs`, `backend/redis/roster.rs`, `backend/redis/roster.lua` | Markers and rosters change by compare-and-set, and no quarantine ends early | |
+//! | `backend/redis/examine.rs`, `backend/redis/examine/judge.rs` | The preflight checks find eviction | |
 //! | `backend/redis/scripts` | Only the owner changes a key, in time, and never shortens it | `stale_deadline`, `release_owner_check`, `extend_owner_check`, `never_shorten`, `revoke_seen` |
 //! | `backend/redis/scripts` | A counter rises once for each owner, and stays near the clock | `fence_once`, `fence_clamp` |
 //! | `backend/redis/scripts` | Readers exclude writers, each until its own end | `reader_exclusion`, `reader_expiry`, `reader_release`, `reader_clock_shift` |
 //! | `backend/redis/marker.rs` | A marker is valid only with both ids of the server, which detects a restart | |
 //! | `backend/redis/aof.rs`, `backend/redis/sign.lua` | Only with `trustAof`: only a durable process gets a signature, and only in its AOF | |
 //! | `backend/redis/marking.rs`, `backend/redis/carry_over.rs` | A node grants only with the marker that the client has judged | `marker_check`, `quarantine_from_marker` |
-//! | `backend/redis/connection/reader.rs`, `backend/redis/reply.rs` | Each reply reaches its own request | |
-//! | `backend/redis/period.lua` | Only a greater version replaces a record | `period_order` |
+//! | `backend/redis/connection.rs`, `backend/redis/connection`, `backend/redis/reply.rs`, `backend/redis/decode.rs`, `backend/redis/callback.rs` | Each reply reaches its own request. A grant names the marker and the process of its session | |
+//! | `backend/redis/period.lua`, `backend/redis/period.rs` | Only a greater version replaces a record | `period_order` |
 //! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` |
-//! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` |
+//! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` |
 
 pub(crate) mod admit;
 pub(crate) mod aof;

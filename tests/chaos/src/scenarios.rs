@@ -7,6 +7,7 @@ mod aof;
 mod clocks;
 mod elections;
 mod ensembles;
+mod fleets;
 mod handing_over;
 mod holders;
 mod majorities;
@@ -172,6 +173,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         aof::SCENARIOS,
         node_sets::SCENARIOS,
         members::SCENARIOS,
+        fleets::SCENARIOS,
         clocks::SCENARIOS,
         messages::SCENARIOS,
         holders::SCENARIOS,

@@ -60,7 +60,7 @@ fn all_admitted(scene: &Scene, locks: &Locks) -> Result<()> {
 }
 
 /// Points a client's address of one node at another server, which accepts any password from now on.
-fn rebind(scene: &Scene, client: usize, node: usize, server: usize) -> Result<()> {
+pub(super) fn rebind(scene: &Scene, client: usize, node: usize, server: usize) -> Result<()> {
     scene.command(server, &["ACL", "SETUSER", "locker", "nopass"])?;
     scene.lead(client, node, server);
     scene.way(client, node).reset();

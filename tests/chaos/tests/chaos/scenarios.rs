@@ -91,6 +91,14 @@ scenarios! {
     replica_for_a_moment: native;
     full_memory;
     evicting_nodes [preflight];
+    late_stranger [judged_votes]: native;
+    mixed_list [mixed_list]: native;
+    stray_member [stray_member]: native;
+    blue_green [fleet_wait]: native;
+    blue_green_tokens [fleet_floor]: native;
+    init_beside_holder [lease_fleet]: native;
+    init_before_renewal [prompt_restore]: native;
+    eviction_returns [process_check]: native;
     idle_clone [aof_replay]: native;
     memcached_flushed [marker_check quarantine]: native;
     restart_during_change [late_admission_in_change];

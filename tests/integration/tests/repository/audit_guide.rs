@@ -1,4 +1,4 @@
-//! The audit guide names only code that exists, and every switch.
+//! The audit guide names only code that exists, and every switch. The README states its size.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,12 +10,26 @@ fn path(below_root: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(below_root)
 }
 
-/// The text of all files below a path.
-fn source(path: &Path) -> String {
+/// All files below a path.
+fn files(path: &Path) -> Vec<PathBuf> {
     match fs::read_dir(path) {
-        Ok(entries) => entries.map(|entry| source(&entry.unwrap().path())).collect(),
-        Err(_) => fs::read_to_string(path).unwrap(),
+        Ok(entries) => entries.flat_map(|entry| files(&entry.unwrap().path())).collect(),
+        Err(_) => vec![path.to_owned()],
     }
+}
+
+fn source(path: &Path) -> String {
+    files(path).iter().map(|file| fs::read_to_string(file).unwrap()).collect()
+}
+
+/// The lines and the number of the files below these paths of the library, without tests.
+fn size(paths: &[String]) -> [usize; 2] {
+    let all = paths.iter().flat_map(|below| files(&path(&format!("redlock/src/{below}"))));
+    let all: BTreeSet<_> = all.filter(|file| !file.ends_with("tests.rs")).collect();
+    let lines = |file: &PathBuf| {
+        source(file).lines().take_while(|&line| line != "mod tests {" && line != "#[test]").count()
+    };
+    [all.iter().map(lines).sum(), all.len()]
 }
 
 /// The names in backticks in the columns with this heading.
@@ -72,4 +86,18 @@ fn files_exist() {
     for file in column("file") {
         assert!(path(&format!("redlock/src/{file}")).exists(), "{file}");
     }
+}
+
+#[test]
+fn readme_states_the_amount_to_read() {
+    let readme = source(&path("README.md"));
+    let section = readme.split("\n## ").find(|section| section.starts_with("Auditing")).unwrap();
+    let stated: Vec<usize> =
+        section.split_whitespace().filter_map(|word| word.replace(',', "").parse().ok()).collect();
+    let actual = [size(&["protocol/safety".to_owned()]), size(&column("file"))].concat();
+    let is_close = |(stated, actual): (&usize, &usize)| stated.abs_diff(*actual) * 20 <= *actual;
+    assert!(
+        stated.len() == actual.len() && stated.iter().zip(&actual).all(is_close),
+        "{stated:?} is not within 5 % of {actual:?}"
+    );
 }
