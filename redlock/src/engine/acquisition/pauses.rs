@@ -41,10 +41,12 @@ impl Acquisition<'_> {
             until = self.waiter.sleep_without_quorum(until, ttl, deadline, self.env().now());
         }
         let reconnected = OptionFuture::from(disconnected.map(|nodes| nodes.until_reconnected()));
+        let round = self.failure.as_ref().map_or(&[][..], |failure| &failure.nodes);
         tokio::select! {
             biased;
             _ = before(self.env(), Some(until), released_here(self.head.as_ref())) => {}
             Some(()) = reconnected => {}
+            true = self.core.driver.await_new_servers(round, until) => {}
         }
         Step::Attempt
     }

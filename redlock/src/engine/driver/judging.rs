@@ -1,16 +1,22 @@
 //! Passes probes and markers to `protocol::safety::verdict`, and carries out the effects on the leases.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{CheckState, Driver};
 use crate::engine::deadline::before;
 use crate::engine::health::known_states;
+use crate::engine::objection;
+use crate::engine::report::{NodeReport, NodeVote};
 use crate::id::Instant;
 use crate::node::{Identity, NodeError};
 use crate::protocol::LostReason;
 use crate::protocol::safety::membership::Judgement;
 use crate::protocol::safety::process::Processes;
 use crate::protocol::safety::restart::ObservedNode;
+
+/// Prevents a busy loop on a node whose grants never match its probes.
+const MIN_PAUSE: Duration = Duration::from_millis(2);
 
 impl Driver {
     /// Probes a node, and judges the server that replies.
@@ -84,6 +90,24 @@ impl Driver {
     /// Whether the node's known process has passed the checks, and its known marker was probed.
     pub(crate) fn is_vetted(&self, node: usize) -> bool {
         self.checks.state(node) == CheckState::Passed && !self.needs_probe(node)
+    }
+
+    /// Waits for the servers whose grants would have made a quorum if they had been vetted. Returns whether another
+    /// round is worthwhile.
+    pub(crate) async fn await_new_servers(&self, round: &[NodeReport], deadline: Instant) -> bool {
+        let is_new = |&node: &usize| match &round[node].vote {
+            NodeVote::Failed(error) => objection::awaits_vetting(error),
+            _ => false,
+        };
+        let new: Vec<_> = (0..round.len()).filter(is_new).collect();
+        let may_grant =
+            round.iter().filter(|node| matches!(node.vote, NodeVote::Granted | NodeVote::Pending));
+        let needed = self.quorum.size().saturating_sub(may_grant.count());
+        if !(1..=new.len()).contains(&needed) {
+            return false;
+        }
+        self.env.sleep_until(self.env.now().saturating_add(MIN_PAUSE)).await;
+        self.await_vetting(&new, needed, deadline).await
     }
 
     /// Waits until `needed` of these nodes are vetted. Returns whether they are by the deadline.

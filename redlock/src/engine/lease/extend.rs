@@ -6,8 +6,7 @@ use super::Lease;
 use super::requests::VoteRequest;
 use super::subscription::{Subscriber, Subscription, Topic};
 use crate::engine::error::{ExtendError, renewal_end};
-use crate::engine::objection;
-use crate::engine::report::{NodeReport, NodeVote, Nodes};
+use crate::engine::report::{NodeReport, Nodes};
 use crate::id::Instant;
 use crate::node::{ExtendRequest, NodeRequest, Raise};
 use crate::protocol::safety::lease::{Extension, Length, State};
@@ -86,15 +85,11 @@ impl Lease {
         }
     }
 
-    /// Waits for new servers whose grants would have made a quorum. Returns whether another round is worthwhile.
+    /// Waits for new servers, for one node timeout at most. Returns whether another round is worthwhile.
     async fn await_vetting(&self, round: &[NodeReport]) -> bool {
-        let is_new = |&node: &usize| matches!(&round[node].vote, NodeVote::Failed(error) if objection::awaits_vetting(error));
-        let new: Vec<_> = (0..round.len()).filter(is_new).collect();
-        let granted = round.iter().filter(|node| node.vote == NodeVote::Granted).count();
-        let needed = self.driver.quorum.size().saturating_sub(granted);
         let deadline =
             self.inspect(|machine, now| now.saturating_add(self.node_timeout).min(machine.lost_at()));
-        needed > 0 && self.driver.await_vetting(&new, needed, deadline).await && self.state().held().is_ok()
+        self.driver.await_new_servers(round, deadline).await && self.state().held().is_ok()
     }
 
     fn prolonged(&self) {
