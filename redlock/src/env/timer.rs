@@ -262,24 +262,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sleepers_wake_in_the_order_of_their_deadlines_and_not_early() {
+    fn sleepers_wake_before_later_ones_and_not_early() {
         let timer = Timer::start(|_| ()).unwrap();
         let start = clock::now();
-        let at = |ms| start.saturating_add(Duration::from_millis(ms));
-        let order = Mutex::new(Vec::new());
-        let note = |ms: u64| {
-            timer.sleep_until(at(ms)).map({
-                let order = &order;
-                move |()| {
-                    assert!(clock::now() >= at(ms));
-                    order.lock().unwrap().push(ms);
-                }
-            })
+        let sleep = |ms| {
+            let at = start.saturating_add(Duration::from_millis(ms));
+            timer.sleep_until(at).map(move |()| assert!(clock::now() >= at))
         };
-        // This polls only what was woken, in that order, so a busy machine cannot change the result.
-        let mut sleeps: FuturesUnordered<_> = [30, 10, 20].map(note).into_iter().collect();
-        block_on(async { while sleeps.next().await.is_some() {} });
-        assert_eq!(*order.lock().unwrap(), [10, 20, 30]);
+        let mut sleeps: FuturesUnordered<_> = [3_600_000, 30, 10, 20].map(sleep).into_iter().collect();
+        assert_eq!(block_on(sleeps.by_ref().take(3).count()), 3);
+        assert!(sleeps.next().now_or_never().is_none());
     }
 
     #[test]

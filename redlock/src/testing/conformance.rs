@@ -33,8 +33,8 @@
 //!
 //! [`run`] returns the [`Report`] instead, and [`suite`] the single [`Check`]s. Checks on one store run side by side, each on
 //! names of its own; those that disturb the store (see [`Subject::pausing`]) run one after the other behind them. On a store
-//! that keeps TTLs to the second the suite takes a few seconds, elsewhere less than one. A round trip may take up
-//! to 300 ms. On a slower store, entries of the wait queue expire during their checks.
+//! that keeps TTLs to the second the suite takes a few seconds, elsewhere less than one. A slow machine fails no
+//! check. But if a round trip takes more than 300 ms, entries of the wait queue may expire, and their checks show less.
 //!
 //! # What it does to the store
 //! The suite takes and releases names in its namespaces, leaves fencing counters behind, takes some counters to their end, and

@@ -108,16 +108,13 @@ extern "C" fn attach() {
 }
 
 impl Clock {
-    /// How far the clock is off now.
-    fn offset(&self) -> i64 {
+    /// How far the clock is off at this monotonic time.
+    fn offset(&self, monotonic: i64) -> i64 {
         let (offset, base, rate_ppm) = self.reading();
         if rate_ppm == 0 {
             return offset;
         }
-        let mut now = Timespec { seconds: 0, nanos: 0 };
-        // SAFETY: `now` outlives the call.
-        unsafe { syscall(SYS_CLOCK_GETTIME, MONOTONIC, &raw mut now) };
-        let passed = now.nanos_in_all().wrapping_sub(base);
+        let passed = monotonic.wrapping_sub(base);
         // In two parts, so that no product is too large.
         let (millis, rest) = (passed / 1_000_000, passed % 1_000_000);
         let gained = millis.wrapping_mul(rate_ppm).wrapping_add(rest * rate_ppm / 1_000_000);
@@ -148,17 +145,28 @@ impl Timespec {
     }
 }
 
-/// The wall clock that the test wants, or an error of the system call.
-fn wall_clock(clock: c_int) -> Result<Timespec, c_int> {
+fn read(clock: c_int) -> Result<Timespec, c_int> {
     let mut now = Timespec { seconds: 0, nanos: 0 };
     // SAFETY: `now` outlives the call.
     let result = unsafe { syscall(SYS_CLOCK_GETTIME, clock, &raw mut now) };
-    if result != 0 {
-        return Err(-1);
+    if result == 0 { Ok(now) } else { Err(-1) }
+}
+
+/// The wall clock that the test wants, or an error of the system call.
+fn wall_clock(clock: c_int) -> Result<Timespec, c_int> {
+    const MAX_GAP_NANOS: i64 = 50_000;
+    // A stall between the two readings would make a slewed clock jump.
+    let (mut now, mut monotonic) = (read(clock)?, read(MONOTONIC)?.nanos_in_all());
+    for _ in 0..4 {
+        let before = monotonic;
+        (now, monotonic) = (read(clock)?, read(MONOTONIC)?.nanos_in_all());
+        if monotonic.wrapping_sub(before) < MAX_GAP_NANOS {
+            break;
+        }
     }
     // SAFETY: what it points to is mapped for as long as the process lives.
     if let Some(file) = unsafe { CLOCK.load(Ordering::Acquire).as_ref() } {
-        let nanos = now.nanos_in_all().wrapping_add(file.offset()).max(0);
+        let nanos = now.nanos_in_all().wrapping_add(file.offset(monotonic)).max(0);
         now = Timespec { seconds: nanos / 1_000_000_000, nanos: nanos % 1_000_000_000 };
     }
     Ok(now)

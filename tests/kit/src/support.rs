@@ -17,7 +17,7 @@ use futures::FutureExt as _;
 use futures::executor::block_on;
 use redlock::backend::redis::RedisConfig;
 use redlock::node::Node;
-use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::testing::servers::{RedisCluster, RedisFleet, RedisSentinels, RedisServer};
 use redlock::{Locks, LocksBuilder};
 
 /// How long a test waits for what must happen. A machine that is busy with other tests is slow.
@@ -29,8 +29,8 @@ pub const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The connect timeout of the tests. It outlasts a stall of a busy machine.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long the `holder` program waits for a node when it asks for many locks.
-pub const ASK_PATIENCE: Duration = Duration::from_secs(1);
+/// The TTL of a lock whose renewal or expiry a test waits for. A stall of a busy machine does not end it.
+pub const SHORT_TTL: Duration = Duration::from_secs(6);
 
 /// A TTL that no test outlives: a key that goes away was released, and did not expire.
 pub const LONG: Duration = Duration::from_secs(300);
@@ -58,6 +58,21 @@ pub fn poll<T>(limit: Duration, mut read: impl FnMut() -> T, is_done: impl Fn(&T
     }
 }
 
+/// A builder without nodes that has the timeouts of the tests.
+pub fn patient() -> LocksBuilder {
+    with_timeouts(Locks::builder())
+}
+
+/// Sets the timeouts of the tests, for example on a builder from a configuration file.
+pub fn with_timeouts(builder: LocksBuilder) -> LocksBuilder {
+    builder.node_timeout(NODE_TIMEOUT).connect_timeout(CONNECT_TIMEOUT)
+}
+
+/// The settings of one Redis node, with the timeout of the tests.
+pub fn redis_config(url: &str) -> RedisConfig {
+    RedisConfig::from_url(url).unwrap().connect_timeout(CONNECT_TIMEOUT)
+}
+
 /// Locks on these servers with a TTL that no test outlives, and patience with slow servers. Without the restart guard: its
 /// quarantines are as long as the TTL; tests of what it is for switch it on.
 pub fn builder(fleet: &RedisFleet) -> LocksBuilder {
@@ -72,17 +87,39 @@ pub fn start_for_prefix(count: usize, prefix: &str) -> RedisFleet {
 
 /// As [`builder`], with keys that begin with this prefix, on servers of [`start_for_prefix`].
 pub fn builder_with_prefix(fleet: &RedisFleet, prefix: &str) -> LocksBuilder {
-    let builder = Locks::builder().restart_guard(false).ttl(LONG).node_timeout(NODE_TIMEOUT);
-    fleet.urls().iter().fold(builder, |builder, url| {
-        let config = RedisConfig::from_url(url).unwrap().prefix(prefix);
-        builder.redis(config.connect_timeout(CONNECT_TIMEOUT))
-    })
+    let builder = patient().restart_guard(false).ttl(LONG);
+    fleet.urls().iter().fold(builder, |builder, url| builder.redis(redis_config(url).prefix(prefix)))
 }
 
-/// As [`builder`], connected.
+/// As [`builder`], connected to every server that replies. `build` would wait only for a quorum.
 #[track_caller]
 pub fn connect(fleet: &RedisFleet) -> Locks {
-    block_on(builder(fleet).build()).unwrap()
+    block_on(builder(fleet).init()).unwrap()
+}
+
+/// Servers whose clocks run at a tenth of the real rate. An entry of a wait queue lasts 20 s there instead of 2 s.
+pub fn start_with_slow_clocks(count: usize) -> RedisFleet {
+    let fleet =
+        RedisFleet::start_with(count, &RedisServer::options().clock_shim(crate::clock_shim())).unwrap();
+    fleet.iter().for_each(|server| server.slew_clock(-900_000).unwrap());
+    fleet
+}
+
+/// Keeps the members from taking a stall or a step of a clock for a failure.
+pub fn steady_cluster(cluster: RedisCluster) -> RedisCluster {
+    for member in cluster.masters().chain(cluster.replica()) {
+        member.command(&["CONFIG", "SET", "cluster-node-timeout", "3600000"]).unwrap();
+    }
+    cluster
+}
+
+/// Keeps the sentinels from taking a stall for a failure.
+pub fn steady_sentinels(group: RedisSentinels) -> RedisSentinels {
+    let command = ["SENTINEL", "SET", RedisSentinels::MASTER_NAME, "down-after-milliseconds", "3600000"];
+    for index in 0..group.sentinel_addresses().len() {
+        group.sentinel(index).command(&command).unwrap();
+    }
+    group
 }
 
 /// Waits until no lock is left on any server that runs. Paused ones must have been resumed.

@@ -35,7 +35,7 @@ fn run<T: Send + 'static>(core: &Arc<Core>, work: impl Future<Output = T> + Send
 fn a_transaction_that_runs_late_takes_no_lock_that_nobody_knows_of() {
     let ensemble = EtcdEnsemble::start(1).unwrap();
     let env: Arc<dyn Env> = Arc::new(RealEnv::start(|_| ()).unwrap());
-    let config = EtcdConfig::from_url(&ensemble.url()).unwrap();
+    let config = EtcdConfig::from_url(&ensemble.url()).unwrap().connect_timeout(MINUTE);
     let node = EtcdNode::start(config, env, Default::default()).unwrap();
     let core = Arc::clone(&node.core);
     let work = Arc::clone(&core);

@@ -9,7 +9,7 @@ use super::client::{Claim, Client, fence};
 use super::stage::Stage;
 use crate::env::fresh_owner;
 use crate::id::{Instant, LockName, Ttl};
-use crate::node::{AcquireRequest, MemoryStatus};
+use crate::node::{AcquireRequest, MemoryStatus, QueuePlace};
 
 /// For how long it is observed that nothing happens.
 pub(super) const MOMENT: Duration = Duration::from_millis(60);
@@ -105,6 +105,11 @@ impl Bench {
     pub(super) fn lasts_until(&self, sent: Instant, ttl: Ttl) -> Instant {
         let drift = ttl.get() / 100 + Duration::from_millis(2);
         sent.saturating_add(ttl.get().saturating_sub(drift))
+    }
+
+    /// Whether an entry that joined a wait queue at `since`, with a long TTL, may have expired by now.
+    pub(super) fn may_have_left_queue(&self, since: Instant) -> bool {
+        self.now() >= self.lasts_until(since, self.ttl(QueuePlace::lifetime(self.long())))
     }
 
     /// The name is free, and stays so for a moment.

@@ -25,9 +25,10 @@ fn past(bench: &Bench) -> Instant {
 const LATE: &str = "a request after its deadline";
 
 async fn a_late_acquire_is_refused(bench: Bench) -> Verdict {
-    for client in [bench.one(), bench.other()] {
+    for (client, is_fenced) in [(bench.one(), true), (bench.other(), false)] {
         let claim = bench.claim()?;
-        let request = AcquireRequest { deadline: past(&bench), ..client.acquisition(&claim, bench.long()) };
+        let mut request = AcquireRequest { deadline: past(&bench), ..bench.fenced(&claim, bench.long()) };
+        request.fence = request.fence.filter(|_| is_fenced);
         client.ask_to_acquire(request).await?.refused(RefusalReason::Stale, LATE)?;
         bench.stays_free(&claim, "behind an acquire that came too late").await?;
     }

@@ -2,7 +2,7 @@
 
 use super::bench::Bench;
 use super::check::{Verdict, checks, demand};
-use crate::node::{RefusalReason, Reply};
+use crate::node::RefusalReason;
 
 checks! {
     an_owner_prolongs_what_it_has: "An extension gives the owner at least the TTL from now on, through any client.";
@@ -17,16 +17,8 @@ checks! {
 
 async fn an_owner_prolongs_what_it_has(bench: Bench) -> Verdict {
     for client in [bench.one(), bench.other()] {
-        let mut ttl = bench.short();
-        let (claim, sent) = loop {
-            let (claim, acquired) = bench.held_by(bench.one(), ttl).await?;
-            let reply = client.extend(&claim, bench.long()).await?;
-            if matches!(reply.value, Reply::Granted(_)) || reply.received < bench.lasts_until(acquired, ttl) {
-                break (claim, reply.granted("an owner's extension")?.sent);
-            }
-            // On a slow store, the lock may have expired before the extension arrived.
-            ttl = bench.ttl(4 * ttl.get());
-        };
+        let (claim, _) = bench.held_by(bench.one(), bench.ttl(bench.long().get() / 2)).await?;
+        let sent = client.extend(&claim, bench.long()).await?.granted("an owner's extension")?.sent;
         let until = bench.lasts_until(sent, bench.long());
         bench.held_for_long(&claim, until, "an extension gives its TTL from now on").await?;
         client.extend(&claim, bench.long()).await?.granted("the same extension, repeated")?;
@@ -45,16 +37,16 @@ async fn an_extension_never_shortens(bench: Bench) -> Verdict {
 }
 
 async fn nobody_prolongs_what_another_has(bench: Bench) -> Verdict {
-    let (claim, sent) = bench.held_by(bench.one(), bench.short()).await?;
-    let rival = bench.rival(&claim)?;
-    let reply = bench.other().extend(&rival, bench.long()).await?;
-    // The lock may have expired on a slow machine.
-    if reply.received < bench.lasts_until(sent, bench.short()) {
-        let refusal = reply.refused(RefusalReason::Held, "the extension of what another has")?;
-        let is_right = |left| bench.is_left(left, refusal.received, sent, bench.short());
-        demand!(refusal.value.remaining.is_some_and(is_right), "a refusal that says what the owner has left";
-            "{:?}", refusal.value.remaining);
-    }
+    let (claim, sent) = bench.held_by(bench.one(), bench.long()).await?;
+    let reply = bench.other().extend(&bench.rival(&claim)?, bench.long()).await?;
+    let refusal = reply.refused(RefusalReason::Held, "the extension of what another has")?;
+    let is_right = |left| bench.is_left(left, refusal.received, sent, bench.long());
+    demand!(refusal.value.remaining.is_some_and(is_right), "a refusal that says what the owner has left";
+        "{:?}", refusal.value.remaining);
+    bench.one().release(&claim).await?;
+
+    let (claim, _) = bench.held_by(bench.one(), bench.short()).await?;
+    bench.other().extend(&bench.rival(&claim)?, bench.long()).await?;
     bench.becomes_free(&claim, "a stranger's extension prolongs nothing").await
 }
 

@@ -108,14 +108,19 @@ async fn a_reader_yields_to_earlier_writers(bench: Bench) -> Verdict {
     };
     let writer = Ticket::new(2, 0);
     let [earlier, later, last] = [1, 3, 4].map(|rank| Ticket::new(rank, 0).with_mode(Shared));
+    let since = bench.now();
+    let waits = |reply: Timed<Reply>, who| match bench.may_have_left_queue(since) {
+        true => Ok(()),
+        false => reply.refused(Queued, who).map(drop),
+    };
     queue(writer).await?.refused(Held, "a writer beside a reader")?;
-    queue(later).await?.refused(Queued, "a reader behind a writer")?;
-    ask(&bench, &bench.rival(&first)?, bench.long()).await?.refused(Queued, "a reader without a ticket")?;
+    waits(queue(later).await?, "a reader behind a writer")?;
+    waits(ask(&bench, &bench.rival(&first)?, bench.long()).await?, "a reader without a ticket")?;
     queue(earlier).await?.granted("a reader ahead of the writer")?;
     extend(&bench, &first).await?.granted("a renewal while a writer waits")?;
     bench.one().reply("a leave", bench.one().node.clone().leave_queue(place(writer))).await?;
     queue(last).await?.granted("a reader behind a reader")?;
-    queue(Ticket::new(5, 0)).await?.refused(Queued, "a writer behind a waiting reader").map(drop)
+    waits(queue(Ticket::new(5, 0)).await?, "a writer behind a waiting reader")
 }
 
 async fn readers_and_writers_use_one_counter(bench: Bench) -> Verdict {

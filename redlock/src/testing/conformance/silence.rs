@@ -6,7 +6,7 @@ use futures::FutureExt;
 
 use super::bench::Bench;
 use super::check::{Stop, Verdict, checks, demand};
-use super::client::{Claim, Client};
+use super::client::{Claim, Client, PATIENCE};
 use super::releasing::is_gone_when_settled;
 use super::subject::Hook;
 use crate::id::Instant;
@@ -139,9 +139,9 @@ async fn what_has_queued_up_takes_nothing_late(bench: Bench) -> Verdict {
             bench.becomes_free(&held, "an extension that came too late prolongs nothing").await?;
         }
         LateRequests::EndsInTime => {
-            // Allow for two roundings, and a moment for the store to notice.
+            // Allow for two roundings, and for a stall before the store notices.
             let end = sent.saturating_add(ttl.get() + 3 * bench.stage.abilities.ttl_granularity);
-            let end = end.saturating_add(Duration::from_secs(1));
+            let end = end.saturating_add(PATIENCE);
             for claim in claims.iter().chain([&held]) {
                 ends_until(&bench, claim, end).await?;
             }

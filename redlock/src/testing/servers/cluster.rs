@@ -39,9 +39,6 @@ impl RedisCluster {
             server.command(&["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()])?;
         }
         let cluster = Self { masters, replica: None };
-        for server in &cluster.masters[1..] {
-            cluster.meet(server)?;
-        }
         cluster.wait_until_complete(cluster.masters.len())?;
         Ok(cluster)
     }
@@ -53,9 +50,9 @@ impl RedisCluster {
     pub fn start_with_replica(masters: usize) -> Result<Self, ServerError> {
         let mut cluster = Self::start(masters)?;
         let replica = member(&RedisServer::options()).start()?;
-        cluster.meet(&replica)?;
         let id = cluster.id(0)?;
         eventually("it knows its master", &replica.address(), || {
+            cluster.meet_unknown(&replica)?;
             Ok(replica.command(&["CLUSTER", "REPLICATE", &id]).is_ok())
         })?;
         eventually("it follows its master", &replica.address(), || {
@@ -150,9 +147,17 @@ impl RedisCluster {
         Ok(self.masters[master].command(&["CLUSTER", "MYID"])?.text().unwrap_or_default().to_owned())
     }
 
-    fn meet(&self, server: &RedisServer) -> Result<(), ServerError> {
-        let port = server.tls_port.unwrap_or_else(|| server.port()).to_string();
-        self.masters[0].command(&["CLUSTER", "MEET", "127.0.0.1", &port]).map(drop)
+    /// Lets a server meet the members that it does not list. A stall can make it drop an earlier handshake.
+    fn meet_unknown(&self, server: &RedisServer) -> Result<(), ServerError> {
+        let known = server.command(&["CLUSTER", "NODES"])?;
+        for member in self.masters.iter().chain(&self.replica) {
+            let port = member.tls_port.unwrap_or_else(|| member.port());
+            let bus = format!("@{}", u32::from(port) + 10_000);
+            if !known.text().unwrap_or_default().contains(&bus) {
+                server.command(&["CLUSTER", "MEET", "127.0.0.1", &port.to_string()])?;
+            }
+        }
+        Ok(())
     }
 
     /// Waits until every member knows all others and their slots.
@@ -165,6 +170,7 @@ impl RedisCluster {
         ];
         for server in self.masters.iter().chain(&self.replica) {
             eventually("it knows all members", &server.address(), || {
+                self.meet_unknown(server)?;
                 let info = server.command(&["CLUSTER", "INFO"])?;
                 let lines: Vec<_> = info.text().unwrap_or_default().lines().map(str::trim).collect();
                 let nodes = server.command(&["CLUSTER", "NODES"])?;

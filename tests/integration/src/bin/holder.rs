@@ -11,9 +11,8 @@ use clap::{Parser, Subcommand};
 use futures::StreamExt as _;
 use futures::channel::mpsc;
 use futures::executor::block_on;
-use futures::future::join_all;
-use redlock::{Held, Instant, Locks, Protections, RunError, blocking};
-use redlock_testkit::support::{ASK_PATIENCE, LIMIT};
+use redlock::{Held, Instant, RunError, blocking};
+use redlock_testkit::support::{LIMIT, patient};
 use rustix::time::{ClockId, clock_gettime};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -29,18 +28,6 @@ struct Command {
 enum What {
     /// Acquires a lock, prints "held", and holds it until stdin ends or the lock is lost; prints "lost" then
     Hold { name: String, ttl_millis: u64, urls: Vec<String> },
-    /// Prints "connected", waits for a line, prints "asking", asks for so many locks at once, and goes on until stdin ends
-    Ask {
-        /// Lacks this safeguard
-        #[arg(long)]
-        without: Option<String>,
-        names: u32,
-        prefix: String,
-        urls: Vec<String>,
-    },
-    /// Acquires a lock, prints "held TOKEN", and does what stdin says: "look" prints whether it is valid, "write" prints
-    /// "write TOKEN" without a look
-    Act { name: String, ttl_millis: u64, urls: Vec<String> },
     /// Acquires a lock and works under it until it is lost; says how its clocks stand
     ///
     /// Prints "held", CLOCK_BOOTTIME, the library's clock, CLOCK_BOOTTIME again, CLOCK_MONOTONIC. For each line of stdin: "look",
@@ -60,8 +47,6 @@ enum What {
 fn main() -> Result<()> {
     match Command::parse().what {
         What::Hold { name, ttl_millis, urls } => hold(&name, Duration::from_millis(ttl_millis), urls),
-        What::Ask { without, names, prefix, urls } => ask(without, names, &prefix, urls),
-        What::Act { name, ttl_millis, urls } => act(&name, Duration::from_millis(ttl_millis), urls),
         What::Work { name, ttl_millis, no_renewal, urls } => {
             block_on(work(&name, Duration::from_millis(ttl_millis), no_renewal, urls))
         }
@@ -70,11 +55,7 @@ fn main() -> Result<()> {
 }
 
 fn connect(urls: Vec<String>) -> Result<blocking::Locks> {
-    Ok(Locks::builder()
-        .restart_guard(false)
-        .nodes(urls)
-        .node_timeout(Duration::from_millis(500))
-        .build_blocking()?)
+    Ok(patient().restart_guard(false).nodes(urls).build_blocking()?)
 }
 
 fn hold(name: &str, ttl: Duration, urls: Vec<String>) -> Result<()> {
@@ -90,40 +71,9 @@ fn hold(name: &str, ttl: Duration, urls: Vec<String>) -> Result<()> {
     Ok(())
 }
 
-fn ask(without: Option<String>, names: u32, prefix: &str, urls: Vec<String>) -> Result<()> {
-    let protections = match without {
-        Some(name) => Protections::without(&name).ok_or("no such safeguard")?,
-        None => Protections::default(),
-    };
-    let builder = Locks::builder().nodes(urls).restart_guard(false).protections(protections);
-    let locks = block_on(builder.ttl(Duration::from_secs(30)).node_timeout(ASK_PATIENCE).build())?;
-    let locks: Vec<_> = (0..names).map(|number| locks.lock(format!("{prefix}-{number}"))).collect();
-    println!("connected");
-    io::stdin().read_line(&mut String::new())?;
-    println!("asking");
-    let guards = block_on(join_all(locks.iter().map(redlock::Lock::try_acquire)));
-    io::stdin().read_to_end(&mut Vec::new())?;
-    drop(guards);
-    Ok(())
-}
-
-fn act(name: &str, ttl: Duration, urls: Vec<String>) -> Result<()> {
-    let guard = connect(urls)?.lock(name).ttl(ttl).acquire()?;
-    let token = guard.fencing_token().ok_or("fencing is off")?;
-    println!("held {token}");
-    for order in io::stdin().lines() {
-        match order?.as_str() {
-            "look" => println!("{}", if guard.is_valid() { "valid" } else { "not valid" }),
-            "write" => println!("write {token}"),
-            order => return Err(format!("what is {order:?}?").into()),
-        }
-    }
-    Ok(())
-}
-
 async fn work(name: &str, ttl: Duration, no_renewal: bool, urls: Vec<String>) -> Result<()> {
-    let builder = Locks::builder().restart_guard(false).nodes(urls);
-    let locks = builder.node_timeout(Duration::from_millis(500)).build().await?;
+    let builder = patient().restart_guard(false).nodes(urls);
+    let locks = builder.build().await?;
     let mut lock = locks.lock(name).ttl(ttl);
     if no_renewal {
         lock = lock.renew_at_most(Duration::from_millis(1));

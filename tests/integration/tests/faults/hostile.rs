@@ -20,13 +20,13 @@ use futures::executor::block_on;
 use futures::future::{Either, select};
 use proptest::test_runner::{Config, RngSeed};
 use redlock::Protections;
-use redlock::backend::redis::{RedisConfig, RedisNode};
+use redlock::backend::redis::RedisNode;
 use redlock::env::Env;
 use redlock::node::{Node, NodeError, Reply};
 use redlock::testing::real_env;
 use redlock_testkit::asking::{acquisition, name};
 use redlock_testkit::hostile::HostileServer;
-use redlock_testkit::support::{LIMIT, eventually};
+use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, eventually, redis_config};
 
 /// How many random cases a property tries.
 fn cases(default: u32) -> Config {
@@ -67,8 +67,12 @@ fn assert_no_panic() {
 
 /// A node behind a hostile server, which need not be connected yet.
 fn start(server: &HostileServer, env: &Arc<dyn Env>) -> Arc<RedisNode> {
+    start_within(CONNECT_TIMEOUT, server, env)
+}
+
+fn start_within(timeout: Duration, server: &HostileServer, env: &Arc<dyn Env>) -> Arc<RedisNode> {
     count_panics();
-    let config = RedisConfig::from_url(&server.url()).unwrap().connect_timeout(Duration::from_secs(2));
+    let config = redis_config(&server.url()).connect_timeout(timeout);
     RedisNode::start(config, Arc::clone(env), Protections::default()).unwrap()
 }
 

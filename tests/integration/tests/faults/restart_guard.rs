@@ -30,8 +30,8 @@ use redlock_testkit::support::{LONG, eventually};
 /// Where a server keeps what it is to its clients.
 const MARKER: &str = "#redlock:marker";
 
-/// Short, so that a quarantine is.
-const MAX_TTL: Duration = Duration::from_millis(600);
+/// Short, so that a quarantine is. A stall can fail a single attempt or end a lock with this TTL.
+const MAX_TTL: Duration = Duration::from_secs(3);
 
 fn start(count: usize) -> RedisFleet {
     RedisFleet::start(count).unwrap()

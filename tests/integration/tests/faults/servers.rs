@@ -4,22 +4,14 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::panic;
 use std::path::PathBuf;
-use std::process::Stdio;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use redlock::testing::servers::{RedisFleet, RedisServer, Reply, ServerError, redis_is_installed};
+use redlock_testkit::child::Process;
+use redlock_testkit::support::eventually;
 
-const LIMIT: Duration = Duration::from_secs(20);
 const SHORT: Duration = Duration::from_millis(100);
-
-fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + LIMIT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "not within {LIMIT:?}: {what}");
-        thread::sleep(Duration::from_millis(5));
-    }
-}
 
 /// What a server leaves behind if nobody ends it: a listening port, also when it is paused, and files.
 struct Traces {
@@ -83,7 +75,7 @@ fn nothing_is_left_after_a_panic_also_of_servers_that_are_paused() {
         assert!(server.is_running());
         assert!(matches!(server.command_within(SHORT, &["SET", "a", "1"]), Err(ServerError::Io { .. })));
         server.resume().unwrap();
-        wait_until("what had queued up was run", || server.keys().unwrap() == ["a"]);
+        eventually("what had queued up was run", || server.keys().unwrap() == ["a"]);
         server.pause().unwrap();
         panic::resume_unwind(Box::new("a failing test"));
     }));
@@ -108,13 +100,8 @@ fn nothing_is_left_after_the_program_was_killed() {
         }
     }
 
-    let mut program = redlock_testkit::this_test()
-        .env(CHILD, "1")
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let lines = BufReader::new(program.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let mut program = Process::start(redlock_testkit::this_test().env(CHILD, "1"));
+    let lines = std::iter::from_fn(|| program.try_line().unwrap());
     let servers: Vec<Traces> = lines
         .take_while(|line| line != "end")
         .filter_map(|line| {
@@ -125,10 +112,9 @@ fn nothing_is_left_after_the_program_was_killed() {
     assert_eq!(servers.len(), 3);
     servers.iter().for_each(Traces::assert_present);
 
-    program.kill().unwrap();
-    program.wait().unwrap();
+    program.kill();
     for server in &servers {
-        wait_until("the server and its files are gone", || !server.is_alive() && !server.directory.exists());
+        eventually("the server and its files are gone", || !server.is_alive() && !server.directory.exists());
     }
 }
 
@@ -156,7 +142,7 @@ fn a_server_that_ended_by_itself_is_seen_and_can_be_restarted() {
     let server = RedisServer::start().unwrap();
     assert!(server.is_running());
     assert!(server.command(&["SHUTDOWN", "NOSAVE"]).is_err(), "it closes the connection without a reply");
-    wait_until("the process has ended", || !server.is_running());
+    eventually("the process has ended", || !server.is_running());
     server.restart().unwrap();
     server.command(&["PING"]).unwrap();
 }

@@ -5,12 +5,13 @@ mod servers;
 mod settings;
 
 use futures::executor::block_on;
-use redlock::{BuildError, Locks, LocksBuilder};
+use redlock::{BuildError, LocksBuilder};
+use redlock_testkit::support::patient;
 
 fn refused(builder: LocksBuilder) -> BuildError {
     block_on(builder.build()).unwrap_err()
 }
 
 fn urls<const N: usize>(urls: [&str; N]) -> LocksBuilder {
-    Locks::builder().restart_guard(false).nodes(urls)
+    patient().restart_guard(false).nodes(urls)
 }

@@ -8,10 +8,11 @@ use redlock::backend::memory::MemoryNode;
 use redlock::node::Node;
 use redlock::testing::real_env;
 use redlock::testing::servers::{MemcachedServer, RedisServer, ZooKeeperEnsemble};
-use redlock::{LeadershipState, Locks, LostReason, Observation};
+use redlock::{LeadershipState, LostReason, Observation};
+use redlock_testkit::support::{SHORT_TTL, patient};
 
 /// Sessions and leases of whole seconds come to their end within it.
-const TTL: Duration = Duration::from_secs(6);
+const TTL: Duration = SHORT_TTL;
 
 /// Won, announced, observed, refused to others, resigned, won by the next; and lost by whoever renews no more.
 #[test]
@@ -29,7 +30,7 @@ fn an_election_takes_its_course_on_nodes_of_every_kind() {
     let memory = MemoryNode::new("memory", real_env().unwrap());
 
     let [one, other, third] = [(), (), ()].map(|()| {
-        let builder = Locks::builder().restart_guard(false).ttl(TTL).node_timeout(TTL / 4);
+        let builder = patient().restart_guard(false).ttl(TTL);
         let builder = builder.nodes(urls.iter().cloned()).node(Arc::clone(&memory) as Arc<dyn Node>);
         block_on(builder.quorum(urls.len() + 1).build()).unwrap()
     });

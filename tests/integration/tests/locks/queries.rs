@@ -5,18 +5,18 @@ use std::time::Duration;
 use futures::executor::block_on;
 use redlock::testing::servers::{ClockStep, RedisFleet, RedisServer};
 use redlock::{
-    Inspector, LockGuard, LockState, LockView, Locks, LocksBuilder, LostReason, NodeChange, NodeSetChange,
+    Inspector, LockGuard, LockState, LockView, LocksBuilder, LostReason, NodeChange, NodeSetChange,
     Occupancy, RevokeError,
 };
 use redlock_testkit::clock_shim;
 use redlock_testkit::network::Network;
-use redlock_testkit::support::{LIMIT, eventually};
+use redlock_testkit::support::{LIMIT, SHORT_TTL, eventually, patient};
 
 /// Short, because a change of the node set takes as long.
-const TTL: Duration = Duration::from_secs(3);
+const TTL: Duration = SHORT_TTL;
 
 fn client(urls: impl IntoIterator<Item = String>) -> LocksBuilder {
-    Locks::builder().nodes(urls).ttl(TTL).max_ttl(TTL).node_timeout(TTL / 3)
+    patient().nodes(urls).ttl(TTL).max_ttl(TTL)
 }
 
 /// A client that has these servers as the node set with this number.
@@ -165,8 +165,8 @@ fn inspector_writes_no_marker() {
 #[test]
 fn reader_is_revoked_while_a_node_is_in_quarantine() {
     let fleet = RedisFleet::start(3).unwrap();
-    let patient = |builder: LocksBuilder| builder.max_ttl(LIMIT * 2);
-    let holder = block_on(patient(client(fleet.admin_urls())).init()).unwrap();
+    let lasting = |builder: LocksBuilder| builder.max_ttl(LIMIT * 2);
+    let holder = block_on(lasting(client(fleet.admin_urls())).init()).unwrap();
     let network = Network::start(&fleet.iter().map(RedisServer::address).collect::<Vec<_>>(), 1).unwrap();
     let guard = block_on(holder.lock("job").shared().acquire()).unwrap();
     fleet.server(0).restart().unwrap();
@@ -174,7 +174,7 @@ fn reader_is_revoked_while_a_node_is_in_quarantine() {
         block_on(guard.extend()).is_ok() && fleet.lock_keys().unwrap().iter().all(|keys| keys.len() == 1)
     });
     let urls = network.reached_at(0).into_iter().map(|address| format!("redis://{address}"));
-    let revoker = block_on(patient(client(urls)).build()).unwrap();
+    let revoker = block_on(lasting(client(urls)).build()).unwrap();
     eventually("all nodes are connected", || block_on(revoker.preflight()).readiness().granting() == 2);
     // The node in quarantine and one other confirm the reader before the third has replied.
     network.way(0, 2).delay(Some(Duration::from_millis(50)..Duration::from_millis(51)), 0);

@@ -6,17 +6,18 @@ use std::time::Duration;
 use futures::executor::block_on;
 use futures::future::try_join_all;
 use redlock::node::ReaderEntry;
-use redlock::testing::servers::RedisFleet;
+use redlock::testing::servers::{ClockStep, RedisFleet};
 use redlock::{AcquireError, LockGuard, Locks};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
-use redlock_testkit::support::{LIMIT, assert_no_key_is_left, builder, eventually};
+use redlock_testkit::support::{
+    self, LIMIT, assert_no_key_is_left, builder, eventually, start_with_slow_clocks,
+};
 
 const KEY: &str = "redlock:a";
-const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn connect(fleet: &RedisFleet) -> Locks {
-    block_on(builder(fleet).node_timeout(NODE_TIMEOUT).restart_guard(true).init()).unwrap()
+    block_on(builder(fleet).restart_guard(true).init()).unwrap()
 }
 
 fn read(locks: &Locks) -> LockGuard {
@@ -57,11 +58,16 @@ fn readers_and_a_foreign_writer_exclude_each_other() {
 
 #[test]
 fn a_waiting_writer_goes_between_earlier_and_later_readers() {
-    let fleet = RedisFleet::start(3).unwrap();
-    let locks = connect(&fleet);
+    let fleet = start_with_slow_clocks(3);
+    let locks = support::connect(&fleet);
     let earlier = read(&locks);
     let tokens = thread::scope(|scope| {
         let writer = scope.spawn(|| locks.blocking().lock("a").acquire().unwrap().fencing_token());
+        await_waiters(&locks, 1);
+        // A ticket is a client's estimate of the nodes' time. The step outweighs its error.
+        fleet
+            .iter()
+            .for_each(|server| server.step_clock(ClockStep::Forward(Duration::from_secs(3))).unwrap());
         await_waiters(&locks, 1);
         let later = scope.spawn(|| locks.blocking().lock("a").shared().acquire().unwrap().fencing_token());
         await_waiters(&locks, 2);
@@ -91,7 +97,7 @@ fn a_restarted_node_gets_its_readers_back_and_admits_no_new_one() {
 #[test]
 fn a_name_has_room_for_a_limited_number_of_readers() {
     let fleet = RedisFleet::start(1).unwrap();
-    let locks = block_on(builder(&fleet).node_timeout(NODE_TIMEOUT).fencing(false).build()).unwrap();
+    let locks = block_on(builder(&fleet).fencing(false).build()).unwrap();
     // A description is shortened, and cannot add an entry.
     let lock = locks.lock("a").shared().description("\nabc 9999999999999 é".repeat(99));
     let mut guards = block_on(try_join_all((0..ReaderEntry::MAX_PER_NAME).map(|_| lock.acquire()))).unwrap();

@@ -8,12 +8,12 @@ use std::time::Duration;
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
 use redlock::{Election, Health, LeadershipState, LostReason, StopReason};
-use redlock_testkit::support::{self, eventually};
+use redlock_testkit::support::{self, SHORT_TTL, eventually};
 
 const TIMEOUT: Duration = Duration::from_millis(300);
 
 fn candidate(fleet: &RedisFleet) -> Election {
-    block_on(support::builder(fleet).build()).unwrap().election("chief").ttl(Duration::from_secs(2))
+    block_on(support::builder(fleet).build()).unwrap().election("chief").ttl(SHORT_TTL)
 }
 
 #[test]

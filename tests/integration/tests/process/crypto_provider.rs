@@ -13,8 +13,9 @@ use redlock::backend::redis::{RedisConfig, RedisNode};
 use redlock::backend::zookeeper::{ZooKeeperConfig, ZooKeeperNode};
 use redlock::node::Node;
 use redlock::testing::real_env;
+use redlock::testing::servers::free_port;
 use redlock_testkit::isolated;
-use redlock_testkit::support::Certificates;
+use redlock_testkit::support::{CONNECT_TIMEOUT, Certificates};
 use rustls::CipherSuite;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::Acceptor;
@@ -47,11 +48,17 @@ fn the_program_chooses_its_provider_and_the_library_uses_that() {
     isolated(|| {
         let files = Certificates::new();
         let redis = |port| -> Arc<dyn Node> {
-            let config = RedisConfig::new("127.0.0.1").port(port).tls(files.trusting());
+            let config = RedisConfig::new("127.0.0.1")
+                .port(port)
+                .connect_timeout(CONNECT_TIMEOUT)
+                .tls(files.trusting());
             RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap()
         };
         let memcached = |port| -> Arc<dyn Node> {
-            let config = MemcachedConfig::new("127.0.0.1").port(port).tls(files.trusting());
+            let config = MemcachedConfig::new("127.0.0.1")
+                .port(port)
+                .connect_timeout(CONNECT_TIMEOUT)
+                .tls(files.trusting());
             MemcachedNode::start(config, real_env().unwrap(), Protections::default()).unwrap()
         };
         assert!(
@@ -71,7 +78,8 @@ fn the_program_chooses_its_provider_and_the_library_uses_that() {
             assert!(suites.contains(&only) && suites.iter().find(strange).is_none(), "{suites:?}");
         }
         // ZooKeeper's client needs an installed one, and leaves that of the program.
-        let config = ZooKeeperConfig::new(["127.0.0.1:1"]).unwrap().ca_file(files.path("ca.crt"));
+        let closed = format!("127.0.0.1:{}", free_port("127.0.0.1").unwrap());
+        let config = ZooKeeperConfig::new([closed]).unwrap().ca_file(files.path("ca.crt"));
         drop(ZooKeeperNode::start(config, real_env().unwrap(), Protections::default()).unwrap());
         assert_eq!(rustls::ClientConfig::builder().crypto_provider().cipher_suites.len(), 1);
     });
@@ -97,6 +105,7 @@ fn compiled(features: &str) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "second tier: runs cargo for each set of features"]
 fn a_feature_brings_the_providers_that_the_crate_page_names() {
     for (features, expected) in [
         ("tls,redis,memcached,etcd", &["ring"][..]),

@@ -6,10 +6,10 @@ use std::fs;
 use std::net::TcpListener;
 
 use futures::executor::block_on;
+use redlock::LocksBuilder;
 use redlock::testing::servers::{RedisFleet, RedisServer};
-use redlock::{Locks, LocksBuilder};
 use redlock_testkit::isolated;
-use redlock_testkit::support::{assert_no_key_is_left, builder, connect, eventually};
+use redlock_testkit::support::{assert_no_key_is_left, builder, connect, eventually, patient};
 
 /// The names of the library's threads in this process.
 fn threads() -> Vec<String> {
@@ -96,7 +96,7 @@ fn a_build_that_fails_or_is_dropped_leaves_nothing_behind() {
         let with = |url: &str| builder(&fleet).nodes([url]);
         let bad: [LocksBuilder; 6] = [
             with(&fleet.server(0).url()),
-            with(&twin),
+            with(&twin).quorum(4),
             with(&format!("redis://{}", guarded.address())).quorum(4),
             with("not an address"),
             with(&silent).quorum(4),
@@ -108,7 +108,7 @@ fn a_build_that_fails_or_is_dropped_leaves_nothing_behind() {
         }
         for polls in [1, 2] {
             let mut build =
-                Box::pin(Locks::builder().restart_guard(false).nodes(fleet.urls()).nodes([&silent]).build());
+                Box::pin(patient().restart_guard(false).nodes(fleet.urls()).nodes([&silent]).build());
             for _ in 0..polls {
                 assert!(futures::FutureExt::now_or_never(&mut build).is_none());
             }

@@ -7,9 +7,10 @@ use futures::FutureExt as _;
 use futures::executor::block_on;
 use redlock::{AcquireError, Lock, Locks, blocking};
 use redlock_testkit::isolated;
+use redlock_testkit::support::patient;
 
 fn in_memory() -> Locks {
-    block_on(Locks::builder().memory().build()).unwrap()
+    block_on(patient().memory().build()).unwrap()
 }
 
 #[test]

@@ -16,7 +16,7 @@ use futures::executor::block_on;
 use redlock::node::{Node, NodeError};
 use redlock::testing::servers::RedisServer;
 use redlock::{LockGuard, Locks, LocksBuilder};
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::{CONNECT_TIMEOUT, SHORT_TTL, eventually, patient, steady_cluster};
 
 /// A client of one node, with timeouts that suit a busy machine.
 fn client(url: &str) -> LocksBuilder {
@@ -24,12 +24,7 @@ fn client(url: &str) -> LocksBuilder {
 }
 
 fn without_nodes() -> LocksBuilder {
-    let timeout = Duration::from_secs(5);
-    Locks::builder()
-        .restart_guard(false)
-        .ttl(Duration::from_secs(30))
-        .node_timeout(timeout)
-        .connect_timeout(timeout)
+    patient().restart_guard(false).ttl(Duration::from_secs(30))
 }
 
 fn hold(builder: LocksBuilder) -> LockGuard {

@@ -25,10 +25,10 @@ use redlock::testing::servers::EtcdEnsemble;
 use redlock_testkit::asking::{
     acquire, counter, extend, fenced, is_granted, look, millis, name, refusal, release,
 };
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::{CONNECT_TIMEOUT, eventually, patient};
 
 fn config(ensemble: &EtcdEnsemble) -> EtcdConfig {
-    EtcdConfig::from_url(&ensemble.url()).unwrap()
+    EtcdConfig::from_url(&ensemble.url()).unwrap().connect_timeout(CONNECT_TIMEOUT)
 }
 
 fn start(config: EtcdConfig) -> Arc<EtcdNode> {
@@ -37,7 +37,7 @@ fn start(config: EtcdConfig) -> Arc<EtcdNode> {
 
 /// A node that asks these members, the first one first.
 fn asking_at(addresses: &[&str]) -> Arc<EtcdNode> {
-    start(EtcdConfig::new(addresses).unwrap())
+    start(EtcdConfig::new(addresses).unwrap().connect_timeout(CONNECT_TIMEOUT))
 }
 
 /// An ensemble whose tokens are signed: they end after `ttl`, and with every change of anybody's rights.

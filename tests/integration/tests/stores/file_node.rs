@@ -28,7 +28,7 @@ use redlock_testkit::asking::{
     Vote, counter, extend, extension, from_now, is_granted, look, millis, name, refusal, release,
 };
 use redlock_testkit::child::Process;
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::{eventually, patient};
 use tempfile::TempDir;
 
 /// A directory for locks that goes with this value.

@@ -16,7 +16,7 @@ use redlock::preflight::Severity;
 use redlock::testing::servers::{RedisCluster, RedisSentinels};
 use redlock::{Locks, LocksBuilder};
 use redlock_testkit::asking::{acquisition, is_granted, name, refusal};
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::{LIMIT, eventually, patient, steady_cluster, steady_sentinels, with_timeouts};
 
 use Expected::{Refused, Works};
 use imitation::{REDIS, REDIS_6_0, Service, connect};
@@ -102,7 +102,7 @@ cases! {
 
 #[test]
 fn a_sentinel_is_refused_as_a_node() {
-    let sentinels = RedisSentinels::start().unwrap();
+    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     check(configured(&sentinels.sentinel_addresses()[0], ""), &Refused("masterName"));
 }
 
@@ -137,13 +137,13 @@ fn permit_ignores_the_queue_only_behind_a_sharding_proxy() {
 fn servers_without_ids_form_no_quorum() {
     let servers = [UPSTASH, UPSTASH, REDIS].map(Service::start);
     let urls = servers.iter().map(|server| format!("redis://{}", server.address));
-    check(Locks::builder().nodes(urls).restart_guard(false), &Refused("only node"));
+    check(patient().nodes(urls).restart_guard(false), &Refused("only node"));
 }
 
 #[test]
 fn one_url_reaches_all_masters_of_a_cluster() {
-    let cluster = RedisCluster::start(3).unwrap();
-    check(Locks::builder().nodes([cluster.master(0).admin_url()]).cluster(true), &Works("no restart guard"));
+    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
+    check(patient().nodes([cluster.master(0).admin_url()]).cluster(true), &Works("no restart guard"));
 }
 
 #[test]
@@ -172,13 +172,12 @@ fn keys_that_contradict_cluster_are_refused() {
 
 fn configured(address: &str, settings: &str) -> LocksBuilder {
     let text = format!("[lock.redis]\naddrs = ['{address}']\n{settings}");
-    Config::from_toml_str(&text, Path::new("etc.toml")).unwrap().into_builder().unwrap()
+    with_timeouts(Config::from_toml_str(&text, Path::new("etc.toml")).unwrap().into_builder().unwrap())
 }
 
 /// Checks that the report of `doctor` and a real client agree with the expectation.
 fn check(builder: LocksBuilder, expected: &Expected) {
-    let timeout = Duration::from_secs(10);
-    let builder = builder.ttl(timeout * 3).node_timeout(timeout).connect_timeout(timeout);
+    let builder = builder.ttl(LIMIT);
     let report = block_on(async { builder.preflight(&builder.look().await?).await }).unwrap();
     let (Works(text) | Refused(text)) = *expected;
     assert!(report.findings().iter().any(|finding| finding.to_string().contains(text)), "{report}");

@@ -22,24 +22,23 @@ use redlock::node::{Node, NodeError, RefusalReason};
 use redlock::testing::real_env;
 use redlock::testing::servers::MemcachedServer;
 use redlock_testkit::asking::{acquire, extend, is_granted, look, millis, refusal, release};
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, eventually, poll};
 
 /// Without the restart guard, as beside due's services.
 fn config(server: &MemcachedServer) -> MemcachedConfig {
-    MemcachedConfig::from_url(&server.url()).unwrap().restart_guard(false).connect_timeout(millis(5_000))
+    MemcachedConfig::from_url(&server.url()).unwrap().restart_guard(false).connect_timeout(CONNECT_TIMEOUT)
 }
 
 fn start(config: MemcachedConfig) -> Arc<MemcachedNode> {
-    start_with(config, Protections::default())
-}
-
-fn start_with(config: MemcachedConfig, protections: Protections) -> Arc<MemcachedNode> {
-    MemcachedNode::start(config, real_env().unwrap(), protections).unwrap()
+    MemcachedNode::start(config, real_env().unwrap(), Protections::default()).unwrap()
 }
 
 fn probe(config: MemcachedConfig) -> Result<Arc<MemcachedNode>, NodeError> {
     let node = start(config);
-    block_on(Arc::clone(&node).probe()).map(|_| node)
+    // A node connects again if a stall has delayed its first reading of the server's clock.
+    let was_slow = |error: &NodeError| error.detail.contains("to report its time");
+    poll(LIMIT, || block_on(Arc::clone(&node).probe()), |probed| !probed.as_ref().is_err_and(was_slow))
+        .map(|_| node)
 }
 
 /// A new server, and a node for it that is connected.

@@ -12,10 +12,11 @@ use redlock::backend::redis::RedisConfig;
 use redlock::preflight::{Finding, FindingKind, Report, Severity};
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{BuildError, Locks, LocksBuilder};
+use redlock_testkit::support::patient;
 
 /// Locks on these servers, with patience: a machine that is busy with other tests is slow.
 fn builder(urls: impl IntoIterator<Item = String>) -> LocksBuilder {
-    Locks::builder()
+    patient()
         .restart_guard(false)
         .nodes(urls)
         .ttl(Duration::from_secs(60))
@@ -27,15 +28,16 @@ fn good_fleet(nodes: usize) -> RedisFleet {
     RedisFleet::start_with(nodes, &RedisServer::options().persistent()).unwrap()
 }
 
+/// Without the restart guard, `init` differs from `build` only in that it waits for every node.
 #[track_caller]
 fn build(urls: impl IntoIterator<Item = String>) -> Locks {
-    block_on(builder(urls).build()).unwrap()
+    block_on(builder(urls).init()).unwrap()
 }
 
 /// Why a build is refused.
 #[track_caller]
 fn refused(builder: LocksBuilder) -> (Vec<Finding>, String) {
-    let error = block_on(builder.build()).unwrap_err();
+    let error = block_on(builder.init()).unwrap_err();
     let text = error.to_string();
     let BuildError::Preflight { findings } = error else { panic!("{error:?}") };
     (findings, text)

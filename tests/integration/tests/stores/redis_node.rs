@@ -22,15 +22,16 @@ use redlock::node::{Identity, Node, NodeError};
 use redlock::testing::real_env;
 use redlock::testing::servers::{RedisServer, Reply};
 use redlock_testkit::asking::{acquire, extend, is_granted, look, millis, name, owner, refusal, release};
+use redlock_testkit::support::{CONNECT_TIMEOUT, redis_config};
 
 /// As a user with the documented rights. On a machine that is too busy even a server beside us takes its time.
 fn config(server: &RedisServer) -> RedisConfig {
-    RedisConfig::from_url(&server.url()).unwrap().connect_timeout(millis(5_000))
+    redis_config(&server.url())
 }
 
 /// As the default user.
 fn admin(server: &RedisServer) -> RedisConfig {
-    RedisConfig::from_url(&server.admin_url()).unwrap().connect_timeout(millis(5_000))
+    redis_config(&server.admin_url())
 }
 
 fn start(config: RedisConfig) -> Arc<RedisNode> {

@@ -22,12 +22,15 @@ use redlock::{Locks, Protections};
 use redlock_testkit::asking::{
     Vote, acquisition, extend, from_now, is_granted, look, release, release_behind,
 };
-use redlock_testkit::support::{LONG, eventually};
+use redlock_testkit::support::{
+    CONNECT_TIMEOUT, LIMIT, LONG, eventually, patient, redis_config, steady_cluster, steady_sentinels,
+    with_timeouts,
+};
 
 /// A node that has begun to connect.
 fn start(config: RedisConfig) -> Arc<dyn Node> {
     let (env, protections) = (real_env().unwrap(), Protections::default());
-    let config = config.connect_timeout(Duration::from_secs(3));
+    let config = config.connect_timeout(CONNECT_TIMEOUT);
     match config.address().starts_with("cluster:") {
         true => RedisClusterNode::start(config, env, protections).unwrap(),
         false => RedisNode::start(config, env, protections).unwrap(),
@@ -48,8 +51,8 @@ fn connected(config: RedisConfig) -> Arc<dyn Node> {
 /// Locks that are kept on this one node, with a TTL that no test outlives, and without quarantines of that length.
 #[track_caller]
 fn locks(config: RedisConfig) -> Locks {
-    let builder = Locks::builder().restart_guard(false).ttl(LONG).node_timeout(Duration::from_millis(500));
-    block_on(builder.redis(config.connect_timeout(Duration::from_secs(3))).build()).unwrap()
+    let builder = patient().restart_guard(false).ttl(LONG);
+    block_on(builder.redis(config).build()).unwrap()
 }
 
 fn by_sentinels(sentinels: &RedisSentinels) -> RedisConfig {

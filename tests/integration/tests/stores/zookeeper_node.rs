@@ -23,12 +23,12 @@ use redlock::{Instant, Protections};
 use redlock_testkit::asking::{
     acquisition, counter, extend, from_now, is_granted, look, millis, name, release_behind,
 };
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::{CONNECT_TIMEOUT, eventually};
 
 /// Of the servers' ticks of 200 ms and their `syncLimit` of 5.
 const TOUCH_DELAY: Duration = Duration::from_millis(1_200);
-/// Sessions of clients that have gone end soon.
-const SESSION: Duration = Duration::from_secs(6);
+/// No test waits for a session to expire.
+const SESSION: Duration = Duration::from_secs(60);
 
 fn config(ensemble: &ZooKeeperEnsemble, prefix: &str) -> ZooKeeperConfig {
     ZooKeeperConfig::from_url(&ensemble.url())
@@ -36,7 +36,7 @@ fn config(ensemble: &ZooKeeperEnsemble, prefix: &str) -> ZooKeeperConfig {
         .prefix(prefix)
         .touch_delay(TOUCH_DELAY)
         .session_timeout(SESSION)
-        .connect_timeout(millis(1_500))
+        .connect_timeout(CONNECT_TIMEOUT)
 }
 
 fn start(config: ZooKeeperConfig) -> Arc<ZooKeeperNode> {

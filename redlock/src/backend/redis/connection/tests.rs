@@ -15,6 +15,7 @@ fn silent() -> (Arc<Connection>, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let env: Arc<dyn Env> = Arc::new(RealEnv::start(|_| ()).unwrap());
     let config = RedisConfig::new("127.0.0.1").port(listener.local_addr().unwrap().port());
+    let config = config.connect_timeout(Duration::from_secs(30));
     let (tell, opened) = mpsc::channel();
     let of_task = Arc::clone(&env);
     env.spawn(Box::pin(async move {

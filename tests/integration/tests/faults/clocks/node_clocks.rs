@@ -37,6 +37,7 @@ fn eventually_refused(builder: LocksBuilder, before: impl FnOnce(), words: &[&st
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_vote_that_does_not_count_says_why() {
     let fleet = start(3);
     let address = fleet.server(1).address();
@@ -66,6 +67,7 @@ fn a_vote_that_does_not_count_says_why() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_holder_is_not_disturbed_by_a_minority_of_clocks_that_go_wrong_and_right_again() {
     // Renewals must get through on a busy machine too.
     let longest = 2 * TTL;

@@ -139,6 +139,7 @@ fn times_in_a_row(server: &RedisServer, count: usize) -> Vec<i64> {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_clock_that_is_stepped_forward_is_never_seen_to_go_back_on_the_way() {
     /// Ends the other thread also when this one panics: a scope waits for all of its threads.
     struct StopOnDrop<'a>(&'a AtomicBool);

@@ -9,10 +9,8 @@ use futures::executor::block_on;
 use redlock::Instant;
 use redlock::testing::servers::RedisFleet;
 use redlock_testkit::child::Process;
-use redlock_testkit::support::{LIMIT, connect, eventually};
+use redlock_testkit::support::{LIMIT, SHORT_TTL, connect, eventually};
 use rustix::process::Signal;
-
-const TTL: Duration = Duration::from_secs(3);
 
 fn start(ttl: Duration, fleet: &RedisFleet) -> Process {
     let millis = ttl.as_millis().to_string();
@@ -37,14 +35,14 @@ fn take_step(holder: &mut Process) {
 fn a_holder_that_stood_still_beyond_its_validity_sees_it_at_the_first_look_and_works_no_more() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = connect(&fleet);
-    let mut holder = start(TTL, &fleet);
+    let mut holder = start(SHORT_TTL, &fleet);
     take_step(&mut holder);
     // In the middle of nothing: a step that has begun goes on after any stop, which is what fencing is for.
     holder.wait_until_idle();
     holder.signal(Signal::STOP);
     let stopped = Instant::now();
     let guard = block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap();
-    eventually("its validity has ended", || Instant::now() >= stopped.saturating_add(TTL));
+    eventually("its validity has ended", || Instant::now() >= stopped.saturating_add(SHORT_TTL));
 
     // There is work to do when it goes on.
     (0..3).for_each(|_| holder.say("go"));
@@ -65,7 +63,7 @@ fn a_holder_that_stood_still_beyond_its_validity_sees_it_at_the_first_look_and_w
 fn a_holder_that_stood_still_within_its_validity_goes_on_with_its_work() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = connect(&fleet);
-    let mut holder = start(10 * TTL, &fleet);
+    let mut holder = start(LIMIT, &fleet);
     take_step(&mut holder);
     holder.signal(Signal::STOP);
     assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_none());

@@ -125,6 +125,7 @@ fn an_answer_that_never_ends_fails_and_the_server_is_found_again() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn a_connection_that_ends_at_any_byte_of_an_answer_fails_the_request() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
@@ -144,6 +145,7 @@ fn a_connection_that_ends_at_any_byte_of_an_answer_fails_the_request() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn answers_to_nobody_make_no_grant_of_a_refusal() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);

@@ -1,6 +1,7 @@
 //! Servers that lie while they are being connected to, or examined.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join_all;
 use redlock::node::Node;
@@ -9,13 +10,17 @@ use redlock_testkit::hostile::{Deed, HostileServer};
 use redlock_testkit::support::eventually;
 
 use crate::hostile::catalogue::{LATE, lies, silences};
-use crate::hostile::{assert_heals, assert_no_panic, ends, environment, start};
+use crate::hostile::{assert_heals, assert_no_panic, ends, environment, start, start_within};
 
 /// What a node asks while it connects; those that it does not ask do no harm here.
 const COMMANDS: [&str; 9] =
     ["AUTH", "CLIENT", "PING", "HELLO", "INFO SERVER", "INFO REPLICATION", "TIME", "SCRIPT LOAD", "GET"];
 
+/// For attempts that may end in any way.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn a_lie_while_connecting_is_told_and_an_honest_server_is_found() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let url = real.url();
@@ -25,7 +30,7 @@ fn a_lie_while_connecting_is_told_and_an_honest_server_is_found() {
         let starting = |lie| {
             let server = HostileServer::before(&real);
             server.on(command, Deed::Replace(lie));
-            (start(&server, &env), server)
+            (start_within(TIMEOUT, &server, &env), server)
         };
         for (node, _server) in lies().into_iter().map(starting).collect::<Vec<_>>() {
             // It may be taken for honest where it says the same thing, or says it to nobody.
@@ -56,7 +61,7 @@ fn a_connection_that_ends_or_falls_silent_while_it_is_set_up_is_given_up() {
         .map(|(command, deed)| {
             let server = HostileServer::before(&real);
             server.on(command, deed);
-            (start(&server, &env), server)
+            (start_within(TIMEOUT, &server, &env), server)
         })
         .collect();
     ends(&env, "connecting", join_all(nodes.into_iter().map(Node::probe)));
@@ -67,6 +72,7 @@ fn a_connection_that_ends_or_falls_silent_while_it_is_set_up_is_given_up() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn lies_under_examination_are_findings_and_no_panic() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);

@@ -7,7 +7,7 @@ use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::RedisFleet;
 use redlock::{AcquireError, Locks};
 use redlock_testkit::hostile::{Deed, HostileServer};
-use redlock_testkit::support::{assert_no_key_is_left, eventually};
+use redlock_testkit::support::{NODE_TIMEOUT, assert_no_key_is_left, eventually, patient};
 
 use crate::hostile::catalogue::{LATE, lies, silences};
 use crate::hostile::{assert_no_panic, count_panics, ends, environment};
@@ -30,7 +30,7 @@ impl Besieged {
         let fleet = RedisFleet::start(NODES).unwrap();
         let hostile: Vec<_> = fleet.iter().take(hostile).map(HostileServer::before).collect();
         let urls = hostile.iter().map(HostileServer::url).chain(fleet.urls().into_iter().skip(hostile.len()));
-        let builder = Locks::builder().restart_guard(false).ttl(TTL).node_timeout(patience);
+        let builder = patient().restart_guard(false).ttl(TTL).node_timeout(patience);
         let builder = urls.fold(builder, |builder, url| builder.redis(RedisConfig::from_url(&url).unwrap()));
         let locks = block_on(builder.build()).unwrap();
         Self { fleet, hostile, locks }
@@ -63,7 +63,7 @@ fn deeds() -> Vec<Deed> {
 
 #[test]
 fn a_hostile_minority_keeps_nobody_from_a_lock() {
-    let besieged = Besieged::start(2, Duration::from_secs(2));
+    let besieged = Besieged::start(2, NODE_TIMEOUT);
     let env = environment();
     for deed in deeds().into_iter().chain([LATE]) {
         besieged.all(&deed);
@@ -78,6 +78,7 @@ fn a_hostile_minority_keeps_nobody_from_a_lock() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_hostile_majority_grants_nothing_by_what_is_no_grant() {
     let besieged = Besieged::start(3, Duration::from_millis(200));
     let env = environment();

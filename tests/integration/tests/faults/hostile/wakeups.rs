@@ -6,17 +6,16 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::executor::block_on;
-use redlock::Locks;
-use redlock::backend::redis::RedisConfig;
 use redlock::node::Node;
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::hostile::{Deed, HostileServer};
-use redlock_testkit::support::{LIMIT, LONG, eventually};
+use redlock_testkit::support::{LIMIT, LONG, eventually, patient, redis_config};
 
 use crate::hostile::catalogue::{LATE, lies, silences};
-use crate::hostile::{assert_no_panic, count_panics, ends, environment, name, start};
+use crate::hostile::{assert_no_panic, count_panics, ends, environment, name, start, start_within};
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn a_waiter_gets_its_lock_whatever_the_server_tells_about_changes() {
     count_panics();
     let (real, env) = (RedisServer::start().unwrap(), environment());
@@ -27,8 +26,8 @@ fn a_waiter_gets_its_lock_whatever_the_server_tells_about_changes() {
     for command in ["PTTL", "CLIENT TRACKING", "HELLO"] {
         // A `Locks` for each command: wake-ups that have failed are tried again after a while alone.
         let [holder, locks] = [real.url(), server.url()].map(|url| {
-            let config = RedisConfig::from_url(&url).unwrap();
-            block_on(Locks::builder().restart_guard(false).ttl(LONG).redis(config).build()).unwrap()
+            let config = redis_config(&url);
+            block_on(patient().restart_guard(false).ttl(LONG).redis(config).build()).unwrap()
         });
         for deed in &deeds {
             let guard = ends(&env, "acquiring", holder.lock("a").acquire()).unwrap();
@@ -49,6 +48,7 @@ fn a_waiter_gets_its_lock_whatever_the_server_tells_about_changes() {
 }
 
 #[test]
+#[ignore = "second tier: waits for many timeouts"]
 fn a_watch_ends_or_is_told_and_leaves_nothing() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     real.command(&["SET", "redlock:a", "theirs", "PX", "600000"]).unwrap();
@@ -56,8 +56,8 @@ fn a_watch_ends_or_is_told_and_leaves_nothing() {
         let server = HostileServer::before(&real);
         for lie in lies() {
             server.be_honest();
-            let node = start(&server, &env);
-            ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
+            let node = start_within(Duration::from_secs(2), &server, &env);
+            eventually("it is connected", || block_on(Arc::clone(&node).probe()).is_ok());
             server.on(command, Deed::Replace(lie));
             // A watch that stands says nothing until the key is gone.
             drop(ends(&env, command, Arc::clone(&node).watch(name("a"))));

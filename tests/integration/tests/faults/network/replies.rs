@@ -3,7 +3,7 @@
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::support::eventually;
 
-use super::{Raw, exists, server_and_way};
+use super::{Raw, encoded, exists, server_and_way};
 
 #[test]
 fn a_lost_reply_is_that_of_a_command_that_was_run() {
@@ -12,10 +12,9 @@ fn a_lost_reply_is_that_of_a_command_that_was_run() {
     let mut client = Raw::connect(way);
     assert_eq!(client.ask(&["PING"]), "+PONG");
     way.lose_next_reply();
-    client.send(&["SET", "a", "1"]);
+    // The second command runs too, and its reply is lost with the first.
+    client.write(&[encoded(&["SET", "a", "1"]), encoded(&["SET", "b", "1"])].concat());
     eventually("it is lost", || !way.is_losing_a_reply());
-    // Nothing comes back any more, though it gets there.
-    client.send(&["SET", "b", "1"]);
     eventually("both are run", || exists(&server, "a") && exists(&server, "b"));
     client.assert_ends_without_a_word();
     assert_eq!(Raw::connect(way).ask(&["PING"]), "+PONG", "one reply is lost and no other");

@@ -1,12 +1,11 @@
 //! A minority that does not answer is not missed, a majority is told, and both vote again when they are back.
 
-use std::time::Duration;
-
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
 use redlock::{AcquireError, ExtendError, LockState, Locks, NodeVote, ReleaseError};
 use redlock_testkit::support::{
-    LIMIT, LONG, assert_no_key_is_left, connect, eventually, is_disconnected, servers_with,
+    LIMIT, LONG, NODE_TIMEOUT, assert_no_key_is_left, builder, connect, eventually, is_disconnected,
+    servers_with,
 };
 
 use crate::quorum_under_faults::{Failure, first};
@@ -22,7 +21,8 @@ fn nobody_waits_for_two_of_five_that_do_not_answer() {
 
         let guard = block_on(locks.lock("a").acquire()).unwrap();
         assert_eq!(servers_with(&fleet, "redlock:a"), 3);
-        assert!(block_on(connect(&fleet).lock("a").try_acquire()).unwrap().is_none());
+        let other = block_on(builder(&fleet).build()).unwrap();
+        assert!(block_on(other.lock("a").try_acquire()).unwrap().is_none());
         for guard in [guard, held_before] {
             let before = guard.valid_until();
             assert!(block_on(guard.extend()).unwrap() > before);
@@ -45,8 +45,7 @@ fn three_of_five_that_do_not_answer_are_named_and_nothing_hangs() {
         let silent = first(&fleet, 3);
         failure.strike(&silent);
 
-        let limit = Duration::from_millis(700);
-        let error = block_on(locks.lock("a").wait_at_most(limit).acquire()).unwrap_err();
+        let error = block_on(locks.lock("a").wait_at_most(NODE_TIMEOUT).acquire()).unwrap_err();
         let text = error.to_string();
         let AcquireError::Unavailable { nodes, .. } = error else { panic!("{error}") };
         assert!(text.contains("3 of 5 nodes are needed, "), "{text}");

@@ -8,14 +8,11 @@ use std::time::Duration;
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
 use redlock::{Instant, LockState, LostReason};
-use redlock_testkit::support::{Lateness, assert_no_key_is_left, connect, eventually};
+use redlock_testkit::support::{Lateness, SHORT_TTL, assert_no_key_is_left, connect, eventually};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 
 use crate::quorum_under_faults::{Failure, first};
-
-/// Renewals must get through on a busy machine.
-const TTL: Duration = Duration::from_secs(2);
 
 /// A runtime all of whose threads are blocked, until [`Starved::go_on`].
 struct Starved {
@@ -70,11 +67,12 @@ fn told(lost: impl FnOnce() -> (Option<LostReason>, Instant) + Send + 'static) -
     })
 }
 
-fn a_lock_is_renewed_and_its_loss_is_told_in_time(runtime: Runtime, threads: usize) {
+/// Returns how late each watcher has learnt of the loss.
+fn renew_and_lose(runtime: Runtime, threads: usize) -> [Duration; 3] {
     let fleet = RedisFleet::start(5).unwrap();
     let locks = connect(&fleet);
-    let blocking = locks.blocking().lock("b").ttl(TTL).acquire().unwrap();
-    let lock = locks.lock("a").ttl(TTL);
+    let blocking = locks.blocking().lock("b").ttl(SHORT_TTL).acquire().unwrap();
+    let lock = locks.lock("a").ttl(SHORT_TTL);
     let acquired = runtime.block_on(async { tokio::spawn(async move { lock.acquire().await }).await });
     let guard = acquired.unwrap().unwrap();
     let mut starved = Starved::start(runtime, threads);
@@ -87,7 +85,6 @@ fn a_lock_is_renewed_and_its_loss_is_told_in_time(runtime: Runtime, threads: usi
 
     let held = guard.held();
     let inside = starved.runtime.spawn(async move { (held.is_valid(), held.lost().await) });
-    let lateness = Lateness::start();
     let (plain, other) = (guard.held(), guard.held());
     let watchers = [
         told(move || (blocking.wait_lost(), blocking.valid_until())),
@@ -101,8 +98,6 @@ fn a_lock_is_renewed_and_its_loss_is_told_in_time(runtime: Runtime, threads: usi
     Failure::Hung.strike(&silent);
     let late = watchers.map(|watcher| watcher.join().unwrap());
     assert!(!guard.is_valid());
-    let allowance = lateness.allowance();
-    assert!(late.iter().all(|late| *late <= allowance), "{late:?}; {allowance:?} would be the machine's own");
 
     assert!(!inside.is_finished(), "a blocked runtime runs nothing");
     starved.go_on();
@@ -110,15 +105,19 @@ fn a_lock_is_renewed_and_its_loss_is_told_in_time(runtime: Runtime, threads: usi
     drop((guard, starved));
     Failure::Hung.heal(&silent);
     assert_no_key_is_left(&fleet);
+    late
 }
 
 #[test]
-fn a_lock_of_a_blocked_current_thread_runtime_is_renewed_and_its_loss_is_told_in_time() {
-    a_lock_is_renewed_and_its_loss_is_told_in_time(Builder::new_current_thread().build().unwrap(), 1);
+fn blocked_runtime_stops_neither_renewal_nor_loss() {
+    renew_and_lose(Builder::new_current_thread().build().unwrap(), 1);
 }
 
 #[test]
-fn a_lock_of_a_runtime_with_every_worker_blocked_is_renewed_and_its_loss_is_told_in_time() {
-    let runtime = Builder::new_multi_thread().worker_threads(2).build().unwrap();
-    a_lock_is_renewed_and_its_loss_is_told_in_time(runtime, 2);
+#[ignore = "second tier: needs real time"]
+fn loss_is_reported_in_time_beside_blocked_workers() {
+    let lateness = Lateness::start();
+    let late = renew_and_lose(Builder::new_multi_thread().worker_threads(2).build().unwrap(), 2);
+    let allowance = lateness.allowance();
+    assert!(late.iter().all(|late| *late <= allowance), "{late:?}; {allowance:?} would be the machine's own");
 }

@@ -5,7 +5,7 @@ use redlock::Locks;
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::support::{LIMIT, eventually};
 
-use super::{MARKER, builder, connect, marker, start};
+use super::{MARKER, MAX_TTL, builder, connect, marker, start};
 
 fn use_once(locks: &Locks) {
     drop(block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap());
@@ -52,7 +52,7 @@ fn a_node_that_a_client_of_an_earlier_version_keeps_in_quarantine_is_admitted() 
     // Another memory, no floor, and a quarantine that ended a minute ago.
     let minute_ago = marker_of_one[7].parse::<u64>().unwrap() - 60_000_000;
     marker_of_one[1] = "00000000000000ab".to_owned();
-    marker_of_one[7] = (minute_ago - 600_000).to_string();
+    marker_of_one[7] = (minute_ago - MAX_TTL.as_micros() as u64).to_string();
     marker_of_one[8] = minute_ago.to_string();
     marker_of_one[9] = "-".to_owned();
     write(fleet.server(1), &marker_of_one);

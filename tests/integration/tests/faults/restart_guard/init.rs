@@ -6,30 +6,31 @@ use futures::executor::block_on;
 use redlock::node::NodeErrorKind;
 use redlock::{AcquireError, BuildError, LocksBuilder};
 use redlock_testkit::rivals::builder_of;
-use redlock_testkit::support::LIMIT;
+use redlock_testkit::support::{LIMIT, LONG, SHORT_TTL};
 
-use super::{MAX_TTL, builder, connect, start};
+use super::{builder, start};
 
 #[test]
 fn a_new_fleet_waits_once_and_then_no_more() {
     let fleet = start(3);
+    let builder = || builder_of(fleet.urls(), SHORT_TTL);
     let started = Instant::now();
-    let locks = block_on(builder(&fleet).build()).unwrap();
+    let locks = block_on(builder().build()).unwrap();
     let refused = block_on(locks.lock("a").try_acquire()).unwrap_err();
     assert!(matches!(refused, AcquireError::Unavailable { .. }), "{refused}");
     assert!(refused.to_string().contains(" are in quarantine for another "), "{refused}");
     let guard = block_on(locks.lock("a").acquire()).unwrap();
-    assert!(started.elapsed() >= MAX_TTL, "{:?}", started.elapsed());
+    assert!(started.elapsed() >= SHORT_TTL, "{:?}", started.elapsed());
     let _ = block_on(guard.release());
-    let other = block_on(builder(&fleet).build()).unwrap();
-    assert!(block_on(other.lock("a").try_acquire()).unwrap().is_some());
+    let other = block_on(builder().build()).unwrap();
+    assert!(block_on(other.lock("b").try_acquire()).unwrap().is_some());
 }
 
 #[test]
 fn initialising_needs_every_node_and_then_nobody_waits() {
     let fleet = start(3);
     // No test would outlive such a quarantine.
-    let builder = || builder(&fleet).max_ttl(Duration::from_secs(300));
+    let builder = || builder_of(fleet.urls(), LONG);
     fleet.server(1).kill();
     let refused = block_on(builder().init()).unwrap_err();
     let BuildError::InitIncomplete { nodes } = &refused else { panic!("{refused}") };
@@ -52,23 +53,25 @@ fn refused(builder: LocksBuilder) -> (String, Vec<String>) {
 #[test]
 fn a_client_that_disagrees_with_the_others_is_refused_and_disturbs_nobody() {
     let (fleet, strangers) = (start(3), start(3));
-    let (locks, _theirs) = (connect(&fleet), connect(&strangers));
+    // A start waits only for a quorum, and each node must be heard here.
+    let client = |urls| builder_of(urls, LIMIT).quorum(3);
+    let [locks, _theirs] = [&fleet, &strangers].map(|fleet| block_on(client(fleet.urls()).init()).unwrap());
     let addresses = |fleet: &redlock::testing::servers::RedisFleet| -> Vec<String> {
         fleet.iter().map(|server| server.address()).collect()
     };
 
-    let (text, nodes) = refused(builder(&fleet).max_ttl(2 * MAX_TTL));
+    let (text, nodes) = refused(client(fleet.urls()).max_ttl(Duration::from_secs(45)));
     assert_eq!(nodes, addresses(&fleet));
-    assert!(text.contains("maxExpiration = 600ms, and this one 1.2s"), "{text}");
+    assert!(text.contains("maxExpiration = 30s, and this one 45s"), "{text}");
     assert!(nodes.iter().all(|node| text.contains(node)), "{text}");
-    let way_out = text.matches("`redlock init --max-ttl=1.2s`").count();
+    let way_out = text.matches("`redlock init --max-ttl=45s`").count();
     assert_eq!(way_out, 1, "once for all nodes: {text}");
 
-    let (text, _) = refused(builder_of(fleet.urls()[..1].to_vec(), MAX_TTL));
-    assert!(text.contains("a set of 3 nodes with a quorum of 2"), "{text}");
+    let (text, _) = refused(builder_of(fleet.urls()[..1].to_vec(), LIMIT));
+    assert!(text.contains("a set of 3 nodes with a quorum of 3"), "{text}");
 
     let mixed = [&fleet.urls()[..2], &strangers.urls()[..1]].concat();
-    let (text, nodes) = refused(builder_of(mixed, MAX_TTL));
+    let (text, nodes) = refused(client(mixed));
     assert_eq!(nodes, addresses(&strangers)[..1]);
     assert!(text.contains("another set of nodes"), "{text}");
 

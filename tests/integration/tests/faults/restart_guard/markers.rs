@@ -25,11 +25,13 @@ fn a_marker_that_is_no_string_is_an_error_until_it_is_deleted() {
     let locks = connect(&fleet);
     let delete = |server: &RedisServer| drop(server.command(&["DEL", MARKER]).unwrap());
     for server in fleet.iter().take(2) {
-        delete(server);
-        server.command(&["RPUSH", MARKER, "x"]).unwrap();
+        // One step replaces it, because a client would write a missing marker.
+        server.command(&["RPUSH", "list", "x"]).unwrap();
+        server.command(&["RENAME", "list", MARKER]).unwrap();
     }
-    let refused = block_on(locks.lock("a").try_acquire()).unwrap_err().to_string();
-    assert!(refused.contains("WRONGTYPE"), "{refused}");
+    eventually("the error names the cause", || {
+        block_on(locks.lock("a").try_acquire()).unwrap_err().to_string().contains("WRONGTYPE")
+    });
     let refused = block_on(builder(&fleet).build()).unwrap_err().to_string();
     assert!(refused.contains("its marker (#redlock:marker) cannot be read"), "{refused}");
     fleet.iter().take(2).for_each(delete);

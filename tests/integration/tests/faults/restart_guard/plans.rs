@@ -1,7 +1,5 @@
 //! Each number of a node set has one list, whatever operators type.
 
-use std::time::Duration;
-
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
 use redlock::{NodeChange, NodeSetChange, NodeSetError, Progress};
@@ -9,9 +7,7 @@ use redlock_testkit::rivals::builder_of;
 use redlock_testkit::support::eventually;
 
 use super::roster::{ROSTER, roster, urls};
-use super::start;
-
-const MAX_TTL: Duration = Duration::from_secs(1);
+use super::{MAX_TTL, start};
 
 /// Five servers, of which the first `members` are node set 0.
 fn fleet_of(members: usize) -> RedisFleet {

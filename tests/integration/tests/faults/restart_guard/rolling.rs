@@ -13,13 +13,13 @@ use redlock::testing::servers::RedisFleet;
 use redlock::{AcquireError, Locks, LocksBuilder};
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::rivals::builder_of;
-use redlock_testkit::support::{LONG, eventually};
+use redlock_testkit::support::{LONG, eventually, patient};
 
 use super::aof::durable;
 
 fn start() -> (RedisFleet, LocksBuilder) {
     let fleet = RedisFleet::start_with(3, &durable(RedisKind::Installed)).unwrap();
-    let builder = builder_of(fleet.urls(), LONG).node_timeout(LONG / 30).trust_aof(true);
+    let builder = builder_of(fleet.urls(), LONG).trust_aof(true);
     (fleet, builder)
 }
 
@@ -34,6 +34,7 @@ fn stop(fleet: &RedisFleet, locks: &Locks, node: usize) {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn single_attempt_reaches_a_node_that_has_just_returned() {
     let (fleet, builder) = start();
     let locks = block_on(builder.init()).unwrap();
@@ -91,7 +92,7 @@ fn only_callers_that_need_a_node_hasten_it() {
     let (fleet, builder) = start();
     let nodes = block_on(builder.init()).unwrap().nodes().to_vec();
     let demands = Arc::new(AtomicUsize::new(0));
-    let builder = Locks::builder().ttl(LONG).max_ttl(LONG).node_timeout(LONG / 30);
+    let builder = patient().ttl(LONG).max_ttl(LONG);
     let wrap = |node| Arc::new(Counted { node, demands: Arc::clone(&demands) });
     let locks =
         block_on(nodes.into_iter().fold(builder, |builder, node| builder.node(wrap(node))).build()).unwrap();

@@ -1,11 +1,14 @@
 //! Another server takes over a node's address.
 
+use futures::executor::block_on;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::network::Network;
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
-use redlock_testkit::rivals::{Guarded, two_hold};
-use redlock_testkit::support::eventually;
+use redlock_testkit::rivals::{builder_of, hold};
+use redlock_testkit::support::{LONG, eventually};
+
+use super::incarnation;
 
 on_every_redis!(a_promoted_replica_that_lacks_the_last_lock_does_not_grant_it);
 
@@ -13,12 +16,12 @@ on_every_redis!(a_promoted_replica_that_lacks_the_last_lock_does_not_grant_it);
 /// master was given, so that no answer shows them the change.
 fn a_promoted_replica_that_lacks_the_last_lock_does_not_grant_it(redis: RedisKind) {
     for disconnects in [true, false] {
-        assert!(!two_hold_after_a_failover(redis, disconnects), "disconnected: {disconnects}");
+        assert_one_holder_after_failover(redis, disconnects);
     }
 }
 
-/// Whether two hold the lock after a replica has taken over a node's address, to which the lock had not got.
-fn two_hold_after_a_failover(redis: RedisKind, disconnects: bool) -> bool {
+/// A replica that lacks the lock takes over the address of a node.
+fn assert_one_holder_after_failover(redis: RedisKind, disconnects: bool) {
     let options = redis.options().arg("--repl-diskless-sync-delay", "0");
     let fleet = RedisFleet::start_with(3, &options).unwrap();
     let network = Network::start(&[fleet.server(0).address()], 1).unwrap();
@@ -26,16 +29,27 @@ fn two_hold_after_a_failover(redis: RedisKind, disconnects: bool) -> bool {
     let urls = [format!("redis://{}", way.reached_at()), fleet.server(1).url(), fleet.server(2).url()];
     let replica = fleet.server(0).start_replica().unwrap();
     let has_lock = |server: &RedisServer| server.lock_keys().unwrap().len() == 1;
-    two_hold(Guarded::Fully, &urls, || {
-        eventually("the lock is everywhere", || fleet.iter().all(has_lock) && has_lock(&replica));
-        replica.promote().unwrap();
-        // The lock was on its way still, and one node did not vote.
-        for server in [&replica, fleet.server(2)] {
-            server.command(&["DEL", "redlock:a"]).unwrap();
-        }
-        way.lead_to(&replica.address());
-        if disconnects {
-            way.reset();
-        }
-    })
+    let [holder, rival] = [(); 2].map(|()| block_on(builder_of(urls.to_vec(), LONG).init()).unwrap());
+    let earlier = incarnation(&rival);
+    // A renewal would restore the lock.
+    let guard = hold(&holder);
+    eventually("the lock is everywhere", || fleet.iter().all(has_lock) && has_lock(&replica));
+    replica.promote().unwrap();
+    // The lock was on its way still, and one node did not vote.
+    for server in [&replica, fleet.server(2)] {
+        server.command(&["DEL", "redlock:a"]).unwrap();
+    }
+    way.lead_to(&replica.address());
+    if disconnects {
+        way.reset();
+    }
+    eventually("the rival has noticed the new server", || {
+        let has_noticed = incarnation(&rival).is_some_and(|now| Some(now) != earlier);
+        assert!(
+            !matches!(block_on(rival.lock("a").try_acquire()), Ok(Some(_))),
+            "disconnected: {disconnects}"
+        );
+        has_noticed
+    });
+    assert!(guard.is_valid());
 }

@@ -8,7 +8,7 @@ use redlock::Locks;
 use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{AcquireRequest, Node, NodeFuture, Reply};
 use redlock::testing::servers::RedisServer;
-use redlock_testkit::support::{LONG, eventually};
+use redlock_testkit::support::{LONG, eventually, patient};
 
 use super::{locks_on, marker};
 
@@ -33,7 +33,7 @@ impl NodeWrapper for Counted {
 fn wrap(server: &RedisServer) -> (Locks, Arc<Counted>) {
     let node = Arc::clone(&locks_on(server, false, true).nodes()[0]);
     let counted = Arc::new(Counted { node, acquires: AtomicUsize::new(0) });
-    let builder = Locks::builder().ttl(LONG).max_ttl(LONG).node_timeout(LONG / 4);
+    let builder = patient().ttl(LONG).max_ttl(LONG);
     (block_on(builder.node(counted.clone()).build()).unwrap(), counted)
 }
 

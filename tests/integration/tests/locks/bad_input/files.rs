@@ -8,7 +8,8 @@ use redlock::config::Config;
 use redlock::testing::servers::RedisServer;
 use redlock::{BuildError, Locks};
 use redlock_testkit::support::{
-    assert_no_key_is_left, eventually, lock_keys, servers_with, start_for_prefix,
+    CONNECT_TIMEOUT, NODE_TIMEOUT, assert_no_key_is_left, eventually, lock_keys, servers_with,
+    start_for_prefix, with_timeouts,
 };
 use tempfile::TempDir;
 
@@ -41,18 +42,19 @@ fn a_file_of_due_locks_as_due_does() {
             certFile = ""
             keyFile = ""
             caFile = ""
-            expiration = "3s"
+            expiration = "60s"
             acquireInterval = "100ms"
             acquireMaxRetries = 0
         "#,
         server.address()
     ));
-    let locks = block_on(Locks::from_toml(&path)).unwrap();
+    let builder = Config::from_file(&path).unwrap().into_builder().unwrap();
+    let locks = block_on(with_timeouts(builder).build()).unwrap();
     let guard = block_on(locks.lock("order:7").acquire()).unwrap();
     assert_eq!(lock_keys(&server), ["due:lock:order:7"]);
     assert_eq!(server.command(&["TYPE", "due:lock:order:7"]).unwrap().text(), Some("string"));
     let left = server.command(&["PTTL", "due:lock:order:7"]).unwrap().integer().unwrap();
-    assert!((1..=3_000).contains(&left), "{left}");
+    assert!((30_000..=60_000).contains(&left), "{left}");
     // What due would do: it finds the lock held.
     let set = ["SET", "due:lock:order:7", "theirs", "NX", "PX", "3000"];
     assert_eq!(server.command(&set).unwrap(), redlock::testing::servers::Reply::Nil);
@@ -64,7 +66,8 @@ fn a_file_of_due_locks_as_due_does() {
 fn a_file_with_five_nodes_locks_on_all_of_them() {
     let fleet = start_for_prefix(5, "app");
     let (_directory, path) = file(&format!(
-        "[lock.redlock]\nnodes = {:?}\nprefix = \"app\"\nexpiration = \"1m\"\nacquireMaxRetries = 2\n",
+        "[lock.redlock]\nnodes = {:?}\nprefix = \"app\"\nexpiration = \"1m\"\nacquireMaxRetries = 2\n\
+         nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'\n",
         fleet.urls()
     ));
     // Nobody holds a lock on new servers.
@@ -73,7 +76,9 @@ fn a_file_with_five_nodes_locks_on_all_of_them() {
     assert_eq!((locks.quorum().nodes(), locks.quorum().size()), (5, 3));
     let guard = block_on(locks.lock("a").acquire()).unwrap();
     assert_eq!(guard.ttl().get().as_secs(), 60);
-    eventually("all nodes have the key", || servers_with(&fleet, "app:a") == 5);
+    eventually("all nodes have the key", || {
+        block_on(guard.extend()).is_ok() && servers_with(&fleet, "app:a") == 5
+    });
     block_on(guard.release()).unwrap();
     assert_no_key_is_left(&fleet);
 }

@@ -3,17 +3,18 @@
 use std::net::TcpListener;
 
 use futures::executor::block_on;
+use redlock::BuildError;
 use redlock::node::NodeErrorKind;
-use redlock::testing::servers::{RedisFleet, RedisServer};
-use redlock::{BuildError, Locks};
+use redlock::testing::servers::{RedisFleet, RedisServer, free_port};
 use redlock_testkit::hostile::{Deed, HostileServer};
-use redlock_testkit::support::eventually;
+use redlock_testkit::resolver::Resolver;
+use redlock_testkit::support::{eventually, patient};
 
 use crate::bad_input::{refused, urls};
 
 /// A port on which nobody listens.
 fn closed() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    format!("127.0.0.1:{}", free_port("127.0.0.1").unwrap())
 }
 
 #[test]
@@ -21,7 +22,9 @@ fn nodes_none_of_which_can_be_reached_are_named_each_with_its_reason() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let addresses =
         [closed(), "no-such-host.invalid:6379".to_owned(), silent.local_addr().unwrap().to_string()];
-    let error = refused(Locks::builder().nodes(addresses.iter().map(|address| format!("redis://{address}"))));
+    let error = refused(
+        patient().env(Resolver::new(&[])).nodes(addresses.iter().map(|address| format!("redis://{address}"))),
+    );
     let text = error.to_string();
     let BuildError::NoQuorum { nodes, .. } = error else { panic!("{error}") };
     assert_eq!(nodes.len(), 3);
@@ -52,8 +55,7 @@ fn a_start_without_quorum_waits_for_nodes_that_come_later() {
         server.kill();
     }
     let locks =
-        block_on(Locks::builder().restart_guard(false).nodes(fleet.urls()).start_without_quorum().build())
-            .unwrap();
+        block_on(patient().restart_guard(false).nodes(fleet.urls()).start_without_quorum().build()).unwrap();
     assert!(block_on(locks.lock("a").try_acquire()).is_err());
     for server in fleet.iter().take(2) {
         server.restart().unwrap();

@@ -9,9 +9,9 @@ use redlock::backend::memcached::MemcachedConfig;
 use redlock::backend::redis::RedisConfig;
 use redlock::backend::zookeeper::ZooKeeperConfig;
 use redlock::config::Config;
-use redlock::testing::servers::{RedisFleet, RedisServer};
-use redlock::{AcquireError, BuildError, InvalidName, InvalidQuorum, Locks};
-use redlock_testkit::support::{builder, connect};
+use redlock::testing::servers::{RedisFleet, RedisServer, free_port};
+use redlock::{AcquireError, BuildError, InvalidName, InvalidQuorum};
+use redlock_testkit::support::{builder, connect, patient};
 
 use crate::bad_input::{refused, urls};
 
@@ -25,7 +25,7 @@ fn a_look_alike_in_a_prefix_or_directory_is_a_warning() {
             r#"prefix "app\u{a0}", U+00A0 only looks like a space"#,
         ),
         (urls([&server.admin_url()]).prefix("app "), "begins or ends with white space"),
-        (Locks::builder().file(directory), r#"my\u{a0}locks", U+00A0"#),
+        (patient().file(directory), r#"my\u{a0}locks", U+00A0"#),
     ] {
         block_on(builder.clone().build()).unwrap();
         let report = block_on(async { builder.preflight(&builder.look().await.unwrap()).await }).unwrap();
@@ -37,7 +37,7 @@ fn a_look_alike_in_a_prefix_or_directory_is_a_warning() {
 
 #[test]
 fn a_retention_does_not_switch_fencing_on() {
-    let builder = Locks::builder().memory().fencing(false).fencing_retention(Duration::from_secs(1));
+    let builder = patient().memory().fencing(false).fencing_retention(Duration::from_secs(1));
     let locks = builder.build_blocking().unwrap();
     assert_eq!(locks.lock("a").acquire().unwrap().fencing_token(), None);
 }
@@ -58,10 +58,12 @@ fn the_file_can_allow_a_start_without_quorum() {
 
 #[test]
 fn one_address_given_twice_is_refused() {
-    for twin in ["redis://127.0.0.1:7001", "redis://127.0.0.1:7001/0", "redis://user:pw@127.0.0.1:7001"] {
-        let error = refused(urls(["redis://127.0.0.1:7001", "redis://127.0.0.1:7002", twin]));
+    let [first, second] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port("127.0.0.1").unwrap()));
+    for twin in [format!("redis://{first}"), format!("redis://{first}/0"), format!("redis://user:pw@{first}")]
+    {
+        let error = refused(urls([&format!("redis://{first}"), &format!("redis://{second}"), &twin]));
         let BuildError::DuplicateNode { address } = &error else { panic!("{error}") };
-        assert_eq!(address, "127.0.0.1:7001");
+        assert_eq!(*address, first);
     }
 }
 
@@ -79,7 +81,7 @@ fn two_addresses_or_databases_of_one_server_are_refused() {
 
 #[test]
 fn settings_that_no_servers_make_good_are_refused() {
-    let error = refused(Locks::builder());
+    let error = refused(patient());
     assert!(matches!(error, BuildError::Quorum(InvalidQuorum::NoNodes)), "{error}");
     let nodes = || urls(["redis://a", "redis://b", "redis://c"]);
     for factor in [f64::NAN, -0.01, -f64::MIN_POSITIVE, 0.51, f64::INFINITY, f64::NEG_INFINITY] {

@@ -3,11 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use redlock::BuildError;
 use redlock::config::{Config, ConfigErrorKind};
 use redlock::node::NodeErrorKind;
 use redlock::testing::servers::RedisServer;
-use redlock::{BuildError, Locks};
-use redlock_testkit::support::Certificates;
+use redlock_testkit::resolver::Resolver;
+use redlock_testkit::support::{Certificates, patient, with_timeouts};
 
 #[test]
 fn a_duration_that_cannot_be_meant_is_an_error_in_every_key() {
@@ -29,7 +30,8 @@ fn a_duration_that_cannot_be_meant_is_an_error_in_every_key() {
 
 #[test]
 fn a_host_that_does_not_resolve_is_named_with_the_reason() {
-    let built = Locks::builder().nodes(["redis://no-such-host.invalid:6379"]).build_blocking();
+    let built =
+        patient().env(Resolver::new(&[])).nodes(["redis://no-such-host.invalid:6379"]).build_blocking();
     let Err(BuildError::NoQuorum { nodes, .. }) = &built else { panic!("{built:?}") };
     assert_eq!(nodes[0].kind, NodeErrorKind::Unreachable);
     let text = nodes[0].to_string();
@@ -58,7 +60,8 @@ fn tls_files_never_mean_plain_text_and_those_that_cannot_be_used_are_named() {
         let file = files.path("etc.toml");
         fs::write(&file, format!("[lock.redis]\naddrs = [\"{}\"]\n{lines}", server.address())).unwrap();
         let config = Config::from_file(&file).map_err(BuildError::from);
-        let error = config.and_then(|config| config.into_builder()?.build_blocking()).unwrap_err();
+        let error =
+            config.and_then(|config| with_timeouts(config.into_builder()?).build_blocking()).unwrap_err();
         assert!(error.to_string().contains(said), "{lines}: {error}");
     }
     let stats = server.command(&["INFO", "commandstats"]).unwrap();

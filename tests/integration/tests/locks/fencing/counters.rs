@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::executor::block_on;
-use redlock::backend::redis::{RedisConfig, RedisNode};
+use redlock::backend::redis::RedisNode;
 use redlock::node::{
     AcquireRequest, Effect, ExtendRequest, Fence, Node, NodeError, NodeErrorKind, Raise, RaiseRequest,
     ReleaseRequest, Reply,
@@ -12,7 +12,7 @@ use redlock::node::{
 use redlock::testing::real_env;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{AcquireError, FencingToken, Instant, LockName, OwnerToken, Protections, Ttl};
-use redlock_testkit::support::{builder, connect, eventually, servers_with};
+use redlock_testkit::support::{builder, connect, eventually, redis_config, servers_with};
 
 /// Where a node keeps the counter of the lock `a` under the default prefix, and the lock itself.
 const COUNTER: &str = "#redlock:aux:{redlock:a}";
@@ -30,7 +30,7 @@ struct Single {
 impl Single {
     fn start() -> Self {
         let server = RedisServer::start().unwrap();
-        let config = RedisConfig::from_url(&server.url()).unwrap();
+        let config = redis_config(&server.url());
         let node = RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap();
         block_on(Arc::clone(&node).probe()).unwrap();
         Self { server, node }

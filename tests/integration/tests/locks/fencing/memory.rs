@@ -1,15 +1,12 @@
 //! Names that are never used again take no memory for ever.
 
-use std::thread;
-use std::time::Duration;
-
 use futures::executor::block_on;
-use redlock::Locks;
-use redlock::testing::servers::RedisServer;
-use redlock_testkit::support::eventually;
+use futures::future::try_join_all;
+use redlock::testing::servers::{ClockStep, RedisFleet, RedisServer};
+use redlock_testkit::clock_shim;
+use redlock_testkit::support::{LIMIT, LONG, builder, eventually};
 
 const NAMES: usize = 6_000;
-const WORKERS: usize = 8;
 
 /// What a server may keep for itself: buffers, and tables that shrink late.
 const ALLOWANCE: u64 = 512 * 1_024;
@@ -26,35 +23,19 @@ fn used_memory(server: &RedisServer) -> u64 {
 
 #[test]
 fn the_counters_of_names_that_are_not_used_again_go_away() {
-    let server = RedisServer::start().unwrap();
-    let builder = Locks::builder().restart_guard(false).nodes([server.url()]).ttl(Duration::from_secs(5));
-    let locks = block_on(builder.fencing_retention(Duration::from_millis(100)).build()).unwrap();
-    let lock_once = |name: String| {
-        let guard = block_on(locks.lock(name).acquire()).unwrap();
-        block_on(guard.release()).unwrap();
-    };
-    lock_once("warm-up".to_owned());
-    let before = used_memory(&server);
-    let most = thread::scope(|scope| {
-        let lock_once = &lock_once;
-        for worker in 0..WORKERS {
-            scope.spawn(move || {
-                (0..NAMES / WORKERS).for_each(|number| lock_once(format!("{worker}-{number}")));
-            });
-        }
-        scope
-            .spawn(|| {
-                let mut most = (0, 0);
-                eventually("a good part of the names is there", || {
-                    most = most.max((keys(&server), used_memory(&server)));
-                    most.0 > 1_000
-                });
-                most
-            })
-            .join()
-            .unwrap()
-    });
-    assert!(most.1 > before, "counters take memory: {before}, {most:?}");
-    eventually("all counters have expired", || keys(&server) == 0);
-    eventually("the memory is free again", || used_memory(&server) < before + ALLOWANCE);
+    let fleet = RedisFleet::start_with(1, &RedisServer::options().clock_shim(clock_shim())).unwrap();
+    let server = fleet.server(0);
+    let locks = block_on(builder(&fleet).fencing_retention(LONG).build()).unwrap();
+    let lock_once = |number: usize| locks.lock(number.to_string()).run(async |_| ());
+    block_on(lock_once(0)).unwrap();
+    let before = used_memory(server);
+
+    for first in (0..NAMES).step_by(100) {
+        block_on(try_join_all((first..first + 100).map(lock_once))).unwrap();
+    }
+    assert_eq!(keys(server), NAMES as i64);
+
+    server.step_clock(ClockStep::Forward(2 * LONG + LIMIT)).unwrap();
+    eventually("all counters have expired", || keys(server) == 0);
+    eventually("the memory is free again", || used_memory(server) < before + ALLOWANCE);
 }

@@ -2,11 +2,11 @@
 
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
-use redlock::{LockGroups, LockGuard, LockSource, Locks};
-use redlock_testkit::support::connect;
+use redlock::{LockGroups, LockGuard, LockSource};
+use redlock_testkit::support::{connect, patient};
 
 fn groups(names: &[&str]) -> LockGroups {
-    let locks = |name: &&str| ((*name).to_owned(), block_on(Locks::builder().memory().build()).unwrap());
+    let locks = |name: &&str| ((*name).to_owned(), block_on(patient().memory().build()).unwrap());
     LockGroups::new(names.iter().map(locks)).unwrap()
 }
 
@@ -56,7 +56,7 @@ fn a_function_can_take_locks_and_groups_of_them() {
     fn spawned<T>(work: impl Future<Output = T> + Send) -> T {
         block_on(work)
     }
-    let (one, several) = (block_on(Locks::builder().memory().build()).unwrap(), groups(&["a", "b"]));
+    let (one, several) = (block_on(patient().memory().build()).unwrap(), groups(&["a", "b"]));
     let guard = block_on(one.lock("invoice:42").acquire()).unwrap();
     assert!(spawned(is_held_as(&one, &guard)) && !spawned(is_held_as(&several, &guard)));
     let guard = block_on(several.lock("invoice:21").acquire()).unwrap();

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::{AcquireError, GroupsError, LockGroups, Locks};
+use redlock_testkit::support::patient;
 
 fn locks() -> Locks {
-    block_on(Locks::builder().memory().build()).unwrap()
+    block_on(patient().memory().build()).unwrap()
 }
 
 #[test]
@@ -19,7 +20,7 @@ fn groups_that_do_not_go_together_are_refused() {
     let one = locks();
     let same = LockGroups::new([("b", one.clone()), ("a", one)]);
     assert_eq!(same.unwrap_err(), GroupsError::SameLocks { first: "a".into(), second: "b".into() });
-    let without = block_on(Locks::builder().memory().fencing(false).build()).unwrap();
+    let without = block_on(patient().memory().fencing(false).build()).unwrap();
     let mixed = LockGroups::new([("a", locks()), ("b", without)]);
     assert_eq!(mixed.unwrap_err(), GroupsError::MixedFencing { on: "a".into(), off: "b".into() });
 }

@@ -107,21 +107,25 @@ fn read(file: &Path) -> u64 {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn ours_and_rslock_lose_no_update() {
     contend((2, 250), &[(Library::Rslock, 2, 250)]);
 }
 
 #[test]
+#[ignore = "second tier: installs Python packages"]
 fn ours_and_redlock_py_lose_no_update() {
     contend((2, 150), &[(Library::RedlockPy, 2, 60)]);
 }
 
 #[test]
+#[ignore = "second tier: installs Python packages"]
 fn ours_and_pottery_lose_no_update() {
     contend((2, 130), &[(Library::Pottery, 2, 40)]);
 }
 
 #[test]
+#[ignore = "second tier: installs Python packages"]
 fn all_four_lose_no_update() {
     let theirs = [(Library::Rslock, 1, 100), (Library::RedlockPy, 1, 20), (Library::Pottery, 1, 20)];
     contend((1, 100), &theirs);

@@ -62,7 +62,8 @@ fn leaves_what_came_after_its_expiry_alone(library: Library) {
     let ours = block_on(lock.acquire()).unwrap();
     assert_eq!(block_on(ours.lost()), Some(LostReason::RenewLimit));
     let mut rival = library.lock(&fleet, library.name_of("redlock:b"), LONG);
-    eventually("ours has expired on a quorum", || rival.try_acquire());
+    eventually("ours has expired", || servers_with(&fleet, "redlock:b") == 0);
+    assert!(rival.try_acquire());
     let has_it = servers_with(&fleet, "redlock:b");
     assert!(block_on(ours.extend()).is_err());
     assert!(matches!(block_on(ours.release()), Err(ReleaseError::NotHeld { .. })));
@@ -77,16 +78,19 @@ macro_rules! with_each_library {
         use super::{Library, $behaviour as behaves};
 
         #[test]
+        #[ignore = "second tier: needs real time, because rslock has fixed timeouts"]
         fn rslock() {
             behaves(Library::Rslock);
         }
 
         #[test]
+        #[ignore = "second tier: installs Python packages"]
         fn redlock_py() {
             behaves(Library::RedlockPy);
         }
 
         #[test]
+        #[ignore = "second tier: installs Python packages"]
         fn pottery() {
             behaves(Library::Pottery);
         }
@@ -98,7 +102,7 @@ with_each_library!(excludes_both_ways, leaves_what_came_after_its_expiry_alone);
 #[test]
 fn with_an_empty_prefix_the_key_is_the_name() {
     let fleet = start_for_prefix(3, "");
-    let locks = block_on(builder_with_prefix(&fleet, "").build()).unwrap();
+    let locks = block_on(builder_with_prefix(&fleet, "").init()).unwrap();
     let _ours = block_on(locks.lock("mutex:a").acquire()).unwrap();
     // `mutex:` is what redis-semaphore for Node puts in front of every name.
     let mut rival = Library::Rslock.lock(&fleet, "mutex:a", LONG);

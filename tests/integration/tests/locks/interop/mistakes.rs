@@ -12,6 +12,7 @@ use crate::interop::rivals::Library;
 const LONG: Duration = Duration::from_secs(300);
 
 #[test]
+#[ignore = "second tier: installs Python packages"]
 fn the_same_name_is_not_the_same_key() {
     let fleet = RedisFleet::start(3).unwrap();
     let _ours = block_on(connect(&fleet).lock("a").acquire()).unwrap();

@@ -4,8 +4,8 @@ use std::thread;
 use std::time::Duration;
 
 use redlock::testing::servers::RedisFleet;
-use redlock::{AcquireError, LockState, Locks, StopReason, blocking};
-use redlock_testkit::support::{LIMIT, assert_no_key_is_left, builder};
+use redlock::{AcquireError, LockState, StopReason, blocking};
+use redlock_testkit::support::{LIMIT, assert_no_key_is_left, builder, patient};
 
 #[test]
 fn a_lock_is_acquired_extended_and_released_by_blocking_calls() {
@@ -34,7 +34,7 @@ fn a_lock_is_acquired_extended_and_released_by_blocking_calls() {
 
 #[test]
 fn several_locks_are_acquired_by_blocking_calls() {
-    let locks = Locks::builder().memory().build_blocking().unwrap();
+    let locks = patient().memory().build_blocking().unwrap();
     let lock = |name: &str| locks.lock(name);
     let [from, to] = blocking::Lock::acquire_each([lock("account:9"), lock("account:10")]).unwrap();
     assert_eq!([from.name().as_bytes(), to.name().as_bytes()], [&b"account:9"[..], b"account:10"]);

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use futures::executor::block_on;
+use futures::future::join_all;
 use redlock::node::Description;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{AcquireError, Holder, LockName, Locks};
-use redlock_testkit::support::{builder, connect, eventually, lock_keys};
+use redlock_testkit::support::{NODE_TIMEOUT, builder, connect, eventually, lock_keys};
 
 fn holder_of(locks: &Locks, name: &str) -> Option<Holder> {
     block_on(locks.look(name)).unwrap().holder()?.holder
@@ -46,13 +47,14 @@ fn who_does_not_get_it_is_told_who_has_it() {
     let fleet = RedisFleet::start(5).unwrap();
     let (locks, other) = (connect(&fleet), connect(&fleet));
     let _guard = block_on(locks.lock("a").description("nightly run").acquire()).unwrap();
-    let limit = Duration::from_millis(50);
-    for error in [
-        block_on(other.lock("a").retries(1).acquire()).unwrap_err(),
-        block_on(other.lock("a").wait_at_most(limit).acquire()).unwrap_err(),
-        // Who never came to the head of its own process' line, too.
-        block_on(locks.lock("a").wait_at_most(limit).acquire()).unwrap_err(),
-    ] {
+    let attempts = [
+        other.lock("a").retries(1),
+        connect(&fleet).lock("a").wait_at_most(NODE_TIMEOUT),
+        // This caller never reaches the head of its own process's line.
+        locks.lock("a").wait_at_most(NODE_TIMEOUT),
+    ];
+    for result in block_on(join_all(attempts.map(|lock| lock.acquire()))) {
+        let error = result.unwrap_err();
         let AcquireError::Busy { holder: Some(holding), .. } = &error else { panic!("{error}") };
         assert_eq!(holding.holder.as_ref().unwrap().pid, Some(std::process::id()));
         let shown = format!("held by {} for ", holding.holder.as_ref().unwrap());
@@ -92,7 +94,7 @@ fn what_is_said_touches_no_key_that_others_wait_for() {
     let fleet = RedisFleet::start(3).unwrap();
     let (locks, other) = (connect(&fleet), connect(&fleet));
     // Far from its first renewal.
-    let guard = block_on(locks.lock("a").ttl(Duration::from_secs(30)).acquire()).unwrap();
+    let guard = block_on(locks.lock("a").acquire()).unwrap();
     let before = guard.valid_until();
     let was_prolonged = |server: &RedisServer| {
         let stats = server.command(&["INFO", "commandstats"]).unwrap();

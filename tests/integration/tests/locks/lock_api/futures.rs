@@ -7,9 +7,10 @@ use futures::StreamExt as _;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use redlock::{AcquireError, Lock, LockGuard, Locks};
+use redlock_testkit::support::patient;
 
 async fn locks() -> Locks {
-    Locks::builder().memory().build().await.unwrap()
+    patient().memory().build().await.unwrap()
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use redlock::node::Node;
 use redlock::testing::faulty::{Fault, FaultyNode, Op};
 use redlock::testing::real_env;
 use redlock::{LockName, Locks};
-use redlock_testkit::support::{LIMIT, eventually};
+use redlock_testkit::support::{LIMIT, eventually, patient};
 
 /// A node to which every release takes a while, and locks on it.
 struct World {
@@ -25,8 +25,8 @@ impl World {
         let store = MemoryNode::new("far", Arc::clone(&env));
         let link = FaultyNode::new(Arc::clone(&store) as Arc<dyn Node>, env);
         link.set_for(Op::Release, Fault::delay(Duration::from_millis(100), Duration::ZERO));
-        let builder = Locks::builder().node(Arc::clone(&link) as Arc<dyn Node>).linger(linger);
-        let builder = builder.node_timeout(Duration::from_secs(5));
+        let builder = patient().node(Arc::clone(&link) as Arc<dyn Node>).linger(linger);
+
         Self { store, link, locks: block_on(builder.build()).unwrap() }
     }
 

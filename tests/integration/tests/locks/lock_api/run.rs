@@ -7,8 +7,8 @@ use std::rc::Rc;
 
 use futures::FutureExt as _;
 use futures::executor::block_on;
-use redlock::{AcquireError, Lock, Locks, RunError};
-use redlock_testkit::support::eventually;
+use redlock::{AcquireError, Lock, RunError};
+use redlock_testkit::support::{eventually, patient};
 
 fn is_free(lock: &Lock) -> bool {
     block_on(lock.try_acquire()).unwrap().is_some()
@@ -21,7 +21,7 @@ fn eventually_free(lock: &Lock) {
 
 #[test]
 fn the_lock_is_released_when_the_work_returns_panics_or_is_dropped() {
-    let locks = block_on(Locks::builder().memory().build()).unwrap();
+    let locks = block_on(patient().memory().build()).unwrap();
     let lock = locks.lock("a");
     let value = block_on(lock.run(async |held| {
         assert!(held.is_valid() && lock.try_acquire().await.unwrap().is_none());
@@ -51,7 +51,7 @@ fn the_lock_is_released_when_the_work_returns_panics_or_is_dropped() {
 
 #[test]
 fn work_is_not_started_without_the_lock() {
-    let locks = block_on(Locks::builder().memory().build()).unwrap();
+    let locks = block_on(patient().memory().build()).unwrap();
     let lock = locks.lock("a").retries(0);
     let guard = block_on(lock.acquire()).unwrap();
     let result = block_on(lock.run(|_| -> std::future::Ready<()> { panic!("it must not be called") }));

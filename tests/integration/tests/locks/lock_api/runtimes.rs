@@ -1,12 +1,11 @@
 //! Neither guards nor blocking calls need a runtime of their caller.
 
 use std::thread;
-use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::Instant;
 use redlock::testing::servers::RedisFleet;
-use redlock_testkit::support::{LIMIT, assert_no_key_is_left, builder, eventually};
+use redlock_testkit::support::{LIMIT, SHORT_TTL, assert_no_key_is_left, builder, eventually};
 use tokio::runtime::{self, Runtime};
 
 fn runtime(workers: usize) -> Runtime {
@@ -15,11 +14,10 @@ fn runtime(workers: usize) -> Runtime {
 
 #[test]
 fn a_guard_outlives_the_runtime_and_the_locks_that_made_it() {
-    const TTL: Duration = Duration::from_secs(2);
     let fleet = RedisFleet::start(5).unwrap();
     let runtime = runtime(2);
     let guard = runtime.block_on(async {
-        let lock = builder(&fleet).build().await.unwrap().lock("a").ttl(TTL);
+        let lock = builder(&fleet).build().await.unwrap().lock("a").ttl(SHORT_TTL);
         tokio::spawn(async move { lock.acquire().await }).await.unwrap().unwrap()
     });
     drop(runtime);
@@ -51,9 +49,9 @@ fn blocking_calls_inside_a_runtime_come_to_their_end_however_many_they_are() {
             for _ in 0..50 {
                 locks.lock("a").acquire().unwrap().release().unwrap();
                 locks.preflight();
+                done.send(()).unwrap();
             }
         });
-        done.send(()).unwrap();
     });
-    finished.recv_timeout(LIMIT).expect("a blocking call waits for ever");
+    (0..50).for_each(|_| finished.recv_timeout(LIMIT).expect("a blocking call waits for ever"));
 }

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use redlock::AcquireError;
 use redlock::blocking::Lock;
 use redlock::testing::servers::RedisFleet;
-use redlock::{AcquireError, Locks};
-use redlock_testkit::support::{LIMIT, assert_no_key_is_left, builder, eventually, servers_with};
+use redlock_testkit::support::{LIMIT, assert_no_key_is_left, builder, eventually, patient, servers_with};
 
 #[test]
 fn one_name_is_held_on_both_fleets() {
@@ -22,7 +22,7 @@ fn one_name_from_two_clients_of_a_fleet_is_refused() {
     let locks = builder(&fleet).build_blocking().unwrap();
     for host in ["127.0.0.1", "localhost"] {
         let urls = fleet.urls().into_iter().map(|url| url.replace("127.0.0.1", host));
-        let other = Locks::builder().nodes(urls).restart_guard(false).node_timeout(LIMIT);
+        let other = patient().nodes(urls).restart_guard(false).node_timeout(LIMIT);
         let other = other.build_blocking().unwrap();
         let twice = || [locks.lock("a").wait_at_most(LIMIT), other.lock("a").wait_at_most(LIMIT)];
         for error in [Lock::acquire_all(twice()).unwrap_err(), Lock::acquire_each(twice()).unwrap_err()] {

@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::executor::block_on;
-use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{LockName, Locks};
-use redlock_testkit::support::{LONG, connect, eventually};
+use redlock_testkit::support::{LONG, connect, eventually, patient, redis_config};
 
 use crate::wakeups::watched::{
     calls, client, eventually_watched, free, info, listeners, occupy, reset_calls, waiter,
@@ -19,11 +18,11 @@ fn without_right(fleet: &RedisFleet, right: &str) -> Locks {
         let rights = ["on", ">pw", "~*", "+@all", &format!("-{right}")];
         server.command(&[&["ACL", "SETUSER", "locker"], &rights[..]].concat()).unwrap();
     }
-    let builder = Locks::builder().restart_guard(false).ttl(LONG).node_timeout(Duration::from_millis(500));
+    let builder = patient().restart_guard(false).ttl(LONG);
     let builder = fleet.iter().fold(builder, |builder, server| {
-        builder.redis(RedisConfig::from_url(&server.url()).unwrap().username("locker").password("pw"))
+        builder.redis(redis_config(&server.url()).username("locker").password("pw"))
     });
-    block_on(builder.build()).unwrap()
+    block_on(builder.init()).unwrap()
 }
 
 #[test]

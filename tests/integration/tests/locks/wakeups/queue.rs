@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::executor::block_on;
 use futures::future::try_join_all;
 use redlock::node::{Blocker, QueuePlace, Ticket};
-use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::testing::servers::{ClockStep, RedisFleet, RedisServer};
 use redlock::{LockName, Locks};
-use redlock_testkit::support::{connect, eventually};
+use redlock_testkit::support::{connect, eventually, start_with_slow_clocks};
 
 use super::watched::{calls, free, occupy, reset_calls, waiter};
 
@@ -22,10 +23,14 @@ fn await_waiters(observer: &Locks, count: usize) {
 
 #[test]
 fn clients_behind_a_foreign_holder_are_served_in_order() {
-    let fleet = RedisFleet::start(3).unwrap();
+    let fleet = start_with_slow_clocks(3);
     let observer = connect(&fleet);
     fleet.iter().for_each(occupy);
     let enqueue = |count| {
+        // A ticket is a client's estimate of the nodes' time. The step outweighs its error.
+        fleet
+            .iter()
+            .for_each(|server| server.step_clock(ClockStep::Forward(Duration::from_secs(3))).unwrap());
         let waiter = waiter(&connect(&fleet));
         await_waiters(&observer, count);
         thread::spawn(move || waiter.join().unwrap().fencing_token().unwrap())
@@ -53,7 +58,7 @@ fn a_malformed_queue_counts_as_empty() {
 
 #[test]
 fn a_release_also_leaves_the_queue() {
-    let fleet = RedisFleet::start(1).unwrap();
+    let fleet = start_with_slow_clocks(1);
     let (server, locks) = (fleet.server(0), connect(&fleet));
     occupy(server);
     let waiter = waiter(&locks);
@@ -67,7 +72,7 @@ fn a_release_also_leaves_the_queue() {
 
 #[test]
 fn releases_in_a_batch_leave_their_queues() {
-    let fleet = RedisFleet::start(1).unwrap();
+    let fleet = start_with_slow_clocks(1);
     let (holder, locks) = (connect(&fleet), connect(&fleet));
     let names: Vec<_> = (0..50).map(|number| number.to_string()).collect();
     let acquire_all = |locks: &Locks| try_join_all(names.iter().map(|name| locks.lock(name).acquire()));
@@ -115,7 +120,7 @@ fn fill_queue(server: &RedisServer) {
 
 #[test]
 fn a_leave_notifies_the_waiter_32_places_behind() {
-    let fleet = RedisFleet::start(1).unwrap();
+    let fleet = start_with_slow_clocks(1);
     let (server, locks) = (fleet.server(0), connect(&fleet));
     let node = || Arc::clone(&locks.nodes()[0]);
     let place = |rank| QueuePlace::new(LockName::new("a").unwrap(), Ticket::new(rank, 0));

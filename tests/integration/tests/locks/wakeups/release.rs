@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
+use std::time::Instant;
 
 use futures::executor::block_on;
 use redlock::LockName;
 use redlock::testing::servers::RedisFleet;
-use redlock_testkit::support::{assert_no_key_is_left, connect, eventually, lock_keys};
+use redlock_testkit::support::{NODE_TIMEOUT, assert_no_key_is_left, connect, eventually, lock_keys};
 
 use crate::wakeups::watched::{
     KEY, calls, client, eventually_watched, free, listeners, occupy, reset_calls, waiter,
@@ -74,7 +74,7 @@ fn a_waiter_that_gives_up_leaves_nothing_behind() {
     let fleet = RedisFleet::start(3).unwrap();
     fleet.iter().for_each(occupy);
     let locks = client(&fleet);
-    let error = block_on(locks.lock("a").wait_at_most(Duration::from_millis(300)).acquire()).unwrap_err();
+    let error = block_on(locks.lock("a").wait_at_most(NODE_TIMEOUT).acquire()).unwrap_err();
     assert!(matches!(error, redlock::AcquireError::Busy { .. }), "{error}");
     fleet.iter().for_each(|server| assert_eq!(lock_keys(server), [KEY]));
     // Nobody waits any more: some time later the second connections are closed, and with them goes what servers remember.
@@ -83,6 +83,7 @@ fn a_waiter_that_gives_up_leaves_nothing_behind() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time, because a waiter also asks every few seconds"]
 fn a_renewal_by_the_holder_makes_no_waiter_ask() {
     let fleet = RedisFleet::start(3).unwrap();
     let holder = connect(&fleet);

@@ -14,7 +14,7 @@ pub(crate) const KEY: &str = "redlock:a";
 /// A client that asks by itself once in an hour or so: what brings its waiters on is that they are told.
 /// It does not queue, since a refresh of its entry would hide a lost notification.
 pub(crate) fn client(fleet: &RedisFleet) -> Locks {
-    block_on(builder(fleet).acquire_interval(Duration::from_secs(3_600)).wait_queue(false).build()).unwrap()
+    block_on(builder(fleet).acquire_interval(Duration::from_secs(3_600)).wait_queue(false).init()).unwrap()
 }
 
 /// A thread that waits for the lock `a`.

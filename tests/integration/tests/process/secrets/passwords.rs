@@ -6,7 +6,7 @@ use futures::executor::block_on;
 use redlock::Locks;
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::{eventually, patient, steady_cluster, steady_sentinels};
 
 use crate::secrets::secret::Secret;
 use crate::secrets::{Witness, captured};
@@ -35,13 +35,7 @@ fn set_password(server: &RedisServer, password: &str) {
 }
 
 fn build(config: &RedisConfig) -> Result<Locks, redlock::BuildError> {
-    block_on(
-        Locks::builder()
-            .redis(config.clone())
-            .restart_guard(false)
-            .node_timeout(Duration::from_secs(2))
-            .build(),
-    )
+    block_on(patient().redis(config.clone()).restart_guard(false).build())
 }
 
 /// A waiter opens the connection for wake-ups, joins the wait queue, and gets the lock.
@@ -87,7 +81,7 @@ fn any_password_works_on_a_server() {
 #[test]
 fn any_password_works_in_a_cluster() {
     redlock_testkit::isolated(|| {
-        let cluster = RedisCluster::start(3).unwrap();
+        let cluster = steady_cluster(RedisCluster::start(3).unwrap());
         let masters: Vec<_> = cluster.masters().collect();
         try_passwords(&masters, |_| RedisConfig::cluster(cluster.addresses()).unwrap());
     });
@@ -96,7 +90,7 @@ fn any_password_works_in_a_cluster() {
 #[test]
 fn any_password_works_with_sentinels() {
     redlock_testkit::isolated(|| {
-        let group = RedisSentinels::start().unwrap();
+        let group = steady_sentinels(RedisSentinels::start().unwrap());
         try_passwords(&[group.master().unwrap()], |password| {
             set_password(group.sentinel(0), password);
             let config = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, [group.sentinel(0).address()]);

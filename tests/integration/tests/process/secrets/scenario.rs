@@ -12,7 +12,8 @@ use redlock::testing::real_env;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{BuildError, LockGuard, Locks, LocksBuilder, OwnerToken, Protections};
 use redlock_testkit::asking::{acquisition, extension, name, owner, raising};
-use redlock_testkit::support::eventually;
+use redlock_testkit::resolver::Resolver;
+use redlock_testkit::support::{SHORT_TTL, eventually, patient, redis_config};
 
 use crate::secrets::Witness;
 use crate::secrets::secret::{Secret, percent_encoded};
@@ -20,7 +21,7 @@ use crate::secrets::secret::{Secret, percent_encoded};
 const PASSWORD: &str = "q7/Kx@V#pw%9:Zt+5";
 const WRONG: &str = "wR0ng/@nd:m0re%20!";
 const KEY: &str = "c2VjcmV0LWtleS1vZi1hLWNsaWVudA";
-const TTL: Duration = Duration::from_secs(2);
+
 const SHORT: Duration = Duration::from_millis(300);
 
 /// Has this variable in the process that reads its environment.
@@ -54,7 +55,7 @@ fn url(server: &RedisServer, password: &str) -> String {
 
 fn builder(fleet: &RedisFleet, password: &str) -> LocksBuilder {
     let urls = fleet.iter().map(|server| url(server, password));
-    Locks::builder().nodes(urls).ttl(TTL).max_ttl(TTL).node_timeout(Duration::from_secs(1))
+    patient().nodes(urls).ttl(SHORT_TTL).max_ttl(SHORT_TTL)
 }
 
 /// The owner tokens on the servers become secrets.
@@ -157,14 +158,14 @@ fn access(witness: &Witness, fleet: &RedisFleet) {
         witness.error(block_on(node.probe()));
     }
     let server = fleet.server(0);
-    let config = RedisConfig::from_url(&url(server, WRONG)).unwrap();
+    let config = redis_config(&url(server, WRONG));
     witness.hear(&config);
     for config in [
         config.clone().username("nobody"),
         RedisConfig::new("no-such-host.invalid").username("keeper").password(PASSWORD),
-        config.tls(TlsFiles::platform()),
+        config.tls(TlsFiles::platform()).connect_timeout(SHORT),
     ] {
-        let node = RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap();
+        let node = RedisNode::start(config, Resolver::new(&[]), Protections::default()).unwrap();
         witness.hear(&node);
         witness.error(block_on(Arc::clone(&node).probe()));
     }
@@ -173,9 +174,9 @@ fn access(witness: &Witness, fleet: &RedisFleet) {
     {
         let broken = broken.replace("PW", &percent_encoded(PASSWORD.as_bytes(), "%"));
         witness.error(RedisConfig::from_url(&broken));
-        witness.error(block_on(Locks::builder().nodes([broken]).build()));
+        witness.error(block_on(patient().nodes([broken]).build()));
     }
-    let one = || Locks::builder().restart_guard(false).nodes([url(server, PASSWORD)]);
+    let one = || patient().restart_guard(false).nodes([url(server, PASSWORD)]);
     let locks = block_on(one().build()).unwrap();
     server.command(&["ACL", "SETUSER", "keeper", "-evalsha"]).unwrap();
     witness.error(block_on(locks.lock("a").wait_at_most(SHORT).try_acquire()));
@@ -271,11 +272,11 @@ fn one_node(witness: &Witness, server: &RedisServer) {
     let secret = "a".repeat(OwnerToken::BYTES);
     witness.secret(Secret::new("a token of our own", &secret));
     witness.hear(&owner(b'a'));
-    let config = RedisConfig::from_url(&url(server, PASSWORD)).unwrap();
+    let config = redis_config(&url(server, PASSWORD));
     let node = RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap();
     witness.hear(&block_on(Arc::clone(&node).probe()).unwrap());
     let mut acquire = acquisition("node", b'a', 2_000);
-    acquire.fence = Some(Fence::new(1, 1, TTL));
+    acquire.fence = Some(Fence::new(1, 1, SHORT_TTL));
     let (extend, raise) = (extension("node", b'a', 2_000), raising("node", b'a', 7));
     let release = ReleaseRequest::new(name("node"), owner(b'a'), None);
     witness.hear(&(&acquire, &extend, &raise, &release));

@@ -21,6 +21,7 @@ use redlock::testing::servers::{
 use redlock_testkit::asking::acquisition;
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
+use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, redis_config, steady_cluster};
 
 /// What a store enforces itself, and a check that misses it.
 const SAFEGUARDS: [(&str, &str); 7] = [
@@ -31,6 +32,13 @@ const SAFEGUARDS: [(&str, &str); 7] = [
     ("stale_deadline", "a_late_acquire_is_refused"),
     ("fence_clamp", "a_wild_hint_moves_a_counter_by_a_second"),
     ("marker_check", "a_node_that_forgot_grants_nothing"),
+];
+
+/// The other checks that miss the deadline of a request on a server.
+const OF_DEADLINES: [(&str, &str); 3] = [
+    ("stale_deadline", "a_late_extension_is_refused"),
+    ("stale_deadline", "a_late_raise_is_refused"),
+    ("stale_deadline", "what_has_queued_up_takes_nothing_late"),
 ];
 
 /// The same for stores that can revoke.
@@ -66,9 +74,9 @@ fn redis(redis: RedisKind, restart_guard: bool) {
     let server = Arc::new(redis.options().start().unwrap());
     let url = server.admin_url();
     keeps_the_contract(
-        if restart_guard { &SAFEGUARDS } else { &[] },
+        if restart_guard { &SAFEGUARDS } else { &OF_DEADLINES },
         move |namespace, env, protections| {
-            let config = RedisConfig::from_url(&url).unwrap().prefix(namespace).restart_guard(restart_guard);
+            let config = redis_config(&url).prefix(namespace).restart_guard(restart_guard);
             RedisNode::start(config, env, protections).unwrap()
         },
         |subject| {
@@ -101,7 +109,7 @@ fn a_redis_that_is_asked_in_batches_alone() {
     keeps_the_contract(
         &SAFEGUARDS[..6],
         move |namespace, env, protections| {
-            let config = RedisConfig::from_url(&url).unwrap().prefix(namespace);
+            let config = redis_config(&url).prefix(namespace);
             let node = RedisNode::start(config, env, protections).unwrap();
             let probe = Arc::clone(&node).probe();
             thread::spawn(|| block_on(probe)).join().unwrap().unwrap();
@@ -120,12 +128,13 @@ fn a_redis_that_is_asked_in_batches_alone() {
 
 #[test]
 fn a_cluster() {
-    let cluster = RedisCluster::start(3).unwrap();
+    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let addresses = cluster.addresses();
     keeps_the_contract(
         &SAFEGUARDS[..6],
         move |namespace, env, protections| {
-            let config = RedisConfig::cluster(&addresses).unwrap().prefix(namespace);
+            let config =
+                RedisConfig::cluster(&addresses).unwrap().connect_timeout(CONNECT_TIMEOUT).prefix(namespace);
             RedisClusterNode::start(config, env, protections).unwrap()
         },
         |subject| subject,
@@ -139,7 +148,7 @@ fn memcached(restart_guard: bool) {
     keeps_the_contract(
         if restart_guard { marker } else { own },
         move |namespace, env, protections| {
-            let config = MemcachedConfig::from_url(&url).unwrap();
+            let config = MemcachedConfig::from_url(&url).unwrap().connect_timeout(CONNECT_TIMEOUT);
             let config = config.prefix(namespace).restart_guard(restart_guard);
             MemcachedNode::start(config, env, protections).unwrap()
         },
@@ -171,7 +180,8 @@ fn an_etcd() {
     keeps_the_contract(
         &SAFEGUARDS[..4],
         move |namespace, env, protections| {
-            let config = EtcdConfig::from_url(&url).unwrap().prefix(namespace);
+            // This also limits a request, which waits behind those of all other checks.
+            let config = EtcdConfig::from_url(&url).unwrap().connect_timeout(LIMIT).prefix(namespace);
             EtcdNode::start(config, env, protections).unwrap()
         },
         |subject| {
@@ -190,7 +200,8 @@ fn a_zookeeper() {
     keeps_the_contract(
         &SAFEGUARDS[..3],
         move |namespace, env, protections| {
-            let config = ZooKeeperConfig::from_url(&url).unwrap().prefix(namespace);
+            let config =
+                ZooKeeperConfig::from_url(&url).unwrap().connect_timeout(CONNECT_TIMEOUT).prefix(namespace);
             ZooKeeperNode::start(config, env, protections).unwrap()
         },
         |subject| {

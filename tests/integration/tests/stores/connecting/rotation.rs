@@ -140,6 +140,7 @@ fn an_etcd_holder_outlasts_a_new_password() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn a_zookeeper_session_outlasts_new_certificates() {
     let files = Certificates::new();
     let port = free_port("127.0.0.1").unwrap();

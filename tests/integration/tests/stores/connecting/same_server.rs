@@ -10,7 +10,7 @@ use super::*;
 
 const HOSTS: [&str; 3] = ["a.test", "b.test", "c.test"];
 /// Short, so that the client resolves often.
-const TTL: Duration = Duration::from_secs(6);
+const TTL: Duration = SHORT_TTL;
 const DUPLICATE: &str = "it is the same server as";
 
 /// A client whose nodes are the first of the [`HOSTS`], at these addresses.
@@ -22,7 +22,7 @@ fn resolving(scheme: &str, addresses: &[String]) -> (LocksBuilder, Arc<Resolver>
 }
 
 fn short(builder: LocksBuilder) -> LocksBuilder {
-    builder.ttl(TTL).max_ttl(TTL).node_timeout(TTL / 3)
+    builder.ttl(TTL).max_ttl(TTL)
 }
 
 fn addresses(fleet: &RedisFleet) -> Vec<String> {
@@ -86,7 +86,7 @@ fn redis_counts_once_with_and_without_a_marker() {
 /// A lock on three servers, whose holder then reaches the second one twice.
 fn hold_and_move(fleet: &RedisFleet) -> (Locks, LockGuard) {
     let (builder, resolver) = resolving("redis", &addresses(fleet));
-    let locks = block_on(builder.build()).unwrap();
+    let locks = block_on(builder.init()).unwrap();
     let guard = block_on(locks.lock("job").acquire()).unwrap();
     eventually("all servers have the lock", || {
         block_on(guard.extend()).is_ok() && fleet.lock_keys().unwrap().iter().all(|keys| keys.len() == 1)

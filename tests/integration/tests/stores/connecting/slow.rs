@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 
+use futures::future::join_all;
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{MemcachedServer, RedisCluster};
 use redlock_testkit::network::{Network, Protocol};
@@ -24,6 +25,7 @@ fn assert_locks_from_afar(builder: LocksBuilder, address: String) {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_distant_redis_works_with_the_defaults() {
     let files = Certificates::for_server("node.test");
     let server = RedisServer::options().tls(files.server(true)).start().unwrap();
@@ -34,13 +36,15 @@ fn a_distant_redis_works_with_the_defaults() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_distant_seed_works_with_the_defaults() {
-    let cluster = RedisCluster::start(3).unwrap();
+    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let builder = Locks::builder().restart_guard(false).redis(RedisConfig::cluster(["seed.test"]).unwrap());
     assert_locks_from_afar(builder, cluster.addresses().remove(0));
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_distant_memcached_works_with_the_defaults() {
     let files = Certificates::for_server("node.test");
     let server = MemcachedServer::options().tls(files.server(true)).user("locker", "secret").start().unwrap();
@@ -51,6 +55,7 @@ fn a_distant_memcached_works_with_the_defaults() {
 
 #[cfg(feature = "etcd")]
 #[test]
+#[ignore = "second tier: needs real time"]
 fn a_distant_etcd_works_with_the_defaults() {
     let files = Certificates::for_server("node.test");
     let ensemble =
@@ -65,24 +70,29 @@ fn a_timeout_names_the_slow_step() {
     let silent = BlackHole::new();
     let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
     let frozen = frozen.local_addr().unwrap().to_string();
+    let mut cases = Vec::new();
     for scheme in [
         "redis",
         "memcached",
         #[cfg(feature = "etcd")]
         "etcd",
     ] {
-        let builder =
-            || client(&format!("{scheme}://u:p@node.test")).connect_timeout(Duration::from_millis(300));
+        let builder = || client(&format!("{scheme}://u:p@node.test"));
+        // No step comes before the lookup, so its timeout can be short.
+        let hasty = builder().connect_timeout(Duration::from_millis(300));
         for (builder, step) in [
-            (builder().env(Resolver::slow(Duration::from_secs(60), &[])), "the DNS lookup of node.test"),
+            (hasty.env(Resolver::slow(Duration::from_secs(60), &[])), "the DNS lookup of node.test"),
             (builder().env(Resolver::new(&[&silent.address])), "the TCP connect"),
             (builder().env(Resolver::new(&[&frozen])).tls(files.trusting()), "the TLS handshake"),
             (builder().env(Resolver::new(&[&frozen])), "the login"),
         ] {
-            let error = block_on(builder.build()).unwrap_err().to_string();
-            assert!(error.contains(&format!("connectTimeout) during {step}")), "{scheme}: {error}");
+            cases.push(async move {
+                let error = builder.build().await.unwrap_err().to_string();
+                assert!(error.contains(&format!("connectTimeout) during {step}")), "{scheme}: {error}");
+            });
         }
     }
+    block_on(join_all(cases));
 }
 
 #[test]

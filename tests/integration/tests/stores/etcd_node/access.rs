@@ -8,7 +8,7 @@ use redlock_testkit::support::Certificates;
 use super::*;
 
 fn denied(config: EtcdConfig) -> NodeError {
-    block_on(start(config).probe()).unwrap_err()
+    block_on(start(config.connect_timeout(CONNECT_TIMEOUT)).probe()).unwrap_err()
 }
 
 #[test]

@@ -1,11 +1,11 @@
 //! What a request comes to when members hang, or are too few.
 
-use redlock::Locks;
 use redlock::node::NodeErrorKind;
 
 use super::*;
 
 #[test]
+#[ignore = "second tier: needs real time, because a stall starts an election"]
 fn a_member_that_hangs_costs_no_request_and_too_few_of_them_say_why() {
     let ensemble = EtcdEnsemble::start(3).unwrap();
     let leader = ensemble.leader().unwrap();
@@ -15,7 +15,7 @@ fn a_member_that_hangs_costs_no_request_and_too_few_of_them_say_why() {
 
     // Its members are one store, and no quorum.
     let urls = addresses.map(|address| format!("etcd://{address}"));
-    let error = block_on(Locks::builder().nodes(urls).build()).unwrap_err().to_string();
+    let error = block_on(patient().nodes(urls).build()).unwrap_err().to_string();
     assert!(error.contains("the same server"), "{error}");
 
     let node = asking_at(&addresses);

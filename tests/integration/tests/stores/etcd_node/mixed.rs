@@ -1,6 +1,5 @@
 //! A quorum of different stores.
 
-use redlock::Locks;
 use redlock::testing::servers::RedisFleet;
 
 use super::*;
@@ -10,7 +9,7 @@ fn tokens_of_a_quorum_of_redis_and_etcd_rise_whichever_is_away() {
     let (redis, ensemble) = (RedisFleet::start(2).unwrap(), EtcdEnsemble::start(1).unwrap());
     let nodes: Vec<_> = redis.urls().into_iter().chain([ensemble.url()]).collect();
     // A Redis that was restarted would not vote for the longest TTL.
-    let builder = Locks::builder().nodes(nodes).restart_guard(false).node_timeout(millis(1_000));
+    let builder = patient().nodes(nodes).restart_guard(false);
     let locks = block_on(builder.ttl(millis(30_000)).build()).unwrap();
     let mut last = None;
     let mut turn = |when: &str| {

@@ -78,8 +78,7 @@ fn a_record_that_was_written_in_the_future_is_not_read() {
 fn a_period_survives_a_reboot_and_its_file_is_swept_after_its_end() {
     let (directory, env) = (Directory::new(), MovedEnv::new());
     let runs = |boot: &str, name: &str| {
-        let builder =
-            redlock::Locks::builder().node(on_boot(&directory, boot, &env)).node_timeout(millis(2_000));
+        let builder = patient().node(on_boot(&directory, boot, &env));
         let locks = builder.build_blocking().unwrap();
         let has_run = locks.lock(name).once_per(millis(600_000)).try_acquire().unwrap().is_some();
         locks.shutdown(millis(5_000));

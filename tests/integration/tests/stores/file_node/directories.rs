@@ -4,7 +4,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
-use redlock::{BuildError, Locks};
+use redlock::BuildError;
 use redlock_testkit::asking::release_behind;
 
 use super::*;
@@ -69,7 +69,7 @@ fn one_directory_is_one_node_whatever_it_is_called() {
     symlink(directory.path(), &alias).unwrap();
     let urls = [directory.url(), format!("file://{}", alias.display())];
     let other = Directory::new();
-    let refused = block_on(Locks::builder().nodes(urls).nodes([other.url()]).build()).unwrap_err();
+    let refused = block_on(patient().nodes(urls).nodes([other.url()]).build()).unwrap_err();
     assert!(matches!(refused, BuildError::SameServer { .. }), "{refused}");
 }
 
@@ -82,7 +82,7 @@ fn what_can_be_no_directory_of_locks_is_refused_when_it_is_built() {
         ("file:///proc/self".to_owned(), "cannot"),
         ("file://elsewhere/run".to_owned(), "another machine"),
     ] {
-        let refused = block_on(Locks::builder().nodes([url.clone()]).build()).unwrap_err().to_string();
+        let refused = block_on(patient().nodes([url.clone()]).build()).unwrap_err().to_string();
         assert!(refused.contains(expected), "{url}: {refused}");
     }
 }

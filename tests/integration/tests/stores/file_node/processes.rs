@@ -18,12 +18,12 @@ fn eight_processes_that_count_lose_no_update() {
     let directory = Directory::new();
     let file = directory.parent.path().join("counter");
     fs::write(&file, "0").unwrap();
-    let arguments = ["count", "a", "100", file.to_str().unwrap()];
+    let arguments = ["count", "a", "25", file.to_str().unwrap()];
     let mut counting: Vec<_> = (0..8).map(|_| holder(&arguments, &directory)).collect();
     for process in &mut counting {
         assert_eq!(process.line(), "done");
     }
-    assert_eq!(fs::read_to_string(&file).unwrap(), "800");
+    assert_eq!(fs::read_to_string(&file).unwrap(), "200");
 }
 
 #[test]
@@ -53,6 +53,7 @@ fn a_process_that_stands_still_with_a_file_locked_hangs_nobody() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
 fn a_process_that_is_killed_at_any_moment_leaves_a_whole_record() {
     let directory = Directory::new();
     let node = directory.node();

@@ -26,10 +26,12 @@ fn in_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
 fn nobody_waits_for_the_one_who_opens_the_directory() {
     let directory = Directory::new();
     let node = begin(directory.config(), real_env().unwrap());
-    let first = begun(Arc::clone(&node).acquire(acquisition("a", 1, 60_000)));
+    let mut first = Arc::clone(&node).acquire(acquisition("a", 1, 60_000));
+    // On a busy machine even the first poll may find the reply.
+    let early = (&mut first).now_or_never();
     let other = Arc::clone(&node);
     assert!(in_time(move || is_granted(&acquire(&other, "b", 2, 60_000))));
-    assert!(is_granted(&block_on(first)));
+    assert!(is_granted(&early.unwrap_or_else(|| block_on(first))));
 }
 
 #[test]

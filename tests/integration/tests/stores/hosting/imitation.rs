@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::Protections;
@@ -12,6 +11,7 @@ use redlock::testing::conformance::{self, Report, Subject};
 use redlock::testing::real_env;
 use redlock::testing::servers::{RedisCluster, RedisServer, Reply};
 use redlock_testkit::hostile::{Deed, HostileServer, Request};
+use redlock_testkit::support::redis_config;
 
 /// How a service differs from Redis. Scripts must declare their keys on all of them.
 #[derive(Clone, Copy)]
@@ -74,8 +74,8 @@ impl Imitation {
 
     /// A node for the default user, with the restart guard.
     pub(super) fn config(&self) -> RedisConfig {
-        let config = RedisConfig::from_url(&format!("redis://{}", self.address)).unwrap();
-        config.connect_timeout(Duration::from_secs(20)).restart_guard(true)
+        let config = redis_config(&format!("redis://{}", self.address));
+        config.restart_guard(true)
     }
 
     /// Runs the conformance suite.

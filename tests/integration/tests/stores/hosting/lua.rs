@@ -11,7 +11,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use futures::FutureExt;
 use futures::executor::block_on;
 use futures::future::join;
-use redlock::Locks;
 use redlock::backend::redis::RedisNode;
 use redlock::node::{
     AcquireRequest, Blocker, Fence, Incarnation, LockMode, Mark, MarkRequest, Node, NodeSetConfig,
@@ -20,13 +19,14 @@ use redlock::node::{
 use redlock_testkit::asking::{
     RETENTION, acquire, acquisition, extend, extension, is_granted, look, millis, name, owner, raise,
 };
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::{eventually, patient};
 
 use super::imitation::{Imitation, REDIS, REDIS_6_0, Service, connect};
 
 const RECORDED: Service = Service { is_recorded: true, ..REDIS };
 
 #[test]
+#[ignore = "second tier: needs real time to reach every line"]
 fn scripts_do_the_same_in_lua_5_4() {
     let [usual, rare, old] =
         [RECORDED, RECORDED, Service { is_recorded: true, ..REDIS_6_0 }].map(Service::start);
@@ -201,7 +201,7 @@ fn fill_shared_lock(imitation: &Imitation, node: &Arc<RedisNode>) {
 fn release_and_leave(imitation: &Imitation) {
     for backlog in [0, 140] {
         let node = connect(imitation.config().restart_guard(false));
-        let builder = Locks::builder().node(node.clone()).restart_guard(false);
+        let builder = patient().node(node.clone()).restart_guard(false);
         let locks = block_on(builder.ttl(millis(60_000)).node_timeout(millis(20_000)).build()).unwrap();
         let lock = format!("turn-{backlog}");
         assert!(is_granted(&acquire(&node, &lock, 1, 60_000)));

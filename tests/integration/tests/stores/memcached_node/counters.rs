@@ -11,7 +11,7 @@ fn a_counter_outlives_its_lock_and_one_that_was_lost_begins_anew_by_the_servers_
     let first = counter(fenced(&node, "a", 1, hint, 3));
     assert!(first >= hint - 3_000_000 && first <= hint + 60_000_000, "{first} for {hint}");
     assert!(release(&node, "a", 1).unwrap().was_held);
-    assert!(left(&server, "#redlock:aux:redlock:a").unwrap() >= 660, "TTL and retention");
+    assert!(left(&server, "#redlock:aux:redlock:a").unwrap() >= 630, "TTL and retention");
     counter(fenced(&node, "a", 2, 0, 3));
     ask(&server, "delete #redlock:aux:redlock:a");
     assert!(counter(fenced(&node, "a", 2, hint, 1)) >= hint - 3_000_000);

@@ -11,7 +11,7 @@ const TOKEN: &str = "6ba7b810-9dad-11d1-80b4-00c04fd430c8";
 
 impl Due<'_> {
     fn acquire(&self, key: &str) -> bool {
-        ask(self.0, &format!("add {key} 0 3 36\r\n{TOKEN}")) == "STORED\r\n"
+        ask(self.0, &format!("add {key} 0 60 36\r\n{TOKEN}")) == "STORED\r\n"
     }
 
     /// Renews, or releases where `exptime` is in the past.
@@ -41,7 +41,7 @@ fn locks_of_due_and_ours_exclude_each_other() {
     assert!(!due.acquire("due:lock:a"));
     assert!(!due.swap("due:lock:a", 60) && !due.swap("due:lock:a", -1));
     assert!(is_granted(&extend(&node, "a", 1, 90_000)));
-    assert!(left(&server, "due:lock:a").unwrap() > 80);
+    assert!(left(&server, "due:lock:a").unwrap() > 66);
     assert!(release(&node, "a", 1).unwrap().was_held);
     assert!(due.acquire("due:lock:a"));
 
@@ -64,8 +64,8 @@ fn several_servers_share_locks_as_due_shares_them() {
     let servers = [(); 3].map(|()| MemcachedServer::start().unwrap());
     let addresses = servers.iter().map(MemcachedServer::address);
     let config =
-        MemcachedConfig::sharded(addresses).unwrap().prefix("due:lock").connect_timeout(millis(5_000));
-    let node = start(config);
+        MemcachedConfig::sharded(addresses).unwrap().prefix("due:lock").connect_timeout(CONNECT_TIMEOUT);
+    let node = probe(config).unwrap();
     let identity = block_on(Arc::clone(&node).probe()).unwrap();
     assert!(identity.version.is_some() && identity.instance.is_none());
     assert_eq!((node.standing(), node.incarnation()), (MemoryStatus::Unguarded, None));

@@ -5,6 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 
 use redlock::node::{Effect, NodeErrorKind};
+use redlock_testkit::resolver::Resolver;
 
 use super::*;
 
@@ -31,7 +32,7 @@ fn a_server_with_users_lets_in_those_it_knows() {
     let server = MemcachedServer::options().user("locker", "pw:#/").start().unwrap();
     let node = probe(config(&server)).unwrap();
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
-    let plain = || MemcachedConfig::new("127.0.0.1").port(server.port()).connect_timeout(millis(5_000));
+    let plain = || MemcachedConfig::new("127.0.0.1").port(server.port()).connect_timeout(CONNECT_TIMEOUT);
     for config in [plain(), plain().login("locker", "hunter2")] {
         let error = probe(config).unwrap_err();
         assert_eq!(error.kind, NodeErrorKind::Denied, "{error}");
@@ -56,7 +57,7 @@ fn listen(serve: impl Fn(TcpStream) + Copy + Send + 'static) -> MemcachedConfig 
             thread::spawn(move || serve(stream));
         }
     });
-    MemcachedConfig::new("127.0.0.1").port(port)
+    MemcachedConfig::new("127.0.0.1").port(port).connect_timeout(CONNECT_TIMEOUT)
 }
 
 #[test]
@@ -82,10 +83,12 @@ fn what_is_no_memcached_is_told_and_does_no_harm() {
                 }
             }
         });
-        let error = probe(config.connect_timeout(millis(500))).unwrap_err();
+        let error = probe(config).unwrap_err();
         assert_eq!(error.kind, kind, "{:?}: {error}", String::from_utf8_lossy(answer));
     }
-    let error = probe(MemcachedConfig::new("no-such-host.invalid")).unwrap_err();
+    let config = MemcachedConfig::new("no-such-host.invalid");
+    let node = MemcachedNode::start(config, Resolver::new(&[]), Protections::default()).unwrap();
+    let error = block_on(node.probe()).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::Unreachable);
     assert!(error.to_string().contains("no-such-host.invalid"), "{error}");
 }

@@ -17,7 +17,7 @@ fn relay(server: &MemcachedServer, requests: Rewrite, replies: Rewrite) -> u16 {
 const AS_IT_IS: Rewrite = |_| None;
 
 fn config(port: u16) -> MemcachedConfig {
-    MemcachedConfig::new("127.0.0.1").port(port).connect_timeout(millis(5_000))
+    MemcachedConfig::new("127.0.0.1").port(port).connect_timeout(CONNECT_TIMEOUT)
 }
 
 fn connected(config: MemcachedConfig) -> Arc<MemcachedNode> {

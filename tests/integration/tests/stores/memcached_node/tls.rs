@@ -12,7 +12,7 @@ use super::*;
 fn server(files: &Certificates, verify_clients: bool) -> (MemcachedServer, MemcachedConfig) {
     let server = MemcachedServer::options().tls(files.server(verify_clients)).start().unwrap();
     let config = MemcachedConfig::new("127.0.0.1").port(server.port()).restart_guard(false);
-    (server, config.connect_timeout(millis(3_000)))
+    (server, config.connect_timeout(CONNECT_TIMEOUT))
 }
 
 #[test]
@@ -26,10 +26,10 @@ fn a_lock_can_be_held_over_tls_and_only_with_those_who_are_trusted() {
 
     let error = probe(config.clone().tls(others.trusting())).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::Tls, "{error}");
-    let plain = probe(config.connect_timeout(millis(1_000))).unwrap_err();
+    let plain = probe(config).unwrap_err();
     assert!(plain.to_string().contains("agree on TLS"), "{plain}");
     let (plain, _) = crate::memcached_node::server();
-    let config = crate::memcached_node::config(&plain).tls(files.trusting()).connect_timeout(millis(1_000));
+    let config = crate::memcached_node::config(&plain).tls(files.trusting());
     let error = probe(config).unwrap_err();
     assert!(error.to_string().contains("TLS"), "{error}");
 }
@@ -39,7 +39,7 @@ fn a_server_that_wants_a_certificate_gets_it_or_refuses() {
     let files = Certificates::new();
     let (_server, config) = server(&files, true);
     assert!(probe(config.clone().tls(files.mutual())).is_ok());
-    let error = probe(config.tls(files.trusting()).connect_timeout(millis(1_000))).unwrap_err();
+    let error = probe(config.tls(files.trusting())).unwrap_err();
     assert!(matches!(error.kind, NodeErrorKind::Tls | NodeErrorKind::Unreachable), "{error}");
 }
 

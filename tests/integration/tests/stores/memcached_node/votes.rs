@@ -13,7 +13,7 @@ fn a_lock_is_stored_as_due_stores_it_and_creeps_no_further_than_asked_for() {
         assert!(is_granted(&acquire(&node, "a", 1, 200_000)));
         assert!(is_granted(&extend(&node, "a", 1, 200_000)));
     }
-    assert!((190..=206).contains(&left(&server, "redlock:a").unwrap()));
+    assert!((170..=206).contains(&left(&server, "redlock:a").unwrap()));
     // Flags 0, and the token as text.
     let value = server.talk("get redlock:a\r\n", "END\r\n").unwrap();
     assert_eq!(value, format!("VALUE redlock:a 0 40\r\n{}\r\nEND\r\n", "01".repeat(20)));

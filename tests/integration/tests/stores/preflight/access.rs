@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use futures::executor::block_on;
-use redlock::backend::redis::RedisConfig;
 use redlock::preflight::{FindingKind, Severity};
 use redlock::testing::servers::{RedisFleet, RedisServer, Reply};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
-use redlock_testkit::support::Certificates;
+use redlock_testkit::support::{Certificates, redis_config};
 
 use crate::preflight::{
     build, builder, good_fleet, look_at, look_at_url, none, only, refused, unreadable, user,
@@ -159,7 +158,7 @@ fn plain_text_and_a_server_without_a_password_are_warnings_but_on_this_machine()
 fn what_goes_over_tls_is_no_plain_text() {
     let files = Certificates::for_server("0.0.0.0");
     let server = RedisServer::options().tls(files.server(false)).rights("~* +@all").start().unwrap();
-    let config = RedisConfig::from_url(&as_if_remote(&server.tls_url().unwrap())).unwrap();
+    let config = redis_config(&as_if_remote(&server.tls_url().unwrap()));
     let locks = block_on(builder([]).redis(config.tls(files.trusting())).build()).unwrap();
     let report = block_on(locks.preflight());
     only(&report, Severity::Good, |kind| matches!(kind, FindingKind::Encrypted));

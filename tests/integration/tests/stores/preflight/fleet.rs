@@ -11,6 +11,7 @@ use redlock::testing::real_env;
 use redlock::testing::servers::RedisServer;
 use redlock::testing::virtual_env::VirtualEnv;
 use redlock::{BuildError, Locks};
+use redlock_testkit::support::{NODE_TIMEOUT, patient};
 
 use crate::preflight::{build, builder, good_fleet, look_at, none, only, set};
 
@@ -84,7 +85,7 @@ fn a_report_has_the_worst_first_and_says_what_to_do() {
 #[test]
 fn a_node_that_is_down_or_hangs_is_a_warning_with_its_reason_and_one_too_many_is_an_error() {
     let fleet = good_fleet(3);
-    let locks = build(fleet.admin_urls());
+    let locks = block_on(builder(fleet.admin_urls()).node_timeout(NODE_TIMEOUT).init()).unwrap();
     fleet.server(1).pause().unwrap();
     let report = block_on(locks.preflight());
     let finding = only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::Unreachable { .. }));
@@ -108,7 +109,7 @@ fn a_node_that_is_down_or_hangs_is_a_warning_with_its_reason_and_one_too_many_is
 
 #[test]
 fn a_node_in_this_process_is_good_and_nothing_else() {
-    let locks = block_on(Locks::builder().memory().strict(true).build()).unwrap();
+    let locks = block_on(patient().memory().strict(true).build()).unwrap();
     let report = block_on(locks.preflight());
     assert_eq!(report.worst(), Severity::Good, "{report}");
     assert_eq!(
@@ -123,7 +124,7 @@ fn a_node_that_fails_when_it_is_looked_at_is_a_warning_with_its_reason() {
     let env = real_env().unwrap();
     let node = FaultyNode::new(MemoryNode::new("memory", Arc::clone(&env)), env);
     node.set_for(Op::Examine, Fault::fail(NodeErrorKind::NotReady, Effect::None));
-    let locks = block_on(Locks::builder().node(node).build()).unwrap();
+    let locks = block_on(patient().node(node).build()).unwrap();
     let report = block_on(locks.preflight());
     let finding = only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::Unreachable { .. }));
     assert_eq!(

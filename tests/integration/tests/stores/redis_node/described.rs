@@ -103,13 +103,14 @@ fn it_costs_the_server_no_command_more() {
             release(&node, "a", number).unwrap();
         }
         let stats = say(&server, &["INFO", "commandstats"]);
-        ["evalsha", "time", "get", "set", "del", "pttl"].map(|command| {
+        // TIME is left out, because the client also sends it to test an idle connection.
+        ["evalsha", "get", "set", "del", "pttl"].map(|command| {
             let of = format!("cmdstat_{command}:calls=");
             let calls = stats.lines().find_map(|line| line.strip_prefix(&of)?.split(',').next());
             calls.map_or(0, |calls| calls.parse::<u32>().unwrap())
         })
     };
-    // The keeper of the connection asks for the time now and then, too.
-    let least = |description| (0..5).map(|_| commands(description)).min();
-    assert_eq!(least(Some("web-3 812 1700000000000 nightly run")), least(None));
+    // The first acquisition creates the counter.
+    commands(None);
+    assert_eq!(commands(Some("web-3 812 1700000000000 nightly run")), commands(None));
 }

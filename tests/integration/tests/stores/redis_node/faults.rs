@@ -66,7 +66,7 @@ fn a_server_that_loads_scripts_slowly_gets_more_time() {
     let way = HostileServer::before(&server);
     // All scripts together take longer than the timeout.
     way.on("SCRIPT LOAD", Deed::Late(millis(50)));
-    let node = start(RedisConfig::from_url(&way.url()).unwrap().connect_timeout(millis(500)));
+    let node = start(redis_config(&way.url()).connect_timeout(millis(500)));
     let first = block_on(Arc::clone(&node).probe()).unwrap_err();
     assert!(first.to_string().contains("connectTimeout"), "{first}");
     eventually("it is connected", || acquire(&node, "a", 1, 60_000).is_ok());
@@ -79,7 +79,7 @@ fn a_caller_that_does_not_take_its_answer_costs_nobody_the_connection() {
     let mut reply = Arc::clone(&node).acquire(acquisition("a", 1, 60_000));
     let early = (&mut reply).now_or_never();
     // Longer than a silent connection is kept.
-    std::thread::sleep(millis(2_000));
+    std::thread::sleep(CONNECT_TIMEOUT + millis(1_000));
     assert!(is_granted(&acquire(&node, "b", 1, 60_000)));
     assert!(is_granted(&early.unwrap_or_else(|| block_on(reply))));
     assert_eq!(connections(&server), before);

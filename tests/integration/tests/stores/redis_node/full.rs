@@ -66,13 +66,13 @@ fn takes_no_scripts(server: &RedisServer, way: &HostileServer) {
 fn locks_are_renewed_and_released_where_it_takes_no_scripts_either(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     let way = HostileServer::before(&server);
-    let node = connected(RedisConfig::from_url(&way.url()).unwrap());
+    let node = connected(redis_config(&way.url()));
     assert!(is_granted(&fenced(&node, "a", 1, 1, 1)));
     fill(&server);
     takes_no_scripts(&server, &way);
     // A new client has not loaded the scripts itself.
     drop(node);
-    renew_and_release(&server, &connected(RedisConfig::from_url(&way.url()).unwrap()));
+    renew_and_release(&server, &connected(redis_config(&way.url())));
 }
 
 fn a_server_that_does_not_know_our_scripts_and_takes_none_says_so(redis: RedisKind) {
@@ -80,7 +80,7 @@ fn a_server_that_does_not_know_our_scripts_and_takes_none_says_so(redis: RedisKi
     let way = HostileServer::before(&server);
     fill(&server);
     takes_no_scripts(&server, &way);
-    let node = connected(RedisConfig::from_url(&way.url()).unwrap());
+    let node = connected(redis_config(&way.url()));
     let error = release(&node, "a", 1).unwrap_err();
     assert_eq!((error.kind, error.effect), (NodeErrorKind::ReadOnly, Effect::None), "{error}");
     assert!(

@@ -38,7 +38,7 @@ fn allow<'a>(server: &RedisServer, rights: impl IntoIterator<Item = &'a str>) {
 fn as_user(config: &RedisConfig, server: &RedisServer) -> Arc<RedisNode> {
     let config = config.clone().port(server.port()).username("lock-user").password("pw");
     // On a machine that is too busy even a server beside us takes its time.
-    start(config.connect_timeout(millis(5_000)))
+    start(config.connect_timeout(CONNECT_TIMEOUT))
 }
 
 /// All that a node ever does for locks, up to the first error.

@@ -20,7 +20,7 @@ fn a_server_that_takes_over_while_a_connection_is_set_up_is_not_taken_for_the_fi
         true => Deed::Replace(format!("${}\r\n{another}\r\n", another.len()).into_bytes()),
         false => Deed::Pass,
     });
-    let node = start(RedisConfig::from_url(&way.url()).unwrap());
+    let node = start(redis_config(&way.url()));
     let error = block_on(Arc::clone(&node).probe()).unwrap_err();
     assert_eq!((error.kind, error.effect), (NodeErrorKind::NotReady, Effect::None), "{error}");
     eventually("it is connected to the second", || is_granted(&acquire(&node, "a", 1, 1_000)));
@@ -30,7 +30,7 @@ fn a_server_that_takes_over_while_a_connection_is_set_up_is_not_taken_for_the_fi
 fn an_answer_that_makes_no_sense_is_an_error_with_an_unknown_effect() {
     let server = RedisServer::start().unwrap();
     let way = HostileServer::before(&server);
-    let node = connected(RedisConfig::from_url(&way.url()).unwrap());
+    let node = connected(redis_config(&way.url()));
     for odd in [
         "+OK\r\n",
         "*2\r\n:0\r\n:0\r\n",

@@ -12,7 +12,7 @@ use super::*;
 fn server(files: &Certificates, verify_clients: bool) -> (RedisServer, RedisConfig) {
     let server = RedisServer::options().tls(files.server(verify_clients)).start().unwrap();
     let port = server.tls_url().unwrap().rsplit_once(':').unwrap().1.parse().unwrap();
-    (server, RedisConfig::new("127.0.0.1").port(port))
+    (server, RedisConfig::new("127.0.0.1").port(port).connect_timeout(CONNECT_TIMEOUT))
 }
 
 #[test]
@@ -23,7 +23,7 @@ fn a_lock_is_held_over_tls_with_those_who_are_trusted_alone() {
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
     assert_eq!(server.keys().unwrap(), ["redlock:a"]);
     let port = config.address().rsplit_once(':').unwrap().1.parse().unwrap();
-    let by_name = RedisConfig::new("localhost").port(port);
+    let by_name = RedisConfig::new("localhost").port(port).connect_timeout(CONNECT_TIMEOUT);
     for distrusted in [config.clone().tls(others.trusting()), by_name.tls(files.trusting())] {
         let error = probe(distrusted).unwrap_err();
         assert_eq!(error.kind, NodeErrorKind::Tls, "{error}");
@@ -33,7 +33,7 @@ fn a_lock_is_held_over_tls_with_those_who_are_trusted_alone() {
     // It closes the connection without a word, as a dying server does.
     assert_eq!(error.kind, NodeErrorKind::Unreachable, "{error}");
     assert!(error.to_string().contains("do both sides agree on TLS?"), "{error}");
-    let error = probe(RedisConfig::new("127.0.0.1").port(server.port()).tls(files.trusting())).unwrap_err();
+    let error = probe(admin(&server).tls(files.trusting())).unwrap_err();
     // It waits for the end of what it takes for a command.
     assert_eq!(error.kind, NodeErrorKind::Unreachable, "{error}");
     assert!(error.to_string().contains("does the server speak TLS?"), "{error}");

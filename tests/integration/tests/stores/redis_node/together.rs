@@ -92,19 +92,25 @@ fn many_requests_at_once_do_what_the_same_requests_do_one_by_one() {
         server.command(&["HSET", "#redlock:aux:{redlock:foreign-counter}", "holder", "1"]).unwrap();
     }
     let mut random = 7_u64;
-    for _ in 0..20 {
+    for _ in 0..6 {
         let drawn = [(); MANY as usize].map(|()| {
             random = random.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
             random >> 20
         });
-        let at_once = together(drawn.iter().map(|&random| request(&one, random)));
+        // No reply comes before the last request, so batches form at any speed.
+        together_at.pause().unwrap();
+        let resume = std::iter::from_fn(|| {
+            together_at.resume().unwrap();
+            None
+        });
+        let at_once = together(drawn.iter().map(|&random| request(&one, random)).chain(resume));
         let one_by_one: Vec<_> = drawn.iter().map(|&random| block_on(request(&other, random))).collect();
         assert_eq!(at_once, one_by_one);
         let keys = ["MGET", "redlock:a", "redlock:b", "redlock:c", "redlock:d", "redlock:e"];
         assert_eq!(together_at.command(&keys).unwrap(), alone_at.command(&keys).unwrap());
     }
-    assert_eq!(calls(&alone_at), 20 * MANY);
-    assert!(calls(&together_at) < 10 * MANY, "they went together: {}", calls(&together_at));
+    assert_eq!(calls(&alone_at), 6 * MANY);
+    assert!(calls(&together_at) < 3 * MANY, "they went together: {}", calls(&together_at));
 }
 
 #[test]

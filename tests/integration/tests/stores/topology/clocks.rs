@@ -27,15 +27,11 @@ fn in_both_directions(test: impl Fn(&Move)) {
 
 fn in_both_directions_on(redis: RedisKind, test: impl Fn(&Move)) {
     for ahead in [1, 0] {
-        let cluster = RedisCluster::start_with(2, &redis.options().clock_shim(clock_shim())).unwrap();
+        let cluster =
+            steady_cluster(RedisCluster::start_with(2, &redis.options().clock_shim(clock_shim())).unwrap());
         cluster.master(ahead).step_clock(ClockStep::Forward(SKEW)).unwrap();
         let node = connected(of_cluster(&cluster));
         let lock = names(&cluster).swap_remove(0);
-        // A step of the clock makes a master suspect the other one for a moment.
-        for name in names(&cluster) {
-            acquire_eventually(&node, &name, 9);
-            release(&node, &name, 9).unwrap();
-        }
         test(&Move { cluster, lock, node });
     }
 }

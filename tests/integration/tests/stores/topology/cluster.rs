@@ -10,7 +10,7 @@ on_every_redis!(requests_that_come_together_are_granted);
 
 #[test]
 fn each_name_lives_on_the_master_of_its_slot_and_a_probe_names_all_masters_whoever_is_asked_first() {
-    let cluster = RedisCluster::start(3).unwrap();
+    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let config = of_cluster(&cluster);
     assert_eq!(connected(config).address(), format!("cluster:{}", cluster.addresses().join(",")));
     // Seeds may be down as long as one answers.
@@ -51,16 +51,20 @@ fn requests_that_come_together_are_granted(redis: RedisKind) {
 #[test]
 fn members_without_a_name_are_found_at_their_ip_addresses() {
     let options = RedisServer::options().arg("--cluster-preferred-endpoint-type", "hostname");
-    let cluster = RedisCluster::start_with(3, &options).unwrap();
+    let cluster = steady_cluster(RedisCluster::start_with(3, &options).unwrap());
     let node = connected(RedisConfig::cluster([cluster.master(0).address()]).unwrap());
     for lock in names(&cluster) {
         assert!(is_granted(&acquire(&node, &lock, 1)));
     }
 }
 
+fn promote_replica(cluster: &RedisCluster) {
+    cluster.replica().unwrap().command(&["CLUSTER", "FAILOVER", "TAKEOVER"]).unwrap();
+}
+
 #[test]
 fn when_a_master_dies_its_replica_is_found() {
-    let cluster = RedisCluster::start_with_replica(3).unwrap();
+    let cluster = steady_cluster(RedisCluster::start_with_replica(3).unwrap());
     let node = connected(of_cluster(&cluster));
     let before = block_on(Arc::clone(&node).probe()).unwrap();
     let lock = &names(&cluster)[0];
@@ -71,6 +75,7 @@ fn when_a_master_dies_its_replica_is_found() {
     let expected = [NodeErrorKind::Unreachable, NodeErrorKind::Disconnected];
     assert!(expected.contains(&error.kind), "{error}");
     assert!(error.to_string().contains(&format!("master {}", cluster.master(0).address())), "{error}");
+    promote_replica(&cluster);
     acquire_eventually(&node, lock, 1);
     let replica = cluster.replica().unwrap();
     assert_eq!(replica.lock_keys().unwrap(), [format!("redlock:{lock}")]);
@@ -83,7 +88,7 @@ fn when_a_master_dies_its_replica_is_found() {
 
 #[test]
 fn there_is_one_connection_to_each_master_and_none_is_left() {
-    let cluster = RedisCluster::start(3).unwrap();
+    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     cluster.masters().for_each(add_locker);
     let node = connected(of_cluster(&cluster).username("locker").password("pw"));
     for lock in names(&cluster) {
@@ -96,7 +101,7 @@ fn there_is_one_connection_to_each_master_and_none_is_left() {
 
 #[test]
 fn a_user_with_the_documented_rights_can_lock() {
-    let cluster = RedisCluster::start(3).unwrap();
+    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let rights = "+info +script|load +evalsha +time +set +get +del +pttl +pexpire";
     let user = |master: &RedisServer, cluster: &str| {
         let mut command = vec!["ACL", "SETUSER", "locker", "on", ">pw", "~redlock:*", "~#redlock:*", "-@all"];
@@ -118,13 +123,14 @@ fn a_user_with_the_documented_rights_can_lock() {
 /// What was sent to one master is not settled by another's word.
 #[test]
 fn a_request_to_a_master_that_is_gone_is_not_settled_by_its_successor() {
-    let cluster = RedisCluster::start_with_replica(3).unwrap();
+    let cluster = steady_cluster(RedisCluster::start_with_replica(3).unwrap());
     let node = connected(of_cluster(&cluster));
     let lock = &names(&cluster)[0];
     cluster.master(0).pause().unwrap();
     let mut reply = Arc::clone(&node).acquire(acquisition(lock, 1, 300_000));
     assert!((&mut reply).now_or_never().is_none());
     cluster.master(0).kill();
+    promote_replica(&cluster);
     // `None` without an answer.
     let is_settled = |deadline| Some(release_behind(&node, lock, 1, Some(deadline)).ok()?.settled);
     let later = from_now(120_000);

@@ -11,7 +11,8 @@ use super::*;
 
 /// Locks by a configuration file, or why there are none.
 fn configured(text: &str) -> Result<Locks, BuildError> {
-    block_on(Config::from_toml_str(text, Path::new("etc.toml")).unwrap().into_builder().unwrap().build())
+    let builder = Config::from_toml_str(text, Path::new("etc.toml")).unwrap().into_builder().unwrap();
+    block_on(with_timeouts(builder).ttl(LIMIT).build())
 }
 
 #[test]
@@ -28,7 +29,7 @@ fn independent_masters_are_no_cluster_and_the_error_says_where_they_belong() {
 
 #[test]
 fn a_table_of_due_with_several_addresses_locks_in_a_cluster() {
-    let cluster = RedisCluster::start(3).unwrap();
+    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let text = format!("[lock.redis]\naddrs = {:?}\ndb = 0", cluster.addresses());
     let locks = configured(&text).unwrap();
     let guard = block_on(locks.lock("a").acquire()).unwrap();
@@ -39,7 +40,8 @@ fn a_table_of_due_with_several_addresses_locks_in_a_cluster() {
 
 #[test]
 fn a_table_with_a_master_name_locks_behind_sentinels() {
-    let sentinels = RedisSentinels::start_with_passwords(Some("mast3r"), Some("w4tcher")).unwrap();
+    let sentinels =
+        steady_sentinels(RedisSentinels::start_with_passwords(Some("mast3r"), Some("w4tcher")).unwrap());
     let text = format!(
         "[lock.redis]\naddrs = {:?}\nmasterName = 'mymaster'\npassword = 'mast3r'\nsentinelPassword = 'w4tcher'\ndb = 3",
         sentinels.sentinel_addresses()
@@ -53,7 +55,7 @@ fn a_table_with_a_master_name_locks_behind_sentinels() {
 
 #[test]
 fn one_member_of_a_cluster_by_itself_says_how_to_name_the_cluster() {
-    let cluster = RedisCluster::start(3).unwrap();
+    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let node = connected(RedisConfig::from_url(&cluster.master(0).url()).unwrap());
     let names = names(&cluster);
     assert!(acquire(&node, &names[0], 1).is_ok());
@@ -83,7 +85,7 @@ fn a_cluster_in_which_nobody_has_slots_is_no_node_yet() {
 
 #[test]
 fn a_cluster_that_is_down_grants_nothing_until_it_is_up() {
-    let cluster = RedisCluster::start(3).unwrap();
+    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let node = connected(of_cluster(&cluster));
     let lock = &names(&cluster)[0];
     let slot = cluster.slot(&format!("redlock:{lock}")).unwrap().to_string();
@@ -99,13 +101,12 @@ fn a_cluster_that_is_down_grants_nothing_until_it_is_up() {
 
 #[test]
 fn one_cluster_has_one_vote_whichever_of_its_members_are_named() {
-    let cluster = RedisCluster::start(3).unwrap();
+    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let one = RedisConfig::cluster([cluster.master(0).address()]).unwrap();
-    for other in [
-        RedisConfig::cluster([cluster.master(1).address()]).unwrap(),
-        RedisConfig::from_url(&cluster.master(1).url()).unwrap(),
-    ] {
-        let builder = Locks::builder().restart_guard(false).redis(one.clone()).redis(other);
+    for other in
+        [RedisConfig::cluster([cluster.master(1).address()]).unwrap(), redis_config(&cluster.master(1).url())]
+    {
+        let builder = patient().restart_guard(false).redis(one.clone()).redis(other);
         let error = block_on(builder.build()).unwrap_err();
         assert!(matches!(error, BuildError::SameServer { .. }), "{error}");
     }

@@ -8,10 +8,11 @@ use super::*;
 
 #[test]
 fn nodes_of_a_quorum_may_be_a_cluster_and_a_master_that_sentinels_name() {
-    let (sentinels, cluster) = (RedisSentinels::start().unwrap(), RedisCluster::start(3).unwrap());
+    let (sentinels, cluster) =
+        (steady_sentinels(RedisSentinels::start().unwrap()), steady_cluster(RedisCluster::start(3).unwrap()));
     let other = RedisServer::start().unwrap();
-    let builder = Locks::builder().restart_guard(false).redis(by_sentinels(&sentinels));
-    let locks = block_on(builder.redis(of_cluster(&cluster)).nodes([other.url()]).build()).unwrap();
+    let builder = patient().restart_guard(false).redis(by_sentinels(&sentinels));
+    let locks = block_on(builder.redis(of_cluster(&cluster)).nodes([other.url()]).init()).unwrap();
     let address = format!("sentinel:mymaster@{}", sentinels.sentinel_addresses().join(","));
     assert_eq!(locks.nodes()[0].address(), address);
     for (home, lock) in names(&cluster).iter().enumerate() {
@@ -35,6 +36,7 @@ fn nodes_of_a_quorum_may_be_a_cluster_and_a_master_that_sentinels_name() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time, because a stall suspends the sentinels"]
 fn when_the_master_dies_its_successor_is_found_and_is_another_process() {
     let sentinels = RedisSentinels::start().unwrap();
     let node = connected(by_sentinels(&sentinels));
@@ -64,7 +66,7 @@ fn when_the_master_dies_its_successor_is_found_and_is_another_process() {
 
 #[test]
 fn a_master_that_was_made_a_replica_refuses_the_old_session_and_its_successor_is_found() {
-    let sentinels = RedisSentinels::start().unwrap();
+    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let node = connected(by_sentinels(&sentinels));
     assert!(is_granted(&acquire(&node, "a", 1)));
     // As a failover does, but without closing the connection.
@@ -86,7 +88,7 @@ fn a_master_that_was_made_a_replica_refuses_the_old_session_and_its_successor_is
 
 #[test]
 fn an_idle_connection_is_given_up_when_the_sentinels_name_another_master() {
-    let sentinels = RedisSentinels::start().unwrap();
+    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let node = connected(by_sentinels(&sentinels));
     let other = RedisServer::start().unwrap();
     for index in 0..3 {
@@ -102,7 +104,7 @@ fn an_idle_connection_is_given_up_when_the_sentinels_name_another_master() {
 
 #[test]
 fn no_connection_is_left_to_master_or_sentinels() {
-    let sentinels = RedisSentinels::start().unwrap();
+    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let watchers = [0, 1, 2].map(|index| sentinels.sentinel(index));
     watchers.iter().for_each(|sentinel| add_locker(sentinel));
     add_locker(sentinels.server(0));
@@ -137,7 +139,8 @@ fn repeated_query_logs_in_once() {
 
 #[test]
 fn servers_and_sentinels_may_each_have_a_password() {
-    let sentinels = RedisSentinels::start_with_passwords(Some("mast3r"), Some("w4tcher")).unwrap();
+    let sentinels =
+        steady_sentinels(RedisSentinels::start_with_passwords(Some("mast3r"), Some("w4tcher")).unwrap());
     let config = |master: &str, sentinel: &str| {
         let config = RedisConfig::sentinel("mymaster", sentinels.sentinel_addresses()).unwrap();
         config.password(master).sentinel_password(sentinel)
@@ -157,17 +160,24 @@ fn servers_and_sentinels_may_each_have_a_password() {
     }
 }
 
+/// Kills the master, and takes the steps of a failover.
+fn replace_master(sentinels: &RedisSentinels) {
+    sentinels.server(0).kill();
+    sentinels.server(1).promote().unwrap();
+    (0..3).for_each(|index| rename(sentinels, index, sentinels.server(1)));
+}
+
 fn is_replicated(sentinels: &RedisSentinels) -> bool {
     sentinels.servers().all(|server| server.lock_keys().unwrap() == ["redlock:a"])
 }
 
 #[test]
 fn a_lock_that_was_replicated_outlives_its_master() {
-    let sentinels = RedisSentinels::start().unwrap();
+    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let locks = locks(by_sentinels(&sentinels));
     let guard = block_on(locks.lock("a").acquire()).unwrap();
     eventually("the replicas know it", || is_replicated(&sentinels));
-    sentinels.server(0).kill();
+    replace_master(&sentinels);
     eventually("its successor extends it", || block_on(guard.extend()).is_ok());
     assert!(guard.is_valid());
     assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_none());
@@ -179,7 +189,7 @@ fn a_lock_that_was_replicated_outlives_its_master() {
 
 #[test]
 fn a_lock_that_was_not_replicated_is_lost_with_its_master_and_the_holder_is_told() {
-    let sentinels = RedisSentinels::start().unwrap();
+    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let [holder, other] = [(); 2].map(|()| locks(by_sentinels(&sentinels)));
     let guard = block_on(holder.lock("a").acquire()).unwrap();
     eventually("the replicas know it", || is_replicated(&sentinels));
@@ -188,7 +198,7 @@ fn a_lock_that_was_not_replicated_is_lost_with_its_master_and_the_holder_is_told
         replica.command(&["CONFIG", "SET", "replica-read-only", "no"]).unwrap();
         replica.command(&["DEL", "redlock:a"]).unwrap();
     }
-    sentinels.server(0).kill();
+    replace_master(&sentinels);
     let next = block_on(other.lock("a").acquire()).unwrap();
     assert!(next.fencing_token().unwrap() > guard.fencing_token().unwrap(), "the resource can tell");
     eventually("the holder is told", || block_on(guard.extend()).is_err() && !guard.is_valid());

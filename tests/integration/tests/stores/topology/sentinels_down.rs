@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn one_sentinel_that_answers_is_enough() {
-    let sentinels = RedisSentinels::start().unwrap();
+    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     sentinels.sentinel(0).kill();
     sentinels.sentinel(1).pause().unwrap();
     assert!(is_granted(&acquire(&connected(by_sentinels(&sentinels)), "a", 1)));
@@ -14,7 +14,7 @@ fn one_sentinel_that_answers_is_enough() {
 
 #[test]
 fn without_any_sentinel_the_error_says_what_happened_at_each_and_they_are_asked_again() {
-    let sentinels = RedisSentinels::start().unwrap();
+    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let node = connected(by_sentinels(&sentinels));
     (0..3).for_each(|index| sentinels.sentinel(index).kill());
     let error = probe(by_sentinels(&sentinels)).unwrap_err();
@@ -33,9 +33,9 @@ fn without_any_sentinel_the_error_says_what_happened_at_each_and_they_are_asked_
 
 #[test]
 fn a_master_that_no_sentinel_knows_is_a_wrong_setting() {
-    let sentinels = RedisSentinels::start().unwrap();
+    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let config = RedisConfig::sentinel("other", sentinels.sentinel_addresses()).unwrap();
-    let error = block_on(Locks::builder().redis(config).build()).unwrap_err();
+    let error = block_on(patient().redis(config).build()).unwrap_err();
     assert!(matches!(error, BuildError::Misconfigured { .. }), "{error}");
     let text = error.to_string();
     assert!(text.contains("no sentinel knows a master called `other`"), "{text}");
@@ -44,7 +44,7 @@ fn a_master_that_no_sentinel_knows_is_a_wrong_setting() {
 
 #[test]
 fn a_server_that_is_no_sentinel_is_named() {
-    let sentinels = RedisSentinels::start().unwrap();
+    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let server = sentinels.server(0).address();
     let error = probe(RedisConfig::sentinel("mymaster", [&server]).unwrap()).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::Unsupported, "{error}");
@@ -55,7 +55,7 @@ fn a_server_that_is_no_sentinel_is_named() {
 
 #[test]
 fn a_replica_that_is_named_as_the_master_is_not_used() {
-    let sentinels = RedisSentinels::start().unwrap();
+    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     (0..3).for_each(|index| rename(&sentinels, index, sentinels.server(1)));
     let error = probe(by_sentinels(&sentinels)).unwrap_err();
     // A sentinel that has seen what the replica says of itself goes back to naming its master.

@@ -21,7 +21,10 @@ fn a_server_that_answers_nothing_costs_an_attempt_and_a_node_that_is_dropped_mea
         let address = listener.local_addr().unwrap().to_string();
         let error = probe(config(&address)).unwrap_err();
         assert_eq!(error.kind, NodeErrorKind::Unreachable, "{error}");
-        assert!(error.to_string().contains(&format!("{address}: no reply within 3s")), "{error}");
+        assert!(
+            error.to_string().contains(&format!("{address}: no reply within {CONNECT_TIMEOUT:?}")),
+            "{error}"
+        );
 
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let node = start(config(&listener.local_addr().unwrap().to_string()));
@@ -42,7 +45,7 @@ fn looks(server: &RedisServer) -> u64 {
 
 #[test]
 fn however_many_requests_fail_the_slots_are_not_looked_at_all_the_time() {
-    let cluster = RedisCluster::start(3).unwrap();
+    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let node = connected(of_cluster(&cluster));
     let lock = &names(&cluster)[0];
     cluster.master(0).kill();
@@ -62,7 +65,7 @@ fn however_many_requests_fail_the_slots_are_not_looked_at_all_the_time() {
 
 #[test]
 fn a_probe_of_a_cluster_tells_which_of_its_masters_cannot_be_reached() {
-    let cluster = RedisCluster::start(3).unwrap();
+    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let node = connected(of_cluster(&cluster));
     cluster.master(2).kill();
     eventually("it is noticed", || {

@@ -12,7 +12,7 @@ fn by_name(addresses: Vec<String>) -> Vec<String> {
 #[test]
 fn sentinels_and_the_master_that_they_name_are_spoken_to_over_tls() {
     let files = Certificates::new();
-    let sentinels = RedisSentinels::start_with_tls(files.server(false)).unwrap();
+    let sentinels = steady_sentinels(RedisSentinels::start_with_tls(files.server(false)).unwrap());
     let config = RedisConfig::sentinel("mymaster", sentinels.sentinel_tls_addresses()).unwrap();
     let locks = locks(config.clone().tls(files.trusting()));
     let guard = block_on(locks.lock("a").acquire()).unwrap();
@@ -28,7 +28,7 @@ fn sentinels_and_the_master_that_they_name_are_spoken_to_over_tls() {
 fn every_master_of_a_cluster_is_spoken_to_over_tls() {
     let files = Certificates::new();
     let options = RedisServer::options().tls(files.server(false));
-    let cluster = RedisCluster::start_with(3, &options).unwrap();
+    let cluster = steady_cluster(RedisCluster::start_with(3, &options).unwrap());
     let config = RedisConfig::cluster(cluster.tls_addresses()).unwrap();
     let locks = locks(config.clone().tls(files.trusting()));
     for (home, name) in names(&cluster).iter().enumerate() {
@@ -44,7 +44,7 @@ fn every_master_of_a_cluster_is_spoken_to_over_tls() {
 #[test]
 fn a_master_may_show_a_certificate_for_a_host_that_the_configuration_names() {
     let files = Certificates::for_server("localhost");
-    let sentinels = RedisSentinels::start_with_tls(files.server(false)).unwrap();
+    let sentinels = steady_sentinels(RedisSentinels::start_with_tls(files.server(false)).unwrap());
     let addresses = sentinels.sentinel_tls_addresses();
     let of = |addresses| RedisConfig::sentinel("mymaster", addresses).unwrap().tls(files.trusting());
     let locks = locks(of(by_name(addresses.clone())));
@@ -57,7 +57,9 @@ fn a_master_may_show_a_certificate_for_a_host_that_the_configuration_names() {
 #[test]
 fn a_member_of_a_cluster_may_show_a_certificate_for_the_name_that_it_announces() {
     let files = Certificates::for_server("localhost");
-    let cluster = RedisCluster::start_with(3, &RedisServer::options().tls(files.server(false))).unwrap();
+    let cluster = steady_cluster(
+        RedisCluster::start_with(3, &RedisServer::options().tls(files.server(false))).unwrap(),
+    );
     // It is for `locker`.
     let (cert, key) = (files.text("client.crt"), files.text("client.key"));
     let change = ["CONFIG", "SET", "tls-cert-file", &cert, "tls-key-file", &key];

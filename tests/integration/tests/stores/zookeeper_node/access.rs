@@ -26,13 +26,18 @@ fn znodes_belong_to_the_user_and_tls_is_mutual_and_what_fails_is_said_in_words()
         .unwrap();
 
     let plain = config(&ensemble, "user");
-    let node = start(plain.clone().login("locker", "hunter2"));
-    counter(acquire(&node, "a", 1, 4_000));
+    let node = connected(plain.clone().login("locker", "hunter2"));
+    counter(acquire(&node, "a", 1, 40_000));
     for stranger in [plain.clone(), plain.login("locker", "hunter3")] {
         assert!(!format!("{stranger:?}").contains("hunter"));
         // Netty breaks a connection now and then while it is being set up.
-        let mut tries = (0..10).map(|_| probe(stranger.clone()).unwrap_err());
-        let error = tries.find(|error| error.kind != NodeErrorKind::NotReady).unwrap();
+        let node = start(stranger);
+        let ask = || block_on(Arc::clone(&node).probe()).unwrap_err();
+        let mut error = ask();
+        eventually("the server has replied", || {
+            error = ask();
+            error.kind != NodeErrorKind::NotReady
+        });
         assert_eq!(error.kind, NodeErrorKind::Denied, "{error}");
         assert!(error.detail.contains("another user") && !error.detail.contains("hunter"), "{error}");
     }
@@ -42,13 +47,13 @@ fn znodes_belong_to_the_user_and_tls_is_mutual_and_what_fails_is_said_in_words()
     let url = format!("zookeepers://127.0.0.1:{port}/some/where");
     let secure = |files: &Certificates| {
         let config = ZooKeeperConfig::from_url(&url).unwrap().ca_file(files.path("ca.crt"));
-        config.touch_delay(TOUCH_DELAY).session_timeout(SESSION).connect_timeout(millis(3_000))
+        config.touch_delay(TOUCH_DELAY).session_timeout(SESSION).connect_timeout(CONNECT_TIMEOUT)
     };
     let mutual = |files: &Certificates| {
         secure(files).client_certificate(files.path("client.crt"), files.path("client.key"))
     };
     let node = connected(mutual(&files));
-    counter(acquire(&node, "a", 1, 2_000));
+    counter(acquire(&node, "a", 1, 40_000));
     assert!(ensemble.data("/some/where/redlock/a/lock").unwrap().is_some());
     let found = block_on(Arc::clone(&node).examine()).unwrap().findings;
     assert!(found.iter().any(|finding| matches!(finding, FindingKind::Encrypted)), "{found:?}");
@@ -60,8 +65,8 @@ fn znodes_belong_to_the_user_and_tls_is_mutual_and_what_fails_is_said_in_words()
     // TLS at the port of plain text, and plain text at that of TLS.
     let member = ensemble.member(0).address();
     let wrong = ZooKeeperConfig::new([&member]).unwrap().ca_file(files.path("ca.crt"));
-    assert_eq!(probe(wrong.connect_timeout(millis(1_000))).unwrap_err().kind, NodeErrorKind::Tls);
-    let wrong = ZooKeeperConfig::new([format!("127.0.0.1:{port}")]).unwrap().connect_timeout(millis(1_000));
+    assert_eq!(probe(wrong.connect_timeout(CONNECT_TIMEOUT)).unwrap_err().kind, NodeErrorKind::Tls);
+    let wrong = ZooKeeperConfig::new([format!("127.0.0.1:{port}")]).unwrap().connect_timeout(CONNECT_TIMEOUT);
     assert_eq!(probe(wrong).unwrap_err().kind, NodeErrorKind::NotReady);
 
     let nobody = free_port("127.0.0.1").unwrap();

@@ -16,17 +16,17 @@ fn clash(reply: Result<Reply, NodeError>, path: &str) {
 fn who_would_take_another_prefixs_lock_for_a_name_is_refused_and_harms_nobody() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let (outer, inner) = (connected(config(&ensemble, "app")), connected(config(&ensemble, "app/jobs")));
-    let first = counter(acquire(&outer, "jobs", 1, 2_000));
-    clash(acquire(&inner, "lock", 2, 2_000), "/app/jobs/lock");
+    let first = counter(acquire(&outer, "jobs", 1, 40_000));
+    clash(acquire(&inner, "lock", 2, 40_000), "/app/jobs/lock");
     release(&outer, "jobs", 1);
     for name in ["lock", "wait-0000000007"] {
-        clash(acquire(&inner, name, 2, 2_000), &format!("/app/jobs/{name}"));
+        clash(acquire(&inner, name, 2, 40_000), &format!("/app/jobs/{name}"));
     }
     // Other names are no matter, and the first application goes on.
     for name in ["locks", "wait-for-it", "a"] {
-        counter(acquire(&inner, name, 2, 2_000));
+        counter(acquire(&inner, name, 2, 40_000));
     }
-    assert!(counter(acquire(&outer, "jobs", 1, 2_000)) > first);
+    assert!(counter(acquire(&outer, "jobs", 1, 40_000)) > first);
     // Nor can it be a folder.
     let folder = start(config(&ensemble, "app/jobs/lock"));
     let error = block_on(Arc::clone(&folder).probe()).unwrap_err();
@@ -38,9 +38,9 @@ fn who_would_take_another_prefixs_lock_for_a_name_is_refused_and_harms_nobody() 
 fn a_name_that_was_there_first_stays_and_the_other_prefix_is_told() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let (outer, inner) = (connected(config(&ensemble, "app")), connected(config(&ensemble, "app/jobs")));
-    let first = counter(acquire(&inner, "lock", 1, 2_000));
-    clash(acquire(&outer, "jobs", 2, 2_000), "/app/jobs/lock");
+    let first = counter(acquire(&inner, "lock", 1, 40_000));
+    clash(acquire(&outer, "jobs", 2, 40_000), "/app/jobs/lock");
     release(&inner, "lock", 1);
-    clash(acquire(&outer, "jobs", 2, 2_000), "/app/jobs/lock");
-    assert!(counter(acquire(&inner, "lock", 1, 2_000)) > first);
+    clash(acquire(&outer, "jobs", 2, 40_000), "/app/jobs/lock");
+    assert!(counter(acquire(&inner, "lock", 1, 40_000)) > first);
 }

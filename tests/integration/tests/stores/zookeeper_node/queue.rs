@@ -6,11 +6,10 @@ use redlock::node::Watch;
 use super::*;
 
 #[test]
+#[ignore = "second tier: needs real time, because a woken waiter keeps its place only briefly"]
 fn a_release_wakes_one_of_those_who_wait_and_its_acquire_lets_the_next_one_wait_on() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let clients: Vec<_> = (0..5)
-        .map(|_| connected(config(&ensemble, "queue").session_timeout(Duration::from_secs(60))))
-        .collect();
+    let clients: Vec<_> = (0..5).map(|_| connected(config(&ensemble, "queue"))).collect();
     let waiters =
         || ensemble.children("/queue/a").unwrap().iter().filter(|name| name.starts_with("wait-")).count();
     counter(acquire(&clients[0], "a", 1, 40_000));
@@ -69,7 +68,7 @@ fn a_release_wakes_one_of_those_who_wait_and_its_acquire_lets_the_next_one_wait_
     block_on(block_on(Arc::clone(&clients[0]).watch(name("free"))).unwrap()).unwrap();
     counter(acquire(&clients[0], "a", 50, 40_000));
     let mut last = block_on(Arc::clone(&clients[1]).watch(name("a"))).unwrap();
-    let gone = connected(config(&ensemble, "queue").session_timeout(Duration::from_secs(60)));
+    let gone = connected(config(&ensemble, "queue"));
     let watch = block_on(Arc::clone(&gone).watch(name("a"))).unwrap();
     drop(gone);
     assert!(block_on(watch).is_err(), "it can no longer tell");

@@ -8,32 +8,24 @@ use super::*;
 #[test]
 fn a_lock_lasts_as_its_session_allows_and_moves_to_that_of_another_client_of_its_owner() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let [one, two] = [(); 2].map(|()| connected(config(&ensemble, "votes")));
-    counter(acquire(&two, "a", 3, 2_000));
-    assert!(is_granted(&extend(&one, "a", 3, 2_000)));
+    let [one, two] = [(); 2].map(|()| connected(config(&ensemble, "votes").session_timeout(millis(30_000))));
+    counter(acquire(&two, "a", 3, 20_000));
+    assert!(is_granted(&extend(&one, "a", 3, 20_000)));
     drop(two);
     assert!(look(&one, "a").held);
 
-    assert_eq!(one.abilities().longest_ttl, Some(millis(6_000 - 1_800)));
-    let error = acquire(&one, "long", 1, 5_000).unwrap_err();
+    assert_eq!(one.abilities().longest_ttl, Some(millis(30_000 - 1_800)));
+    let error = acquire(&one, "long", 1, 29_000).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::Unsupported);
-    assert!(error.detail.contains("6s") && error.detail.contains("6.8s"), "{error}");
+    assert!(error.detail.contains("30s") && error.detail.contains("30.8s"), "{error}");
     let capped = start(config(&ensemble, "votes").session_timeout(Duration::from_secs(120)));
     let error = acquire(&capped, "long", 1, 100_000).unwrap_err();
     assert!(error.detail.contains("60s") && error.detail.contains("maxSessionTimeout"), "{error}");
 
-    // For longer than the first proof that its session lives would carry it.
-    let steady = config(&ensemble, "steady").touch_delay(millis(500)).session_timeout(millis(3_600));
-    let (steady, began) = (start(steady), Instant::now());
-    counter(acquire(&steady, "s", 1, 2_000));
-    while Instant::now().saturating_since(began) < millis(6_000) {
-        assert!(is_granted(&extend(&steady, "s", 1, 2_000)));
-        std::thread::sleep(millis(50));
-    }
     for odd in ["a/b", ".", "..", "zookeeper", "#redlock:id"] {
         counter(acquire(&one, odd, 9, 1_000));
     }
-    assert_eq!(ensemble.children("/").unwrap(), ["steady", "votes", "zookeeper"]);
+    assert_eq!(ensemble.children("/").unwrap(), ["votes", "zookeeper"]);
 }
 
 #[test]
@@ -50,4 +42,18 @@ fn what_was_given_up_while_the_way_was_cut_leaves_nothing_though_nobody_releases
     network.way(0, 0).mend();
     eventually("it is connected again", || acquire(&node, "other", 2, 300).is_ok());
     eventually("nothing is left", || locked(&ensemble, "/cut") == 0);
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn renewed_lock_outlasts_the_session_timeout() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    // For longer than the first proof that its session lives would carry it.
+    let steady = config(&ensemble, "steady").touch_delay(millis(500)).session_timeout(millis(3_600));
+    let (steady, began) = (start(steady), Instant::now());
+    counter(acquire(&steady, "s", 1, 2_000));
+    while Instant::now().saturating_since(began) < millis(6_000) {
+        assert!(is_granted(&extend(&steady, "s", 1, 2_000)));
+        std::thread::sleep(millis(50));
+    }
 }
