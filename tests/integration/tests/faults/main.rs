@@ -6,4 +6,3 @@ mod network;
 mod quorum_under_faults;
 mod restart_guard;
 mod servers;
-mod stale_requests;

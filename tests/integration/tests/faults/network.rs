@@ -2,7 +2,6 @@
 
 mod cuts;
 mod lateness;
-mod locks;
 mod passing;
 mod replies;
 

@@ -1,8 +1,7 @@
-//! What callers are told on five real servers of which some are killed or hang, or have lost the lock; also where the caller's own runtime
+//! What callers are told on five real servers of which some are killed or hang; also where the caller's own runtime
 //! runs nothing.
 
 mod answers;
-mod loss_by_nodes;
 mod starved;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};

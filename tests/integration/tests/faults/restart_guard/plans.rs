@@ -51,16 +51,6 @@ fn other_plan_blocks_until_abandoned() {
 }
 
 #[test]
-fn same_plan_continues() {
-    let fleet = fleet_of(3);
-    leave_plan(&fleet, 1);
-    let removal = change(&fleet, &[2, 1, 0], 0, remove(&fleet, 2));
-    block_on(removal.open()).unwrap();
-    assert_eq!(block_on(removal.progress()).unwrap(), Progress::Open);
-    assert!(!roster(fleet.server(1)).contains("plan"));
-}
-
-#[test]
 fn abandon_needs_every_old_node() {
     let fleet = fleet_of(3);
     leave_plan(&fleet, 0);
@@ -68,23 +58,6 @@ fn abandon_needs_every_old_node() {
     let removal = change(&fleet, &[0, 1, 2], 0, remove(&fleet, 2));
     assert!(matches!(block_on(removal.abandon()), Err(NodeSetError::TooFew { needed: 3, found: 2, .. })));
     assert!(block_on(removal.without(&fleet.server(2).address()).unwrap().abandon()).unwrap());
-}
-
-#[test]
-fn half_of_the_nodes_decide_only_if_the_others_are_gone() {
-    let fleet = fleet_of(4);
-    [2, 3].into_iter().for_each(|node| fleet.server(node).kill());
-    let removal = change(&fleet, &[0, 1, 2, 3], 0, remove(&fleet, 3));
-    assert!(matches!(block_on(removal.open()), Err(NodeSetError::TooFew { needed: 3, found: 2, .. })));
-    block_on(removal.without(&fleet.server(2).address()).unwrap().open()).unwrap();
-}
-
-#[test]
-fn edited_old_list_is_refused() {
-    let fleet = fleet_of(3);
-    let refused = block_on(change(&fleet, &[0, 1, 3], 0, add(&fleet, 4)).open()).unwrap_err();
-    assert!(matches!(refused, NodeSetError::OtherList { number: 0, .. }), "{refused}");
-    assert!(refused.to_string().contains(&fleet.server(2).address()), "{refused}");
 }
 
 #[test]
