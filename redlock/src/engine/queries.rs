@@ -136,19 +136,22 @@ async fn examine(driver: &Driver, criteria: Criteria) -> Report {
     let (env, nodes) = (&driver.env, driver.nodes());
     let mut probes = driver.survey(0..nodes.len(), criteria.timeout()).await;
     probes.sort_by_key(|&(node, _)| node);
-    let replied: Vec<_> = probes.iter().filter(|(_, reply)| reply.is_ok()).map(|&(node, _)| node).collect();
     let probes = probes.into_iter().map(|(_, reply)| reply).collect();
     let mut report = preflight::run_on_probed(env, nodes, probes, criteria).await;
-    // The probes may have shown new servers.
+    // The probes may have shown new servers. One that has an obstacle anyway is not waited for.
+    let obstacles = report.readiness().obstacles;
+    let is_healthy =
+        |&node: &usize| obstacles.iter().all(|obstacle| *obstacle.node != *nodes[node].address());
+    let healthy: Vec<_> = (0..nodes.len()).filter(is_healthy).collect();
     let deadline = env.now().saturating_add(criteria.timeout());
-    for &node in &replied {
+    for &node in &healthy {
         driver.checks.request(node);
         driver.await_vetting(&[node], 1, deadline).await;
     }
     if let Some(health) = &driver.health {
         report = report.hindered_by(health.assess(&**env, nodes).await);
     }
-    for node in replied {
+    for node in healthy {
         if let CheckState::Unfit(error) = driver.checks.state(node) {
             report.add_unfit(&error);
         }

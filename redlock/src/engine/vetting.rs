@@ -51,7 +51,12 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
         match &result {
             CheckState::Away(_) => pause = PAUSES.0,
             CheckState::Unfit(error) if logged.as_ref() != Some(error) => {
-                events::node_foreign(&error.node, &error.detail);
+                // A round may have reported a server with two addresses already.
+                let duplicate =
+                    driver.nodes()[node].incarnation().filter(|_| error.kind == NodeErrorKind::Foreign);
+                if duplicate.is_none_or(|server| driver.is_new_duplicate(server)) {
+                    events::node_foreign(&error.node, &error.detail);
+                }
                 logged = Some(error.clone());
             }
             _ => {}

@@ -126,20 +126,24 @@ impl Driver {
                 detail: format!("{} (last result: {})", error.detail, cause.detail),
                 ..error
             },
-            CheckState::Due | CheckState::Passed => error,
+            // The checks will find the same.
+            CheckState::Due => self
+                .twin_of(node)
+                .map_or(error, |twin| self.reject(node, evidence, Objection::SameServer(twin))),
+            CheckState::Passed => error,
         }
     }
 
     #[cold]
     fn report_duplicate(&self, server: Incarnation, node: usize, first: usize) {
-        // The preflight checks of a new process report it.
-        if [node, first].iter().any(|&node| self.checks.state(node) != CheckState::Passed) {
-            return;
-        }
-        let is_first = lock(&self.duplicates.reported).insert(server);
-        if is_first {
+        if self.is_new_duplicate(server) {
             events::node_foreign(&self.addresses[node], objection::same_server(&self.addresses[first]));
         }
+    }
+
+    /// Records a server with two addresses. Returns whether it is yet to be logged.
+    pub(crate) fn is_new_duplicate(&self, server: Incarnation) -> bool {
+        lock(&self.duplicates.reported).insert(server)
     }
 
     /// Confirms the known markers, for a query whose replies do not show a changed one. Returns as soon as a quorum

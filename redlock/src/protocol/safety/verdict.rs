@@ -108,6 +108,7 @@ impl Verdicts {
             (_, Some(mismatch), _) => Membership::Excluded(mismatch),
             (_, _, Some(stray)) => Membership::MixedList(stray),
             (Verdict::Unguarded, ..) => Membership::Unguarded,
+            _ if subject.is_none() && !on.marker_check() => Membership::Unguarded,
             (Verdict::Member(judged), ..)
                 if Some(judged) == subject && Some(judged.fleet) == self.home.fleet =>
             {
@@ -168,7 +169,6 @@ impl Verdicts {
         match (exclusion, subject.zip(self.home.fleet)) {
             (Some(mismatch), _) => Verdict::Excluded(subject, mismatch),
             _ if status == MemoryStatus::Unguarded => Verdict::Unguarded,
-            (None, None) if !self.guard.on.marker_check() => Verdict::Unguarded,
             _ if self.needs_probe(node, status) => Verdict::Unjudged,
             (None, Some((subject, home))) if subject.fleet == home => Verdict::Member(subject),
             (None, Some((Subject { fleet: theirs, .. }, ours))) if status.may_grant() => {
