@@ -112,7 +112,7 @@ fn rosters_tell_a_stray_member_from_a_mixed_list() {
 
 #[test]
 fn origin_of_a_new_fleet_decides_on_leases_and_wait() {
-    let quarantined = |second| Marker { floor: None, ..admitted(7, 2, second + 30) };
+    let quarantined = |second: u64| Marker { floor: None, ..admitted(7, 2, second + 30) };
     for (marker, roster, ends_leases, waits) in [
         (quarantined(105), OURS, false, false),
         (quarantined(85), OURS, false, true),
