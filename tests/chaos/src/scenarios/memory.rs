@@ -21,11 +21,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("nodes that were told FLUSHALL grant what somebody holds, for their processes are not new")
         .source("whoever judges a node's memory by its uptime")
         // The lock must outlast two changes of the marker, each of which loads all scripts, on a busy machine.
-        .ttl(5_000).kills(&["marker_check", "quarantine", "quarantine_from_marker"]),
+        .ttl(10_000).kills(&["marker_check", "quarantine", "quarantine_from_marker"]),
     scenario("power-loss", power_loss)
         .about("nodes whose logs are synced every second come back without the last second, and grant what somebody holds")
         .source("Redis' own page (fsync always, or delayed restarts); Kleppmann 2016")
-        .ttl(7_000).kills(&["quarantine"]),
+        .ttl(10_000).kills(&["quarantine"]),
     scenario("promotion", promotion)
         .about("a replica that lags takes a node's place, and grants what its master had granted")
         .source("Redis' own page (asynchronous replication); Kleppmann 2016")
