@@ -13,12 +13,5 @@ pub const ON_REAL_SERVERS: &[&str] = &[
     "moved_name",
     "max_ttl_lowered",
     "reader_clock_shift",
-    "judged_votes",
-    "mixed_list",
-    "stray_member",
-    "fleet_wait",
-    "fleet_floor",
-    "lease_fleet",
     "prompt_restore",
-    "process_check",
 ];

@@ -8,7 +8,7 @@
 //! | `plans/` | draw a `Setting`, and play its faults. Four of five seeds have the plan `mixed` |
 //! | `workload/` | calls the public API, and reports each request and result (`call.rs`) |
 //! | `troubles.rs`, `network.rs` | inject faults |
-//! | `operators/` | change the node set, edit lists and move addresses |
+//! | `operators/` | change the node set, edit lists, move addresses, restart servers, and run `init` and `wait` |
 //! | `recovery.rs` | follows the advice in messages once the faults have ended |
 //! | `address.rs` | connects a process to the server behind an address |
 //! | `reader.rs`, `eager.rs` | run the callbacks of `Node::submit`, also before it returns |
@@ -47,8 +47,8 @@ mod workload;
 mod world;
 
 pub use many::{
-    Summary, first_violation, first_violation_in, plan_names, run_many, run_many_in, violation_of,
+    Summary, first_violation, first_violation_in, plan_names, run_many, run_many_in, seeds_with, violation_of,
 };
 pub use outcome::{Outcome, Run, Violation, command};
-pub use run::{replay, run};
+pub use run::{replay, run, run_with_forced_init};
 pub use situations::Record;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{MemoryNode, Table, micros};
 use crate::backend::common::rules::Decision;
 use crate::env::lock;
-use crate::id::Instant;
+use crate::id::{Instant, NodeSetConfig};
 use crate::node::fence::LARGEST_LEAD;
 use crate::node::{Grant, Incarnation, Mark, MarkRequest, Marker, MemoryStatus, Reply};
 
@@ -16,6 +16,8 @@ pub(super) struct Memory {
     /// When the process started, by its own clock.
     started: Instant,
     marker: Option<Marker>,
+    /// The configuration in a marker that a restart has made invalid.
+    earlier: Option<NodeSetConfig>,
     /// How far the node's clock was set ahead of its environment's, in microseconds.
     ahead: i64,
     /// The number of restarts.
@@ -24,7 +26,7 @@ pub(super) struct Memory {
 
 impl Memory {
     pub(super) fn new(started: Instant) -> Self {
-        Self { started, marker: None, ahead: 0, process: 0 }
+        Self { started, marker: None, earlier: None, ahead: 0, process: 0 }
     }
 
     #[cfg(feature = "testing")]
@@ -49,7 +51,7 @@ impl Memory {
     }
 
     pub(super) fn status(&self) -> MemoryStatus {
-        self.marker.map_or(MemoryStatus::Unmarked(None), MemoryStatus::Marked)
+        self.marker.map_or(MemoryStatus::Unmarked(self.earlier), MemoryStatus::Marked)
     }
 
     /// Adds to a grant its memory and the node set config.
@@ -81,6 +83,33 @@ impl Memory {
 }
 
 impl MemoryNode {
+    /// Restarts with all data, like a Redis with `trustAof`. The rule of that setting decides whether the marker stays
+    /// valid. `signed_at` is the node's time of the last signature in the AOF, in microseconds. `dropped_commands`
+    /// is the number of errors that the replay reports.
+    #[cfg(feature = "testing")]
+    pub fn restart_from_aof(&self, signed_at: Option<u64>, dropped_commands: u64) {
+        use crate::protocol::safety::aof::{AofEvidence, AofMode, AofSignature, AofVerdict, judge_aof};
+
+        let mut table = lock(&self.table);
+        let (old, now) = (table.memory, self.env.now());
+        let is_trusted = |marker: &Marker| {
+            let evidence = AofEvidence {
+                earlier_process: &self.address,
+                was_synced: true,
+                max_ttl: marker.charter.max_ttl,
+                mode: AofMode::Durable,
+                was_promoted: false,
+                is_outside_roster: false,
+                dropped_commands: Some(dropped_commands),
+                signature: signed_at.map(|signed_at| AofSignature { process: &self.address, signed_at }),
+                now: micros(old.time(now)),
+            };
+            judge_aof(&evidence, &self.protections) == AofVerdict::Trusted
+        };
+        let (marker, earlier) = (old.marker.filter(is_trusted), old.status().stored());
+        table.memory = Memory { marker, earlier, ..old.after_restart(now) };
+    }
+
     /// The node's own time.
     pub(super) fn node_time(&self, table: &Table) -> Instant {
         table.memory.time(self.env.now())

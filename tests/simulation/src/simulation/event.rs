@@ -134,6 +134,25 @@ pub(crate) enum Event<'a> {
         /// The server has its old memory, and another one has granted locks in its place.
         is_outdated: bool,
     },
+    /// All addresses are about to move to the other fleet.
+    Switched,
+    /// `redlock init` has looked for locks, and goes on. The keys of these owners were there all the time.
+    Initialising {
+        visible: &'a [OwnerToken],
+    },
+    /// A server has restarted from an AOF.
+    Replayed {
+        node: usize,
+        is_trusted: bool,
+    },
+    EvictionSet {
+        node: usize,
+        evicts: bool,
+    },
+    Evicted {
+        node: usize,
+        name: &'a LockName,
+    },
     /// After the faults, an operator follows a message of this client.
     Advised {
         client: usize,
@@ -203,6 +222,10 @@ impl Event<'_> {
             | Self::Commanded { .. }
             | Self::Copied { .. }
             | Self::Abandoned
+            | Self::Switched
+            | Self::Initialising { .. }
+            | Self::Replayed { .. }
+            | Self::EvictionSet { .. }
             | Self::RosterWritten { .. }
             | Self::Advised { .. }
             | Self::ShutOut => {}
@@ -221,7 +244,7 @@ impl Event<'_> {
                 (3, node, was_admitted, is_admitted).hash(trace);
             }
             Self::Forgot { node } => (4, node).hash(trace),
-            Self::Deleted { node, name } => (5, node, name).hash(trace),
+            Self::Deleted { node, name } | Self::Evicted { node, name } => (5, node, name).hash(trace),
             Self::Acquired { hold } => (6, hold).hash(trace),
             Self::LetGo { hold } => (9, hold).hash(trace),
             Self::Began { call } => (10, call).hash(trace),

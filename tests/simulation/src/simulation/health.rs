@@ -11,7 +11,7 @@ use super::troubles::Trouble;
 
 /// The time that a running process may need to notice that a fault is over: one probe that times out, and
 /// the pause before the next one. A process that starts after the fault gets no such time.
-const RECOVERY: Duration = Duration::from_millis(2_100);
+pub(crate) const RECOVERY: Duration = Duration::from_millis(2_100);
 
 /// The longest round trip of a connection without faults.
 pub(crate) const MAX_ROUND_TRIP: Duration = Duration::from_millis(30);
@@ -31,6 +31,8 @@ pub(crate) enum Link {
 pub(crate) struct Health {
     /// By client and node: the state, and when it began.
     links: Vec<Vec<(Link, Instant)>>,
+    /// By client and node: the time until which a late request holds up the connection.
+    held_up: Vec<Vec<Instant>>,
     /// By node: whether it may grant, and since when that is so.
     admitted: Vec<(bool, Instant)>,
     /// By node: the latest time at which it lost its memory or its admission.
@@ -48,6 +50,7 @@ impl Health {
     pub(crate) fn new(clients: usize, nodes: usize, now: Instant) -> Self {
         Self {
             links: vec![vec![(Link::Good, now); nodes]; clients],
+            held_up: vec![vec![now; nodes]; clients],
             admitted: vec![(false, now); nodes],
             lost: vec![now; nodes],
             stages: vec![(0, Stage::Settled); nodes],
@@ -67,6 +70,10 @@ impl Health {
         self.links[client][node].1 = now;
     }
 
+    pub(crate) fn hold_up(&mut self, client: usize, node: usize, until: Instant) {
+        self.held_up[client][node] = self.held_up[client][node].max(until);
+    }
+
     pub(crate) fn set_admitted(&mut self, node: usize, is_admitted: bool, now: Instant) {
         self.admitted[node] = (is_admitted, now);
     }
@@ -81,7 +88,7 @@ impl Health {
     /// Whether the connection has been in this state from `since` until now.
     pub(crate) fn link_was(&self, client: usize, node: usize, link: Link, since: Instant) -> bool {
         let (state, began) = self.links[client][node];
-        state == link && began <= since
+        state == link && began <= since && (link != Link::Good || self.held_up[client][node] <= since)
     }
 
     /// Whether the node was allowed to grant at some time from `since` until now.
@@ -123,6 +130,7 @@ impl Scene {
             && self.had_cpu(process.client, since)
             && self.health.link_was(process.client, node, Link::Good, since)
             && self.has_right_clock(node)
+            && !self.has_evicted(node, since)
             && (self.setting.chores.is_empty()
                 || (self.has_steady_list(id, since)
                     && self.serves(node, &process.list)
@@ -131,7 +139,9 @@ impl Scene {
 
     /// The time from which a process must have met no fault, to be unaffected from `since` on.
     pub(crate) fn with_recovery(&self, process: usize, since: Instant) -> Instant {
-        since.saturating_sub(RECOVERY).max(self.processes[process].started.min(since))
+        // The wait for the locks of an old fleet begins when the process sees the new one.
+        let wait = if self.saw_switch(process) { self.setting.longest_ttl } else { Duration::ZERO };
+        since.saturating_sub(RECOVERY + wait).max(self.processes[process].started.min(since))
     }
 
     /// Whether the call was always polled, and met no fault but a node that is down for everybody.

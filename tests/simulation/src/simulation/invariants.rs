@@ -1,6 +1,7 @@
 //! The invariants, by name.
 
 mod effects;
+mod fleets;
 mod holds;
 mod leaders;
 mod members;
@@ -25,6 +26,8 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
     vec![
         ("exclusion", Box::new(holds::exclusion)),
         ("members", Box::new(members::quorum_of_members)),
+        ("mixed list", Box::new(fleets::mixed_list)),
+        ("own fleet", fleets::own_fleet()),
         ("one list", Box::new(members::one_list)),
         ("periods copied", Box::new(members::periods_copied)),
         ("promised time", promises::promised_time()),

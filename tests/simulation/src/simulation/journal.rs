@@ -51,7 +51,8 @@ pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
         }
         Event::Marked { node, mark, config, is_admitted, .. } => {
             let state = if *is_admitted { "admitted" } else { "in quarantine" };
-            format!("  node {node}  {mark:?} for set {} {:?}: {state}", config.epoch, config.stage)
+            let (fleet, set, stage) = (config.fleet >> 48, config.epoch, config.stage);
+            format!("  node {node}  {mark:?} for fleet {fleet:04x}, set {set} {stage:?}: {state}")
         }
         Event::RosterWritten { node, roster } => {
             format!("  node {node}  roster {:?}", String::from_utf8_lossy(roster))
@@ -72,6 +73,12 @@ pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
         Event::ClockSet { node, micros } => {
             format!("fault     the clock of node {node} moves by {micros} us")
         }
+        Event::Initialising { .. } => "operator  runs init".to_owned(),
+        Event::Replayed { node, is_trusted } => {
+            format!("fault     node {node} replays an AOF; trusted: {is_trusted}")
+        }
+        Event::EvictionSet { node, evicts } => format!("fault     node {node} evicts keys: {evicts}"),
+        Event::Evicted { node, name } => format!("fault     node {node} evicts {name:?}"),
         Event::Fault(text) => format!("fault     {text}"),
         Event::Forgot { node } => format!("fault     node {node} loses its memory"),
         Event::Deleted { node, name } => format!("fault     {name:?} is deleted on node {node}"),

@@ -38,7 +38,7 @@ impl Summary {
         })
     }
 
-    pub fn add(&mut self, run: Run) {
+    fn add(&mut self, run: Run) {
         self.runs += 1;
         self.acquired += run.outcome.acquired;
         self.record.add(&run.record);
@@ -125,14 +125,21 @@ pub fn first_violation_in(
     protections: Protections,
     limit: u64,
 ) -> Option<(u64, String)> {
+    seeds_with(plan, switches).take(limit as usize).find_map(|seed| violation_of(seed, protections))
+}
+
+/// The seeds that [`first_violation_in`] tries.
+///
+/// # Panics
+/// If there is no such plan.
+pub fn seeds_with(plan: &str, switches: &[&str]) -> impl Iterator<Item = u64> {
     /// Ends the search for switches that no seed has.
     const MAX_SEEDS: u64 = 100_000;
-    let has_switches = |&seed: &u64| {
+    let has_switches = move |&seed: &u64| {
         let on = (plans::of(seed).setting)(&Dice(&VirtualEnv::new(seed))).switches();
         switches.iter().all(|switch| on.iter().any(|known| known == switch))
     };
-    let seeds = (0..MAX_SEEDS).map(plans::seeds_of(plan)).filter(has_switches);
-    seeds.take(limit as usize).find_map(|seed| violation_of(seed, protections))
+    (0..MAX_SEEDS).map(plans::seeds_of(plan)).filter(has_switches)
 }
 
 /// The names of all plans.

@@ -67,6 +67,27 @@ impl World {
         }
     }
 
+    pub(crate) fn cut_all(&self, node: usize, cut: Cut) {
+        (0..self.clients.len()).for_each(|client| self.cut(client, node, cut));
+    }
+
+    pub(crate) fn mend_node(&self, node: usize) {
+        self.ledger.tell(&Event::Fault(format_args!("the connections to node {node} are back to normal")));
+        (0..self.clients.len()).for_each(|client| self.connect(client, node, self.setting.network));
+    }
+
+    /// Delays the next probe of a client, and the requests behind it.
+    pub(crate) fn delay_probe(&self, client: usize, node: usize) {
+        let (now, delay) = (self.sim.now(), self.millis(self.dice().one_of(&[40, 200, 700])));
+        if self.ledger.now().scene.health.link_was(client, node, Link::Cut, now) {
+            return;
+        }
+        self.ledger.tell(&Event::Fault(format_args!("client {client} to node {node}: late by {delay:.1?}")));
+        self.ledger.count("a node late at a start");
+        self.ledger.now().scene.health.hold_up(client, node, now + delay);
+        self.clients[client].ways[node].next(Op::Probe, Fault::delay(delay, Duration::ZERO));
+    }
+
     /// Lets the revocations and marks of a client reach one node only, until [`World::mend`].
     pub(crate) fn confine_revocations(&self, client: usize) {
         let reached = self.any_node();

@@ -4,11 +4,14 @@
 mod addresses;
 mod changes;
 mod command;
+mod deploys;
 mod edits;
+mod fleets;
+mod restarts;
 
 use std::sync::Arc;
 
-use futures::future::{join4, pending};
+use futures::future::{join, join4, pending};
 
 pub(crate) use command::{Console, Step};
 
@@ -29,12 +32,31 @@ pub(crate) enum Chore {
     MoveAddress,
     /// An address leads to another member for a while.
     Alias,
+    /// The list of a client gets addresses of a second fleet.
+    MixList,
+    /// All servers stop, and their addresses move to a second fleet.
+    BlueGreen,
+    /// `redlock init --yes` runs at any moment.
+    InitCommand,
+    /// `redlock wait` runs at any moment, mostly for one node only.
+    WaitCommand,
+    /// A server evicts keys after its restart.
+    Eviction,
+    /// Servers restart from their AOF, or a stale clone replaces them.
+    Aof,
 }
 
 impl World {
     /// Never completes.
     pub(crate) async fn operate(self: &Arc<Self>) {
-        join4(self.change_sets(), self.compete(), self.edit_lists(), self.move_addresses()).await;
+        let lists = join4(self.change_sets(), self.compete(), self.edit_lists(), self.move_addresses());
+        let servers = join4(
+            self.use_other_fleet(),
+            self.deploy(),
+            self.restart_with_eviction(),
+            self.restart_with_aof(),
+        );
+        join(lists, servers).await;
         pending().await
     }
 }

@@ -6,6 +6,7 @@ mod deletions;
 mod erosion;
 mod growth;
 mod heirlooms;
+mod identity;
 mod jobs;
 mod mixed;
 mod operators;
@@ -35,7 +36,7 @@ pub(crate) struct Plan {
 }
 
 /// Plans for faults that need a script, or that suspend some promises.
-const SPECIAL: [&Plan; 14] = [
+const SPECIAL: [&Plan; 15] = [
     &operators::RIVALS,
     &operators::RETURNS,
     &operators::OVERLAP,
@@ -50,6 +51,7 @@ const SPECIAL: [&Plan; 14] = [
     &growth::PLAN,
     &absences::PLAN,
     &jobs::PLAN,
+    &identity::PLAN,
 ];
 
 /// One of this many seeds has a special plan. The others have the mixed plan.
@@ -124,6 +126,7 @@ fn quiet(dice: &Dice<'_>, nodes: usize, longest_ttl: Duration, clients: Vec<Prof
         spare: 0,
         chores: Vec::new(),
         wrong_clocks: Vec::new(),
+        other_fleet_lag: Duration::ZERO,
         names: 2,
         operations: vec![(1, Operation::Acquire)],
         features: vec![Feature::Cancel],

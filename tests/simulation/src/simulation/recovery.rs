@@ -8,6 +8,9 @@ use redlock::{Obstacle, ObstacleKind};
 
 use super::call::Action;
 use super::event::Event;
+use super::health::RECOVERY;
+use super::operators::Chore;
+use super::scene::Scene;
 use super::sets::{List, name_of};
 use super::world::World;
 
@@ -24,11 +27,19 @@ pub(crate) enum Advice {
     SeparateServers,
     /// Run `redlock nodes` to its end.
     CompleteChange,
+    /// Empty the server that has joined another fleet.
+    EmptyStray,
+    /// Set the policy `noeviction`.
+    StopEviction,
 }
 
 impl Advice {
     fn of(message: &str) -> Option<Self> {
         let phrases = [
+            ("empty this one server", Self::EmptyStray),
+            ("noeviction", Self::StopEviction),
+            ("correct the list of nodes", Self::CorrectList),
+            ("check the list of nodes", Self::CorrectList),
             ("restart it with the list", Self::CorrectList),
             ("Use the list of that set", Self::CorrectList),
             ("all clients must name the same nodes", Self::CorrectList),
@@ -44,6 +55,10 @@ impl World {
     /// Brings back every node of every client, and then completes the change that was left.
     pub(crate) async fn recover(self: &Arc<Self>) {
         self.recover_clients().await;
+        if self.setting.has_chore(Chore::Eviction) {
+            // A running client refuses a server until it repeats its checks.
+            self.sim.sleep(RECOVERY).await;
+        }
         if self.setting.spare > 0 {
             self.complete_changes().await;
             (0..self.clients.len()).for_each(|client| self.reconfigure(client));
@@ -74,6 +89,14 @@ impl World {
                     }
                     self.reconfigure(client);
                 }
+                Advice::EmptyStray => self.nodes_where(Scene::is_astray).for_each(|node| self.flush(node)),
+                Advice::StopEviction => {
+                    // An evicted lock may be held for this long.
+                    self.sim.sleep(self.setting.longest_ttl).await;
+                    for node in self.nodes_where(Scene::evicts) {
+                        self.ledger.tell(&Event::EvictionSet { node, evicts: false });
+                    }
+                }
                 Advice::SeparateServers => self.end_alias(),
                 Advice::CompleteChange => self.complete_changes().await,
             }
@@ -81,6 +104,10 @@ impl World {
         let list = self.list_of(client);
         self.ledger
             .violate("nodes return", format!("a node of {list} stays out; client {client} says: {message}"));
+    }
+
+    fn nodes_where(&self, applies: fn(&Scene, usize) -> bool) -> impl Iterator<Item = usize> {
+        (0..self.nodes.len()).filter(move |&node| applies(&self.ledger.now().scene, node))
     }
 
     pub(crate) fn list_of(&self, client: usize) -> List {
@@ -133,6 +160,6 @@ impl World {
         let scene = &self.ledger.now().scene;
         let is_named = |&&address: &&usize| *obstacle.node == name_of(address);
         let node = list.addresses.iter().find(is_named).map(|&address| self.resolver.resolve(address).node);
-        node.is_none_or(|node| !scene.serves(node, list)) || scene.alias.is_some()
+        node.is_none_or(|node| !scene.serves(node, list) || scene.is_foreign(node)) || scene.alias.is_some()
     }
 }

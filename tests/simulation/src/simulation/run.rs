@@ -26,17 +26,21 @@ const MAX_TICKS: usize = 50_000;
 
 /// Runs the simulation that follows from `seed`, on a library with these safeguards. A panic is a violation.
 pub fn run(seed: u64, protections: Protections) -> Run {
-    run_with(seed, protections, false).0
+    run_with(World::new(seed, protections, false), seed, false).0
+}
+
+/// As [`run`] with all safeguards, but `redlock init` ignores the locks that it sees, as with `--force`.
+pub fn run_with_forced_init(seed: u64) -> Run {
+    run_with(World::new(seed, Protections::default(), true), seed, false).0
 }
 
 /// As [`run`], and returns the journal: the setting, and one line for each event up to the first violation.
 pub fn replay(seed: u64, protections: Protections) -> (Run, String) {
-    run_with(seed, protections, true)
+    run_with(World::new(seed, protections, false), seed, true)
 }
 
-fn run_with(seed: u64, protections: Protections, keeps_journal: bool) -> (Run, String) {
+fn run_with(world: Arc<World>, seed: u64, keeps_journal: bool) -> (Run, String) {
     let plan = plans::of(seed);
-    let world = World::new(seed, plan, protections);
     world.ledger.now().journal =
         keeps_journal.then(|| format!("seed {seed}, plan {}\n{}\n", plan.name, world.setting));
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| play(&world, plan))) {

@@ -1,6 +1,7 @@
 //! The truth at one moment of a run, which no client knows.
 
 mod calls;
+mod fleets;
 mod holds;
 mod keys;
 mod members;
@@ -23,7 +24,7 @@ pub(crate) use keys::Promise;
 use super::call::Call;
 use super::event::Event;
 use super::health::Health;
-use super::operators::Step;
+use super::operators::{Chore, Step};
 use super::sets::{Resolver, Sets};
 use super::setting::Setting;
 
@@ -33,6 +34,7 @@ pub(crate) struct Scene {
     pub(crate) now: Instant,
     pub(crate) setting: Setting,
     pub(crate) sets: Sets,
+    pub(crate) fleets: fleets::Fleets,
     pub(crate) resolver: Arc<Resolver>,
     /// The address that leads to another member, and its own server.
     pub(crate) alias: Option<(usize, usize)>,
@@ -59,6 +61,8 @@ pub(crate) struct Scene {
     pub(crate) emptied: Vec<Option<Instant>>,
     /// The memory that the node had when its address returned to it.
     outdated: Vec<Option<Incarnation>>,
+    /// Whether the server evicts keys, and since when that is so.
+    eviction: Vec<(bool, Instant)>,
     /// The sum of all steps of the clock.
     clock_errors: Vec<Duration>,
 
@@ -90,6 +94,8 @@ impl Scene {
             setting,
             resolver,
             alias: None,
+            fleets: fleets::Fleets::default(),
+            eviction: vec![(false, now); nodes.len()],
             writes: 0,
             moved: None,
             health: Health::new(clients, nodes.len(), now),
@@ -119,6 +125,15 @@ impl Scene {
         0..self.nodes.len()
     }
 
+    pub(crate) fn evicts(&self, node: usize) -> bool {
+        self.eviction[node].0
+    }
+
+    /// Whether a server was set to evict keys at some time after `since`.
+    pub(crate) fn has_evicted(&self, node: usize, since: Instant) -> bool {
+        self.evicts(node) || self.eviction[node].1 > since
+    }
+
     pub(crate) fn has_right_clock(&self, node: usize) -> bool {
         self.clock_errors[node].is_zero()
     }
@@ -146,10 +161,20 @@ impl Scene {
                     promises.retain(|promise| promise.owner != *owner);
                 }
             }
-            Event::Deleted { node, name } => {
+            Event::Switched => (self.fleets.switched, self.fleets.changed) = (Some(self.now), Some(self.now)),
+            Event::Initialising { visible } => self.fleets.visible = visible.to_vec(),
+            Event::EvictionSet { node, evicts } => self.eviction[*node] = (*evicts, self.now),
+            Event::Replayed { node, is_trusted: false } => {
+                self.health.lost[*node] = self.now;
+                self.health.set_admitted(*node, false, self.now);
+            }
+            Event::Deleted { node, name } | Event::Evicted { node, name } => {
                 self.promises[*node].remove(name);
             }
             Event::Marked { node, was_admitted, is_admitted, mark, config } => {
+                if matches!(mark, Mark::Init { .. }) && self.setting.has_chore(Chore::InitCommand) {
+                    self.on_init(*node);
+                }
                 // Clients must learn of a final floor too. A repeated `init` must not disturb them.
                 if was_admitted != is_admitted || matches!(mark, Mark::Admit { .. } | Mark::Raise { .. }) {
                     self.health.set_admitted(*node, *is_admitted, self.now);
@@ -183,6 +208,9 @@ impl Scene {
                 self.health.has_second_fleet |= self.founds_second_fleet(*process, *fleet);
             }
             Event::Forgot { node } => {
+                if self.is_astray(*node) {
+                    self.fleets.changed = Some(self.now);
+                }
                 self.promises[*node].clear();
                 self.counters[*node].clear();
                 self.forgot[*node] = Some(self.now);

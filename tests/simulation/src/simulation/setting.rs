@@ -17,6 +17,8 @@ pub(crate) struct Setting {
     pub(crate) chores: Vec<Chore>,
     /// If not empty, only the clocks of these nodes are set: ahead for an even node, and back for an odd one.
     pub(crate) wrong_clocks: Vec<usize>,
+    /// The time by which all clocks of the other fleet are behind.
+    pub(crate) other_fleet_lag: Duration,
     pub(crate) names: usize,
     /// The operations that tasks draw from, with their weights.
     pub(crate) operations: Vec<(u64, Operation)>,
@@ -69,7 +71,13 @@ impl Setting {
     /// The number of servers.
     pub(crate) fn servers(&self) -> usize {
         let has_stand_in = self.has_chore(Chore::EditList) || self.has_chore(Chore::MoveAddress);
-        self.stand_in() + usize::from(has_stand_in)
+        self.stand_in() + usize::from(has_stand_in) + self.other_fleet().len()
+    }
+
+    /// The servers of a second fleet. A run that has them has no spare ones.
+    pub(crate) fn other_fleet(&self) -> Range<usize> {
+        let exists = self.has_chore(Chore::MixList) || self.has_chore(Chore::BlueGreen);
+        self.nodes..self.nodes * if exists { 2 } else { 1 }
     }
 
     /// The server whose own address is in no list that a command issues.

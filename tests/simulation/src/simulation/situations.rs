@@ -80,6 +80,16 @@ const ALL: &[&str] = &[
     "acquired beside a wrong clock",
     "a time promised",
     "advice followed",
+    "a node late at a start",
+    "acquired with a mixed list",
+    "acquired after a switch of fleets",
+    "acquired beside a stray member",
+    "init waits for a lock",
+    "init ends a quarantine",
+    "a key evicted",
+    "an AOF trusted",
+    "an incomplete replay",
+    "a stale clone",
 ];
 
 /// How often each situation came up, in one run or in many.
@@ -113,17 +123,23 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
     Some(match event {
         Event::Ran(ran) => return of_request(scene, ran),
         Event::Heard(asked, Err(_)) if asked.op == Op::Extend => "an extension fails",
-        Event::Marked { mark, was_admitted, is_admitted, .. } => match mark {
+        Event::Marked { node, mark, was_admitted, is_admitted, .. } => match mark {
             // Nobody else marks a node that is in good order.
             Mark::Quarantine { .. } if *was_admitted => "clock of a node moved",
             Mark::Admit { .. } if *is_admitted && !was_admitted => "admission with a floor from others",
             Mark::AdmitProvisionally { .. } if *is_admitted && !was_admitted => {
                 "admission while others are away"
             }
+            Mark::Init { .. } if !was_admitted && scene.emptied[*node].is_some() => "init ends a quarantine",
             Mark::Raise { .. } if *is_admitted => "floor raised",
             _ => return None,
         },
         Event::Acquired { hold } => match &scene.holds[*hold] {
+            new if scene.members_of(new.process).iter().any(|&node| scene.is_foreign(node)) => {
+                "acquired with a mixed list"
+            }
+            new if scene.saw_switch(new.process) => "acquired after a switch of fleets",
+            _ if scene.has_stray() => "acquired beside a stray member",
             new if new.handed > 0 && new.handed == scene.setting.clients[new.client].handoff as usize => {
                 "span used up"
             }
@@ -168,11 +184,15 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
         {
             "a late heartbeat"
         }
+        Event::Evicted { .. } => "a key evicted",
+        Event::Replayed { is_trusted: true, .. } => "an AOF trusted",
         Event::Abandoned => "a plan abandoned",
         Event::Copied { records, .. } if !records.is_empty() => "periods copied",
         Event::Moved { is_outdated: true, .. } => "an address back at a server with old data",
         Event::Moved { to, .. } if scene.marker(*to).is_none() => "an address at a new server",
-        Event::Moved { .. } if scene.alias.is_none() => "an address at another member",
+        Event::Moved { .. } if scene.alias.is_none() && scene.fleets.switched.is_none() => {
+            "an address at another member"
+        }
         Event::Promised { .. } => "a time promised",
         Event::Advised { .. } => "advice followed",
         Event::ShutOut => "shut out with an old node set",

@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{
-    AcquireRequest, Blocker, ClockReading, ExtendRequest, Incarnation, Inspection, MarkRequest, MemoryStatus,
-    NamePage, Node, NodeFuture, NodeRequest, PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest,
-    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    AcquireRequest, Blocker, ClockReading, ExtendRequest, Identity, Incarnation, Inspection, MarkRequest,
+    MemoryStatus, NamePage, Node, NodeFuture, NodeRequest, PeriodRecord, PeriodRequest, QueuePlace,
+    RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use redlock::testing::faulty::Op;
 use redlock::{Instant, LockName, OwnerToken};
@@ -176,6 +176,19 @@ impl NodeWrapper for Spy {
             _ => panic!("the simulation does not know this kind of request"),
         }
         None
+    }
+
+    fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
+        Box::pin(async move {
+            let identity = self.address.send(|node| node.probe()).await?;
+            let status = self.address.server().standing();
+            let is_admitted = matches!(status, MemoryStatus::Marked(marker) if marker.floor.is_some());
+            if let Some(process) = self.process.filter(|_| is_admitted) {
+                let node = self.address.binding().node;
+                self.ledger.now().scene.processes[process].probed.insert(node);
+            }
+            Ok(identity)
+        })
     }
 
     fn acquire(self: Arc<Self>, mut request: AcquireRequest) -> NodeFuture<Reply> {

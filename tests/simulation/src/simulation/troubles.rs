@@ -76,7 +76,7 @@ impl World {
                 self.pause(client, self.in_less_than(1_500));
             }
             Trouble::PauseRenewing => self.pause_renewing().await,
-            Trouble::Hang => (0..self.clients.len()).for_each(|client| self.cut(client, node, Cut::Hung)),
+            Trouble::Hang => self.cut_all(node, Cut::Hung),
             Trouble::Break if self.dice().coin() => self.reset(client, node),
             Trouble::Break => (0..self.nodes.len()).for_each(|node| self.reset(client, node)),
             Trouble::Partition => self.part(),
@@ -181,7 +181,10 @@ impl World {
             let is_gone =
                 |other| self.setting.has_chore(Chore::Gone) && self.setting.dead_node == Some(other);
             let remembers = |&other: &usize| {
-                self.nodes[other].is_admitted() && !scene.has_returned(other) && !is_gone(other)
+                self.nodes[other].is_admitted()
+                    && !scene.has_returned(other)
+                    && !scene.is_astray(other)
+                    && !is_gone(other)
             };
             if !members.contains(&node) {
                 true
@@ -197,7 +200,9 @@ impl World {
                 others().filter(remembers).count() >= list.quorum()
             }
         };
-        scene.alias.is_none() && scene.sets.issued.iter().cloned().chain(next).all(survives)
+        scene.alias.is_none()
+            && !scene.is_foreign(node)
+            && scene.sets.issued.iter().cloned().chain(next).all(survives)
     }
 
     pub(crate) fn flush(&self, node: usize) {
@@ -206,9 +211,10 @@ impl World {
     }
 
     pub(crate) fn forget(&self, node: usize) {
-        if self.below(2) == 0 {
-            return self.flush(node);
-        }
+        if self.below(2) == 0 { self.flush(node) } else { self.restart_empty(node) }
+    }
+
+    pub(crate) fn restart_empty(&self, node: usize) {
         self.ledger.tell(&Event::Forgot { node });
         self.nodes[node].restart();
         self.nodes[node].node.crash_losing_memory();

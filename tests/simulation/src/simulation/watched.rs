@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use redlock::backend::memory::MemoryNode;
 use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{
-    AcquireRequest, Blocker, Examination, ExtendRequest, Identity, Inspection, LockMode, MarkRequest,
-    MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, RaiseRequest, ReleaseRequest, Released, Reply,
-    RevokeRequest, Watch,
+    AcquireRequest, Blocker, Examination, ExtendRequest, FindingKind, Identity, Inspection, LockMode,
+    MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, RaiseRequest, ReleaseRequest,
+    Released, Reply, RevokeRequest, Watch,
 };
 use redlock::testing::faulty::Op;
 use redlock::{Instant, LockName, OwnerToken, Ttl};
@@ -16,6 +16,8 @@ use redlock::{Instant, LockName, OwnerToken, Ttl};
 use super::event::{Event, Ran};
 use super::ledger::Ledger;
 use super::scene::time_of;
+
+const SIGN_INTERVAL_MICROS: u64 = 250_000;
 
 /// A node of the world; it tells the ledger what it has run.
 #[derive(Debug)]
@@ -28,6 +30,8 @@ pub(crate) struct Watched {
     /// Whether it notifies when a lock becomes free; otherwise waiters poll.
     notifies: bool,
     restarts: AtomicU64,
+    /// The time of the last signature in the AOF of this process, in microseconds; 0 if there is none.
+    signed_at: AtomicU64,
 }
 
 struct About {
@@ -48,12 +52,33 @@ impl Watched {
         notifies: bool,
     ) -> Arc<Self> {
         let (inner, ledger) = (Arc::clone(&node) as Arc<dyn Node>, Arc::clone(ledger));
-        Arc::new(Self { node, inner, index, ledger, notifies, restarts: AtomicU64::new(0) })
+        Arc::new(Self {
+            node,
+            inner,
+            index,
+            ledger,
+            notifies,
+            restarts: AtomicU64::new(0),
+            signed_at: AtomicU64::new(0),
+        })
     }
 
     /// Gives the server a new process.
     pub(crate) fn restart(&self) {
         self.restarts.fetch_add(1, Ordering::Relaxed);
+        self.signed_at.store(0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn signed_at(&self) -> Option<u64> {
+        Some(self.signed_at.load(Ordering::Relaxed)).filter(|&time| time > 0)
+    }
+
+    /// Signs the AOF as often as connected clients do.
+    fn sign(&self) {
+        let now = time_of(&self.node).as_nanos() / 1_000;
+        if self.signed_at().is_none_or(|last| now >= last + SIGN_INTERVAL_MICROS) {
+            self.signed_at.store(now, Ordering::Relaxed);
+        }
     }
 
     pub(crate) fn is_admitted(&self) -> bool {
@@ -74,6 +99,7 @@ impl Watched {
     /// Lets the node run a request, and tells what came of it.
     fn run(self: Arc<Self>, about: About, call: NodeFuture<Reply>) -> NodeFuture<Reply> {
         Box::pin(async move {
+            self.sign();
             let (node_time, floor) = (time_of(&self.node), self.floor().unwrap_or(0));
             let before = self.look(&about.name).await?;
             let reply = call.await?;
@@ -108,11 +134,19 @@ impl NodeWrapper for Watched {
 
     /// Hides that the table is in this process: it stands for a server.
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
-        Box::pin(async { Ok(Examination::default()) })
+        Box::pin(async move {
+            let evicts = || FindingKind::Evicts { policy: "volatile-lru".to_owned(), maxmemory: 1 << 22 };
+            Ok(if self.ledger.now().scene.evicts(self.index) {
+                Examination::new(vec![evicts()])
+            } else {
+                Examination::default()
+            })
+        })
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
+            self.sign();
             let mut identity = Arc::clone(&self.node).probe().await?;
             identity.instance = Some(format!("{}.{}", self.index, self.restarts.load(Ordering::Relaxed)));
             Ok(identity)

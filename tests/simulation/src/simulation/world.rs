@@ -15,7 +15,7 @@ use super::eager::EagerEnv;
 use super::event::Event;
 use super::ledger::Ledger;
 use super::operators::{Chore, Console};
-use super::plans::{Dice, Plan};
+use super::plans::{self, Dice};
 use super::scene::{Scene, time_of};
 use super::sets::Resolver;
 use super::setting::Setting;
@@ -27,6 +27,8 @@ pub(crate) struct World {
     pub(crate) sim: VirtualEnv,
     pub(crate) setting: Setting,
     pub(crate) protections: Protections,
+    /// Whether operators give `redlock init` the flag `--force`.
+    pub(crate) forces_init: bool,
     pub(crate) nodes: Vec<Arc<Watched>>,
     pub(crate) names: Vec<LockName>,
     pub(crate) ledger: Arc<Ledger>,
@@ -56,11 +58,14 @@ const EAGER_ONE_IN: u64 = 4;
 const TURN: Duration = Duration::from_millis(100);
 
 impl World {
-    pub(crate) fn new(seed: u64, plan: &'static Plan, protections: Protections) -> Arc<Self> {
+    pub(crate) fn new(seed: u64, protections: Protections, forces_init: bool) -> Arc<Self> {
         let sim = VirtualEnv::new(seed);
-        let setting = (plan.setting)(&Dice(&sim));
+        let setting = (plans::of(seed).setting)(&Dice(&sim));
         let node = |index| MemoryNode::guarded(format!("node-{index}"), sim.env(), protections);
         let nodes: Vec<_> = (0..setting.servers()).map(node).collect();
+        setting
+            .other_fleet()
+            .for_each(|node| nodes[node].step_clock(-(setting.other_fleet_lag.as_micros() as i64)));
         let envs = setting.clients.iter().map(|profile| {
             let offset = Duration::from_secs(sim.random() % 100_000);
             sim.client(ClientClock { rate_ppm: profile.rate_ppm, offset })
@@ -83,6 +88,7 @@ impl World {
         let (names, (first_processes, over, calm)) = (names.collect(), Default::default());
         let world = Self {
             protections,
+            forces_init,
             nodes,
             names,
             ledger,
@@ -189,7 +195,9 @@ impl World {
     pub(crate) fn calm(&self) {
         self.ledger.tell(&Event::Fault(format_args!("all faults end")));
         self.calm.store(true, Ordering::SeqCst);
-        self.synchronise();
+        if self.setting.other_fleet_lag.is_zero() {
+            self.synchronise();
+        }
         self.clients.iter().for_each(|client| client.env.resume());
         self.console.hide(None);
         if let Some(gone) = self.setting.dead_node.filter(|_| self.setting.has_chore(Chore::Gone)) {

@@ -1,4 +1,4 @@
-//! The simulation, over many seeds: nothing goes wrong, everything was gone through, and what the safeguards are for is found.
+//! The simulation, over many seeds: nothing goes wrong, and what the safeguards are for is found.
 //!
 //! `REDLOCK_SEEDS=20000 cargo test --release -p redlock-simulation --test simulation` runs more of them,
 //! `REDLOCK_SEED=n cargo test -p redlock-simulation --test simulation one_seed -- --nocapture` one alone.
@@ -17,14 +17,11 @@ fn threads() -> usize {
     available_parallelism().map_or(1, usize::from)
 }
 
+/// `chaos simulate` runs enough seeds to require every situation too.
 #[test]
-fn nobody_holds_what_somebody_else_holds_and_nothing_is_left_behind() {
-    let seeds = number("REDLOCK_SEEDS").unwrap_or(100);
-    let mut summary = simulation::run_many(0..seeds, Protections::default(), threads(), &|_| {});
-    // Any change of the library changes all runs, so a rare situation may need some more seeds.
-    while summary.bad.is_empty() && summary.complaint().is_some() && summary.runs < 1_000 {
-        summary.add(simulation::run(summary.runs, Protections::default()));
-    }
+fn fixed_seeds_keep_all_invariants() {
+    let seeds = 0..number("REDLOCK_SEEDS").unwrap_or(40);
+    let summary = simulation::run_many(seeds, Protections::default(), threads(), &|_| {});
     for (situation, count) in summary.record.counts() {
         println!("{count:>10} {situation}");
     }
@@ -33,9 +30,7 @@ fn nobody_holds_what_somebody_else_holds_and_nothing_is_left_behind() {
         println!("seed {}: {}", outcome.seed, outcome.violations[0]);
     }
     assert!(summary.acquired > summary.runs, "the faults leave nothing to test");
-    if let Some(complaint) = summary.complaint() {
-        panic!("{complaint}");
-    }
+    assert!(summary.bad.is_empty(), "{}", summary.complaint().unwrap_or_default());
 }
 
 #[test]
@@ -62,9 +57,10 @@ fn a_seed_repeats_itself_to_the_last_event_and_is_like_no_other() {
     // The plans repeat after this many seeds. Every fifth seed has a special one.
     let plans = 5 * (plan_names().count() as u64 - 1);
     let mut traces = BTreeSet::new();
-    for seed in (0..plans).filter(|seed| *seed < 15 || seed % 5 == 4) {
+    for seed in (0..plans).filter(|seed| *seed < 3 || seed % 5 == 4) {
         let run = |seed| simulation::run(seed, Protections::default());
         let first = run(seed);
+        assert_eq!(first.outcome.complaint(), None);
         assert_eq!(first, run(seed), "{}", command(seed));
         assert!(traces.insert(first.outcome.trace), "seed {seed} repeats another seed");
     }

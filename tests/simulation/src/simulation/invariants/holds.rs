@@ -20,6 +20,12 @@ pub(super) fn begun<'a>(scene: &'a Scene, event: &Event<'_>) -> Option<(usize, &
     }
 }
 
+/// The same, if its nodes know of all earlier holders.
+pub(super) fn successor<'a>(scene: &'a Scene, event: &Event<'_>) -> Option<(usize, &'a Hold)> {
+    begun(scene, event)
+        .filter(|(_, hold)| !scene.is_foreign_hold(hold) && !scene.leases[&hold.owner].is_overlooked)
+}
+
 /// Only readers hold a name together. An overlap begins when the second one acquires; each holder is asked by its own clock
 /// whether it may act.
 pub(super) fn exclusion(scene: &Scene, event: &Event<'_>) -> Verdict {
@@ -57,8 +63,11 @@ struct LargestTokens {
 
 /// Fencing tokens rise in the order of holding. Those of readers have no order among themselves.
 pub(super) fn tokens() -> Rule {
-    let mut largest = BTreeMap::<LockName, LargestTokens>::new();
+    let (mut largest, mut of_old_fleet) = (BTreeMap::<LockName, LargestTokens>::new(), BTreeMap::new());
     Box::new(move |scene, event| {
+        if let Event::Switched = event {
+            of_old_fleet = std::mem::take(&mut largest);
+        }
         // Whoever was held up until its validity had ended is not a holder any more.
         let holds = |hold: &Hold| hold.held.is_valid() && !scene.is_excused(hold);
         let Some((_, hold)) = begun(scene, event).filter(|(_, hold)| holds(hold)) else { return Ok(()) };
@@ -68,8 +77,13 @@ pub(super) fn tokens() -> Rule {
         }
         let token = hold.held.fencing_token();
         let token = token.ok_or_else(|| format!("client {client} holds {name:?} without a fencing token"))?;
-        let largest = largest.entry(name.clone()).or_default();
-        let earlier = if hold.is_shared { largest.of_writers } else { largest.of_all };
+        let relevant = |known: &LargestTokens| if hold.is_shared { known.of_writers } else { known.of_all };
+        // A process that has never seen the old fleet depends on the clocks.
+        let knows_old = scene.saw_switch(hold.process) || scene.setting.other_fleet_lag.is_zero();
+        let old = of_old_fleet.get(name).filter(|_| knows_old).and_then(relevant);
+        let is_old = scene.fleets.switched > Some(scene.leases[&hold.owner].sent);
+        let largest = if is_old { &mut of_old_fleet } else { &mut largest }.entry(name.clone()).or_default();
+        let earlier = relevant(largest).max(old);
         largest.of_all = largest.of_all.max(Some(token));
         if !hold.is_shared {
             largest.of_writers = largest.of_writers.max(Some(token));
@@ -193,7 +207,7 @@ pub(super) fn standstill(scene: &Scene, event: &Event<'_>) -> Verdict {
 
 /// Whoever was revoked has until the end of its validity to stop.
 pub(super) fn revoked(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let Some((_, new)) = begun(scene, event) else { return Ok(()) };
+    let Some((_, new)) = successor(scene, event) else { return Ok(()) };
     let is_stopping = |old: &Hold| {
         let is_revoked = old.held.state() == LockState::Lost(LostReason::Revoked);
         is_revoked && old.let_go.is_none() && !old.is_past() && !scene.is_excused(old)
@@ -242,7 +256,7 @@ pub(super) fn takeover(scene: &Scene, event: &Event<'_>) -> Verdict {
 
 /// Pairs the hold that begins with this event with the previous writer and, for a writer, with the readers since.
 fn successions<'a>(scene: &'a Scene, event: &Event<'_>) -> impl Iterator<Item = (&'a Hold, &'a Hold)> {
-    begun(scene, event).into_iter().flat_map(move |(number, new)| {
+    successor(scene, event).into_iter().flat_map(move |(number, new)| {
         let writer = scene.holds[..number].iter().rposition(|old| old.name == new.name && !old.is_shared);
         let earlier = scene.holds[writer.unwrap_or(0)..number].iter();
         earlier

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use redlock::LeadershipState;
 use redlock::env::Env;
 
-use super::holds::begun;
+use super::holds::{begun, successor};
 use super::{Rule, forbid};
 use crate::simulation::call::Method;
 use crate::simulation::event::Event;
@@ -33,7 +33,7 @@ pub(super) fn work() -> Rule {
                 }
                 _ => {}
             }
-            let next = begun(scene, event).filter(|(next, new)| *next != number && new.name == hold.name);
+            let next = successor(scene, event).filter(|(next, new)| *next != number && new.name == hold.name);
             works(next.is_some() && !scene.is_excused(hold), "beside the next holder")?;
         }
         Ok(())

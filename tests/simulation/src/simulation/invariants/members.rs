@@ -7,9 +7,11 @@ use crate::simulation::operators::Step;
 use crate::simulation::scene::Scene;
 
 /// A lease was granted by a quorum of distinct servers. A stranger does not count, and neither does a server
-/// that has returned with an outdated memory.
+/// that evicts keys, or has returned with an outdated memory.
 pub(super) fn quorum_of_members(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
+    let Some((_, hold)) = begun(scene, event).filter(|(_, hold)| !scene.is_foreign_hold(hold)) else {
+        return Ok(());
+    };
     let list = &scene.sets.issued[scene.list_of(hold.process).number];
     hold.owners.iter().map(|owner| &scene.leases[owner].granted_by).try_for_each(|nodes| {
         forbid(nodes.len() < list.quorum(), || {

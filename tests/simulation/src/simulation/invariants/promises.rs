@@ -43,7 +43,10 @@ fn is_binding(scene: &Scene, call: usize) -> bool {
     let is_steady = |node: &usize| {
         let is_dead = scene.setting.dead_node == Some(*node)
             && scene.health.link_was(call.client, *node, Link::Cut, since);
-        (is_good(node) || is_dead) && scene.health.lost[*node] <= since && scene.has_right_clock(*node)
+        (is_good(node) || is_dead)
+            && scene.health.lost[*node] <= since
+            && scene.has_right_clock(*node)
+            && !scene.has_evicted(*node, since)
     };
     scene.setting.tracks_health
         && !scene.health.has_second_fleet

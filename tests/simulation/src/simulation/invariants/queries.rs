@@ -18,7 +18,10 @@ pub(super) fn true_results() -> Rule {
     let mut queries = BTreeMap::<usize, Stored>::new();
     Box::new(move |scene, event| {
         match event {
-            Event::Began { call } if scene.calls[*call].request().is_none() => {
+            Event::Began { call }
+                if scene.calls[*call].request().is_none()
+                    && !scene.has_foreign_quorum(scene.calls[*call].process) =>
+            {
                 let stored = scene.stored().map(|(node, name, owner)| (node, name.clone(), owner));
                 queries.insert(*call, stored.collect());
             }

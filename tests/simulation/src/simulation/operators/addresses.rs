@@ -89,7 +89,7 @@ impl World {
         (0..self.nodes.len()).find(|node| !used.contains(node)).expect("one server more than addresses")
     }
 
-    fn bind(&self, address: usize, to: usize, is_outdated: bool) {
+    pub(super) fn bind(&self, address: usize, to: usize, is_outdated: bool) {
         let from = self.resolver.resolve(address).node;
         self.ledger.tell(&Event::Moved { address, from, to, is_outdated });
         (0..self.clients.len()).for_each(|client| self.reset(client, from));

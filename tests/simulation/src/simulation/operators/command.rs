@@ -167,7 +167,7 @@ impl World {
     }
 
     /// The connections of a new command, by node.
-    fn ways(&self, are_good: bool) -> Vec<Arc<FaultyNode>> {
+    pub(super) fn ways(&self, are_good: bool) -> Vec<Arc<FaultyNode>> {
         let ms = Duration::from_millis;
         let may_be_cut = !are_good && self.setting.suffers(Trouble::Partition);
         let ways = self.nodes.iter().map(|node| {
@@ -196,7 +196,12 @@ impl World {
         locks.shutdown(Duration::from_secs(1)).await;
     }
 
-    fn operator_builder(&self, list: &List, group: Group, ways: &[Arc<FaultyNode>]) -> LocksBuilder {
+    pub(super) fn operator_builder(
+        &self,
+        list: &List,
+        group: Group,
+        ways: &[Arc<FaultyNode>],
+    ) -> LocksBuilder {
         let offset = Duration::from_secs(self.below(100_000));
         let env = self.sim.client(ClientClock { rate_ppm: 0, offset });
         let mut builder = Locks::builder()

@@ -14,8 +14,10 @@ impl World {
             if !self.ledger.now().scene.is_whole(&list) {
                 continue;
             }
-            let (place, stranger) =
-                (self.below(list.addresses.len() as u64) as usize, self.setting.stand_in());
+            let place = self.below(list.addresses.len() as u64) as usize;
+            // A change may be adding this server, or have removed it.
+            let others = (0..=self.setting.stand_in()).filter(|other| !list.addresses.contains(other));
+            let stranger = self.dice().one_of(&others.collect::<Vec<_>>());
             match self.below(6) {
                 0 => drop(list.addresses.remove(place)),
                 1 => list.addresses.push(stranger),

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use super::{Dice, Plan, quiet, troubles};
+use super::{Dice, Plan, identity, quiet, troubles};
 use crate::simulation::operators::Chore;
 use crate::simulation::setting::{Lifetime, Network, Profile, Setting};
 use crate::simulation::troubles::Trouble;
 use crate::simulation::workload::{Feature, Operation};
 
-pub(super) const PLAN: Plan =
-    Plan { name: "mixed", setting: |dice| setting(dice, &draw_chores(dice)), course: troubles };
+pub(super) const PLAN: Plan = Plan { name: "mixed", setting, course: troubles };
 
 /// The chores of operators, with the percentage of their seeds that have them.
 const CHORES: [(u64, Chore); 6] = [
@@ -36,7 +35,11 @@ const FAULTS: [(u64, Trouble); 9] = [
     (1, Trouble::Crash),
 ];
 
-fn setting(dice: &Dice<'_>, chores: &[Chore]) -> Setting {
+fn setting(dice: &Dice<'_>) -> Setting {
+    if dice.below(5) == 0 {
+        return identity::setting(dice);
+    }
+    let chores = &draw_chores(dice);
     let has_wrong_clocks = dice.below(8) == 0;
     let mut setting = draft(dice, chores.is_empty() && !has_wrong_clocks);
     if has_wrong_clocks && setting.nodes > 2 {
@@ -123,7 +126,6 @@ fn add_operators(dice: &Dice<'_>, setting: &mut Setting, chores: &[Chore]) {
         setting.dead_node = Some(dice.below(setting.nodes as u64) as usize);
     }
     let is_possible = |chore: &Chore| match chore {
-        Chore::ChangeSet | Chore::EditList => true,
         Chore::Rival => has(Chore::ChangeSet),
         Chore::Gone => has(Chore::ChangeSet) && setting.dead_node.is_some(),
         // A wrong clock at two addresses is no minority. An empty server and a stranger can found a fleet.
@@ -132,6 +134,7 @@ fn add_operators(dice: &Dice<'_>, setting: &mut Setting, chores: &[Chore]) {
         }
         // A command cannot close a server that no address leads to.
         Chore::Alias => setting.wrong_clocks.is_empty() && !has(Chore::ChangeSet),
+        _ => true,
     };
     setting.chores = chores.iter().copied().filter(is_possible).collect();
     setting.spare = if setting.has_chore(Chore::ChangeSet) { 2 } else { 0 };
@@ -148,7 +151,7 @@ fn add_operators(dice: &Dice<'_>, setting: &mut Setting, chores: &[Chore]) {
     }
 }
 
-fn forget_minorities_only(setting: &mut Setting) {
+pub(super) fn forget_minorities_only(setting: &mut Setting) {
     let forgetting = setting.troubles.iter_mut().filter(|(_, trouble)| *trouble == Trouble::Forget);
     forgetting.for_each(|(_, trouble)| *trouble = Trouble::ForgetOne);
 }
@@ -157,7 +160,10 @@ fn forget_minorities_only(setting: &mut Setting) {
 fn may_lose_one(setting: &Setting) -> bool {
     setting.suffers(Trouble::ForgetOne)
         || !setting.wrong_clocks.is_empty()
-        || [Chore::MoveAddress, Chore::Alias, Chore::Gone].into_iter().any(|chore| setting.has_chore(chore))
+        || setting
+            .chores
+            .iter()
+            .any(|chore| !matches!(chore, Chore::ChangeSet | Chore::Rival | Chore::EditList | Chore::MixList))
 }
 
 /// Removes the combinations for which the library promises nothing, or that would outlast the run.

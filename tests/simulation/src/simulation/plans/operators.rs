@@ -29,7 +29,7 @@ pub(super) const RETURNS: Plan = Plan { name: "returns", setting: returns, cours
 pub(super) const OVERLAP: Plan = Plan { name: "overlap", setting: overlap, course: leave_open };
 
 /// Three or more nodes that are all up and admitted.
-fn running_fleet(dice: &Dice<'_>) -> Setting {
+pub(super) fn running_fleet(dice: &Dice<'_>) -> Setting {
     Setting { nodes: dice.one_of(&[3, 3, 4, 5]), dead_node: None, init: true, late: 0, ..draft(dice, false) }
 }
 

@@ -1,5 +1,7 @@
 //! The processes of the clients, and their calls.
 
+use std::collections::BTreeSet;
+
 use redlock::Instant;
 
 use super::Scene;
@@ -17,6 +19,8 @@ pub(crate) struct ProcessState {
     /// Its groups are changing, so it takes grouped locks in the old group too.
     pub(crate) has_old_group: bool,
     pub(crate) started: Instant,
+    /// The servers that have shown it an admitted marker in a probe.
+    pub(crate) probed: BTreeSet<usize>,
     pub(crate) last_request: Option<Instant>,
 }
 
@@ -67,6 +71,7 @@ impl Scene {
             phase,
             started,
             is_dropped: false,
+            probed: BTreeSet::new(),
             has_old_group: false,
             last_request: None,
         });

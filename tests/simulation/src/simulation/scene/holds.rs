@@ -27,6 +27,12 @@ pub(crate) struct Lease {
     pub(crate) granted_by: BTreeSet<usize>,
     /// The fencing counters that came with those grants.
     pub(crate) counters: Vec<u64>,
+    /// The servers of the other fleet that have granted it.
+    pub(crate) foreign_grants: BTreeSet<usize>,
+    /// The fleets in which a node has stored it.
+    pub(crate) fleets: BTreeSet<u64>,
+    /// `redlock init` could not see it, and has ended the quarantine of a node that may have forgotten it.
+    pub(crate) is_overlooked: bool,
     /// The latest hold; `None` if no caller ever got the lease.
     pub(crate) hold: Option<usize>,
     /// The calls that may have sent a revocation.
@@ -92,10 +98,13 @@ impl Scene {
         self.calls[hold.call].request().expect("only an acquiring call gets a lock")
     }
 
-    /// Whether a lock may be wrong about the time, or was deleted, through no fault of the library.
+    /// Whether a lock may have a second holder through no fault of the library.
     pub(crate) fn is_excused(&self, hold: &Hold) -> bool {
         let asked = self.calls[hold.call].began;
-        self.stopped[hold.client].is_some_and(|until| asked < until) || asked < self.excused
+        self.stopped[hold.client].is_some_and(|until| asked < until)
+            || asked < self.excused
+            || self.leases[&hold.owner].is_overlooked
+            || self.is_foreign_hold(hold)
     }
 
     /// Excuses every lock that was requested until now.
@@ -153,6 +162,9 @@ impl Scene {
                     sent: asked.sent,
                     granted_by: BTreeSet::new(),
                     counters: Vec::new(),
+                    foreign_grants: BTreeSet::new(),
+                    fleets: BTreeSet::new(),
+                    is_overlooked: false,
                     hold: None,
                     revoked_by: BTreeSet::new(),
                 });

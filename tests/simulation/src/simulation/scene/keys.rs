@@ -60,9 +60,26 @@ impl Scene {
 
     /// Whether no node has the key for a writer.
     pub(crate) fn is_readable(&self, name: &LockName) -> bool {
-        self.nodes()
-            .flat_map(|node| self.promised(node, name))
-            .all(|promise| promise.mode == LockMode::Shared)
+        !self.nodes().any(|node| self.has_writer(node, name))
+    }
+
+    pub(crate) fn has_writer(&self, node: usize, name: &LockName) -> bool {
+        self.promised(node, name).any(|promise| promise.mode == LockMode::Exclusive)
+    }
+
+    /// Adds a grant to its lease. Only those of fit members count for a quorum.
+    fn count_grant(&mut self, ran: &Ran) {
+        let (node, fleet, is_foreign) = (ran.node, self.fleet_of(ran.node), self.is_foreign(ran.node));
+        let is_fit = !(is_foreign || self.has_returned(node) || self.is_astray(node) || self.evicts(node));
+        let Some(lease) = self.leases.get_mut(&ran.owner) else { return };
+        let issued = &self.sets.issued[self.processes[lease.process].list.number];
+        let is_stranger = self.setting.has_chore(Chore::EditList) && !issued.addresses.contains(&node);
+        lease.fleets.extend(fleet);
+        if ran.op == Op::Acquire {
+            lease.granted_by.extend((is_fit && !is_stranger).then_some(node));
+            lease.foreign_grants.extend(is_foreign.then_some(node));
+            lease.counters.extend(ran.after.counter);
+        }
     }
 
     pub(super) fn on_grant(&mut self, ran: &Ran) {
@@ -70,14 +87,7 @@ impl Scene {
         if ran.op == Op::Raise {
             return;
         }
-        let is_stranger = self.setting.has_chore(Chore::EditList) && ran.node == self.setting.stand_in();
-        let is_member = !is_stranger && !self.has_returned(ran.node);
-        if ran.op == Op::Acquire
-            && let Some(lease) = self.leases.get_mut(&ran.owner)
-        {
-            lease.granted_by.extend(is_member.then_some(ran.node));
-            lease.counters.extend(ran.after.counter);
-        }
+        self.count_grant(ran);
         // A node reports its time in microseconds.
         let until = Instant::from_nanos((ran.node_time + ran.ttl.get()).as_nanos() / 1_000 * 1_000);
         let promises = self.promises[ran.node].entry(ran.name.clone()).or_default();

@@ -56,7 +56,10 @@ impl Scene {
     /// Whether a server's grants count for the clients of a list.
     pub(crate) fn serves(&self, node: usize, list: &List) -> bool {
         let serves = |marker: Marker| marker.floor.is_some() && marker.charter.serves(list.number as u64);
-        self.marker(node).is_some_and(serves) && !self.has_returned(node)
+        self.marker(node).is_some_and(serves)
+            && !self.has_returned(node)
+            && !self.is_astray(node)
+            && !self.evicts(node)
     }
 
     /// Whether a server's marker shuts out the clients of a list.

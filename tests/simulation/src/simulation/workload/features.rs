@@ -90,11 +90,13 @@ pub(crate) enum Feature {
     LongTtl,
     /// Clients have several tasks, and room for only one or two rounds at a time.
     Overload,
+    /// Some nodes reply late when a process starts.
+    LateNodes,
 }
 
 impl Feature {
     /// All features, with the percentage of seeds that have them.
-    pub(crate) const ALL: [(u64, Self); 17] = [
+    pub(crate) const ALL: [(u64, Self); 18] = [
         (30, Self::OncePer),
         (70, Self::WaitQueue),
         (70, Self::Priorities),
@@ -112,5 +114,6 @@ impl Feature {
         (15, Self::LongTtl),
         (50, Self::Heartbeats),
         (20, Self::Overload),
+        (25, Self::LateNodes),
     ];
 }

@@ -63,7 +63,7 @@ impl World {
         client: usize,
         action: Action,
     ) -> Option<Result<Arc<Process>, BuildError>> {
-        let id = self.spawn(client, Role::Member);
+        let id = self.spawn(client, Role::Member).await;
         let caller = self.begin(id, action.clone());
         let built = self.within(client, START_TIMEOUT, Box::pin(self.build(id, client, &action))).await?;
         caller.end(&result_of(&built));
@@ -75,7 +75,15 @@ impl World {
     }
 
     /// Adds a process, and returns its number.
-    pub(super) fn spawn(&self, client: usize, role: Role) -> usize {
+    pub(super) async fn spawn(&self, client: usize, role: Role) -> usize {
+        while self.sim.now() < self.ledger.now().scene.fleets.next_start {
+            self.rest(client, Duration::from_millis(50)).await;
+        }
+        let has_faults = !self.is_calm() && !self.first_processes().is_empty();
+        if has_faults && self.sometimes(Feature::LateNodes, 2) {
+            let nodes = self.resolver.nodes_of(&self.list_of(client)).into_iter();
+            nodes.filter(|_| self.below(3) == 0).for_each(|node| self.delay_probe(client, node));
+        }
         self.flush_returned_nodes();
         self.ledger.now().scene.spawn(client, role)
     }
@@ -110,7 +118,7 @@ impl World {
         while !self.setting.nodes_keep && self.sim.now() < limit && !self.nodes.iter().any(is_unmarked) {
             self.rest(client, Duration::from_millis(5)).await;
         }
-        let id = self.spawn(client, Role::Misconfigured);
+        let id = self.spawn(client, Role::Misconfigured).await;
         let max_ttl = self.setting.longest_ttl * self.dice().one_of(&[1, 4]) / 2;
         let build = self.builder(id, client, Group::Main).max_ttl(max_ttl).build();
         let caller = self.begin(id, Action::Build);

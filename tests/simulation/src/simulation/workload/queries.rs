@@ -75,7 +75,7 @@ impl Process {
     /// Inspects the fleet from a process of its own, as `redlock status` and `redlock list` do.
     pub(super) async fn view(&self) {
         let world = &self.world;
-        let reader = world.spawn(self.client, Role::Reader);
+        let reader = world.spawn(self.client, Role::Reader).await;
         let builder = world.builder(reader, self.client, Group::Main);
         let caller = world.begin(reader, Action::View);
         let read = async {

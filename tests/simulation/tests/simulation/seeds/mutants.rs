@@ -2,7 +2,7 @@
 
 use redlock::Protections;
 use redlock_simulation::ON_REAL_SERVERS;
-use redlock_simulation::simulation::{first_violation_in, violation_of};
+use redlock_simulation::simulation::{first_violation_in, run_with_forced_init, seeds_with, violation_of};
 
 /// A test for each safeguard, with a plan, the switches that its seeds must have, and the most runs.
 ///
@@ -57,7 +57,23 @@ missed! {
     absences []: late_admission 40 @ 64 provisional_floor 40 @ 274 near_clocks 40 @ 694;
     heirlooms []: fence_top 100 @ 399;
     swaps []: node_set_epoch 100 @ 124 node_set_wait 100 @ 964 node_set_floor 100 @ 1104;
+    identity ["MixList"]: judged_votes 100 @ 2099 mixed_list 40 @ 524;
+    identity ["BlueGreen"]: fleet_wait 100 @ 1724 fleet_floor 40 @ 1274;
+    identity ["InitCommand"]: lease_fleet 100 @ 2174;
+    identity ["WaitCommand"]: stray_member 40 @ 74;
+    identity ["Eviction"]: process_check 40 @ 74;
+    identity ["Aof"]: aof_replay 40 @ 149;
     growth []: node_set_closed 40 @ 59;
+}
+
+/// The refusal of `redlock init` belongs to the command, so its switch is `--force`.
+#[test]
+fn forced_init_gives_two_holders() {
+    let overlaps = |&seed: &u64| {
+        run_with_forced_init(seed).outcome.violations.iter().any(|found| found.invariant == "exclusion")
+    };
+    let mut seeds = [18449].into_iter().chain(seeds_with("identity", &["InitCommand"]).take(200));
+    println!("forced init @ {}", seeds.find(overlaps).expect("init ignores locks, and nothing happens"));
 }
 
 #[test]

@@ -1,0 +1,62 @@
+//! The fleet that each server and each lease belongs to.
+
+use redlock::{Instant, OwnerToken};
+
+use super::{Hold, Scene};
+use crate::simulation::operators::Chore;
+
+#[derive(Debug, Default)]
+pub(crate) struct Fleets {
+    /// The time at which all addresses moved to the other fleet.
+    pub(crate) switched: Option<Instant>,
+    /// The latest time at which a member may have changed its fleet: by `init`, a switch, or the flush of a stray.
+    pub(crate) changed: Option<Instant>,
+    /// No process starts before this time.
+    pub(crate) next_start: Instant,
+    /// The owners whose keys the latest `redlock init` could see.
+    pub(super) visible: Vec<OwnerToken>,
+}
+
+impl Scene {
+    /// Whether a server is in the other fleet, and has no member's address.
+    pub(crate) fn is_foreign(&self, node: usize) -> bool {
+        self.fleets.switched.is_none() && self.setting.other_fleet().contains(&node)
+    }
+
+    /// Whether the other fleet has a quorum of a process's list.
+    pub(crate) fn has_foreign_quorum(&self, process: usize) -> bool {
+        let list = self.list_of(process);
+        list.addresses.iter().filter(|&&address| self.is_foreign(address)).count() >= list.quorum()
+    }
+
+    /// Whether a quorum of the other fleet has granted a lock. It excludes no client of the members.
+    pub(crate) fn is_foreign_hold(&self, hold: &Hold) -> bool {
+        self.leases[&hold.owner].foreign_grants.len() >= self.quorum_of(hold.process)
+    }
+
+    /// Whether `redlock wait` has made a member a fleet of its own.
+    pub(crate) fn is_astray(&self, node: usize) -> bool {
+        self.setting.has_chore(Chore::WaitCommand)
+            && self.marker(node).is_some_and(|marker| marker.charter.nodes == 1)
+    }
+
+    pub(crate) fn has_stray(&self) -> bool {
+        self.nodes().any(|node| self.is_astray(node))
+    }
+
+    /// Whether a process has started before the addresses moved to the other fleet.
+    pub(crate) fn saw_switch(&self, process: usize) -> bool {
+        self.fleets.switched >= Some(self.processes[process].started)
+    }
+
+    /// Excuses the leases that a node may have forgotten, unless `init` could see them.
+    pub(super) fn on_init(&mut self, node: usize) {
+        if self.forgot[node].take().is_some() {
+            self.fleets.changed = Some(self.now);
+        }
+        for (owner, lease) in &mut self.leases {
+            lease.is_overlooked |=
+                Some(lease.sent) <= self.emptied[node] && !self.fleets.visible.contains(owner);
+        }
+    }
+}
