@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::executor::block_on;
+use futures::future::join_all;
 use redlock::node::Node;
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::hostile::{Deed, HostileServer};
 use redlock_testkit::support::{LIMIT, LONG, eventually, patient, redis_config};
 
 use crate::hostile::catalogue::{LATE, lies, silences};
-use crate::hostile::{assert_no_panic, count_panics, ends, environment, name, start, start_within};
+use crate::hostile::{assert_no_panic, count_panics, ends, environment, name, start};
 
 #[test]
 #[ignore = "second tier: needs much CPU time"]
@@ -48,21 +49,23 @@ fn a_waiter_gets_its_lock_whatever_the_server_tells_about_changes() {
 }
 
 #[test]
-#[ignore = "second tier: waits for many timeouts"]
+#[ignore = "second tier: needs much CPU time"]
 fn a_watch_ends_or_is_told_and_leaves_nothing() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     real.command(&["SET", "redlock:a", "theirs", "PX", "600000"]).unwrap();
     for command in ["PTTL", "CLIENT TRACKING", "HELLO"] {
-        let server = HostileServer::before(&real);
-        for lie in lies() {
-            server.be_honest();
-            let node = start_within(Duration::from_secs(2), &server, &env);
-            eventually("it is connected", || block_on(Arc::clone(&node).probe()).is_ok());
+        let connect = |lie| {
+            let server = HostileServer::before(&real);
+            let node = start(&server, &env);
+            ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
             server.on(command, Deed::Replace(lie));
-            // A watch that stands says nothing until the key is gone.
-            drop(ends(&env, command, Arc::clone(&node).watch(name("a"))));
-        }
-        eventually("no connection is left", || server.connections() == 0);
+            (node, server)
+        };
+        let (nodes, servers): (Vec<_>, Vec<_>) = lies().into_iter().map(connect).collect();
+        // The watches start together, because many lies cost a whole timeout.
+        drop(ends(&env, command, join_all(nodes.iter().map(|node| Arc::clone(node).watch(name("a"))))));
+        drop(nodes);
+        eventually("no connection is left", || servers.iter().all(|server| server.connections() == 0));
         assert_no_panic();
     }
 }

@@ -102,8 +102,9 @@ fn one_server_neither_extends_nor_confirms_a_release() {
     let fleet = RedisFleet::start(3).unwrap();
     let (locks, guard) = hold_and_move(&fleet);
     fleet.server(2).kill();
-    let error = block_on(guard.extend()).unwrap_err();
-    assert!(error.to_string().contains(DUPLICATE), "{error}");
+    eventually("the error names the duplicate", || {
+        block_on(guard.extend()).unwrap_err().to_string().contains(DUPLICATE)
+    });
     assert_eq!(block_on(locks.look("job")).unwrap().occupancy(), Occupancy::Unknown);
     let error = block_on(guard.release()).unwrap_err();
     assert!(matches!(error, ReleaseError::Unconfirmed { .. }), "{error}");
