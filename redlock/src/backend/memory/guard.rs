@@ -100,6 +100,7 @@ impl MemoryNode {
                 mode: AofMode::Durable,
                 was_promoted: false,
                 is_outside_roster: false,
+                may_evict: false,
                 dropped_commands: Some(dropped_commands),
                 signature: signed_at.map(|signed_at| AofSignature { process: &self.address, signed_at }),
                 now: micros(old.time(now)),

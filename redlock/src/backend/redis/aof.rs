@@ -99,14 +99,14 @@ pub(super) async fn judge_restart(
     earlier: &Text,
     mode: AofMode,
 ) -> Result<AofVerdict, Failure> {
-    let (roster, signature, stats, time) = join4(
+    let (roster, signature, info, time) = join4(
         roster::read(connection),
         connection.command("GET", vec![keys::SIGNATURE.into()]),
-        connection.command("INFO", vec!["stats".into()]),
+        connection.command("INFO", vec![]),
         connection.command("TIME", vec![]),
     )
     .await;
-    let (signature, charter) = (signature?, earlier.marker.charter);
+    let (signature, info, charter) = (signature?, info?, earlier.marker.charter);
     let roster = roster?.and_then(|text| Roster::parse(&text)).filter(|roster| roster.fleet == charter.fleet);
     let evidence = AofEvidence {
         earlier_process: &earlier.process,
@@ -115,7 +115,8 @@ pub(super) async fn judge_restart(
         mode,
         was_promoted: server.was_promoted,
         is_outside_roster: roster.is_some_and(|roster| roster.excludes(&core.config.address())),
-        dropped_commands: reply::text(&stats?).and_then(dropped_commands),
+        may_evict: reply::text(&info).is_none_or(may_evict),
+        dropped_commands: reply::text(&info).and_then(dropped_commands),
         signature: reply::text(&signature).and_then(parse_signature),
         now: reply::time(&time?).ok_or_else(|| not_redis("its reply to TIME is malformed"))?,
     };
@@ -126,6 +127,12 @@ pub(super) async fn judge_restart(
 /// the default user then, and drop every transaction that it may not run.
 pub(super) fn dropped_commands(info: &str) -> Option<u64> {
     field(info, "unexpected_error_replies")?.parse().ok()
+}
+
+fn may_evict(info: &str) -> bool {
+    let is = |name, value| field(info, name) == Some(value);
+    let keeps_keys = is("maxmemory_policy", "noeviction") || is("maxmemory", "0");
+    !(keeps_keys && is("evicted_keys", "0"))
 }
 
 fn parse_signature(text: &str) -> Option<AofSignature<'_>> {

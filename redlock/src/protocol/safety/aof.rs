@@ -10,7 +10,7 @@
 //!
 //! Three cases pass, and are duties of the operator:
 //! * The AOF was cut, repaired or copied, and its last signature is recent.
-//! * Another process served without the AOF, for less than `max_ttl`.
+//! * Another process served without the AOF, or evicted keys unseen by any client, for less than `max_ttl`.
 //! * A replica copied a restarted master before a client removed the signature from its memory.
 #![cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis has an AOF"))]
 
@@ -62,6 +62,8 @@ pub(crate) struct AofEvidence<'a> {
     pub(crate) was_promoted: bool,
     /// Whether the server's roster lacks the address at which it was reached.
     pub(crate) is_outside_roster: bool,
+    /// Whether the present process can evict keys, or has done so.
+    pub(crate) may_evict: bool,
     /// The number of commands that failed in the replay, if the server reports it.
     pub(crate) dropped_commands: Option<u64>,
     /// The signature that the replay left in memory.
@@ -79,6 +81,8 @@ pub(crate) enum AofVerdict {
     NotDurable,
     /// The server has the data of a member that may still run.
     Copy,
+    /// The server may lose locks that the earlier process has granted.
+    Evicts,
     /// The replay dropped commands, or may have.
     IncompleteReplay,
     /// The earlier process left no signature. A rewrite of the AOF drops it too.
@@ -94,6 +98,9 @@ pub(crate) fn judge_aof(evidence: &AofEvidence<'_>, protections: &Protections) -
     }
     if evidence.was_promoted || (evidence.is_outside_roster && protections.roster()) {
         return AofVerdict::Copy;
+    }
+    if evidence.may_evict {
+        return AofVerdict::Evicts;
     }
     if !protections.aof_replay() {
         return AofVerdict::Trusted;
@@ -121,6 +128,7 @@ mod tests {
         mode: AofMode::Durable,
         was_promoted: false,
         is_outside_roster: false,
+        may_evict: false,
         dropped_commands: Some(0),
         signature: Some(AofSignature { process: "a1", signed_at: 100_000_000 }),
         now: 101_000_000,
@@ -144,6 +152,7 @@ mod tests {
             (AofEvidence { is_outside_roster: true, ..COMPLETE }, AofVerdict::Copy),
             (AofEvidence { dropped_commands: Some(1), ..COMPLETE }, AofVerdict::IncompleteReplay),
             (AofEvidence { dropped_commands: None, ..COMPLETE }, AofVerdict::IncompleteReplay),
+            (AofEvidence { may_evict: true, ..COMPLETE }, AofVerdict::Evicts),
             (AofEvidence { signature: None, ..COMPLETE }, AofVerdict::Unsigned),
             (AofEvidence { earlier_process: "b2", ..COMPLETE }, AofVerdict::Unsigned),
         ] {

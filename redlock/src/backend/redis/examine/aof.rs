@@ -55,6 +55,7 @@ pub(super) fn distrust(verdict: AofVerdict) -> Option<FindingKind> {
         AofVerdict::Trusted => return None,
         AofVerdict::NotDurable => "no client with trustAof saw it sync every write before",
         AofVerdict::Copy => "it has the data of another server",
+        AofVerdict::Evicts => "it can evict locks, or has evicted keys",
         AofVerdict::IncompleteReplay => "it has not replayed its whole append only file",
         AofVerdict::Unsigned => "its append only file has no signature, as after a rewrite",
         AofVerdict::Outdated => "no client has signed its append only file within the last maxExpiration",

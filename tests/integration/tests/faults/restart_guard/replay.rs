@@ -112,6 +112,15 @@ fn default_user_is_predicted(kind: RedisKind) {
 }
 
 #[test]
+fn start_with_eviction_means_quarantine() {
+    let server = Server::start(RedisKind::Installed);
+    let earlier = init_and_leave(&server.redis);
+    server.restart_with("maxmemory 1gb\nmaxmemory-policy volatile-lru");
+    let client = builder_of(vec![server.redis.url()], LONG).trust_aof(true).allow_eviction(true);
+    assert_ne!(judged(&block_on(client.build()).unwrap()), earlier);
+}
+
+#[test]
 fn start_without_log_means_quarantine() {
     let server = Server::with_clock();
     let earlier = init_and_leave(&server.redis);
