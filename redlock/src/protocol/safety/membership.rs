@@ -137,7 +137,9 @@ pub(crate) fn judge(
     }
 
     let mut agreed = restart::agree(wanted, &seen, has_epochs);
-    if mixed.is_some() || (needs_roster && members.is_none() && may_have_unread_roster(list)) {
+    if mixed.is_some()
+        || (needs_roster && members.is_none() && may_have_unread_roster(agreed.ours.fleet, list))
+    {
         agreed.marks = None;
     }
     let steps = restart::steps(&seen, agreed, has_epochs);
@@ -207,9 +209,12 @@ pub(super) fn merged(fleet: u64, list: &[Entry<'_>]) -> Roster {
     Roster::merged(fleet, list.iter().filter_map(|entry| entry.copy.roster()))
 }
 
-/// Whether markers are known, but none of their nodes has shown its roster yet.
-fn may_have_unread_roster(list: &[Entry<'_>]) -> bool {
-    let mut marked = list.iter().filter(|entry| entry.seen.status.stored().is_some()).peekable();
+/// Whether markers of this fleet are known, but none of their nodes has shown its roster yet.
+fn may_have_unread_roster(fleet: u64, list: &[Entry<'_>]) -> bool {
+    let mut marked = list
+        .iter()
+        .filter(|entry| entry.seen.status.stored().is_some_and(|theirs| theirs.fleet == fleet))
+        .peekable();
     marked.peek().is_some() && marked.all(|entry| *entry.copy == RosterCopy::Unread)
 }
 

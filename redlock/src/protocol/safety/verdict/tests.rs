@@ -140,3 +140,13 @@ fn origin_of_a_new_fleet_decides_on_leases_and_wait() {
         );
     }
 }
+
+#[test]
+fn no_node_joins_a_fleet_before_its_roster_is_read() {
+    let mut client = Client::after_probes(0, OURS);
+    for node in 1..3 {
+        client.connect(node, Marker { floor: None, ..admitted(node as u64, 2, 130) }, OURS);
+    }
+    client.see(0, MemoryStatus::Marked(admitted(0, 1, 0)));
+    assert_eq!(client.verdicts.judgement(&client.seen).agreed.marks, None);
+}
