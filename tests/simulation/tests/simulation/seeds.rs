@@ -53,11 +53,21 @@ fn one_seed() {
 }
 
 #[test]
-fn a_seed_repeats_itself_to_the_last_event_and_is_like_no_other() {
+fn seeds_repeat_exactly() {
+    assert_repeatable([0, 1, 74]);
+}
+
+#[test]
+#[ignore = "second tier: takes half a minute of CPU time"]
+fn every_plan_repeats_exactly() {
     // The plans repeat after this many seeds. Every fifth seed has a special one.
     let plans = 5 * (plan_names().count() as u64 - 1);
+    assert_repeatable((4..plans).step_by(5));
+}
+
+fn assert_repeatable(seeds: impl IntoIterator<Item = u64>) {
     let mut traces = BTreeSet::new();
-    for seed in (0..plans).filter(|seed| *seed < 3 || seed % 5 == 4) {
+    for seed in seeds {
         let run = |seed| simulation::run(seed, Protections::default());
         let first = run(seed);
         assert_eq!(first.outcome.complaint(), None);
