@@ -67,7 +67,9 @@ impl<'a> Traces<'a> {
             for (name, node) in self.held.iter().take(MAX_NAMED) {
                 output::line(format_args!("  {}  {}", readable_name(name), holder(node, name).await));
             }
-            exit::say(format_args!("warning: {held}. init changes no node beside a held lock, unless --force is given"));
+            exit::say(format_args!(
+                "warning: {held}. init changes no node beside a held lock, unless --force is given"
+            ));
         }
         warn_of_forgotten_locks(nodes, !self.held.is_empty());
     }

@@ -159,7 +159,9 @@ impl World {
     fn is_out(&self, list: &List, obstacle: &Obstacle) -> bool {
         let scene = &self.ledger.now().scene;
         let is_named = |&&address: &&usize| *obstacle.node == name_of(address);
-        let node = list.addresses.iter().find(is_named).map(|&address| self.resolver.resolve(address).node);
-        node.is_none_or(|node| !scene.serves(node, list) || scene.is_foreign(node)) || scene.alias.is_some()
+        // The marker of a server that a change adds or removes serves both sets, so the issued list decides.
+        let members = &scene.sets.issued[list.number].addresses;
+        let node = members.iter().find(is_named).map(|&address| self.resolver.resolve(address).node);
+        node.is_none_or(|node| !scene.serves(node, list)) || scene.alias.is_some()
     }
 }

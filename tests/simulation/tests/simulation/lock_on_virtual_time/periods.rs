@@ -20,10 +20,21 @@ fn runs(world: &World, down: &[usize]) -> bool {
 }
 
 #[test]
-fn three_hosts_in_three_zones_with_one_node_down_run_the_job_once_in_each_of_1000_nights() {
+fn job_runs_once_a_night() {
+    run_nights(60);
+}
+
+#[test]
+#[ignore = "second tier: takes much CPU time"]
+fn job_runs_once_in_each_of_1000_nights() {
+    run_nights(1_000);
+}
+
+/// Three hosts in three zones try the job, while one node is down.
+fn run_nights(nights: usize) {
     let world = &World::new(3);
     let below = |bound: u64| (world.sim.random() % bound) as u32;
-    for night in 0..1_000 {
+    for night in 0..nights {
         let (midnight, down) = (world.sim.now(), below(3) as usize);
         let hosts = [0, 1, 2].map(|zone| {
             let host = world.client();
