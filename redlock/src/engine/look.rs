@@ -169,6 +169,11 @@ impl LockView {
         self.snapshot().is_held_by_nobody()
     }
 
+    /// Whether an owner that no reply names may have a quorum, for example in the fleet that had these addresses.
+    pub(crate) fn may_hide_holder(&self) -> bool {
+        self.snapshot().could_hold(None)
+    }
+
     /// Whether a quorum of nodes has replied. The [holder](LockView::occupancy) can be unknown all the same.
     pub fn is_known(&self) -> bool {
         self.nodes.iter().filter(|node| node.answer.is_ok()).count() >= self.quorum.size()

@@ -151,7 +151,9 @@ async fn examine(driver: &Driver, criteria: Criteria) -> Report {
     if let Some(health) = &driver.health {
         report = report.hindered_by(health.assess(&**env, nodes).await);
     }
-    for node in healthy {
+    let is_quarantined =
+        |node: usize| nodes[node].standing().marker().is_some_and(|marker| marker.floor.is_none());
+    for node in (0..nodes.len()).filter(|node| healthy.contains(node) || is_quarantined(*node)) {
         if let CheckState::Unfit(error) = driver.checks.state(node) {
             report.add_unfit(&error);
         }

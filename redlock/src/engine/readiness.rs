@@ -241,7 +241,7 @@ impl Obstacle {
 }
 
 impl ObstacleKind {
-    fn failure(&self) -> Option<NodeErrorKind> {
+    pub(super) fn failure(&self) -> Option<NodeErrorKind> {
         if let Self::Failed(error) = self { Some(error.kind) } else { None }
     }
 

@@ -96,7 +96,11 @@ impl LeaderStatus {
         match owners.find(|&owner| of(owner).count() >= view.quorum.size()) {
             // A revoked leader may not have noticed it yet.
             Some(owner) if owner.is_tombstone() => Self::Unclear,
-            Some(owner) => Self::led_by(owner, of(owner)),
+            Some(owner) => match Self::led_by(owner, of(owner)) {
+                // These keys may be grants that do not count, so they rule out no leader.
+                Self::NoCandidate(_) if view.may_hide_holder() => Self::Unclear,
+                status => status,
+            },
             None if view.is_held_by_nobody() => Self::Nobody,
             None => Self::Unclear,
         }

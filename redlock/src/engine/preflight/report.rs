@@ -93,7 +93,11 @@ impl Report {
     /// nodes and their clocks.
     pub fn readiness(&self) -> Readiness {
         let found = self.findings.iter().filter_map(Obstacle::found);
-        let readiness = Readiness::new(self.quorum, found.chain(self.obstacles.iter().cloned()));
+        // The first obstacle of a node is shown. A refused setting outlasts a quarantine.
+        let unfit =
+            self.obstacles.iter().filter(|one| one.kind.failure() == Some(NodeErrorKind::Unsupported));
+        let readiness =
+            Readiness::new(self.quorum, unfit.cloned().chain(found).chain(self.obstacles.iter().cloned()));
         Readiness { start_error: self.start_error.clone(), ..readiness.with_outlook(self.outlook.clone()) }
     }
 

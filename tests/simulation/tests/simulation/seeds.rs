@@ -33,6 +33,14 @@ fn fixed_seeds_keep_all_invariants() {
     assert!(summary.bad.is_empty(), "{}", summary.complaint().unwrap_or_default());
 }
 
+/// In 6203, a quarantine hid a refused setting. In 8190, grants that did not count hid the leader of an old fleet.
+#[test]
+fn seeds_of_past_faults_pass() {
+    for seed in [6_203, 8_190] {
+        assert_eq!(simulation::violation_of(seed, Protections::default()), None);
+    }
+}
+
 #[test]
 fn votes_and_releases_use_submit() {
     let record = simulation::run_many(0..2, Protections::default(), 1, &|_| {}).record;
