@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Chore;
+use crate::simulation::call::Action;
 use crate::simulation::event::Event;
 use crate::simulation::network::Cut;
 use crate::simulation::scene::Role;
@@ -74,7 +75,11 @@ impl World {
         let scene = &self.ledger.now().scene;
         processes.into_iter().all(|id| {
             let process = &scene.processes[id];
-            let knows = process.role == Role::Member && process.probed.len() >= process.list.quorum();
+            // A client chooses its fleet during its start.
+            let is_starting =
+                scene.open_calls().any(|(_, call)| call.process == id && call.action == Action::Build);
+            let knows =
+                !is_starting && process.role == Role::Member && process.probed.len() >= process.list.quorum();
             knows || process.is_dropped || scene.crashed[process.client]
         })
     }
