@@ -25,6 +25,9 @@ use crate::node::NodeErrorKind;
 
 const READ_MARKER: &str = "the read of the marker";
 
+/// A slow first reading of the clock is repeated, so that one stall does not fail a start.
+const MAX_FIRST_READINGS: u32 = 3;
+
 /// Why a connection ended.
 enum End {
     Failed(Failure),
@@ -54,14 +57,15 @@ async fn connect(shard: &Arc<Shard>) -> Failure {
 async fn try_connect(shard: &Arc<Shard>) -> Result<Infallible, Failure> {
     let credentials = credentials(shard).await?;
     let mut addresses = shard.dialer.resolve(&shard.server).await?;
-    let mut met = None;
+    let (mut met, mut earlier) = (None, 0_u32);
     loop {
         let (stream, peer) = shard.dialer.open_at(&shard.server, addresses).await?;
-        match serve(shard, stream, Attempt { peer, credentials: credentials.as_ref(), met }).await {
+        match serve(shard, stream, Attempt { peer, credentials: credentials.as_ref(), met, earlier }).await {
             End::NewProcess(process) => met = Some(process),
             End::Failed(failure) => return Err(failure.of_login(credentials.as_ref())),
         }
         addresses = vec![peer];
+        earlier = earlier.saturating_add(1);
     }
 }
 
@@ -76,6 +80,8 @@ struct Attempt<'a> {
     credentials: Option<&'a Credentials>,
     /// The process that the previous connection has met.
     met: Option<Process>,
+    /// The number of connections that this attempt has opened before.
+    earlier: u32,
 }
 
 /// Sets one connection up, and serves it until it ends.
@@ -178,6 +184,9 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
         }
         let round_trip = exchange.received.saturating_since(exchange.sent);
         if round_trip > LONGEST_FIRST {
+            if attempt.earlier < MAX_FIRST_READINGS {
+                return Err(End::NewProcess(process));
+            }
             let detail =
                 format!("it took {round_trip:.1?} to report its time, which must be known to half a second");
             return failed(NodeErrorKind::Unreachable, detail);
