@@ -32,7 +32,7 @@ impl Setup {
             options: options.iter().map(|&option| option.to_owned()).collect(),
             sandbox,
         };
-        finish(at(&[setup.url()], &["init", "--yes", "--max-ttl", "60"])).exits(0);
+        finish(at(&[setup.url()], &["init", "--yes", "--allow-eviction", "--max-ttl", "60"])).exits(0);
         setup
     }
 
@@ -89,6 +89,11 @@ fn following_the_advice_avoids_the_quarantine() {
             format!("{ALLOWED}{DURABLE}no-appendfsync-on-rewrite yes\n"),
             trusting,
             "no-appendfsync-on-rewrite yes",
+        ),
+        (
+            format!("{ALLOWED}{DURABLE}maxmemory 1gb\nmaxmemory-policy volatile-lru\n"),
+            &["--trust-aof", "--allow-eviction"],
+            "can evict",
         ),
     ] {
         let mut setup = Setup::new(&settings, options);

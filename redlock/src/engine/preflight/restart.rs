@@ -108,6 +108,14 @@ fn with_guard(seen: &Examination, criteria: Criteria) -> Prediction {
         None if aof.drops_locks => {
             (quarantine, "its default user may not replay its append only file".to_owned())
         }
+        None if seen
+            .findings
+            .iter()
+            .any(|kind| matches!(kind, FindingKind::Evicts { maxmemory: 1.., .. })) =>
+        {
+            let advice = "set `maxmemory-policy noeviction` in its configuration file";
+            return (quarantine, "it can evict locks".to_owned(), Some(advice.to_owned()));
+        }
         None => {
             let reason = format!(
                 "trustAof trusts its append only file, if it is without clients for less than about {max_ttl:?} \
