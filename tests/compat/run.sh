@@ -50,7 +50,7 @@ has_features() {
 
 has_default_features() { # FEATURE...
     local found feature
-    found=$(cargo tree --locked -p redlock-cli --depth 0 --format '{f}') || return
+    found=$(cargo tree --locked -p redlock-cli --edges normal --depth 0 --format '{f}') || return
     for feature; do
         if [[ ,$found, == *,$feature,* ]]; then echo -n "ok     "; else echo -n "FAILED "; fi
         echo " the default command has $feature"
