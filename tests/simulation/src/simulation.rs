@@ -17,7 +17,18 @@
 //! | `invariants/` | judge each event; `ledger.rs` calls them |
 //! | `situations.rs` | counts the cases that a set of runs must reach |
 //!
-//! docs/testing.md says how to add a feature, and lists the limits.
+//! docs/testing.md lists the limits. Groups share their servers, under different prefixes.
+//!
+//! To add a feature:
+//!
+//! 1. Add its switch to `workload/features.rs`, and its request or result to `call.rs`.
+//! 2. Make the call in `workload/`. `Caller::drive` adds cancellation and stalls.
+//! 3. If a new `Node` method takes a lock name, add the group's prefix in `spy.rs`.
+//! 4. Write its promise as a function in `invariants/`, and add a situation that shows that it ran.
+//! 5. Break the feature by hand, and check that a seed fails.
+//!
+//! `seeds/mutants.rs` keeps a failing seed for each safeguard, and one for `init --force`. If those tests get
+//! slow after a change, `./run-tests --quick mutants -- --nocapture` prints the new seeds.
 
 mod address;
 mod call;

@@ -1,4 +1,27 @@
-//! The invariants, by name.
+//! The invariants, by name. They judge by what the caller asked for. The main ones:
+//!
+//! | invariant | requirement |
+//! |---|---|
+//! | exclusion, as requested, tokens | A guard is for the requested lock or one of its slots. Each has one writer or only readers, and its tokens rise |
+//! | members, one list | Each lease has a quorum of distinct members that evict no keys. Commands issue one list for each number |
+//! | mixed list, own fleet | A process that has seen two fleets in its list holds nothing. No lease is renewed in a fleet that `init` has founded without it |
+//! | one wins | Of several callers that ask for a free lock one wins, and k on a semaphore, while a majority is healthy |
+//! | order, local order | Waiting processes are served by priority and then in order, while no fault hits them. The tasks of one process are always served in order |
+//! | no idle waiter | Nobody waits for a free lock for more than 200 ms, or 700 ms without the queue. A waiter with a fault may add 2 s |
+//! | no loss, available | On healthy nodes no lock is lost, and no call blames the nodes |
+//! | true results | "Not held" and "ended" are never said of a lock that was valid during the whole call. "Held" needs an owner that a quorum stored during the call |
+//! | nothing left | Each key on a reachable node belongs to a holder or to a call in progress |
+//! | once per period, no false skip | No job starts within the period of another start, unless that holder gave it back. Each skip has a start that was not reset, rolled back or given back |
+//! | heartbeats | A stalled term is never extended, and its candidate does not win while it is stuck |
+//! | periods copied | After `copy_periods`, every node of the new set has the records of all prefixes |
+//! | promised time | A quorum grants within `ready_in` or `retry_after` and 400 ms, unless another fault follows |
+//! | nodes return | Once the faults end, every node of every client returns. Otherwise a message names an action, and that action brings the node back |
+//! | no stray write, one fleet | Queries and misconfigured clients write nothing. Clients with the right settings are accepted |
+//! | shutdown | The report counts every guard and every lease in flight. No guard is returned afterwards |
+//!
+//! A node is healthy for a process if it is admitted, and no fault has hit the two since the process started,
+//! or for 2.1 s. A moved address and each step of a change count as faults here, and a switch of fleets adds
+//! `max_ttl`.
 
 mod effects;
 mod fleets;

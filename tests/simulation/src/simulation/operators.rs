@@ -1,5 +1,23 @@
 //! Operators work beside the clients and the faults. They make mistakes, and stop wherever they are when the
-//! faults end.
+//! faults end. They stay within the conditions of `docs/guarantees.md`:
+//!
+//! | rule of the simulation | reason |
+//! |---|---|
+//! | Beside operators, at most half of any list loses its data. No loss may leave a quorum of a replaced list unclosed | Such nodes could serve the old list again |
+//! | A list is edited only after all its nodes are admitted, and then none forgets or moves | An empty member and a stranger can found a second fleet |
+//! | A server returns to its address with its data only if every process has seen both servers. It is flushed before another process starts | A new client cannot know of the move |
+//! | In a seed that changes the node set, no address leads to another member, and returning servers are flushed | A command cannot close a server that no address leads to |
+//! | The library's `init()` and `abandon` run while no other command does. `init()` also needs a settled set without quarantines | Their callers state that |
+//! | A lock may get a second holder if `redlock init` could not see it, and admits a node that has forgotten it | No node shows that lock |
+//! | A list with a quorum in the other fleet may hold locks there until a member replies | The client cannot know of the members before |
+//! | Fleets are switched when every process has finished its start, and has seen the old one. No process starts for `max_ttl` afterwards | A new client cannot know of the old fleet |
+//! | Eviction is switched off at least `max_ttl` after the last evicted key | That change of a setting starts no quarantine |
+//! | A clone idles for at least `max_ttl` | A younger signature cannot be told from a restart |
+//! | Each wrong clock moves in one direction, and no address moves in that seed | A step that is undone cannot be seen, and one clock at two addresses is no minority |
+//!
+//! One failure is expected. If a majority forgets while the other nodes are unreachable, a new client founds
+//! a second fleet. The nodes of one fleet then have no vote until an operator empties them. Such a run checks
+//! safety only, and its operator empties all nodes at the end.
 
 mod addresses;
 mod changes;
