@@ -20,6 +20,7 @@
 //! The rest of this page is `docs/configuration.md`.
 //!
 //! [choosing]: ../backend/file/index.html
+//! [persistence]: ../struct.LocksBuilder.html#method.trust_aof
 #![doc = include_str!(concat!(env!("OUT_DIR"), "/configuration.md"))]
 
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]

@@ -2,13 +2,14 @@
 
 mod on_redis;
 mod paused_time;
+mod readme;
 mod without_server;
 
 const SOURCES: &str = concat!(
     include_str!("guide/on_redis.rs"),
     include_str!("guide/paused_time.rs"),
     include_str!("guide/without_server.rs"),
-    include_str!("../../src/bin/quick_start.rs"),
+    include_str!("guide/readme.rs"),
 );
 
 #[test]

@@ -312,17 +312,6 @@ fn nodes_can_be_given() {
 }
 
 #[test]
-fn the_readme_shows_quick_start_with_its_dependencies() {
-    let readme = include_str!("../../../README.md");
-    let program = include_str!("../../src/bin/quick_start.rs");
-    assert!(readme.contains(&format!("```rust\n{program}```\n")));
-    let (_, dependencies) =
-        include_str!("../../quick-start/Cargo.toml").split_once("[dependencies]").unwrap();
-    let dependencies = dependencies.replace(" default-features = false,", "");
-    assert!(readme.contains(&dependencies.replace("../../redlock", "../redlock/redlock")));
-}
-
-#[test]
 fn quick_start_takes_turns_without_a_server() {
     let directory = tempfile::tempdir().unwrap();
     let mut command = Command::new("sh");

@@ -184,7 +184,7 @@ pub(crate) fn runbook_works_in_containers() {
     };
     let is_new = |span: &&String| !span.starts_with("ACL SETUSER locker");
     let commands: Vec<&String> = spans.iter().filter(is_command).filter(is_new).collect();
-    assert!(commands.iter().any(|command| *command == "DEL #redlock:marker"), "{commands:?}");
+    assert!(commands.iter().any(|command| *command == "FLUSHALL"), "{commands:?}");
     for command in commands {
         eventually("no snapshot is being written", || {
             admin(&cluster, &nodes[4], "INFO persistence").stdout.contains("rdb_bgsave_in_progress:0")

@@ -343,10 +343,10 @@ impl LocksBuilder {
     /// `appendonly` or `appendfsync` while the server runs. The client checks them about every 10 s with
     /// `CONFIG GET`, which its ACL must allow.
     ///
-    /// The server must also show that it has replayed its whole log. So its default user needs the permissions
+    /// The server must also show that it has replayed its whole AOF. So its default user needs the permissions
     /// `~* +@all`, even if it is `off`, and it must be without clients for less than
     /// [`max_ttl`](LocksBuilder::max_ttl). Otherwise the restart costs a quarantine. It always does on Redis 6.0, and
-    /// with `aof-load-corrupt-tail-max-size`. Delete the key `#redlock:marker` after any repair or restore of the data.
+    /// with `aof-load-corrupt-tail-max-size`. Delete the server's data after any repair or restore.
     pub fn trust_aof(mut self, on: bool) -> Self {
         self.settings.trust_aof = on;
         self

@@ -81,6 +81,18 @@ fn configuration() -> String {
     read(&root().join("docs/configuration.md"))
 }
 
+/// rustdoc includes this page but no other, so `config.rs` gives each link another target.
+#[test]
+fn configuration_links_work_in_rustdoc() {
+    let (page, module) = (configuration(), read(&root().join("redlock/src/config.rs")));
+    for link in page.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
+        assert!(link.starts_with('#') || link.contains("://"), "{link} must be a reference link");
+    }
+    for (label, _) in page.lines().filter_map(|line| line.strip_prefix('[')?.split_once("]: ")) {
+        assert!(module.contains(&format!("//! [{label}]: ")), "config.rs has no target for {label}");
+    }
+}
+
 #[test]
 fn every_cargo_feature_is_described_and_no_other() {
     let manifest: toml::Table = read(&root().join("redlock/Cargo.toml")).parse().unwrap();
