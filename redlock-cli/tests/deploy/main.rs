@@ -13,6 +13,7 @@ mod manifests;
 mod page;
 mod policy;
 mod servers;
+mod setup;
 mod support;
 mod unit;
 

@@ -2,7 +2,7 @@
 
 /// `nodes` is a list such as "redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3".
 async fn rebuild_under_lock(nodes: &str) -> Result<(), Box<dyn std::error::Error>> {
-    let locks = redlock::Locks::builder().nodes(nodes.split(',')).build().await?;
+    let locks = redlock::Locks::builder().nodes(nodes.split(',')).build().await?; // Once for each program.
 
     // Waits for a majority, renews the lock while the work runs, and cancels the work if it is lost.
     let lock = locks.lock("cache").wait_at_most(std::time::Duration::from_secs(60));
