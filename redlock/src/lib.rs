@@ -215,12 +215,12 @@ pub use api::semaphore::{Permit, Semaphore};
 pub use api::{blocking, preflight};
 pub use backend::common::credentials::Credentials;
 pub use backend::common::tls_files::TlsFiles;
-pub use engine::error::{ExtendError, ReleaseError};
-pub use engine::holder::Holder;
-pub use engine::lease::LockState;
-pub use engine::look::{FleetView, Holding, ListError, LockView, NodeState, NodeView, Occupancy};
+pub use engine::fleet::readiness::{Obstacle, ObstacleKind, Readiness};
+pub use engine::hold::error::{ExtendError, ReleaseError};
+pub use engine::hold::holder::Holder;
+pub use engine::hold::lease::LockState;
 pub use engine::period::{Period, PeriodError};
-pub use engine::readiness::{Obstacle, ObstacleKind, Readiness};
+pub use engine::query::look::{FleetView, Holding, ListError, LockView, NodeState, NodeView, Occupancy};
 pub use engine::report::{NodeReport, NodeVote};
 pub use id::{
     FencingToken, Instant, InvalidName, InvalidToken, InvalidTtl, LockName, OwnerToken, Readable, Ttl,

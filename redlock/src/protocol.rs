@@ -18,7 +18,9 @@ pub use safety::quorum::{DriftFactor, Quorum};
 pub(crate) use safety::quorum::{Fencing, ReleaseOutcome, Vote, VoteTally};
 pub(crate) use waiting::backoff::Backoff;
 pub(crate) use waiting::failure::{Ballot, RoundFailure, classify_failure};
-pub(crate) use waiting::load::{CROWD, RoundLimit, RoundSample};
+pub(crate) use waiting::flow::{
+    Budget, CROWD, Departures, Envelope, Flow, Link, RequestEnd, RequestKind, Sent,
+};
 pub(crate) use waiting::readers::ReaderWindow;
 pub(crate) use waiting::waiter::{FailedRound, NodeTurn, SlotState, Step, Turn, WaitPolicy, Waiter};
 

@@ -27,9 +27,9 @@ pub fn owners_of(held: &crate::Held) -> Vec<crate::OwnerToken> {
     held.holds.iter().map(|hold| hold.lease.owner).collect()
 }
 
-/// The number of rounds that had to wait because these locks had too many in flight.
+/// The number of rounds and queries that had to wait because no quorum of nodes had room.
 pub fn throttled_rounds(locks: &crate::Locks) -> u64 {
-    locks.core.throttle.arrivals()
+    locks.core.driver.dispatcher.arrivals()
 }
 
 /// The lock behind a leadership.

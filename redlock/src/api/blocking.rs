@@ -22,9 +22,9 @@ use crate::api::lock::{Several, in_places};
 use crate::api::locks::ShutdownReport;
 use crate::api::preflight::Report;
 use crate::api::revoke::RevokeError;
-use crate::engine::error::{ExtendError, ReleaseError};
-use crate::engine::look::{Holding, ListError, LockView};
+use crate::engine::hold::error::{ExtendError, ReleaseError};
 use crate::engine::period::{Period, PeriodError};
+use crate::engine::query::look::{Holding, ListError, LockView};
 use crate::id::{Instant, InvalidName};
 use crate::protocol::LostReason;
 

@@ -415,11 +415,11 @@ impl LocksBuilder {
         self
     }
 
-    /// Fixes the number of acquisitions that ask the nodes at a time, so that a few tasks cause an
+    /// Limits the number of acquisitions and queries that ask the nodes at a time, so that a few tasks cause an
     /// [overload](crate::AcquireError::is_overloaded). It is kept within 1 to 2,048.
     #[cfg(feature = "testing")]
     pub fn max_rounds(mut self, rounds: usize) -> Self {
-        self.settings.max_rounds = Some(rounds);
+        self.settings.max_rounds = Some(rounds.clamp(1, 2_048));
         self
     }
 

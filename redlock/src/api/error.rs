@@ -10,9 +10,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::look::Holding;
+use crate::engine::fleet::readiness::Readiness;
 use crate::engine::period::Period;
-use crate::engine::readiness::Readiness;
+use crate::engine::query::look::Holding;
 use crate::engine::report::{NodeReport, NodeVote, Nodes, readiness_of};
 use crate::env::RandomError;
 use crate::id::{InvalidName, InvalidTtl, LockName, slot};
@@ -47,6 +47,9 @@ impl fmt::Display for Why<'_> {
                 "this client is overloaded: its tasks ask for more locks than it can acquire in time; ask for fewer at \
                  once, or wait longer",
             ),
+            None if self.0.iter().any(NodeReport::is_silent) => {
+write!(f, "the nodes had too little time to reply; wait longer ({})", Nodes(self.0))
+}
             None => write!(f, "no quorum of nodes agrees ({})", Nodes(self.0)),
         }
     }

@@ -9,9 +9,9 @@ use futures::future::{join_all, select_all, try_join_all};
 use smallvec::{SmallVec, smallvec};
 
 use crate::api::error::AcquireError;
-use crate::engine::error::{ExtendError, ReleaseError};
-use crate::engine::lease::{Hold, LockState};
-use crate::engine::lease_guard::LeaseGuard;
+use crate::engine::hold::error::{ExtendError, ReleaseError};
+use crate::engine::hold::lease::{Hold, LockState};
+use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::engine::period::{self, PeriodError, Start};
 use crate::id::{FencingToken, Instant, LockName, Ttl};
 use crate::node::LockMode;

@@ -4,8 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::api::election::describe_candidate;
-use crate::engine::holder::Holder;
-use crate::engine::look::Holding;
+use crate::engine::hold::holder::Holder;
+use crate::engine::query::look::Holding;
 use crate::node::ReaderEntry;
 
 impl Holding {

@@ -17,9 +17,10 @@ use std::time::Duration;
 
 use crate::api::error::{AcquireError, RunError};
 use crate::api::guard::{Held, LockGuard};
+use crate::engine::acquire::Position;
+use crate::engine::acquire::line::LockKind;
 use crate::engine::core::Core;
-use crate::engine::error::ExtendError;
-use crate::engine::queue::LockKind;
+use crate::engine::hold::error::ExtendError;
 use crate::engine::settings::DEFAULT_TTL;
 use crate::id::{Instant, InvalidName, LockName, slot};
 use crate::protocol::safety::lease::MOST_HANDOFF;
@@ -126,11 +127,12 @@ impl Lock {
     /// The longest time that [`acquire`](Lock::acquire) and [`run`](Lock::run) wait for the lock, including
     /// the time in the local queue. No limit by default.
     ///
-    /// A limit shorter than a round trip to the nodes cannot succeed. To try once without waiting for a
+    /// A limit shorter than a round trip to the nodes cannot succeed, and a free lock is
+    /// [unavailable](AcquireError::is_unavailable) then. To try once without waiting for a
     /// holder, use [`try_acquire`](Lock::try_acquire).
     ///
     /// After the limit the nodes are asked once more, so that the error can say who holds the lock, or that
-    /// the nodes are down. This takes one round trip, at most twice
+    /// the nodes are down. This takes one round trip, at most one
     /// [`LocksBuilder::node_timeout`](crate::LocksBuilder::node_timeout).
     pub fn wait_at_most(self, limit: Duration) -> Self {
         self.with(|lock| lock.wait_limit = Some(limit))
@@ -295,7 +297,7 @@ impl Lock {
                 let guards = Box::pin(acquire_in_order(&[&lock], |_, _| (started, deadline))).await;
                 return Ok(guards?.swap_remove(0));
             }
-            let guard = lock.acquire_until(started, deadline).await?;
+            let guard = lock.acquire_until(started, deadline, Position::default()).await?;
             if lock.once_per.is_some() {
                 return Box::pin(lock.start_period(guard)).await;
             }
@@ -325,7 +327,7 @@ impl Lock {
         async move {
             let started = lock.now()?;
             let mut guard = match &lock.second {
-                None => lock.try_here(started).await?,
+                None => lock.try_here(started, Position::default()).await?,
                 Some(second) => Box::pin(lock.try_both(second, started)).await?,
             };
             if lock.has_times_to_restart() {

@@ -14,11 +14,10 @@ use crate::api::revoke::RevokeError;
 use crate::api::semaphore::Semaphore;
 use crate::engine::core::Core;
 use crate::engine::driver::Driver;
-use crate::engine::look::{self, Holding, ListError, LockView};
-use crate::engine::period::{self, Period, PeriodError};
-use crate::engine::preflight::{Criteria, Report};
-use crate::engine::queries::QuerySize;
-use crate::engine::readiness::{Obstacle, Readiness};
+use crate::engine::fleet::preflight::{Criteria, Report};
+use crate::engine::fleet::readiness::{Obstacle, Readiness};
+use crate::engine::period::{Period, PeriodError};
+use crate::engine::query::look::{Holding, ListError, LockView};
 use crate::engine::revoke::revoke;
 use crate::engine::settings::Settings;
 use crate::env::Env;
@@ -143,7 +142,7 @@ impl Locks {
     ///
     /// Returns as soon as no further reply could change [`LockView::holder`] or [`LockView::is_free`], at
     /// the latest after [`LocksBuilder::node_timeout`]. To wait for all nodes, use [`LocksBuilder::view`].
-    /// In a burst of more than 16 queries, it first waits for its turn.
+    /// In a burst of calls, it first waits for its turn.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     ///
@@ -159,8 +158,7 @@ impl Locks {
 
     /// [`look`](Self::look) for a validated name.
     pub(super) async fn look_at(&self, name: LockName) -> LockView {
-        let settings = &self.core.settings;
-        self.core.queries.look(name, settings.node_timeout(settings.ttl)).await
+        self.core.queries.look(name).await
     }
 
     /// All locks that somebody holds now, sorted by name. Asks every node for its names, looks at each of them, and
@@ -175,9 +173,7 @@ impl Locks {
     /// [`ListError`] if a lock could be missing, or if its holder is unknown. The error has what was found.
     pub fn list(&self) -> impl Future<Output = Result<Vec<LockView>, ListError>> + Send + use<> {
         let core = Arc::clone(&self.core);
-        let timeout = core.settings.node_timeout(core.settings.ttl);
-        let list = move |driver: Arc<Driver>| async move { look::list(&driver, timeout).await };
-        async move { core.queries.run(QuerySize::List, list).await }
+        async move { core.queries.list().await }
     }
 
     /// The running [period](Lock::once_per) of a name: who started the job, and when it is due. `None` if it is
@@ -190,14 +186,7 @@ impl Locks {
         name: N,
     ) -> impl Future<Output = Result<Option<Period>, PeriodError>> + Send + use<N> {
         let (core, name) = (Arc::clone(&self.core), LockName::new(name));
-        async move {
-            let (name, timeout) = (name?, core.settings.node_timeout(core.settings.ttl));
-            let look = move |driver: Arc<Driver>| {
-                let name = name.clone();
-                async move { period::look(&driver, name, timeout).await }
-            };
-            core.queries.run(QuerySize::OneName, look).await
-        }
+        async move { core.queries.period(name?).await }
     }
 
     /// All running [periods](Lock::once_per), sorted by name. Needs the same stores and permissions as
@@ -207,9 +196,7 @@ impl Locks {
     /// [`PeriodError::Unavailable`] if too few nodes reply.
     pub fn periods(&self) -> impl Future<Output = Result<Vec<Period>, PeriodError>> + Send + use<> {
         let core = Arc::clone(&self.core);
-        let timeout = core.settings.node_timeout(core.settings.ttl);
-        let list = move |driver: Arc<Driver>| async move { period::list(&driver, timeout).await };
-        async move { core.queries.run(QuerySize::List, list).await }
+        async move { core.queries.periods().await }
     }
 
     /// Tells the holder of a lock to stop, wherever it runs, and waits until the lock has ended. For a holder that

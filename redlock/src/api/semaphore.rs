@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::api::error::{AcquireError, RunError};
 use crate::api::guard::{Held, LockGuard};
 use crate::api::lock::{Lock, run_under};
-use crate::engine::error::ReleaseError;
+use crate::engine::hold::error::ReleaseError;
 use crate::id::slot;
 
 /// A lock that at most `permits` clients hold at the same time. From [`Locks::semaphore`](crate::Locks::semaphore).

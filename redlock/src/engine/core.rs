@@ -6,22 +6,16 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
-use crate::engine::coalescing::Coalescer;
+use crate::engine::acquire::hot_names::HotNames;
+use crate::engine::acquire::line::Lines;
 use crate::engine::deadline::before;
 use crate::engine::driver::Driver;
-use crate::engine::holder::HolderInfo;
-use crate::engine::hot_names::HotNames;
-use crate::engine::monitor::NodeMonitor;
-use crate::engine::open_leases::OpenLeases;
-use crate::engine::queries::Queries;
-use crate::engine::queue::LocalQueue;
-use crate::engine::readers::Readers;
-use crate::engine::renewal::Renewal;
+use crate::engine::fleet::monitor::NodeMonitor;
+use crate::engine::hold::holder::HolderInfo;
+use crate::engine::hold::open_leases::OpenLeases;
+use crate::engine::hold::renewal::Renewal;
+use crate::engine::query::Queries;
 use crate::engine::settings::Settings;
-use crate::engine::surveys::Surveys;
-use crate::engine::throttle::Throttle;
-use crate::id::slot;
-use crate::protocol::RoundLimit;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
 #[derive(Debug)]
@@ -31,15 +25,11 @@ pub(crate) struct Core {
     /// Host and process id, as every holder stores them on the nodes.
     pub(crate) by: Option<Arc<str>>,
     pub(crate) renewal: Arc<Renewal>,
-    /// Releases in the background keep only the queue alive. The core must be dropped with its last user.
-    pub(crate) queue: Arc<LocalQueue>,
-    pub(crate) readers: Arc<Readers>,
-    pub(crate) coalescer: Coalescer,
+    /// Releases in the background keep only the lines alive. The core must be dropped with its last user.
+    pub(crate) lines: Arc<Lines>,
     pub(super) hot_names: HotNames,
-    pub(crate) throttle: Arc<Throttle>,
     /// Whether waiters use the wait queue of the nodes.
     pub(crate) has_wait_queue: bool,
-    pub(crate) surveys: Arc<Surveys>,
     pub(crate) queries: Queries,
     pub(crate) open_leases: Arc<OpenLeases>,
     closed: AtomicBool,
@@ -59,19 +49,17 @@ impl Core {
             NodeMonitor::start(&driver);
         }
         let by = settings.describe_holder.then(|| HolderInfo::of_process(settings.holder_pid()));
-        let limit = RoundLimit::new(settings.steps, settings.max_rounds);
+        if let Some(rounds) = settings.max_rounds {
+            driver.dispatcher.limit_calls(rounds);
+        }
         Arc::new(Self {
-            throttle: Throttle::new(Arc::clone(&driver.env), driver.meters.clone(), limit),
             has_wait_queue: settings.wait_queue && driver.has_queue(),
-            queries: Queries::new(&driver, settings.max_rounds),
-            surveys: Surveys::new(&driver, 2 * slot::MOST),
+            queries: Queries::new(&driver, settings.node_timeout(settings.ttl)),
             driver,
             settings,
             by,
             renewal,
-            queue: Arc::default(),
-            readers: Arc::default(),
-            coalescer: Coalescer::default(),
+            lines: Arc::default(),
             hot_names: HotNames::default(),
             open_leases: OpenLeases::new(),
             closed: AtomicBool::new(false),
@@ -85,7 +73,7 @@ impl Core {
     pub(crate) async fn drain(&self, timeout: Duration) {
         self.close();
         self.open_leases.shut_down(&self.renewal);
-        self.queue.shut_down();
+        self.lines.shut_down();
         self.shutdown.send_replace(true);
         let env = &*self.driver.env;
         let drained = async {

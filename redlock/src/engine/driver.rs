@@ -3,10 +3,9 @@
 mod checks;
 mod connecting;
 mod judging;
-mod submit;
+pub(crate) mod objection;
 mod survey;
 mod validation;
-mod watching;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -14,9 +13,10 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::engine::health::NodeHealth;
-use crate::engine::readiness::ObstacleKind;
-use crate::engine::renewal::Renewal;
+use crate::engine::dispatch::Dispatcher;
+use crate::engine::fleet::health::NodeHealth;
+use crate::engine::fleet::readiness::ObstacleKind;
+use crate::engine::hold::renewal::Renewal;
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::env::{Env, Process, wait_for};
 use crate::node::{Node, NodeError, RefusalReason, Reply};
@@ -27,10 +27,8 @@ use crate::telemetry::Meters;
 use checks::Checks;
 pub(crate) use checks::{CheckState, Probed};
 use connecting::Outages;
-pub(crate) use survey::reply_within;
 use validation::Duplicates;
 pub(crate) use validation::{Doubt, Inquiry};
-pub(crate) use watching::Watching;
 
 #[derive(Debug)]
 pub(crate) struct Driver {
@@ -47,6 +45,7 @@ pub(crate) struct Driver {
     /// `None` without the restart guard.
     pub(crate) health: Option<NodeHealth>,
     pub(crate) checks: Checks,
+    pub(crate) dispatcher: Arc<Dispatcher>,
     /// The schedule of all leases, once the client has started.
     pub(crate) renewal: OnceLock<Weak<Renewal>>,
     outages: Outages,
@@ -72,6 +71,7 @@ impl Driver {
         let meters = Meters::new(&addresses);
         Arc::new(Self {
             process: Process::current(),
+            dispatcher: Dispatcher::new(&env, quorum, &addresses, &meters),
             env,
             quorum,
             drift,

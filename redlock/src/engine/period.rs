@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::sync::oneshot;
 
-use crate::engine::lease::{Hold, LockState};
+use crate::engine::hold::lease::{Hold, LockState};
 use crate::id::{LockName, PeriodRecord};
 use crate::protections::Protections;
 use crate::protocol::LostReason;

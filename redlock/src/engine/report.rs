@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::engine::readiness::{Obstacle, ObstacleKind, Outlook, Readiness};
+use crate::engine::dispatch::is_skipped;
+use crate::engine::fleet::readiness::{Obstacle, ObstacleKind, Outlook, Readiness};
 use crate::node::{NodeError, NodeErrorKind, Refusal, RefusalReason, Reply};
 use crate::protocol::Quorum;
 
@@ -90,10 +91,10 @@ impl fmt::Display for Nodes<'_> {
 }
 
 impl NodeReport {
-    /// Whether the node had no time to reply: no reply came, or the request reached it too late.
+    /// Whether the node had no time to reply: no reply came, or the request reached it too late or never.
     pub(crate) fn is_silent(&self) -> bool {
         match &self.vote {
-            NodeVote::Failed(error) => error.kind == NodeErrorKind::Timeout,
+            NodeVote::Failed(error) => error.kind == NodeErrorKind::Timeout || is_skipped(error),
             NodeVote::Refused(refusal) => refusal.reason == RefusalReason::Stale,
             NodeVote::Granted => false,
             NodeVote::Pending => true,

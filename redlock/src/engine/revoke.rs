@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use crate::engine::core::Core;
-use crate::engine::holder::HolderInfo;
-use crate::engine::look::{Holding, LockView, look_at_all, look_with_retries};
+use crate::engine::hold::holder::HolderInfo;
+use crate::engine::query::look::{Holding, LockView, look_at_all, look_with_retries};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Instant, LockName, Ttl};
 use crate::node::{Description, Effect, LockMode, NodeError, Reply, RevokeRequest};

@@ -34,7 +34,7 @@ pub(crate) struct Settings {
     /// How many times a lease is handed to the next waiter of this process before others may ask; 0 for
     /// never.
     pub(crate) handoff: u32,
-    /// A fixed limit for the rounds of acquire in flight; `None` for one that adapts to the nodes.
+    /// A limit for the calls that ask the nodes at a time, beside that of the flow control.
     pub(crate) max_rounds: Option<usize>,
     /// Whether waiters use the wait queue of nodes that have one.
     pub(crate) wait_queue: bool,

@@ -78,21 +78,21 @@
 //! | file | check | switch |
 //! |---|---|---|
 //! | `id/time.rs`, `id/owner_token.rs`, `id/owner.rs`, `id/name.rs`, `id/slot.rs`, `id/fencing_token.rs`, `id/period.rs`, `protocol/node_mask.rs` | Arithmetic saturates. Different owners, names and slots never compare as equal | |
-//! | `id/marker.rs`, `id/mark.rs`, `id/roster.rs`, `engine/roster.rs`, `engine/monitor/roster.rs` | A roster only grows, merges within one fleet, and changes by compare-and-set | |
+//! | `id/marker.rs`, `id/mark.rs`, `id/roster.rs`, `engine/fleet/roster.rs`, `engine/fleet/monitor/roster.rs` | A roster only grows, merges within one fleet, and changes by compare-and-set | |
 //! | `protections.rs`, `engine/settings.rs`, `api/builder/max_ttl.rs` | Every switch is on, and the rules get the configured values | |
 //! | `api/lock/request.rs` | No TTL, delay or hold time exceeds `maxExpiration`. Every quarantine depends on that | |
-//! | `api/guard.rs`, `api/lock/both.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs`, `engine/sequence.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | |
-//! | `engine/lease.rs`, `engine/lease` | A round reads the clock before it sends, a step under the mutex. Replies become events | |
-//! | `engine/monitor.rs`, `engine/monitor/clocks.rs`, `engine/driver/judging.rs`, `engine/health.rs`, `engine/renewal.rs`, `engine/lease_guard.rs` | A wrong own clock, a short quarantine or another fleet ends every lease, also a new one | |
-//! | `engine/acquisition.rs` | Each round has a new owner token | `fresh_owner` |
-//! | `engine/acquisition/local.rs`, `engine/queue.rs` | An offered lease reaches one waiter for the same lock | |
-//! | `engine/driver.rs`, `engine/driver/submit.rs`, `engine/driver/survey.rs` | A reply keeps its node's index, and a timeout has an unknown effect | |
-//! | `engine/driver/validation.rs`, `engine/health/votes.rs`, `engine/health/members.rs` | Every vote passes `admit`, with the facts of its own server | |
-//! | `engine/monitor/memories.rs`, `engine/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | |
-//! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | |
-//! | `engine/look.rs`, `engine/look/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | |
+//! | `api/guard.rs`, `api/lock/both.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs`, `engine/acquire/sequence.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | |
+//! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, a step under the mutex. Replies become events | |
+//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/driver/judging.rs`, `engine/fleet/health.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A wrong own clock, a short quarantine or another fleet ends every lease, also a new one | |
+//! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` |
+//! | `engine/acquire/local.rs`, `engine/acquire/line.rs`, `engine/acquire/line/handoff.rs` | An offered lease reaches one waiter for the same lock | |
+//! | `engine/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/driver/survey.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | |
+//! | `engine/driver/validation.rs`, `engine/fleet/health/votes.rs`, `engine/fleet/health/members.rs` | Every vote passes `admit`, with the facts of its own server | |
+//! | `engine/fleet/monitor/memories.rs`, `engine/fleet/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | |
+//! | `engine/fleet/node_set.rs`, `engine/fleet/node_set/admission.rs`, `engine/fleet/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | |
+//! | `engine/query/look.rs`, `engine/query/look/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | |
 //! | `engine/period.rs`, `engine/period`, `api/lock/period.rs` | A failed start is taken back. A change of the node set copies all records | `period_rollback`, `copy_all_periods` |
-//! | `api/builder/connect.rs`, `engine/health/mismatches.rs`, `engine/vetting.rs`, `engine/driver/checks.rs`, `engine/preflight.rs`, `engine/preflight/fleet.rs`, `engine/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` |
+//! | `api/builder/connect.rs`, `engine/fleet/health/mismatches.rs`, `engine/fleet/vetting.rs`, `engine/driver/checks.rs`, `engine/fleet/preflight.rs`, `engine/fleet/preflight/fleet.rs`, `engine/fleet/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` |
 //! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` |
 //! | `env/clock.rs`, `env/timer.rs`, `env/real.rs`, `env.rs`, `env/process.rs` | The clock and the timers count suspend time. Owner tokens are random. A forked child holds nothing | |
 //!

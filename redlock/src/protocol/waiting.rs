@@ -1,7 +1,7 @@
-//! Decides when to ask again. These rules can refuse or delay an acquisition, and never grant one.
+//! Decides when to ask. These rules can refuse or delay a request, and never grant a lock.
 
 pub(super) mod backoff;
 pub(super) mod failure;
-pub(super) mod load;
+pub(super) mod flow;
 pub(super) mod readers;
 pub(super) mod waiter;

@@ -66,6 +66,10 @@ pub(crate) fn node_quarantined(node: &str, lasts: Duration) {
     warn!(target: NODE, node, ?lasts, "node is in quarantine because it is new, restarted or flushed");
 }
 
+pub(crate) fn node_lags(node: &str) {
+    warn!(target: NODE, node, "node cannot keep up and skips requests; if another node fails, it limits the throughput");
+}
+
 pub(crate) fn node_admitted(node: &str) {
     info!(target: NODE, node, "node is out of quarantine");
 }

@@ -37,6 +37,7 @@ struct Handles {
 #[derive(Debug)]
 struct NodeHandles {
     votes: Vec<Counter>,
+    skipped: Counter,
     restores: Counter,
     quarantines: Counter,
     admissions: Counter,
@@ -151,7 +152,7 @@ impl Meters {
         self.0.waiters.decrement(1);
     }
 
-    /// An acquisition begins to wait for room among the rounds in flight.
+    /// A call begins to wait for room on the nodes.
     pub(crate) fn throttled(&self) {
         self.0.throttled.increment(1);
     }
@@ -169,6 +170,10 @@ impl Meters {
     pub(crate) fn voted(&self, node: usize, reply: &Result<Reply, NodeError>) {
         let vote = VoteLabel::of(reply);
         self.node(node, |handles| handles.votes.get(vote as usize));
+    }
+
+    pub(crate) fn skipped(&self, node: usize) {
+        self.node(node, |handles| Some(&handles.skipped));
     }
 
     pub(crate) fn raise_round(&self) {
@@ -250,6 +255,7 @@ impl NodeHandles {
         let vote = |vote: &&'static str| names::VOTES.counter([("node", node), ("vote", vote)]);
         Self {
             votes: VoteLabel::LABELS.iter().map(vote).collect(),
+            skipped: names::SKIPPED.counter([("node", node)]),
             restores: names::RESTORES.counter([("node", node)]),
             quarantines: names::QUARANTINES.counter([("node", node)]),
             admissions: names::ADMISSIONS.counter([("node", node)]),

@@ -23,7 +23,7 @@ metrics! {
     WAITERS = Gauge Count "redlock_waiters"
         "Acquisitions that are under way now";
     THROTTLED = Gauge Count "redlock_throttled_waiters"
-        "Acquisitions that wait now because the client is overloaded";
+        "Acquisitions and queries that wait now because the client is overloaded";
     LOCKS_HELD = Gauge Count "redlock_locks_held"
         "Locks that are held now";
     HOLD = Histogram Seconds "redlock_hold_seconds"
@@ -40,6 +40,8 @@ metrics! {
         "Releases and late replies that are pending in the background";
     VOTES = Counter Count "redlock_votes_total"
         "What nodes answered to requests for their vote, by node and vote";
+    SKIPPED = Counter Count "redlock_skipped_requests_total"
+        "Requests that were not sent to a node because it could not keep up, by node";
     RAISE_ROUNDS = Counter Count "redlock_raise_rounds_total"
         "Rounds of acquisition that had to raise nodes whose fencing counters were behind";
     RESTORES = Counter Count "redlock_restores_total"

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 
 use super::thread::block_on;
-use crate::engine::error::{ExtendError, ReleaseError};
+use crate::engine::hold::error::{ExtendError, ReleaseError};
 use crate::id::Instant;
 use crate::{CampaignError, Leader, LeaderError, ProclaimError, StopReason, Term};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::LockGuard;
 use super::thread::block_on;
 use crate::api::error::AcquireError;
-use crate::engine::error::ReleaseError;
+use crate::engine::hold::error::ReleaseError;
 
 /// A semaphore of which no permit is acquired yet. From [`Locks::semaphore`](super::Locks::semaphore).
 #[derive(Debug, Clone)]

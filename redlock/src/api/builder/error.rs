@@ -15,7 +15,7 @@ use crate::backend::memcached::MemcachedConfigError;
 use crate::backend::redis::RedisConfigError;
 #[cfg(feature = "zookeeper")]
 use crate::backend::zookeeper::ZooKeeperConfigError;
-use crate::engine::{preflight, start};
+use crate::engine::fleet::{preflight, start};
 use crate::id::InvalidTtl;
 use crate::node::{Finding, NodeError};
 use crate::protocol::{InvalidDriftFactor, InvalidQuorum, Quorum};

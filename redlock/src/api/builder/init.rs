@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::{BuildError, LocksBuilder, WaitFor};
 use crate::api::locks::Locks;
-use crate::engine::monitor::NodeMonitor;
-use crate::engine::start;
+use crate::engine::fleet::monitor::NodeMonitor;
+use crate::engine::fleet::start;
 use crate::id::LockName;
 use crate::node::{Node, NodeError};
 use crate::protocol::safety::restart::MaxTtlSource;

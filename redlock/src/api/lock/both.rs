@@ -7,9 +7,10 @@ use futures::future::{BoxFuture, FutureExt as _, pending};
 use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
-use crate::engine::error::ExtendError;
-use crate::engine::lease::LockState;
-use crate::engine::sequence::acquire_sequence;
+use crate::engine::acquire::Position;
+use crate::engine::acquire::sequence::acquire_sequence;
+use crate::engine::hold::error::ExtendError;
+use crate::engine::hold::lease::LockState;
 use crate::id::Instant;
 
 impl Lock {
@@ -28,13 +29,17 @@ impl Lock {
         second: &Self,
         started: Instant,
         give_up_at: Option<Instant>,
+        Position { earlier, later }: Position,
     ) -> Result<LockGuard, AcquireError> {
         // Report an invalid request before anything is held, so that it keeps nobody out.
         let (core, name, _) = self.checked()?;
         second.checked()?;
         let is_limited = give_up_at.is_some() || self.max_retries.is_some();
         let name = &name;
-        let acquire = |held: &[LockGuard]| [self, second][held.len()].acquire_here(started, give_up_at);
+        let acquire = |held: &[LockGuard]| {
+            let position = Position { earlier: earlier + held.len(), later: later + 1 - held.len() };
+            [self, second][held.len()].acquire_here(started, give_up_at, position)
+        };
         let combine = |guards: Vec<LockGuard>, attempts| async move {
             let Ok([here, there]) = <[_; 2]>::try_from(guards) else { return Ok(None) };
             match join(here, there).await {
@@ -57,8 +62,12 @@ impl Lock {
     ) -> Result<Option<LockGuard>, AcquireError> {
         let (core, name, _) = self.checked()?;
         second.checked()?;
-        let Some(here) = self.try_here(started).await? else { return Ok(None) };
-        let Some(there) = second.try_here(second.now()?).await? else { return Ok(None) };
+        let Some(here) = self.try_here(started, Position { earlier: 0, later: 1 }).await? else {
+            return Ok(None);
+        };
+        let Some(there) = second.try_here(second.now()?, Position { earlier: 1, later: 0 }).await? else {
+            return Ok(None);
+        };
         match join(here, there).await {
             Ok(guard) => Ok(Some(guard)),
             Err(ExtendError::Failed { nodes, .. }) => {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
+use crate::engine::acquire::line::LockKind;
 use crate::engine::core::Core;
-use crate::engine::look::look;
-use crate::engine::queue::LockKind;
+use crate::engine::query::look::look;
 use crate::id::{LockName, OwnerToken};
 
 impl Lock {

@@ -1,13 +1,15 @@
 //! Turns a failed acquisition into an error that says who holds the lock, or which nodes are at fault.
 
 use crate::api::error::AcquireError;
-use crate::engine::acquisition::{Acquisition, NotAcquired};
-use crate::engine::lease::RoundError;
-use crate::engine::look::Holding;
-use crate::engine::queue::LockKind;
-use crate::engine::readiness::Usage;
+use crate::engine::acquire::line::LockKind;
+use crate::engine::acquire::{Acquisition, NotAcquired};
+use crate::engine::driver::Driver;
+use crate::engine::fleet::readiness::Usage;
+use crate::engine::hold::lease::RoundError;
+use crate::engine::query::SlotView;
+use crate::engine::query::look::Holding;
 use crate::engine::report::{NodeReport, NodeVote, had_no_time, readiness_of};
-use crate::engine::surveys::SlotView;
+use crate::id::Instant;
 use crate::node::OwnerId;
 use crate::protocol::RoundFailure;
 use crate::telemetry::Outcome;
@@ -34,18 +36,12 @@ pub(super) fn is_outage(acquisition: &Acquisition<'_>) -> bool {
     acquisition.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable)
 }
 
-/// Names no node, unless an outage is the reason why the rounds in flight did not end.
+/// Names no node, unless an outage is the reason why they had no room.
 async fn explain_overload(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let (waited, attempts) = (acquisition.waited(), acquisition.attempts());
-    let throttle = &acquisition.core.throttle;
-    let nodes = if throttle.has_quorum_since(acquisition.request.started) {
-        None
-    } else {
-        match acquisition.diagnose().await.get(acquisition.slot()) {
-            Some(view) => outage_in(acquisition, view, &[]),
-            None => throttle.outage(),
-        }
-    };
+    let (driver, started) = (&acquisition.core.driver, acquisition.request.started);
+    driver.dispatcher.await_replies(started, acquisition.diagnosis_deadline()).await;
+    let nodes = Some(completed(driver, &[], None, started)).filter(|nodes| readiness_of(nodes).is_some());
     let name = acquisition.request.key.name.clone();
     AcquireError::Unavailable { name, waited, attempts, nodes: nodes.unwrap_or_default() }
 }
@@ -65,19 +61,24 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     };
 
     let started = acquisition.request.started;
-    let own = acquisition.core.queue.holder(&name).filter(|lease| lease.hold().acquired_at <= started);
+    let own = acquisition.core.lines.holder(&name).filter(|lease| lease.hold().acquired_at <= started);
     let views = acquisition.diagnose().await;
     let view = views.get(acquisition.slot());
-    // A wait limit that left the nodes no time is no outage. The inspection has given them their full timeout.
-    let is_unproven = is_outage || (nodes.is_empty() && own.is_none());
-    if is_unproven && let Some(nodes) = view.and_then(|view| outage_in(acquisition, view, &nodes)) {
-        return AcquireError::Unavailable { name, waited, attempts, nodes };
-    }
-
     // Late grants to our own last round may not be released yet.
     let ours = acquisition.last_owner.as_ref().map(OwnerId::from);
     let other_holder =
         |slot: &SlotView| slot.holder().filter(|_| !ours.is_some_and(|ours| slot.view.is_held_by(ours)));
+
+    // A wait limit that left the nodes no time is no outage. The inspection has given them their full timeout.
+    let is_unproven = is_outage || (nodes.is_empty() && own.is_none());
+    let is_alone = !acquisition.has_met_others && own.is_none();
+    if (is_unproven || is_alone) && view.and_then(other_holder).is_none() {
+        let nodes = completed(&acquisition.core.driver, &nodes, view, started.saturating_add(waited));
+        if is_alone || readiness_of(&nodes).is_some() {
+            return AcquireError::Unavailable { name, waited, attempts, nodes };
+        }
+    }
+
     if let LockKind::Semaphore { permits } = acquisition.request.key.kind {
         let holders = views.iter().filter_map(other_holder).collect();
         return AcquireError::NoPermit { name, permits, waited, attempts, holders };
@@ -103,15 +104,18 @@ async fn with_earlier_use(acquisition: &mut Acquisition<'_>, nodes: Vec<NodeRepo
     driver.report(nodes.into_iter().map(|node| node.vote))
 }
 
-/// Completes the votes of the last round, if any, from a later view. Returns them if they show an outage.
-fn outage_in(
-    acquisition: &Acquisition<'_>,
-    slot: &SlotView,
+/// Completes the votes of the last round, if any: from a later view, or else from the nodes' replies since then.
+fn completed(
+    driver: &Driver,
     round: &[NodeReport],
-) -> Option<Vec<NodeReport>> {
-    let (driver, view) = (&acquisition.core.driver, &slot.view);
-    let not_asked = driver.report(view.nodes.iter().map(|_| NodeVote::Pending));
+    slot: Option<&SlotView>,
+    since: Instant,
+) -> Vec<NodeReport> {
+    let not_asked = driver.report(driver.nodes().iter().map(|_| NodeVote::Pending));
     let round = if round.is_empty() { &not_asked } else { round };
-    let nodes = driver.report(round.iter().zip(&view.nodes).map(|(node, seen)| seen.vote_after(node)));
-    (slot.holder().is_none() && readiness_of(&nodes).is_some()).then_some(nodes)
+    driver.report(round.iter().enumerate().map(|(node, report)| match slot {
+        Some(slot) => slot.view.nodes[node].vote_after(report),
+        None if report.is_silent() => driver.dispatcher.presumed_vote(node, since),
+        None => report.vote.clone(),
+    }))
 }

@@ -7,11 +7,12 @@ use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::api::holding::Seconds;
+use crate::engine::acquire::Position;
+use crate::engine::acquire::line::LockKind;
 use crate::engine::core::Core;
-use crate::engine::holder::HolderInfo;
-use crate::engine::lease::Hold;
+use crate::engine::hold::holder::HolderInfo;
+use crate::engine::hold::lease::Hold;
 use crate::engine::period::{self, LockedRegister, NoQuorum, Period, PeriodFailure, Register};
-use crate::engine::queue::LockKind;
 use crate::id::{Instant, Ttl};
 
 impl Lock {
@@ -70,7 +71,7 @@ impl Lock {
         async move {
             let started = lock.now()?;
             let deadline = lock.wait_limit.map(|limit| started.saturating_add(limit));
-            let guard = lock.acquire_until(started, deadline).await?;
+            let guard = lock.acquire_until(started, deadline, Position::default()).await?;
             let ended = period::reset(lock.registers(&guard)).await;
             // The release cannot undo the reset.
             let _ = guard.release().await;

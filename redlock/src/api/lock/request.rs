@@ -6,11 +6,11 @@ use super::Lock;
 use super::failure::{explain, is_outage};
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
-use crate::engine::acquisition::{Acquired, Acquisition, NotAcquired, Request};
+use crate::engine::acquire::line::{LineKey, LockKind};
+use crate::engine::acquire::{Acquired, Acquisition, NotAcquired, Position, Request};
 use crate::engine::core::Core;
-use crate::engine::holder::HolderInfo;
-use crate::engine::lease::HoldOptions;
-use crate::engine::queue::{LockKind, QueueKey};
+use crate::engine::hold::holder::HolderInfo;
+use crate::engine::hold::lease::HoldOptions;
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Instant, LockName, Ttl, slot};
 use crate::protocol::safety::lease::Terms;
@@ -22,10 +22,11 @@ impl Lock {
         &self,
         started: Instant,
         deadline: Option<Instant>,
+        position: Position,
     ) -> Result<LockGuard, AcquireError> {
         match &self.second {
-            None => self.acquire_here(started, deadline).await,
-            Some(second) => Box::pin(self.acquire_both(second, started, deadline)).await,
+            None => self.acquire_here(started, deadline, position).await,
+            Some(second) => Box::pin(self.acquire_both(second, started, deadline, position)).await,
         }
     }
 
@@ -34,8 +35,9 @@ impl Lock {
         &self,
         started: Instant,
         deadline: Option<Instant>,
+        position: Position,
     ) -> Result<LockGuard, AcquireError> {
-        let mut acquisition = self.acquisition(started, deadline, self.max_retries)?;
+        let mut acquisition = self.acquisition(started, deadline, position, self.max_retries)?;
         match acquisition.run().await {
             Ok(acquired) => Ok(guard(&mut acquisition, acquired)),
             Err(reason) => Err(Box::pin(explain(&mut acquisition, reason)).await),
@@ -43,11 +45,15 @@ impl Lock {
     }
 
     /// Makes one attempt on the nodes of this `Locks`.
-    pub(super) async fn try_here(&self, started: Instant) -> Result<Option<LockGuard>, AcquireError> {
-        let mut acquisition = self.acquisition(started, None, Some(0))?;
+    pub(super) async fn try_here(
+        &self,
+        started: Instant,
+        position: Position,
+    ) -> Result<Option<LockGuard>, AcquireError> {
+        let mut acquisition = self.acquisition(started, None, position, Some(0))?;
         match acquisition.run().await {
             Ok(acquired) => Ok(Some(guard(&mut acquisition, acquired))),
-            Err(NotAcquired::GaveUp) if !is_outage(&acquisition) => {
+            Err(NotAcquired::GaveUp) if acquisition.has_met_others && !is_outage(&acquisition) => {
                 acquisition.span.end(Outcome::Busy);
                 Ok(None)
             }
@@ -59,6 +65,7 @@ impl Lock {
         &self,
         started: Instant,
         deadline: Option<Instant>,
+        position: Position,
         max_retries: Option<u32>,
     ) -> Result<Acquisition<'_>, AcquireError> {
         let (core, name, ttl) = self.checked()?;
@@ -68,12 +75,12 @@ impl Lock {
                 (0..permits).map(|slot| slot::name(&name, slot)).collect::<Result<_, _>>()?
             }
         };
-        let key = QueueKey { name, kind: self.kind };
+        let key = LineKey { name, kind: self.kind };
         let options = self.hold_options(core, ttl);
         let priority = if core.has_wait_queue { self.priority } else { 0 };
         Ok(Acquisition::new(
             core,
-            Request { key, permits, options, started, deadline, max_retries, priority },
+            Request { key, permits, options, started, deadline, position, max_retries, priority },
         ))
     }
 

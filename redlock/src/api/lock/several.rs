@@ -7,8 +7,9 @@ use super::Lock;
 use super::duplicates::owners_of;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
-use crate::engine::error::ExtendError;
-use crate::engine::sequence::acquire_sequence;
+use crate::engine::acquire::Position;
+use crate::engine::acquire::sequence::acquire_sequence;
+use crate::engine::hold::error::ExtendError;
 use crate::id::{Instant, LockName};
 
 mod sealed {
@@ -159,13 +160,14 @@ pub(super) async fn acquire_in_order(
     let (wait, began) = (&wait, first.now()?);
     let acquire = |held: &[LockGuard]| {
         let lock = locks[held.len()];
+        let position = Position { earlier: held.len(), later: locks.len() - held.len() - 1 };
         let owners = lock.name.as_ref().map(|name| owners_of(name, held)).unwrap_or_default();
         async move {
             let (started, deadline) = wait(lock, lock.now()?);
             if !owners.is_empty() {
                 Box::pin(lock.refuse_if_held_by(&owners)).await?;
             }
-            lock.acquire_until(started, deadline).await
+            lock.acquire_until(started, deadline, position).await
         }
     };
     let is_limited = locks.iter().any(|lock| lock.wait_limit.is_some() || lock.max_retries.is_some());

@@ -1,4 +1,4 @@
-//! Records which server processes have passed the preflight checks. `engine::vetting` runs the checks.
+//! Records which server processes have passed the preflight checks. `engine::fleet::vetting` runs the checks.
 
 use std::sync::Mutex;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::{CheckState, Driver};
 use crate::engine::deadline::before;
-use crate::engine::health::known_states;
-use crate::engine::objection;
+use crate::engine::driver::objection;
+use crate::engine::fleet::health::known_states;
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::id::Instant;
 use crate::node::{Identity, NodeError};

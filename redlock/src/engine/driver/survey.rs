@@ -8,14 +8,13 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
 use super::{Driver, IndexedReply};
-use crate::env::Env;
+use crate::engine::dispatch::{Rank, reply_within};
 use crate::id::LockName;
 use crate::node::{
     Identity, Inspection, MarkRequest, NamePage, NodeError, NodeErrorKind, NodeFuture, Reply, RevokeRequest,
 };
+use crate::protocol::RequestKind;
 
-/// How often the timeout of one request begins again because the caller was not running.
-const MAX_RESTARTS: usize = 2;
 /// Bounds the list of a server whose cursor never ends. A billion keys of Redis fit.
 const MAX_PAGES: usize = 1_000_000;
 const MIN_PAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,7 +51,7 @@ impl Driver {
         is_enough: impl Fn(&[IndexedReply<Inspection>]) -> bool,
     ) -> Vec<IndexedReply<Inspection>> {
         let looks = self.nodes.iter().map(|node| Arc::clone(node).inspect(name.clone())).enumerate();
-        let replies = self.ask_until(looks, timeout, is_enough).await;
+        let replies = self.ask_about(name, RequestKind::Query, looks, timeout, is_enough).await;
         if self.quorum.blocked_by(replies.iter().filter(|(_, reply)| reply.is_err()).count()) {
             self.hasten_connections();
         }
@@ -138,42 +137,46 @@ impl Driver {
         let ask = |(node, call): (usize, F)| async move {
             (node, reply_within(&*self.env, &self.addresses[node], timeout, call).await)
         };
-        let mut requests: FuturesUnordered<_> = calls.map(ask).collect();
-        let mut replies = Vec::new();
-        while let Some(reply) = requests.next().await {
-            replies.push(reply);
-            if is_enough(&replies) {
-                break;
-            }
+        collect(calls.map(ask).collect(), is_enough).await
+    }
+
+    /// As [`ask_until`](Self::ask_until), for requests about a name. They pass the flow control.
+    pub(crate) async fn ask_about<T: Send + 'static>(
+        &self,
+        name: &LockName,
+        kind: RequestKind,
+        calls: impl Iterator<Item = (usize, NodeFuture<T>)>,
+        timeout: Duration,
+        is_enough: impl Fn(&[IndexedReply<T>]) -> bool,
+    ) -> Vec<IndexedReply<T>> {
+        if self.was_left_by_fork() {
+            return calls.map(|(node, _)| (node, Err(self.left_with_parent(node)))).collect();
         }
-        replies
+        let requests = FuturesUnordered::new();
+        for (node, call) in calls {
+            let reply = self.dispatcher.ask(node, name, kind, timeout, call);
+            requests.push(async move { (node, reply.await) });
+        }
+        collect(requests, is_enough).await
+    }
+
+    /// Runs a query when a quorum of nodes has room for it.
+    pub(crate) async fn with_room<T>(&self, rank: Rank, query: impl Future<Output = T>) -> T {
+        let query = Box::pin(query);
+        if self.was_left_by_fork() { query.await } else { self.dispatcher.when_open(rank, query).await }
     }
 }
 
-/// Waits for the reply to one request. The timeout begins with the first poll, which sends the request.
-///
-/// A reply that has arrived beats the timer. If the caller was blocked or the process stood still, the timeout begins
-/// again: the reply may still be in the socket, or the next step of the request may not have been sent.
-pub(crate) async fn reply_within<T>(
-    env: &dyn Env,
-    address: &Arc<str>,
-    timeout: Duration,
-    request: impl Future<Output = Result<T, NodeError>> + Unpin,
-) -> Result<T, NodeError> {
-    // A task that has used up Tokio's budget would otherwise see the timer, but not the reply.
-    let mut request = tokio::task::unconstrained(request);
-    for _ in 0..=MAX_RESTARTS {
-        let deadline = env.now().saturating_add(timeout);
-        tokio::select! {
-            biased;
-            reply = &mut request => return reply,
-            () = env.sleep_until(deadline) => {}
-        }
-        let was_blocked = env.now().saturating_since(deadline) > timeout / 10;
-        if !was_blocked {
+async fn collect<T>(
+    mut requests: FuturesUnordered<impl Future<Output = IndexedReply<T>>>,
+    is_enough: impl Fn(&[IndexedReply<T>]) -> bool,
+) -> Vec<IndexedReply<T>> {
+    let mut replies = Vec::new();
+    while let Some(reply) = requests.next().await {
+        replies.push(reply);
+        if is_enough(&replies) {
             break;
         }
     }
-    let detail = format!("no reply within {timeout:.1?}");
-    Err(NodeError::with_unknown_effect(address, NodeErrorKind::Timeout, detail))
+    replies
 }

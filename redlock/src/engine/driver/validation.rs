@@ -8,11 +8,11 @@ use std::time::Duration;
 use futures::FutureExt;
 
 use super::{CheckState, Driver, IndexedReply, vote_of};
-use crate::engine::health::{NodeHealth, known_states};
-use crate::engine::objection;
+use crate::engine::driver::objection;
+use crate::engine::fleet::health::{NodeHealth, known_states};
 use crate::env::lock;
 use crate::id::{Incarnation, Instant, MemoryStatus};
-use crate::node::{Grant, NodeError, NodeErrorKind, Reply};
+use crate::node::{Grant, NodeError, NodeErrorKind, Refusal, RefusalReason, Reply};
 use crate::protocol::safety::admit::{
     self, Evidence, Facts, GrantFacts, Membership, Objection, Purpose, QueryFacts, Servers,
 };
@@ -74,9 +74,15 @@ impl Driver {
         {
             self.report_duplicate(server, node, twin);
         }
+        if objection.is_some()
+            || matches!(reply, Ok(Reply::Refused(Refusal { reason: RefusalReason::Quarantined, .. })))
+        {
+            self.dispatcher.note_abstention(node);
+        }
         match objection {
             Some(objection) => *reply = Err(self.reject(node, &evidence, objection)),
             None if reply.is_ok() => self.outages.end(node),
+            None if self.dispatcher.must_restore(node) => self.restore_leases(),
             None => {}
         }
         self.meters.voted(node, reply);
@@ -229,6 +235,7 @@ impl Inquiry<'_> {
         let (mut counted, mut doubts) = (Servers::default(), vec![None; evidence.len()]);
         for node in succeeded(replies) {
             if let Err(objection) = admit::admit(node, &evidence[node], &mut counted, &driver.protections) {
+                driver.dispatcher.note_abstention(node);
                 doubts[node] =
                     Some(Doubt { objection, error: driver.reject(node, &evidence[node], objection) });
             }

@@ -11,8 +11,8 @@ use super::register::Scope;
 use super::{NoQuorum, Register};
 use crate::engine::deadline::before;
 use crate::engine::driver::Driver;
-use crate::engine::holder::Holder;
-use crate::engine::look::in_one_line;
+use crate::engine::hold::holder::Holder;
+use crate::engine::query::look::in_one_line;
 use crate::engine::report::{NodeReport, NodeVote, Nodes};
 use crate::id::{InvalidName, LockName};
 use crate::node::{Description, NodeError};
@@ -88,14 +88,13 @@ impl Period {
     }
 }
 
-/// The running period of a name.
+/// The running period of a name. Confirm the markers first.
 pub(crate) async fn look(
     driver: &Arc<Driver>,
     name: LockName,
     timeout: Duration,
 ) -> Result<Option<Period>, PeriodError> {
-    driver.confirm_markers(timeout).await.map_err(|nodes| PeriodError::Unavailable { nodes })?;
-    let register = Register::new(driver, name, timeout);
+    let register = Register::for_query(driver, name, timeout);
     Ok(Period::of(&register.name, &register.read().await?))
 }
 
@@ -107,7 +106,7 @@ pub(crate) async fn look_at_each(
     timeout: Duration,
 ) -> Result<Vec<Period>, PeriodError> {
     let reads = futures::stream::iter(names).map(|name| async move {
-        let register = Register::new(driver, name, timeout);
+        let register = Register::for_query(driver, name, timeout);
         register.read_awaiting(responsive).await.map(|reading| Period::of(&register.name, &reading))
     });
     let periods: Vec<Option<Period>> = reads.buffered(MAX_READS).try_collect().await?;

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::engine::dispatch::Rank;
 use crate::engine::driver::{Driver, IndexedReply};
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::id::{LockName, PeriodRecord};
 use crate::node::{NodeError, NodeErrorKind, PeriodRequest, PeriodWrite};
+use crate::protocol::RequestKind;
 use crate::protocol::safety::admit::Purpose;
 use crate::protocol::safety::period::{Reading, awaited_nodes, cancellation, is_outranked, is_quorum};
 
@@ -31,6 +33,7 @@ pub(crate) struct Register {
     pub(super) name: LockName,
     pub(super) scope: Scope,
     pub(super) timeout: Duration,
+    pub(super) kind: RequestKind,
 }
 
 /// Too few nodes have read or stored a record.
@@ -45,7 +48,18 @@ impl Register {
     pub(crate) fn new(driver: &Arc<Driver>, name: LockName, node_timeout: Duration) -> Self {
         // A write takes two round trips on Redis, where a vote takes one.
         let timeout = node_timeout.saturating_mul(2);
-        Self { driver: Arc::clone(driver), name, scope: Scope::OwnPrefix, timeout }
+        Self {
+            driver: Arc::clone(driver),
+            name,
+            scope: Scope::OwnPrefix,
+            timeout,
+            kind: RequestKind::FollowUp,
+        }
+    }
+
+    /// A register for a caller without a lock, which waits for room on the nodes.
+    pub(super) fn for_query(driver: &Arc<Driver>, name: LockName, node_timeout: Duration) -> Self {
+        Self { kind: RequestKind::Query, ..Self::new(driver, name, node_timeout) }
     }
 
     /// The median time of the nodes in microseconds. etcd has no clock, so the client's stands in.
@@ -125,6 +139,15 @@ impl Register {
 
     /// Asks `nodes`, until a quorum and the `awaited` ones have replied. Replies that do not count become errors.
     async fn ask(&self, nodes: &[usize], record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
+        let replies = self.ask_now(nodes, record, awaited);
+        if self.kind == RequestKind::Query {
+            self.driver.with_room(Rank::New, replies).await
+        } else {
+            replies.await
+        }
+    }
+
+    async fn ask_now(&self, nodes: &[usize], record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
         let inquiry = self.driver.inquiry(Purpose::Record);
         let is_enough = |replies: &[IndexedReply<Option<PeriodRecord>>]| {
             awaited.iter().all(|node| replies.iter().any(|(from, _)| from == node))
@@ -140,7 +163,8 @@ impl Register {
             }
         };
         let calls: Vec<_> = nodes.iter().map(call).collect();
-        let mut replies = self.driver.ask_until(calls.into_iter(), self.timeout, is_enough).await;
+        let mut replies =
+            self.driver.ask_about(&self.name, self.kind, calls.into_iter(), self.timeout, is_enough).await;
         inquiry.validate(&mut replies);
         replies
     }

@@ -39,10 +39,6 @@ impl ReaderWindow {
         Self { capacity, held: 0, room: Room::Open }
     }
 
-    pub(crate) fn has_holders(&self) -> bool {
-        self.held > 0
-    }
-
     /// The number of waiting readers that may ask.
     pub(crate) fn width(&self) -> usize {
         let wanted = match self.room {

@@ -24,7 +24,7 @@ pub(super) const MAX_TASKS: usize = 64;
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub(super) enum Flush {
-    /// Everything is written, or an earlier flush or a reply will send it.
+    /// Everything is written, or an earlier flush will send it.
     NotNeeded,
     ByReader,
     /// By a task on the caller's runtime. The reader takes over after [`MAX_DEFERRAL`].

@@ -17,14 +17,11 @@ use crate::backend::redis::reply::ScriptReply;
 use crate::backend::redis::scripts::Script;
 use crate::id::Instant;
 
-/// The most requests that may wait on one node, unsent ones included.
+/// Bounds the memory of requests that have timed out on a silent server. The flow control stays below it.
 pub(in super::super) const MAX_PENDING: usize = 8_192;
 
 /// The most operations in one call. The server does nothing else meanwhile.
 const MAX_BATCH: usize = 128;
-
-/// No batch goes out while so many calls have no reply. A server that hangs has less to refuse when it goes on.
-const MAX_CALLS: usize = 3;
 
 /// After a batch of several operations, more are expected for so long.
 const BUSY_FOR: Duration = Duration::from_millis(20);
@@ -48,8 +45,6 @@ pub(super) struct SendQueue {
     waiting: usize,
     /// The number of single operations in `sent`.
     alone: usize,
-    /// The number of batches in `sent`.
-    batches: usize,
     /// Whether the server accepts batches.
     has_batches: bool,
     /// The size of the last batch. The next one gets as much room.
@@ -135,10 +130,6 @@ impl SendQueue {
         if !self.has_batches {
             return Route::Alone;
         }
-        if !self.has_room() {
-            // The reply that makes room also sends the batch.
-            return Route::Batch(Flush::NotNeeded);
-        }
         if self.usual > 1 && now.saturating_since(self.last_batch) < BUSY_FOR {
             // The caller's other tasks are likely to add operations.
             return Route::Batch(Flush::ByCaller);
@@ -157,7 +148,7 @@ impl SendQueue {
                 self.alone += 1;
             }
             // They have been counted since they were collected.
-            Awaited::Batch(_) => self.batches += 1,
+            Awaited::Batch(_) => {}
         }
         self.sent.push_back(Sent { at, awaited });
     }
@@ -171,10 +162,7 @@ impl SendQueue {
                 self.waiting -= 1;
                 self.alone -= 1;
             }
-            Awaited::Batch(all) => {
-                self.waiting -= all.len();
-                self.batches -= 1;
-            }
+            Awaited::Batch(all) => self.waiting -= all.len(),
         }
         Some(sent)
     }
@@ -209,16 +197,9 @@ impl SendQueue {
         }
     }
 
-    /// Whether a further batch may go out.
-    pub(super) fn has_room(&self) -> bool {
-        self.alone + self.batches < MAX_CALLS
-    }
-
-    /// Appends the batches that may go out now to `out`.
+    /// Appends the collected batches to `out`.
     pub(super) fn send_batches(&mut self, now: Instant, out: &mut Vec<u8>) {
-        while self.has_room()
-            && let Some(Batch { hash, guard_keys, mut call, waiting }) = self.collected.pop_front()
-        {
+        while let Some(Batch { hash, guard_keys, mut call, waiting }) = self.collected.pop_front() {
             (self.usual, self.last_batch) = (waiting.len(), now);
             self.sent(now, Awaited::Batch(waiting));
             call.finish(&hash, guard_keys, out);

@@ -96,16 +96,9 @@ impl Reader {
 }
 
 impl Connection {
-    /// Takes the call that a reply belongs to. Batches that have waited for room go out first, so that the
-    /// server has something to do.
+    /// Takes the call that a reply belongs to.
     fn take_oldest(&self) -> Option<Sent> {
-        let mut output = lock(&self.output);
-        let had_room = output.queue.has_room();
-        let oldest = output.queue.take_oldest();
-        drop(output);
-        if !had_room {
-            self.send_collected();
-        }
+        let oldest = lock(&self.output).queue.take_oldest();
         self.replies.fetch_add(1, Ordering::AcqRel);
         oldest
     }

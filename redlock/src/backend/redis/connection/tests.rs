@@ -152,8 +152,6 @@ fn route_follows_the_load() {
     assert_eq!(routes(&queue, 100), batch(), "behind collected operations");
     queue.send_batches(at(100), &mut out);
     assert_eq!(routes(&queue, 101), [Route::Batch(Flush::ByCaller), Route::Batch(Flush::ByCaller)]);
-    inspect(|request| queue.send_alone(request, waiting(), &mut out));
-    assert_eq!(routes(&queue, 200), batch(), "without room");
     while queue.take_oldest().is_some() {}
     assert_eq!(routes(&queue, 200), [Route::Alone, Route::Alone]);
 }

@@ -1,0 +1,290 @@
+//! Runs one acquisition: carries out the steps that [`Waiter`] decides.
+
+pub(crate) mod hot_names;
+pub(crate) mod line;
+mod local;
+mod overload;
+mod pauses;
+mod request;
+mod round;
+pub(crate) mod sequence;
+mod turn;
+pub(crate) mod wait_queue;
+mod watching;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::engine::core::Core;
+use crate::engine::deadline::before;
+use crate::engine::hold::lease::{Hold, RoundError};
+use crate::engine::hold::lease_guard::LeaseGuard;
+use crate::engine::query::{SlotView, Survey};
+use crate::engine::report::readiness_of;
+use crate::env::{Env, RandomError};
+use crate::id::{Instant, OwnerToken};
+use crate::node::{OwnerId, QueuePlace};
+use crate::protocol::{Ballot, FailedRound, RoundFailure, SlotState, Step, WaitPolicy, Waiter};
+use crate::telemetry::{AcquisitionSpan, events};
+use line::{LockKind, Place};
+pub(crate) use request::{Position, Request};
+use wait_queue::Enqueued;
+use watching::Watching;
+
+/// A lease and its first hold, before the caller has them.
+pub(crate) struct Acquired {
+    pub(crate) guard: Box<LeaseGuard>,
+    pub(crate) hold: Hold,
+}
+
+/// The reason why an acquisition has ended without a lease.
+pub(crate) enum NotAcquired {
+    /// A limit was reached, or waiting cannot help. [`Acquisition::failure`] has the details.
+    GaveUp,
+    /// A limit was reached because the nodes had no room for a round.
+    Overloaded,
+    ShutDown,
+    NodeSetChanged {
+        ours: u64,
+        theirs: u64,
+    },
+    Random(RandomError),
+}
+
+/// The result of one step.
+enum Progress {
+    Next(Step),
+    Done(Acquired),
+}
+
+/// A period in which no quorum of nodes could grant.
+#[derive(Clone, Copy)]
+enum Outage {
+    None,
+    Since(Instant),
+    Reported,
+}
+
+/// All attempts of one acquisition.
+pub(crate) struct Acquisition<'a> {
+    pub(crate) core: &'a Arc<Core>,
+    pub(crate) request: Request,
+    pub(crate) span: AcquisitionSpan<'a>,
+    /// The latest failed round in which the nodes had time to reply. `None` if no node was asked.
+    pub(crate) failure: Option<RoundError>,
+    /// The owner token of the latest round.
+    pub(crate) last_owner: Option<OwnerToken>,
+    /// Whether a holder or another caller of the same lock was in the way, here or on a node.
+    pub(crate) has_met_others: bool,
+    waiter: Waiter<OwnerId>,
+    /// The place at the head of the line. Readers, and acquisitions with a priority or a limit of retries, have none.
+    head: Option<Place<'a>>,
+    /// The place in the lane of readers.
+    reader: Option<Place<'a>>,
+    /// The time spent waiting for room on the nodes.
+    throttled: Duration,
+    /// The start of that wait in the current attempt.
+    throttled_since: Option<Instant>,
+    /// The place in the wait queue of the nodes, from the first round on.
+    enqueued: Option<Enqueued>,
+    /// One for each slot, while it waits without that queue.
+    watching: Vec<Watching>,
+    /// The watches of a waiter behind a full queue. They outlast its rounds.
+    room: Option<Box<Watching>>,
+    outage: Outage,
+    is_own_hold_reported: bool,
+}
+
+impl<'a> Acquisition<'a> {
+    pub(crate) fn new(core: &'a Arc<Core>, request: Request) -> Self {
+        let driver = &core.driver;
+        Self {
+            core,
+            span: AcquisitionSpan::begin(&driver.meters, &*driver.env, request.started, &request.key.name),
+            failure: None,
+            last_owner: None,
+            waiter: Waiter::new(WaitPolicy {
+                quorum: driver.quorum,
+                slots: request.names().len(),
+                max_retries: request.max_retries,
+                poll_interval: core.settings.acquire_interval,
+                node_timeout: request.options.terms.node_timeout,
+                entry_lifetime: core.has_wait_queue.then(|| QueuePlace::lifetime(request.options.terms.ttl)),
+            }),
+            head: None,
+            reader: None,
+            throttled: Duration::ZERO,
+            throttled_since: None,
+            has_met_others: false,
+            enqueued: None,
+            watching: Vec::new(),
+            room: None,
+            outage: Outage::None,
+            is_own_hold_reported: false,
+            request,
+        }
+    }
+
+    /// Cancel safe: dropping the future and the acquisition releases all that was granted.
+    pub(crate) async fn run(&mut self) -> Result<Acquired, NotAcquired> {
+        let mut step = Step::Attempt;
+        let result = loop {
+            match self.carry_out(step).await {
+                Ok(Progress::Next(next)) => step = next,
+                Ok(Progress::Done(acquired)) => break Ok(acquired),
+                Err(reason) => break Err(reason),
+            }
+        };
+        // The next waiter need not wait for the diagnosis of a failure.
+        self.leave_queues();
+        result
+    }
+
+    fn leave_queues(&mut self) {
+        self.enqueued = None;
+        self.head = None;
+        self.reader = None;
+        self.watching.clear();
+        self.room = None;
+    }
+
+    async fn carry_out(&mut self, step: Step) -> Result<Progress, NotAcquired> {
+        if self.core.is_closed() {
+            return Err(NotAcquired::ShutDown);
+        }
+        let core = self.core;
+        let deadline = self.request.deadline;
+        // Waits are boxed, so that they do not enlarge the future of every free lock.
+        let wait: futures::future::BoxFuture<'_, Step> = match step {
+            Step::GiveUp => return Err(NotAcquired::GaveUp),
+            Step::Round if self.is_in_the_way() => return Err(Box::pin(self.make_way()).await),
+            Step::Round => return self.ask().await,
+            Step::Attempt => return self.begin_attempt().await,
+            Step::Survey => Box::pin(self.find_slot()),
+            Step::Backoff { until } => Box::pin(self.back_off(until)),
+            Step::Reconnect => Box::pin(self.reconnect()),
+            Step::Sleep { until } => Box::pin(self.sleep(until)),
+            Step::AwaitTurn { refresh_at } => Box::pin(self.await_turn(refresh_at)),
+            Step::AwaitRoom { poll_at } => Box::pin(self.await_room(poll_at)),
+            Step::Watch { poll_at } => Box::pin(self.watch(poll_at)),
+        };
+        interruptible(core, deadline, wait).await.map(Progress::Next)
+    }
+
+    async fn begin_attempt(&mut self) -> Result<Progress, NotAcquired> {
+        let core = self.core;
+        if self.request.key.kind == LockKind::Shared && self.request.max_retries.is_none() {
+            interruptible(core, self.request.deadline, self.wait_for_readers()).await?;
+        } else if self.request.queues_locally() {
+            let handed_over = interruptible(core, self.request.deadline, self.wait_for_turn());
+            if let Some(acquired) = handed_over.await? {
+                return Ok(Progress::Done(acquired));
+            }
+        }
+        if let Some((ours, theirs)) = core.driver.health.as_ref().and_then(|health| health.replaced()) {
+            return Err(NotAcquired::NodeSetChanged { ours, theirs });
+        }
+        let is_held_here = |slot: usize| core.lines.holder(&self.request.names()[slot]).is_some();
+        Ok(Progress::Next(self.waiter.begin_attempt(is_held_here, self.env().jitter())))
+    }
+
+    fn on_failure(&mut self, failure: RoundError) -> Step {
+        let round = FailedRound {
+            ballots: &failure.ballots(),
+            started: failure.started,
+            ended: self.env().now(),
+            is_permanent: failure.is_permanent(),
+        };
+        if self.failure.is_none()
+            && !self.core.has_wait_queue
+            && self.core.hot_names.contains(&self.request.key.name, round.ended)
+        {
+            self.waiter.expect_rivals();
+        }
+        let step = self.waiter.on_failure(&round, self.env().jitter());
+        let step = if step == Step::GiveUp { step } else { self.requeue_reader(&failure).unwrap_or(step) };
+        self.has_met_others |=
+            round.ballots.iter().any(|ballot| matches!(ballot, Ballot::Held { .. } | Ballot::Queued));
+        self.throttled_since = None;
+        // A round that ran out of time says less about the nodes than the one before it.
+        let had_no_time = failure.cut_short && failure.cause == RoundFailure::Unreachable;
+        if !had_no_time || self.failure.is_none() {
+            self.report_outage(&failure, round.ended);
+            self.failure = Some(failure);
+        }
+        step
+    }
+
+    /// Logs the cause once, if nodes have kept the acquisition waiting for a TTL.
+    fn report_outage(&mut self, failure: &RoundError, now: Instant) {
+        self.outage = match self.outage {
+            _ if failure.cause != RoundFailure::Unreachable => Outage::None,
+            Outage::None => Outage::Since(now),
+            Outage::Since(since) if now.saturating_since(since) >= self.request.options.terms.ttl.get() => {
+                if let Some(readiness) = readiness_of(&failure.nodes) {
+                    events::waits_for_nodes(&self.request.key.name, self.waited(), readiness);
+                }
+                Outage::Reported
+            }
+            unchanged => unchanged,
+        };
+    }
+
+    async fn find_slot(&mut self) -> Step {
+        let state = |slot: &SlotView| match slot.holder() {
+            Some(_) => SlotState::Held,
+            None if slot.view.has_free_quorum() => SlotState::Free,
+            None => SlotState::Unknown,
+        };
+        let states: Vec<SlotState> = self.survey().await.iter().map(state).collect();
+        self.waiter.on_survey(&states, self.env().now(), self.env().jitter())
+    }
+
+    fn survey(&self) -> impl Future<Output = Survey> + use<'a> {
+        let (core, request) = (self.core, &self.request);
+        core.queries.survey(request.key.clone(), request.names().to_vec(), request.options.terms.node_timeout)
+    }
+
+    /// Inspects every slot, to word an error. Returns no view if that takes too long.
+    pub(crate) fn diagnose(&self) -> impl Future<Output = Survey> + use<'a> {
+        let (env, deadline, survey) = (self.env(), self.diagnosis_deadline(), self.survey());
+        async move { before(env, Some(deadline), survey).await.unwrap_or_default() }
+    }
+
+    /// A survey that is running may take one node timeout, and ours another. A wait limit is passed by only one.
+    pub(crate) fn diagnosis_deadline(&self) -> Instant {
+        let (now, timeout) = (self.env().now(), self.request.options.terms.node_timeout);
+        let start = now.saturating_add(timeout);
+        self.request.deadline.map_or(start, |deadline| deadline.clamp(now, start)).saturating_add(timeout)
+    }
+
+    /// The slot that was asked for last.
+    pub(crate) fn slot(&self) -> usize {
+        self.waiter.slot()
+    }
+
+    pub(crate) fn attempts(&self) -> u32 {
+        self.waiter.attempts()
+    }
+
+    pub(crate) fn waited(&self) -> Duration {
+        self.env().now().saturating_since(self.request.started)
+    }
+
+    fn env(&self) -> &'a dyn Env {
+        &*self.core.driver.env
+    }
+}
+
+/// Runs a wait until it completes, the deadline passes, or acquiring is stopped.
+async fn interruptible<T>(
+    core: &Core,
+    deadline: Option<Instant>,
+    wait: impl Future<Output = T>,
+) -> Result<T, NotAcquired> {
+    tokio::select! {
+        biased;
+        value = before(&*core.driver.env, deadline, wait) => value.ok_or(NotAcquired::GaveUp),
+        () = core.closed() => Err(NotAcquired::ShutDown),
+    }
+}

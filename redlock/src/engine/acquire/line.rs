@@ -1,0 +1,288 @@
+//! The line of each name in this process. Callers wait here in order and without requests, while the first few ask
+//! the nodes.
+//!
+//! A line has a lane for each kind of caller, because a try must not wait behind a waiter, and a writer must not be
+//! handed a shared lease. The lanes differ only in their [`Rule`].
+
+mod handoff;
+mod order;
+mod readers;
+mod tries;
+
+use std::collections::HashMap;
+use std::future::poll_fn;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Poll, Waker};
+
+use foldhash::fast::RandomState;
+use slab::Slab;
+use smallvec::SmallVec;
+
+use crate::engine::hold::lease::Lease;
+use crate::env::lock;
+use crate::id::LockName;
+use crate::node::{LockMode, ReaderEntry};
+use crate::protocol::ReaderWindow;
+use handoff::Handoff;
+pub(crate) use handoff::HeadView;
+use order::Order;
+pub(crate) use readers::ReaderSlot;
+use tries::Tries;
+pub(crate) use tries::Try;
+
+/// Identifies a lock. A lease is handed over only to a waiter with the same key.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LineKey {
+    pub(crate) name: LockName,
+    pub(crate) kind: LockKind,
+}
+
+/// The kind of lock that a caller asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LockKind {
+    Exclusive,
+    Shared,
+    Semaphore { permits: u32 },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LaneKind {
+    Waiters(LockKind),
+    Tries(LockMode),
+    /// Callers with a limit of retries, between two attempts. They are only counted.
+    Sleepers(LockMode),
+}
+
+/// Decides how many callers of a lane ask at a time.
+#[derive(Debug)]
+enum Rule {
+    Handoff(Handoff),
+    Readers(ReaderWindow),
+    Tries(Tries),
+    Sleepers,
+}
+
+impl Rule {
+    fn of(kind: LaneKind) -> Self {
+        match kind {
+            LaneKind::Waiters(LockKind::Shared) => {
+                Self::Readers(ReaderWindow::new(ReaderEntry::MAX_PER_NAME))
+            }
+            LaneKind::Waiters(_) => Self::Handoff(Handoff::default()),
+            LaneKind::Tries(mode) => Self::Tries(Tries::new(mode)),
+            LaneKind::Sleepers(_) => Self::Sleepers,
+        }
+    }
+
+    fn width(&self) -> usize {
+        match self {
+            Self::Handoff(_) => 1,
+            Self::Readers(window) => window.width(),
+            Self::Tries(tries) => tries.width,
+            Self::Sleepers => 0,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Lane {
+    name: LockName,
+    /// The places and slots that refer to the lane. It is removed with the last one.
+    users: usize,
+    order: Order,
+    rule: Rule,
+    /// The first caller must look at the lane again.
+    has_changed: bool,
+    watcher: Option<Waker>,
+}
+
+impl Lane {
+    fn mark_changed(&mut self) {
+        self.has_changed = true;
+        self.order.woken.extend(self.watcher.take());
+    }
+}
+
+/// The waiters and the holders of this process.
+#[derive(Debug, Default)]
+pub(crate) struct Lines(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    lanes: Slab<Lane>,
+    /// The lanes of each name.
+    lines: HashMap<LockName, SmallVec<[(LaneKind, usize); 1]>, RandomState>,
+    /// Leases by their name on the nodes. A permit has the name of its slot.
+    holders: HashMap<LockName, Arc<Lease>, RandomState>,
+    next_id: u64,
+}
+
+impl State {
+    /// Adds a user to a lane, which is created if necessary.
+    fn open(&mut self, name: &LockName, kind: LaneKind) -> usize {
+        let line = self.lines.entry(name.clone()).or_default();
+        if let Some(&(_, lane)) = line.iter().find(|(other, _)| *other == kind) {
+            self.lanes[lane].users += 1;
+            return lane;
+        }
+        let (name, order, rule) = (name.clone(), Order::default(), Rule::of(kind));
+        let lane = self.lanes.insert(Lane { name, users: 1, order, rule, has_changed: false, watcher: None });
+        line.push((kind, lane));
+        lane
+    }
+
+    fn remove(&mut self, index: usize) -> Lane {
+        let lane = self.lanes.remove(index);
+        if let Some((name, mut line)) = self.lines.remove_entry(&lane.name).filter(|(_, line)| line.len() > 1)
+        {
+            line.retain(|(_, other)| *other != index);
+            self.lines.insert(name, line);
+        }
+        lane
+    }
+}
+
+/// Changes a lane, releases the mutex, and wakes the callers that may go on.
+fn change<T>(mut state: MutexGuard<'_, State>, index: usize, change: impl FnOnce(&mut Lane) -> T) -> T {
+    let lane = &mut state.lanes[index];
+    let result = change(lane);
+    lane.order.resize(lane.rule.width());
+    let woken = std::mem::take(&mut lane.order.woken);
+    let removed = (lane.users == 0).then(|| state.remove(index));
+    drop(state);
+    woken.into_iter().for_each(Waker::wake);
+    // This releases the leases that nobody has taken, which locks the lines again.
+    drop(removed);
+    result
+}
+
+impl Lines {
+    fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.0)
+    }
+
+    /// Adds a caller at the end of a lane. Also returns whether it may ask at once.
+    pub(crate) fn join(&self, name: &LockName, kind: LaneKind) -> (Place<'_>, bool) {
+        let mut state = self.state();
+        let (index, id) = (state.open(name, kind), state.next_id);
+        state.next_id += 1;
+        let lane = &mut state.lanes[index];
+        (Place { lines: self, lane: index, id }, lane.order.join(id, lane.rule.width()))
+    }
+}
+
+/// A caller's place in a lane. Dropping it lets the next one ask.
+#[derive(Debug)]
+pub(crate) struct Place<'a> {
+    lines: &'a Lines,
+    lane: usize,
+    id: u64,
+}
+
+impl Place<'_> {
+    /// Accesses the lane, and wakes nobody.
+    fn with_lane<T>(&self, access: impl FnOnce(&mut Lane) -> T) -> T {
+        access(&mut self.lines.state().lanes[self.lane])
+    }
+
+    fn change<T>(&self, apply: impl FnOnce(&mut Lane) -> T) -> T {
+        change(self.lines.state(), self.lane, apply)
+    }
+
+    /// The number of callers in the lane.
+    pub(crate) fn waiting(&self) -> usize {
+        self.with_lane(|lane| lane.order.len())
+    }
+
+    pub(crate) fn is_behind(&self) -> bool {
+        self.with_lane(|lane| lane.order.waker_of(self.id).is_some())
+    }
+
+    /// Completes when the caller is not [behind](Self::is_behind) others.
+    pub(crate) async fn turn(&self) {
+        self.wait(|lane| lane.order.waker_of(self.id)).await;
+    }
+
+    /// Completes when the first caller must look at the lane again, for example after a release in this process.
+    pub(crate) async fn changed(&self) {
+        self.wait(|lane| (!std::mem::take(&mut lane.has_changed)).then_some(&mut lane.watcher)).await;
+    }
+
+    /// Waits while `slot` returns a place for the waker. Wakers are cloned and dropped outside of the mutex.
+    async fn wait(&self, slot: impl Fn(&mut Lane) -> Option<&mut Option<Waker>>) {
+        poll_fn(|context| {
+            let mut waker = Some(context.waker().clone());
+            let stored = self.with_lane(|lane| slot(lane).map(|slot| std::mem::swap(slot, &mut waker)));
+            stored.map_or(Poll::Ready(()), |()| Poll::Pending)
+        })
+        .await;
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.change(|lane| {
+            lane.users -= 1;
+            lane.order.leave(self.id)
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use futures::executor::block_on;
+
+    use super::*;
+
+    fn join(lines: &Lines, kind: LockKind) -> Place<'_> {
+        lines.join(&LockName::new("n").unwrap(), LaneKind::Waiters(kind)).0
+    }
+
+    fn is_empty(lines: &Lines) -> bool {
+        let state = lines.state();
+        state.lanes.is_empty() && state.lines.is_empty()
+    }
+
+    #[test]
+    fn cancelled_waiter_passes_its_turn_on() {
+        for was_head in [false, true] {
+            let lines = Lines::default();
+            let [first, second, third] = [(); 3].map(|()| join(&lines, LockKind::Exclusive));
+            assert!(second.is_behind() && third.is_behind());
+            drop(if was_head { [first, second] } else { [second, first] });
+            assert!(!third.is_behind());
+        }
+    }
+
+    #[test]
+    fn line_ends_with_its_last_user() {
+        let lines = Arc::new(Lines::default());
+        let kinds = [LockKind::Exclusive].into_iter().chain([LockKind::Shared; 200]);
+        let mut places: Vec<_> = kinds.map(|kind| join(&lines, kind)).collect();
+        let slot = lines.reader_granted(&LockName::new("n").unwrap(), places.pop());
+        drop(places);
+        assert_eq!(lines.state().lanes.len(), 1);
+        drop(slot);
+        assert!(is_empty(&lines));
+    }
+
+    #[test]
+    fn one_thread_at_a_time_is_the_head() {
+        let (lines, at_head) = (Lines::default(), AtomicUsize::new(0));
+        let take_turns = || {
+            for round in 0..2_000 {
+                let place = join(&lines, LockKind::Exclusive);
+                // The others give up at once, whether they have reached the head or not.
+                if round % 3 != 0 {
+                    block_on(place.turn());
+                    assert_eq!(at_head.fetch_add(1, Ordering::SeqCst), 0);
+                    at_head.fetch_sub(1, Ordering::SeqCst);
+                }
+            }
+        };
+        std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(take_turns))));
+        assert!(is_empty(&lines));
+    }
+}

@@ -1,0 +1,170 @@
+//! The lane of writers, or of a semaphore. Only its head asks the nodes, or is handed the lease by the previous
+//! holder. A release in this process wakes the head at once.
+
+use std::collections::hash_map::Entry;
+use std::sync::{Arc, Weak};
+
+use super::{Lane, LaneKind, LineKey, Lines, Place, Rule, State};
+use crate::engine::acquire::wait_queue::QueueEntries;
+use crate::engine::hold::lease::Lease;
+use crate::engine::hold::lease_guard::LeaseGuard;
+use crate::env::Env;
+use crate::id::{Instant, LockName};
+
+#[derive(Debug, Default)]
+pub(super) struct Handoff {
+    /// Leases that were handed over and not taken yet. Only a semaphore has more than one.
+    #[allow(clippy::vec_box, reason = "they come and go in boxes")]
+    offered: Vec<Box<LeaseGuard>>,
+    /// Until then other processes may ask the nodes first.
+    yield_until: Option<Instant>,
+    /// The latest release by a holder from this lane.
+    released_at: Instant,
+    /// The entries of the head in the wait queue of the nodes.
+    entries: Weak<QueueEntries>,
+}
+
+/// The state of a lock for the head of its lane.
+#[derive(Debug)]
+pub(crate) enum HeadView {
+    /// The lock, handed over by its previous holder.
+    Offered(Box<LeaseGuard>),
+    /// Somebody in this process holds each slot, or is releasing it.
+    Held(Vec<Arc<Lease>>),
+    /// Other processes get their turn until then.
+    Yield(Instant),
+    /// The nodes must be asked.
+    Free,
+}
+
+impl Lane {
+    fn handoff(&mut self) -> Option<&mut Handoff> {
+        if let Rule::Handoff(handoff) = &mut self.rule { Some(handoff) } else { None }
+    }
+
+    /// The handoff, if there are more waiters than offered leases.
+    fn wanting(&mut self) -> Option<&mut Handoff> {
+        let waiting = self.order.len();
+        self.handoff().filter(|handoff| waiting > handoff.offered.len())
+    }
+}
+
+impl State {
+    /// Removes the lease, unless another one has its place. Drop the result after the mutex is released.
+    fn take_holder(&mut self, lease: &Arc<Lease>) -> Option<Arc<Lease>> {
+        match self.holders.entry(lease.name.clone()) {
+            Entry::Occupied(entry) if Arc::ptr_eq(entry.get(), lease) => Some(entry.remove()),
+            _ => None,
+        }
+    }
+
+    fn lane_of(&self, key: &LineKey) -> Option<usize> {
+        let mut lanes = self.lines.get(&key.name)?.iter();
+        lanes.find(|(kind, _)| *kind == LaneKind::Waiters(key.kind)).map(|&(_, lane)| lane)
+    }
+}
+
+impl Lines {
+    /// Whether somebody in this process waits for this key, and no lease was offered to it.
+    pub(crate) fn is_waited_for(&self, key: &LineKey) -> bool {
+        let mut state = self.state();
+        state.lane_of(key).is_some_and(|lane| state.lanes[lane].wanting().is_some())
+    }
+
+    /// The lease of this name that this process holds, if that is known.
+    pub(crate) fn holder(&self, name: &LockName) -> Option<Arc<Lease>> {
+        self.state().holders.get(name).cloned()
+    }
+
+    /// Notes that this process now holds the lock. A permit is noted under the name of its slot.
+    pub(crate) fn held(&self, lease: &Arc<Lease>) {
+        let earlier = self.state().holders.insert(lease.name.clone(), Arc::clone(lease));
+        drop(earlier);
+    }
+
+    /// Removes a lease that has ended without a call of [`released`](Self::released).
+    pub(crate) fn forget(&self, lease: &Arc<Lease>) {
+        let forgotten = self.state().take_holder(lease);
+        drop(forgotten);
+    }
+
+    /// Offers a lease to the head. Returns it if nobody waits any more.
+    pub(crate) fn offer(&self, guard: Box<LeaseGuard>) -> Result<(), Box<LeaseGuard>> {
+        let state = self.state();
+        let Some(lane) = state.lane_of(&guard.key) else { return Err(guard) };
+        super::change(state, lane, |lane| {
+            let Some(handoff) = lane.wanting() else { return Err(guard) };
+            handoff.offered.push(guard);
+            lane.mark_changed();
+            Ok(())
+        })
+    }
+
+    /// Releases the leases that were offered and not taken, and leaves the wait queues of the nodes.
+    pub(crate) fn shut_down(&self) {
+        let (mut offers, mut entries) = (Vec::new(), Vec::new());
+        for handoff in self.state().lanes.iter_mut().filter_map(|(_, lane)| lane.handoff()) {
+            offers.append(&mut handoff.offered);
+            entries.extend(handoff.entries.upgrade());
+        }
+        entries.iter().for_each(QueueEntries::leave_all);
+        // Each release locks the lines again.
+        drop(offers);
+    }
+
+    /// Notes that a lease was released in this process, and wakes the heads that compete for it. With `yield_until`,
+    /// the lane of `key` lets all others ask the nodes first.
+    pub(crate) fn released(
+        &self,
+        key: &LineKey,
+        lease: &Arc<Lease>,
+        yield_until: Option<Instant>,
+        env: &dyn Env,
+    ) {
+        let mut state = self.state();
+        let was_holder = state.take_holder(lease);
+        let State { lanes, lines, .. } = &mut *state;
+        let mut woken = Vec::new();
+        for &(kind, lane) in lines.get(&key.name).into_iter().flatten() {
+            let lane = &mut lanes[lane];
+            let (LaneKind::Waiters(kind), Some(handoff)) = (kind, lane.handoff()) else { continue };
+            if kind == key.kind {
+                handoff.yield_until = yield_until.or(handoff.yield_until);
+                handoff.released_at = env.now();
+            }
+            // Semaphores with different numbers of permits share slots.
+            if std::mem::discriminant(&kind) == std::mem::discriminant(&key.kind) {
+                lane.mark_changed();
+                woken.extend(lane.order.woken.drain(..));
+            }
+        }
+        drop(state);
+        drop(was_holder);
+        woken.into_iter().for_each(std::task::Waker::wake);
+    }
+}
+
+impl Place<'_> {
+    /// The state of the lock, whose slots have these `names`. This call takes an offered lease out.
+    pub(crate) fn inspect(&self, names: &[LockName], env: &dyn Env) -> HeadView {
+        let State { lanes, holders, .. } = &mut *self.lines.state();
+        let Some(handoff) = lanes[self.lane].handoff() else { return HeadView::Free };
+        if let Some(guard) = handoff.offered.pop() {
+            return HeadView::Offered(guard);
+        }
+        if let Some(leases) = names.iter().map(|name| holders.get(name).cloned()).collect() {
+            return HeadView::Held(leases);
+        }
+        handoff.yield_until.filter(|&until| env.now() < until).map_or(HeadView::Free, HeadView::Yield)
+    }
+
+    /// Records the head's entries on the nodes, for a shutdown.
+    pub(crate) fn set_entries(&self, entries: &Arc<QueueEntries>) {
+        self.with_lane(|lane| lane.handoff().map(|handoff| handoff.entries = Arc::downgrade(entries)));
+    }
+
+    /// The latest release by a holder from this lane.
+    pub(crate) fn released_at(&self) -> Instant {
+        self.with_lane(|lane| lane.handoff().map(|handoff| handoff.released_at)).unwrap_or_default()
+    }
+}

@@ -1,0 +1,82 @@
+//! The lane of `try_acquire`, and of callers with a limit of retries. Each has a place for one round.
+//!
+//! A few of them ask at a time, and one after a refusal. The others take the next refusal as their own, if its round
+//! was sent after they arrived. So no result is older than its call. A grant is never shared.
+
+use std::sync::Arc;
+
+use super::{Lane, Place, Rule};
+use crate::engine::hold::lease::RoundError;
+use crate::node::{LockMode, ReaderEntry};
+
+/// The writers that ask at a time before any is refused. More would only split the votes.
+const WRITERS: usize = 4;
+
+#[derive(Debug)]
+pub(super) struct Tries {
+    pub(super) width: usize,
+    max_width: usize,
+    /// The latest refusal, and the first caller that arrived after its round was sent.
+    refusal: Option<(Arc<RoundError>, u64)>,
+}
+
+impl Tries {
+    pub(super) fn new(mode: LockMode) -> Self {
+        let width = match mode {
+            LockMode::Exclusive => WRITERS,
+            LockMode::Shared => ReaderEntry::MAX_PER_NAME,
+        };
+        Self { width, max_width: width, refusal: None }
+    }
+}
+
+impl Lane {
+    fn tries(&mut self) -> Option<&mut Tries> {
+        if let Rule::Tries(tries) = &mut self.rule { Some(tries) } else { None }
+    }
+}
+
+impl<'a> Place<'a> {
+    /// The refusal of a round that was sent after this caller arrived.
+    pub(crate) fn shared_refusal(&self) -> Option<RoundError> {
+        let (refusal, sent_before) = self.with_lane(|lane| lane.tries()?.refusal.clone())?;
+        (self.id < sent_before).then(|| Arc::unwrap_or_clone(refusal))
+    }
+
+    /// Stops waiting for the callers that ask now. Their futures may never be polled again.
+    pub(crate) fn pass_active(&self) {
+        self.change(|lane| lane.order.dismiss_active());
+    }
+
+    /// Call this before the round is sent.
+    pub(crate) fn begin_try(self) -> Try<'a> {
+        let sent_before = self.lines.state().next_id;
+        Try { place: self, sent_before }
+    }
+}
+
+/// A round whose refusal others may share.
+pub(crate) struct Try<'a> {
+    place: Place<'a>,
+    sent_before: u64,
+}
+
+impl Try<'_> {
+    pub(crate) fn granted(self) {
+        self.place
+            .with_lane(|lane| lane.tries().map(|tries| tries.width = tries.max_width.min(tries.width + 1)));
+    }
+
+    pub(crate) fn refused(self, failure: &RoundError) {
+        let Self { place, sent_before } = self;
+        let mut refusal = (place.waiting() > 1).then(|| (Arc::new(failure.clone()), sent_before));
+        place.change(|lane| {
+            lane.order.dismiss_before(sent_before);
+            let Some(tries) = lane.tries() else { return };
+            tries.width = 1;
+            if refusal.is_some() && tries.refusal.as_ref().is_none_or(|&(_, known)| known <= sent_before) {
+                std::mem::swap(&mut tries.refusal, &mut refusal);
+            }
+        });
+    }
+}

@@ -1,0 +1,167 @@
+//! Waits for the holders and earlier waiters in this process, and takes a lease that they hand over.
+//!
+//! A waiter behind a local holder sends and watches nothing, even with handoff off. It continues when that
+//! holder releases or loses the lock, so a leaked guard blocks it no longer than the lock lasts.
+
+use std::sync::Arc;
+
+use futures::future::{BoxFuture, select_all};
+
+use super::{Acquired, Acquisition, NotAcquired, interruptible};
+use crate::engine::acquire::line::{HeadView, LaneKind, LineKey, LockKind, Place};
+use crate::engine::deadline::{before, reached};
+use crate::engine::hold::lease::{Lease, RoundError};
+use crate::engine::hold::lease_guard::LeaseGuard;
+use crate::engine::report::NodeVote;
+use crate::id::Instant;
+use crate::node::OwnerId;
+use crate::protocol::{RoundFailure, Step};
+use crate::telemetry::events;
+
+impl Acquisition<'_> {
+    /// Waits while asking the nodes is pointless. Returns a lease that was handed over, or `None` when the nodes
+    /// must be asked.
+    ///
+    /// Cancel safe: a lease that was offered stays in the queue, and one that was taken is released.
+    pub(super) async fn wait_for_turn(&mut self) -> Option<Acquired> {
+        let head = match self.head.take() {
+            Some(head) => head,
+            None => {
+                let LineKey { name, kind } = &self.request.key;
+                let (place, is_head) = self.core.lines.join(name, LaneKind::Waiters(*kind));
+                if !is_head {
+                    self.has_met_others = true;
+                    place.turn().await;
+                }
+                place
+            }
+        };
+        loop {
+            let view = head.inspect(self.request.names(), self.env());
+            self.has_met_others |= !matches!(view, HeadView::Free);
+            match view {
+                HeadView::Offered(guard) => {
+                    if let Some(acquired) = self.take(guard).await {
+                        return Some(acquired);
+                    }
+                }
+                HeadView::Held(leases) => Box::pin(self.wait_for_holders(&head, &leases)).await,
+                HeadView::Yield(until) => {
+                    Box::pin(before(self.env(), Some(until), head.changed())).await;
+                }
+                HeadView::Free => break,
+            }
+        }
+        self.head = Some(head);
+        None
+    }
+
+    /// Waits until the queue changes, or one of these leases ends.
+    async fn wait_for_holders(&mut self, head: &Place<'_>, leases: &[Arc<Lease>]) {
+        let (env, lines) = (self.env(), &self.core.lines);
+        let node_timeout = self.request.options.terms.node_timeout;
+        let held_since = leases.iter().map(|lease| lease.inspect(|machine, _| machine.held_since())).max();
+        let report_at = held_since.and_then(|since| self.report_own_hold(since));
+        let ended = async {
+            let (lost, index, _) = select_all(leases.iter().map(|lease| Box::pin(lease.lost(None)))).await;
+            if lost.is_none() {
+                // The release notifies the queue, but its future may never be polled again.
+                env.sleep_until(env.now().saturating_add(node_timeout)).await;
+            }
+            lines.forget(&leases[index]);
+        };
+        tokio::select! {
+            biased;
+            () = head.changed() => {}
+            () = ended => {}
+            () = reached(env, report_at) => {}
+        }
+    }
+
+    /// Logs once that one hold of this process has kept the acquisition waiting for a TTL, since the waiting task
+    /// may be the holder. Returns when to check again.
+    fn report_own_hold(&mut self, held_since: Instant) -> Option<Instant> {
+        if self.is_own_hold_reported || held_since > self.request.started {
+            return None;
+        }
+        let now = self.env().now();
+        let due = self.request.started.saturating_add(self.request.options.terms.ttl.get());
+        if now < due {
+            return Some(due);
+        }
+        self.is_own_hold_reported = true;
+        events::waits_for_own_process(
+            &self.request.key.name,
+            self.waited(),
+            now.saturating_since(held_since),
+        );
+        None
+    }
+
+    /// Waits until this reader may ask the nodes.
+    pub(super) async fn wait_for_readers(&mut self) {
+        let (core, env) = (self.core, self.env());
+        let join = || core.lines.join(&self.request.key.name, LaneKind::Waiters(LockKind::Shared)).0;
+        let place = self.reader.get_or_insert_with(join);
+        loop {
+            let (is_behind, pause) =
+                (place.is_behind(), place.paused_until().filter(|&until| env.now() < until));
+            if !is_behind && pause.is_none() {
+                return;
+            }
+            self.has_met_others = true;
+            self.watching.clear();
+            if is_behind {
+                // Nobody would refresh the entry in the wait queue. The next ticket has the same time of arrival.
+                (self.enqueued, self.room) = (None, None);
+                place.turn().await;
+            } else {
+                Box::pin(before(env, pause, place.changed())).await;
+            }
+        }
+    }
+
+    /// Tells the lane of readers about a failed round. Returns a step if the reader must wait there.
+    pub(super) fn requeue_reader(&self, failure: &RoundError) -> Option<Step> {
+        let (place, env) = (self.reader.as_ref()?, self.env());
+        let is_full = is_full(failure);
+        let is_first = place.reader_failed(|window| {
+            if !is_full {
+                return window.on_failure();
+            }
+            let (interval, now) = (self.core.settings.acquire_interval, env.now());
+            window.on_full(interval, now.saturating_since(failure.started), now, env.jitter());
+        });
+        (is_full || !is_first).then_some(Step::Attempt)
+    }
+
+    /// Waits for the refusal of another caller's round. Returns `None` if this one must ask itself.
+    pub(super) async fn wait_for_tries(
+        &mut self,
+        place: &Place<'_>,
+    ) -> Result<Option<RoundError>, NotAcquired> {
+        self.has_met_others = true;
+        let stalled_at = self.env().now().saturating_add(self.request.options.terms.node_timeout);
+        let turn = before(self.env(), Some(stalled_at), place.turn());
+        if interruptible(self.core, self.request.deadline, turn).await?.is_none() {
+            place.pass_active();
+        }
+        Ok(place.shared_refusal())
+    }
+
+    /// Begins a hold of an offered lease, or releases the lease.
+    pub(super) fn take(&self, guard: Box<LeaseGuard>) -> BoxFuture<'_, Option<Acquired>> {
+        let options = &self.request.options;
+        Box::pin(async move { Some(Acquired { hold: guard.lease().begin(options).await?, guard }) })
+    }
+}
+
+/// Whether a reader was refused because other readers have all entries.
+fn is_full(failure: &RoundError) -> bool {
+    let mut refusals = failure.nodes.iter().filter_map(|node| match &node.vote {
+        NodeVote::Refused(refusal) => Some(refusal.owner),
+        _ => None,
+    });
+    matches!(failure.cause, RoundFailure::Held { .. } | RoundFailure::Split)
+        && refusals.any(|owner| owner == Some(OwnerId::SHARED))
+}

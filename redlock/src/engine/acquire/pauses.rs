@@ -1,0 +1,94 @@
+//! The waits between rounds. Each method carries out the [`Step`] of its name, and returns the next one.
+
+use futures::future::{BoxFuture, OptionFuture, select_all};
+
+use super::Acquisition;
+use super::watching::Watching;
+use crate::engine::acquire::line::{LaneKind, Place};
+use crate::engine::deadline::before;
+use crate::engine::hold::lease::RoundError;
+use crate::id::Instant;
+use crate::protocol::{RoundFailure, Step};
+
+impl Acquisition<'_> {
+    pub(super) async fn back_off(&mut self, until: Instant) -> Step {
+        self.env().sleep_until(until).await;
+        let ballots = self.failure.as_ref().map(RoundError::latest_ballots).unwrap_or_default();
+        self.waiter.on_late_replies(&ballots, self.env().now(), self.env().jitter())
+    }
+
+    pub(super) async fn reconnect(&mut self) -> Step {
+        let Some(failure) = &self.failure else { return Step::GiveUp };
+        let ttl = self.request.options.terms.ttl.get();
+        let has_connected =
+            self.core.driver.await_connections(&failure.nodes, ttl, self.request.deadline).await;
+        if has_connected { Step::Round } else { Step::GiveUp }
+    }
+
+    pub(super) async fn sleep(&mut self, mut until: Instant) -> Step {
+        self.watching.clear();
+        let _sleeper = self.request.max_retries.map(|_| {
+            let sleepers = LaneKind::Sleepers(self.request.options.mode());
+            let (sleeper, _) = self.core.lines.join(&self.request.key.name, sleepers);
+            until = until.saturating_add(self.waiter.skip_attempts(sleeper.waiting() - 1));
+            sleeper
+        });
+        let lacks_nodes =
+            self.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable);
+        let disconnected = lacks_nodes.then(|| self.core.driver.disconnected());
+        if disconnected.as_ref().is_some_and(|nodes| nodes.block_quorum()) {
+            let (ttl, deadline) = (self.request.options.terms.ttl.get(), self.request.deadline);
+            until = self.waiter.sleep_without_quorum(until, ttl, deadline, self.env().now());
+        }
+        let reconnected = OptionFuture::from(disconnected.map(|nodes| nodes.until_reconnected()));
+        let round = self.failure.as_ref().map_or(&[][..], |failure| &failure.nodes);
+        tokio::select! {
+            biased;
+            _ = before(self.env(), Some(until), released_here(self.head.as_ref())) => {}
+            Some(()) = reconnected => {}
+            true = self.core.driver.await_new_servers(round, until) => {}
+        }
+        Step::Attempt
+    }
+
+    pub(super) async fn watch(&mut self, poll_at: Instant) -> Step {
+        if self.watching.is_empty() {
+            let mode = self.request.options.mode();
+            self.watching = self
+                .request
+                .names()
+                .iter()
+                .map(|name| Watching::new(&self.core.driver, name, mode))
+                .collect();
+        }
+        let random = self.env().jitter();
+        let free_slot = tokio::select! {
+            biased;
+            () = released_here(self.head.as_ref()) => None,
+            slot = until_one_is_free(&mut self.watching, random, poll_at) => slot,
+        };
+        free_slot.map_or(Step::Attempt, |slot| {
+            self.waiter.on_notified(slot, self.env().now(), self.env().jitter())
+        })
+    }
+}
+
+/// Returns a slot that may be free, or `None` when it is time to poll. The order is random, so that waiters choose
+/// different slots.
+async fn until_one_is_free(watching: &mut [Watching], random: u64, poll_at: Instant) -> Option<usize> {
+    let mut all: Vec<BoxFuture<'_, Option<usize>>> = Vec::with_capacity(watching.len());
+    for (slot, one) in watching.iter_mut().enumerate() {
+        all.push(Box::pin(async move { one.until_free(poll_at).await.then_some(slot) }));
+    }
+    let first = random.checked_rem(all.len() as u64)?;
+    all.rotate_left(first as usize);
+    select_all(all).await.0
+}
+
+/// Completes when the lock was released or handed over in this process.
+pub(super) async fn released_here(head: Option<&Place<'_>>) {
+    match head {
+        Some(head) => head.changed().await,
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,56 @@
+//! The validated input of an acquisition.
+
+use crate::engine::acquire::line::{LineKey, LockKind};
+use crate::engine::hold::lease::HoldOptions;
+use crate::id::{Instant, LockName};
+use crate::protocol::Budget;
+
+/// The place of a lock among those of one call.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Position {
+    /// The locks that the call holds already.
+    pub(crate) earlier: usize,
+    /// The locks that it acquires after this one.
+    pub(crate) later: usize,
+}
+
+pub(crate) struct Request {
+    pub(crate) key: LineKey,
+    /// The name of each permit on the nodes. Empty for a plain lock.
+    pub(crate) permits: Vec<LockName>,
+    pub(crate) options: HoldOptions,
+    pub(crate) started: Instant,
+    /// The end of the wait limit.
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) position: Position,
+    pub(crate) max_retries: Option<u32>,
+    /// The rank in the wait queue of the nodes: the highest goes first. 0 if they have no queue.
+    pub(crate) priority: u64,
+}
+
+impl Request {
+    pub(super) fn budget(&self) -> Option<Budget> {
+        let locks = u32::try_from(self.position.later + 1).unwrap_or(u32::MAX);
+        Some(Budget { started: self.started, deadline: self.deadline?, locks })
+    }
+
+    /// Whether the caller waits behind the other callers of this process. One with a limit of retries could wait
+    /// there for ever. One with a priority needs its own entry on the nodes, even while this process holds the lock.
+    pub(super) fn queues_locally(&self) -> bool {
+        self.max_retries.is_none() && self.key.kind != LockKind::Shared && self.priority == 0
+    }
+
+    /// The name of the wait queue on the nodes. Semaphores with different numbers of permits have different
+    /// queues, so that a narrow one blocks no wider one.
+    pub(super) fn queue_name(&self) -> &LockName {
+        self.permits.last().unwrap_or(&self.key.name)
+    }
+
+    /// The name of each slot on the nodes. A plain lock has one slot.
+    pub(super) fn names(&self) -> &[LockName] {
+        match self.key.kind {
+            LockKind::Exclusive | LockKind::Shared => std::slice::from_ref(&self.key.name),
+            LockKind::Semaphore { .. } => &self.permits,
+        }
+    }
+}

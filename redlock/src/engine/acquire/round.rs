@@ -1,0 +1,85 @@
+//! Makes one round of an acquisition, and takes its result.
+
+use std::sync::Arc;
+
+use super::line::{LaneKind, LockKind, Place, Try};
+use super::{Acquired, Acquisition, NotAcquired, Progress};
+use crate::engine::dispatch::Permit;
+use crate::engine::hold::lease::{Claim, Lease, RoundError, RoundOutcome};
+use crate::engine::hold::lease_guard::LeaseGuard;
+use crate::engine::hold::open_leases::OpenLease;
+use crate::env::fresh_owner;
+use crate::protocol::{RoundFailure, Step};
+
+impl<'a> Acquisition<'a> {
+    /// Carries out [`Step::Round`]: waits for earlier tries and for room, and then asks the nodes.
+    pub(super) async fn ask(&mut self) -> Result<Progress, NotAcquired> {
+        let core = self.core;
+        let tries = LaneKind::Tries(self.request.options.mode());
+        let joined =
+            self.request.max_retries.map(|_| core.lines.join(&self.request.names()[self.slot()], tries));
+        if let Some((place, false)) = &joined
+            && let Some(failure) = Box::pin(self.wait_for_tries(place)).await?
+        {
+            self.last_owner = Some(failure.owner());
+            return Ok(Progress::Next(self.on_failure(failure)));
+        }
+        let permit =
+            if core.driver.dispatcher.is_open() { None } else { Some(Box::pin(self.pass_gate()).await?) };
+        let shared = joined.map(|(place, _)| Place::begin_try(place));
+        match self.round(permit).await? {
+            RoundOutcome::Granted(lease) => {
+                shared.into_iter().for_each(Try::granted);
+                Ok(self.on_grant(lease).await)
+            }
+            RoundOutcome::Failed(failure) => self.on_own_failure(failure, shared).map(Progress::Next),
+            RoundOutcome::ShutDown => Err(NotAcquired::ShutDown),
+        }
+    }
+
+    /// Asks every node once, with a new owner token.
+    async fn round(&mut self, permit: Option<Permit<'a>>) -> Result<RoundOutcome, NotAcquired> {
+        let core = self.core;
+        let owner = match self.last_owner {
+            Some(owner) if !core.driver.protections.fresh_owner() => owner,
+            _ => fresh_owner(self.env()).map_err(NotAcquired::Random)?,
+        };
+        self.last_owner = Some(owner);
+        self.span.round();
+        let hint = core.driver.hint();
+        let queue = self.ticket_for_round(hint);
+        let name = self.request.names()[self.slot()].clone();
+        let claim = Claim { name, owner, hint, queue, budget: self.request.budget(), permit };
+        Ok(Lease::acquire(core, claim, &self.request.options).await)
+    }
+
+    async fn on_grant(&mut self, lease: OpenLease) -> Progress {
+        let (core, key) = (self.core, &self.request.key);
+        if !core.has_wait_queue && self.waiter.has_met_rivals() {
+            core.hot_names.record(&key.name, self.env().now());
+        }
+        if key.kind == LockKind::Shared {
+            lease.lease.keep_slot(core.lines.reader_granted(&key.name, self.reader.take()));
+        }
+        // A holder keeps its place, so that the next waiter is woken once, by the release. Behind a permit, the
+        // next waiter may get another slot. Nobody waits for one particular reader.
+        let enqueued = self.enqueued.take().filter(|_| key.kind == LockKind::Exclusive);
+        let guard = Box::new(LeaseGuard::new(Arc::clone(core), lease, key, enqueued));
+        if let Some(hold) = guard.lease().first_hold() {
+            return Progress::Done(Acquired { guard, hold });
+        }
+        // The caller was not polled for much of the validity.
+        self.take(guard).await.map_or(Progress::Next(Step::Round), Progress::Done)
+    }
+
+    fn on_own_failure(&mut self, failure: RoundError, shared: Option<Try<'_>>) -> Result<Step, NotAcquired> {
+        if self.must_repeat(&failure)? {
+            return Ok(Step::Round);
+        }
+        // Other callers may have more time, or another TTL, so they share no outage.
+        if let Some(shared) = shared.filter(|_| failure.cause != RoundFailure::Unreachable) {
+            shared.refused(&failure);
+        }
+        Ok(self.on_failure(failure))
+    }
+}

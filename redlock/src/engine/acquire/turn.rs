@@ -1,0 +1,158 @@
+//! Waits for a turn in the wait queue. On each node, a waiter watches what that node's refusal has named.
+
+use std::sync::Arc;
+
+use futures::StreamExt;
+use futures::future::select_all;
+use futures::stream::FuturesUnordered;
+
+use super::pauses::released_here;
+use super::watching::Watching;
+use super::{Acquisition, Request};
+use crate::engine::acquire::line::{LockKind, Place};
+use crate::engine::acquire::wait_queue::{Enqueued, QueueEntries};
+use crate::engine::deadline::before;
+use crate::engine::driver::Driver;
+use crate::engine::hold::lease::RoundError;
+use crate::engine::report::NodeVote;
+use crate::id::Instant;
+use crate::node::{Blocker, OwnerId, QueuePlace, Refusal, RefusalReason, Ticket};
+use crate::protocol::{NodeTurn, RoundFailure, Step, Turn};
+
+impl Acquisition<'_> {
+    /// The entries whose ticket the next round carries. Draws the ticket from `hint`, the time of the nodes.
+    pub(super) fn ticket_for_round(&mut self, hint: u64) -> Option<Arc<QueueEntries>> {
+        if !self.waiter.carries_ticket() {
+            return None;
+        }
+        // Without the nodes' time, a ticket would rank before all others.
+        if self.enqueued.is_none() && hint > 0 {
+            // The time behind local tasks that gave up counts, or a process with wait limits would starve. After
+            // its turn, a process goes to the end.
+            let released_at = self.head.as_ref().map(Place::released_at).unwrap_or_default();
+            let waited = self.env().now().saturating_since(self.request.started.max(released_at));
+            let arrival = hint.saturating_sub(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX));
+            let ticket = Ticket::with_priority(self.request.priority, arrival, self.env().jitter())
+                .with_mode(self.request.options.mode());
+            let place = QueuePlace::new(self.request.queue_name().clone(), ticket);
+            let enqueued = Enqueued::new(&self.core.driver, place, self.request.options.terms.node_timeout);
+            if let Some(head) = &self.head {
+                head.set_entries(enqueued.entries());
+            }
+            self.enqueued = Some(enqueued);
+        }
+        self.enqueued.as_ref().map(|enqueued| Arc::clone(enqueued.entries()))
+    }
+
+    /// Carries out [`Step::AwaitTurn`].
+    pub(super) async fn await_turn(&mut self, refresh_at: Instant) -> Step {
+        self.watching.clear();
+        let env = self.env();
+        let (turn, slot) = {
+            let Some(failure) = &self.failure else { return Step::Attempt };
+            // Only the first waiter of a semaphore watches all slots.
+            let slots = match failure.cause {
+                RoundFailure::Queued => self.slot()..self.slot() + 1,
+                _ => 0..self.request.names().len(),
+            };
+            let blockers = Blockers {
+                driver: &self.core.driver,
+                request: &self.request,
+                failure,
+                asked_slot: self.slot(),
+            };
+            let any_slot = select_all(slots.map(|slot| Box::pin(blockers.turn(slot))));
+            tokio::select! {
+                biased;
+                () = released_here(self.head.as_ref()) => return Step::Attempt,
+                (turn, ..) = any_slot => turn,
+                () = env.sleep_until(refresh_at) => return Step::Attempt,
+            }
+        };
+        let step = self.waiter.on_turn(turn, slot, env.now(), self.env().jitter());
+        if !self.waiter.carries_ticket() {
+            (self.enqueued, self.room) = (None, None);
+        }
+        step
+    }
+
+    /// Carries out [`Step::AwaitRoom`].
+    pub(super) async fn await_room(&mut self, poll_at: Instant) -> Step {
+        let (env, driver) = (self.env(), &self.core.driver);
+        let Some(place) = self.enqueued.as_ref().map(|enqueued| &enqueued.entries().place) else {
+            return self.sleep(poll_at).await;
+        };
+        let room = self.room.get_or_insert_with(|| Box::new(Watching::for_room(driver, place.clone())));
+        let has_room = tokio::select! {
+            biased;
+            () = released_here(self.head.as_ref()) => false,
+            has_room = before(env, Some(poll_at), room.until_free(poll_at)) => has_room == Some(true),
+        };
+        if !has_room {
+            return Step::Attempt;
+        }
+        self.room = None;
+        self.waiter.after_notification(env.now(), env.jitter())
+    }
+}
+
+/// The holders and waiters that a failed round has met.
+struct Blockers<'a> {
+    driver: &'a Driver,
+    request: &'a Request,
+    failure: &'a RoundError,
+    asked_slot: usize,
+}
+
+impl Blockers<'_> {
+    /// Watches all nodes until the turn for this slot is decided.
+    async fn turn(&self, slot: usize) -> (Turn, usize) {
+        let quorum = self.driver.quorum;
+        let mut nodes: FuturesUnordered<_> = (0..quorum.nodes()).map(|node| self.watch(slot, node)).collect();
+        let mut results = Vec::with_capacity(quorum.nodes());
+        while let Some(result) = nodes.next().await {
+            results.push(result);
+            if let Some(turn) = Turn::decide(&results, quorum) {
+                return (turn, slot);
+            }
+        }
+        (Turn::Unwatchable, slot)
+    }
+
+    /// Watches the blocker that one node has named.
+    async fn watch(&self, slot: usize, index: usize) -> NodeTurn {
+        let node = Arc::clone(&self.driver.nodes()[index]);
+        let name = self.request.names()[slot].clone();
+        let vote = self.failure.vote_of(index).await;
+        let is_behind = matches!(vote, NodeVote::Refused(Refusal { ahead: Some(_), .. }));
+        let (watch, expires_in) = match vote {
+            NodeVote::Granted if slot == self.asked_slot => return NodeTurn::Clear,
+            NodeVote::Refused(Refusal { ahead: Some(ticket), remaining, .. }) => {
+                let ahead = QueuePlace::new(self.request.queue_name().clone(), ticket);
+                (node.watch_blocker(Blocker::Waiter(ahead)), remaining)
+            }
+            // The renewals of many readers would each cost a writer a round.
+            NodeVote::Refused(Refusal { owner: Some(OwnerId::SHARED), .. })
+                if self.request.key.kind == LockKind::Exclusive =>
+            {
+                (node.watch(name), None)
+            }
+            NodeVote::Granted | NodeVote::Refused(Refusal { reason: RefusalReason::Held, .. }) => {
+                match self.request.key.kind {
+                    LockKind::Exclusive => (node.watch_blocker(Blocker::Holder(name)), None),
+                    LockKind::Shared => (node.watch_blocker(Blocker::Writer(name)), None),
+                    // The renewals of many permits would each cost a round.
+                    LockKind::Semaphore { .. } => (node.watch(name), None),
+                }
+            }
+            NodeVote::Refused(Refusal { reason: RefusalReason::Queued, .. }) => return NodeTurn::Full,
+            _ => return NodeTurn::Silent,
+        };
+        let expiry = expires_in.map(|left| self.driver.env.now().saturating_add(left));
+        match before(&*self.driver.env, expiry, async { watch.await?.await }).await {
+            Some(Err(_)) => NodeTurn::Silent,
+            _ if is_behind => NodeTurn::MovedUp,
+            _ => NodeTurn::Clear,
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Waits until the nodes notify that a lock may be free, or that a wait queue has room.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::FutureExt;
+
+use crate::engine::driver::Driver;
+use crate::id::{Instant, LockName};
+use crate::node::{Blocker, LockMode, NodeError, NodeFuture, QueuePlace, Watch};
+
+/// A waiter with enough watches still asks after this time, or up to twice as long, in case a notification is lost.
+const ASK_ANYWAY: Duration = Duration::from_secs(6);
+
+/// The watches of one waiter, a node each. Dropping it ends them.
+pub(crate) struct Watching {
+    driver: Arc<Driver>,
+    target: Target,
+    /// Empty until something is watched.
+    nodes: Vec<Node>,
+}
+
+/// The argument of [`watch`](crate::node::Node::watch), or of [`watch_blocker`](crate::node::Node::watch_blocker).
+enum Target {
+    Name(LockName),
+    Blocker(Blocker),
+}
+
+enum Node {
+    /// No watch: the node was not asked, or cannot notify.
+    Silent,
+    /// The watch is being set.
+    Arming(NodeFuture<Watch>),
+    /// Nothing is missed from now on.
+    Watched(Watch),
+    /// The node has notified that the name may be free.
+    Free,
+}
+
+impl Watching {
+    /// Watches nothing yet.
+    pub(crate) fn new(driver: &Arc<Driver>, name: &LockName, mode: LockMode) -> Self {
+        let target = match mode {
+            LockMode::Exclusive => Target::Name(name.clone()),
+            LockMode::Shared => Target::Blocker(Blocker::Writer(name.clone())),
+        };
+        Self { driver: Arc::clone(driver), target, nodes: Vec::new() }
+    }
+
+    /// The same for a waiter behind a full queue. "Free" then means that a node has room for it.
+    pub(crate) fn for_room(driver: &Arc<Driver>, place: QueuePlace) -> Self {
+        Self {
+            driver: Arc::clone(driver),
+            target: Target::Blocker(Blocker::FullQueue(place)),
+            nodes: Vec::new(),
+        }
+    }
+
+    /// Returns `true` once a quorum has notified that the name may be free. Returns `false` at `poll_at` if too few
+    /// nodes are watched, and otherwise some seconds later.
+    ///
+    /// Watches are set first and hold the nodes' state of that moment, so that nothing is missed that happens between the
+    /// round before and this. A release takes a quorum of nodes at about one moment; asking at the first of them would split
+    /// the votes. Cancel safe: what is watched stays watched until this is dropped.
+    pub(crate) async fn until_free(&mut self, poll_at: Instant) -> bool {
+        self.arm();
+        let env = Arc::clone(&self.driver.env);
+        let spread = u64::try_from(ASK_ANYWAY.as_nanos()).unwrap_or(u64::MAX);
+        let anyway = ASK_ANYWAY.saturating_add(Duration::from_nanos(env.jitter() % spread));
+        let mut anyway = env.sleep_until(env.now().saturating_add(anyway));
+        let mut poll = env.sleep_until(poll_at);
+        std::future::poll_fn(|context| {
+            let states = self.poll_nodes(context);
+            let quorum = self.driver.quorum.size();
+            if states.free >= quorum {
+                return Poll::Ready(true);
+            }
+            let waiting = if states.free + states.watched >= quorum { &mut anyway } else { &mut poll };
+            waiting.poll_unpin(context).map(|()| false)
+        })
+        .await
+    }
+
+    /// Watches every node that is not watched: also those that were free.
+    fn arm(&mut self) {
+        self.nodes.resize_with(self.driver.nodes().len(), || Node::Silent);
+        for (state, node) in self.nodes.iter_mut().zip(self.driver.nodes()) {
+            if matches!(state, Node::Silent | Node::Free) {
+                *state = Node::Arming(match &self.target {
+                    Target::Name(name) => Arc::clone(node).watch(name.clone()),
+                    Target::Blocker(blocker) => Arc::clone(node).watch_blocker(blocker.clone()),
+                });
+            }
+        }
+    }
+
+    fn poll_nodes(&mut self, context: &mut Context<'_>) -> States {
+        let mut states = States { free: 0, watched: 0 };
+        for node in &mut self.nodes {
+            node.poll(context);
+            match node {
+                Node::Free => states.free += 1,
+                Node::Watched(_) => states.watched += 1,
+                Node::Arming(_) | Node::Silent => {}
+            }
+        }
+        states
+    }
+}
+
+/// The number of nodes in each state.
+struct States {
+    free: usize,
+    watched: usize,
+}
+
+impl Node {
+    fn poll(&mut self, context: &mut Context<'_>) {
+        // The node itself logs why it cannot notify.
+        let silent = |_: NodeError| Self::Silent;
+        loop {
+            *self = match self {
+                Self::Arming(arming) => match arming.as_mut().poll(context) {
+                    Poll::Ready(Ok(watch)) => Self::Watched(watch),
+                    Poll::Ready(Err(error)) => silent(error),
+                    Poll::Pending => return,
+                },
+                Self::Watched(watch) => match watch.as_mut().poll(context) {
+                    Poll::Ready(Ok(())) => Self::Free,
+                    Poll::Ready(Err(error)) => silent(error),
+                    Poll::Pending => return,
+                },
+                Self::Silent | Self::Free => return,
+            }
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! Carries out the flow control of [`Flow`]. Every request about a lock passes it, whatever the store.
+//!
+//! A request with room is sent in the caller's thread. The others are sent by one background task, which keeps their
+//! order. That task runs only while a request or a caller waits. Probes and markers do not wait.
+
+mod gate;
+mod outage;
+mod submit;
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures::future::{Either, select};
+use tokio::sync::Notify;
+
+use crate::env::{Env, lock};
+use crate::id::{Instant, LockName};
+use crate::node::{NodeError, NodeErrorKind};
+use crate::protocol::{Departures, Envelope, Flow, Link, NodeMask, Quorum, RequestEnd, Sent};
+use crate::telemetry::{Meters, events};
+use gate::Gate;
+pub(crate) use gate::{Permit, Rank};
+pub(crate) use submit::{reply_within, submit};
+
+/// The longest pause of the background task.
+const TICK: Duration = Duration::from_millis(20);
+
+const SKIPPED: &str = "not asked: it cannot keep up with the requests of this client";
+
+/// Sends a request, or reports that it is never sent. Runs under no mutex.
+type Job = Box<dyn FnOnce(Result<Sent, NodeError>) + Send>;
+
+pub(crate) struct Dispatcher {
+    env: Arc<dyn Env>,
+    quorum: Quorum,
+    addresses: Arc<[Arc<str>]>,
+    meters: Meters,
+    state: Mutex<State>,
+    /// Wakes the background task.
+    changed: Notify,
+    /// Notifies when a request fails while no quorum replies.
+    outage: Notify,
+}
+
+struct State {
+    flow: Flow<Job>,
+    gate: Gate,
+    /// The latest error of each node.
+    errors: Vec<Option<NodeError>>,
+    has_task: bool,
+    /// The nodes for which the task has taken requests that it has yet to send. No other one may overtake them.
+    sending: NodeMask,
+}
+
+/// Whether a request was dropped from the outbox of a node that replies.
+pub(crate) fn is_skipped(error: &NodeError) -> bool {
+    error.kind == NodeErrorKind::Overloaded && error.detail == SKIPPED
+}
+
+impl Dispatcher {
+    pub(crate) fn new(
+        env: &Arc<dyn Env>,
+        quorum: Quorum,
+        addresses: &Arc<[Arc<str>]>,
+        meters: &Meters,
+    ) -> Arc<Self> {
+        let state = State {
+            flow: Flow::new(quorum),
+            gate: Gate::default(),
+            errors: vec![None; addresses.len()],
+            has_task: false,
+            sending: NodeMask::default(),
+        };
+        Arc::new(Self {
+            env: Arc::clone(env),
+            quorum,
+            addresses: Arc::clone(addresses),
+            meters: meters.clone(),
+            state: Mutex::new(state),
+            changed: Notify::new(),
+            outage: Notify::new(),
+        })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+
+    /// Runs `job` once: when the node has room, or with an error without effect. Pass its [`Sent`] to
+    /// [`finish`](Self::finish).
+    pub(crate) fn dispatch(
+        self: &Arc<Self>,
+        node: usize,
+        name: &LockName,
+        envelope: Envelope,
+        now: Instant,
+        job: impl FnOnce(Result<Sent, NodeError>) + Send + 'static,
+    ) {
+        let mut state = self.state();
+        if !state.sending.contains(node)
+            && let Some(sent) = state.flow.try_send(node, &envelope, now)
+        {
+            drop(state);
+            return job(Ok(sent));
+        }
+        let cancelled = state.flow.push(node, name, envelope, Box::new(job));
+        self.start_task(state);
+        self.run_jobs(node, cancelled, now);
+    }
+
+    /// Frees the room of a request that has its reply, or this error.
+    pub(crate) fn finish(&self, node: usize, sent: Sent, error: Option<&NodeError>) {
+        let end = match error.map(|error| error.kind) {
+            // The fault of one key says nothing about the node.
+            None | Some(NodeErrorKind::WrongType) => RequestEnd::Replied,
+            Some(NodeErrorKind::Timeout) => RequestEnd::TimedOut,
+            Some(_) => RequestEnd::Failed,
+        };
+        let now = self.env.now();
+        let mut state = self.state();
+        let dropped = state.flow.on_end(node, sent, end, now);
+        if error.is_some() && state.errors[node].as_ref() != error {
+            state.errors[node] = error.cloned();
+        }
+        let is_outage = end != RequestEnd::Replied && state.flow.has_outage();
+        self.wake_task(state);
+        if is_outage {
+            self.outage.notify_waiters();
+        }
+        self.run_jobs(node, dropped, now);
+    }
+
+    /// As [`Flow::on_abstention`].
+    pub(crate) fn note_abstention(&self, node: usize) {
+        self.state().flow.on_abstention(node, self.env.now());
+    }
+
+    /// As [`Flow::must_restore`].
+    pub(crate) fn must_restore(&self, failed: usize) -> bool {
+        self.state().flow.must_restore(failed, self.env.now())
+    }
+
+    /// As [`Flow::room_for_renewals`].
+    pub(crate) fn room_for_renewals(&self, now: Instant) -> usize {
+        self.state().flow.room_for_renewals(now)
+    }
+
+    fn run_jobs(&self, node: usize, departures: Departures<Job>, now: Instant) {
+        for (job, sent) in departures {
+            job(sent.ok_or_else(|| self.skip(node, now)));
+        }
+    }
+
+    /// Reports a request that is never sent, and returns its error.
+    fn skip(&self, node: usize, now: Instant) -> NodeError {
+        let (address, mut state) = (&self.addresses[node], self.state());
+        if state.flow.link(node) == Link::Silent {
+            return NodeError::without_effect(
+                address,
+                NodeErrorKind::Timeout,
+                "no reply to earlier requests",
+            );
+        }
+        let is_lagging = state.flow.on_skip(node, now);
+        drop(state);
+        self.meters.skipped(node);
+        if is_lagging {
+            events::node_lags(address);
+        }
+        NodeError::without_effect(address, NodeErrorKind::Overloaded, SKIPPED)
+    }
+
+    /// Releases the mutex, and wakes the background task if it runs.
+    fn wake_task(&self, state: MutexGuard<'_, State>) {
+        let has_task = state.has_task;
+        drop(state);
+        if has_task {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Releases the mutex, and starts or wakes the background task.
+    fn start_task(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+        if std::mem::replace(&mut state.has_task, true) {
+            return self.wake_task(state);
+        }
+        drop(state);
+        self.env.spawn(Box::pin(Arc::clone(self).run()));
+    }
+
+    async fn run(self: Arc<Self>) {
+        let mut timer = None;
+        while let Some(due) = self.advance() {
+            // Most turns follow a reply, and keep the timer.
+            let kept = timer.take().filter(|&(at, _)| at <= due);
+            let (at, sleep) = kept.unwrap_or_else(|| (due, self.env.sleep_until(due)));
+            if let Either::Right(((), sleep)) = select(sleep, std::pin::pin!(self.changed.notified())).await {
+                timer = Some((at, sleep));
+            }
+            // Busy callers would otherwise keep this thread from reading replies.
+            yield_now().await;
+        }
+    }
+
+    /// Sends the requests and wakes the callers that have room. Returns the time of the next turn, if any.
+    fn advance(&self) -> Option<Instant> {
+        let now = self.env.now();
+        for node in 0..self.addresses.len() {
+            let mut state = self.state();
+            let departures = state.flow.advance(node, now);
+            if !departures.is_empty() {
+                state.sending.insert(node);
+                drop(state);
+                self.run_jobs(node, departures, now);
+                self.state().sending.remove(node);
+            }
+        }
+        self.wake_callers(now);
+        let mut state = self.state();
+        let (expiry, tick) = (state.flow.next_expiry(), now.saturating_add(TICK));
+        state.has_task = expiry.is_some() || !state.gate.is_empty();
+        state.has_task.then(|| expiry.map_or(tick, |expiry| expiry.min(tick)))
+    }
+}
+
+/// Lets the other tasks run, on any executor.
+async fn yield_now() {
+    let mut has_yielded = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return std::task::Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        std::task::Poll::Pending
+    })
+    .await;
+}
+
+impl fmt::Debug for Dispatcher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Dispatcher").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,167 @@
+//! Holds acquisitions and queries back until a quorum of nodes has room. Their timeouts and validities begin after that.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{Either, poll_immediate, select};
+use tokio::sync::oneshot;
+
+use super::{Dispatcher, State};
+use crate::id::Instant;
+use crate::protocol::{Budget, CROWD};
+
+/// Room is kept this long for a woken caller. Its future may never be polled again.
+const RESERVATION: Duration = Duration::from_millis(20);
+
+/// In order of precedence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rank {
+    /// The call has cost requests already, which its failure would waste.
+    Begun,
+    New,
+}
+
+#[derive(Default)]
+pub(super) struct Gate {
+    /// Callers by rank and order of arrival. Dropping a sender sheds its caller.
+    waiting: BTreeMap<(Rank, u64), (Option<Budget>, oneshot::Sender<()>)>,
+    /// The callers that were woken and have not sent their requests yet, with the time of that.
+    woken: BTreeMap<u64, Instant>,
+    /// The number of callers that ever had to wait.
+    arrivals: u64,
+    /// The latest time at which one was waiting.
+    crowded_at: Option<Instant>,
+}
+
+impl Gate {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.woken.is_empty()
+    }
+}
+
+impl State {
+    fn must_shed(&self, budget: Option<Budget>, now: Instant) -> bool {
+        self.gate.waiting.len() >= CROWD && budget.is_some_and(|budget| self.flow.is_too_late(budget, now))
+    }
+}
+
+/// A caller's place at the gate. Drop it when the requests are dispatched.
+pub(crate) struct Permit<'a> {
+    dispatcher: &'a Dispatcher,
+    key: (Rank, u64),
+}
+
+impl Drop for Permit<'_> {
+    fn drop(&mut self) {
+        let mut state = self.dispatcher.state();
+        let waiter = state.gate.waiting.remove(&self.key);
+        state.gate.woken.remove(&self.key.1);
+        self.dispatcher.wake_task(state);
+        drop(waiter);
+        self.dispatcher.meters.unthrottled();
+    }
+}
+
+impl Dispatcher {
+    /// Whether a call may start without [`enter`](Self::enter).
+    pub(crate) fn is_open(&self) -> bool {
+        let (now, state) = (self.env.now(), self.state());
+        state.gate.waiting.is_empty() && state.flow.room_for_calls(now) > state.gate.woken.len()
+    }
+
+    /// Waits for room. Returns `None` if too little of the budget is left by then, and many others wait.
+    ///
+    /// Cancel safe: a dropped future passes its room on.
+    pub(crate) async fn enter(self: &Arc<Self>, rank: Rank, budget: Option<Budget>) -> Option<Permit<'_>> {
+        self.meters.throttled();
+        let permit = {
+            let gate = &mut self.state().gate;
+            gate.arrivals += 1;
+            Permit { dispatcher: self, key: (rank, gate.arrivals) }
+        };
+        loop {
+            let (sender, woken) = oneshot::channel();
+            {
+                let mut state = self.state();
+                state.gate.waiting.insert(permit.key, (budget, sender));
+                self.start_task(state);
+            }
+            woken.await.ok()?;
+            let (now, state) = (self.env.now(), self.state());
+            if state.must_shed(budget, now) {
+                return None;
+            }
+            // After a long delay, later callers may have taken the room. This one is the first again then.
+            if state.gate.woken.contains_key(&permit.key.1) || state.flow.room_for_calls(now) > 0 {
+                return Some(permit);
+            }
+        }
+    }
+
+    /// Runs a query when there is room, or in an outage. Its first poll must dispatch its requests.
+    pub(crate) async fn when_open<T>(self: &Arc<Self>, rank: Rank, query: impl Future<Output = T>) -> T {
+        let mut permit = None;
+        if !self.is_open()
+            && let Either::Left((entered, _)) =
+                select(pin!(self.enter(rank, None)), pin!(self.outage.notified())).await
+        {
+            permit = entered;
+        }
+        let mut query = pin!(query);
+        if let Some(output) = poll_immediate(&mut query).await {
+            return output;
+        }
+        drop(permit);
+        query.await
+    }
+
+    pub(super) fn wake_callers(&self, now: Instant) {
+        let (mut admitted, mut shed) = (Vec::new(), Vec::new());
+        let mut state = self.state();
+        while let Some(oldest) = state.gate.woken.first_entry()
+            && now.saturating_since(*oldest.get()) >= RESERVATION
+        {
+            oldest.remove();
+        }
+        if !state.gate.waiting.is_empty() {
+            state.gate.crowded_at = Some(now);
+        }
+        let room = state.flow.room_for_calls(now);
+        while state.gate.woken.len() < room
+            && let Some(((_, id), (budget, sender))) = state.gate.waiting.pop_first()
+        {
+            if state.must_shed(budget, now) {
+                shed.push(sender);
+            } else {
+                state.gate.woken.insert(id, now);
+                admitted.push(sender);
+            }
+        }
+        drop(state);
+        for sender in admitted {
+            // The send fails if the caller has gone.
+            let _ = sender.send(());
+        }
+    }
+
+    /// As [`Flow::is_too_late`](crate::protocol::Flow::is_too_late).
+    pub(crate) fn is_too_late(&self, budget: Budget) -> bool {
+        self.state().flow.is_too_late(budget, self.env.now())
+    }
+
+    /// Whether any caller has had to wait since then.
+    pub(crate) fn was_crowded_since(&self, since: Instant) -> bool {
+        self.state().gate.crowded_at >= Some(since)
+    }
+
+    pub(crate) fn limit_calls(&self, max: usize) {
+        self.state().flow.max_calls = max;
+    }
+
+    #[cfg(feature = "testing")]
+    pub(crate) fn arrivals(&self) -> u64 {
+        self.state().gate.arrivals
+    }
+}

@@ -1,0 +1,38 @@
+//! Tells an outage from an overload by the requests of other callers. A request of its own would add to the load.
+
+use super::{Dispatcher, TICK};
+use crate::engine::report::NodeVote;
+use crate::id::Instant;
+use crate::node::{NodeError, NodeErrorKind};
+use crate::protocol::Link;
+
+impl Dispatcher {
+    /// Waits until a quorum has replied since `since`, no quorum replies, or `until` has come.
+    pub(crate) async fn await_replies(&self, since: Instant, until: Instant) {
+        let is_decided = || {
+            let flow = &self.state().flow;
+            let replied = (0..self.quorum.nodes()).filter(|&node| flow.has_replied_since(node, since));
+            replied.count() >= self.quorum.size() || flow.has_outage()
+        };
+        while self.env.now() < until && !is_decided() {
+            self.env.sleep_until(self.env.now().next_tick(TICK).min(until)).await;
+        }
+    }
+
+    /// The vote that stands for a node that a caller has not heard: a failure, unless it has replied since then.
+    pub(crate) fn presumed_vote(&self, node: usize, since: Instant) -> NodeVote {
+        let state = self.state();
+        match &state.errors[node] {
+            Some(error) if state.flow.link(node) != Link::Replying => NodeVote::Failed(error.clone()),
+            _ if state.flow.has_replied_since(node, since) || state.flow.has_outage() => NodeVote::Pending,
+            _ => {
+                let detail = format!("no reply within {:.1?}", self.env.now().saturating_since(since));
+                NodeVote::Failed(NodeError::without_effect(
+                    &self.addresses[node],
+                    NodeErrorKind::Timeout,
+                    detail,
+                ))
+            }
+        }
+    }
+}

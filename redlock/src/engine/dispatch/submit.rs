@@ -1,0 +1,131 @@
+//! Passes requests to a node, and ends those that get no reply.
+
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use futures::future::{Either, select};
+use tokio::sync::oneshot;
+
+use super::Dispatcher;
+use crate::env::Env;
+use crate::id::{Instant, LockName};
+use crate::node::{Node, NodeError, NodeErrorKind, NodeFuture, NodeRequest, ReplyTo};
+use crate::protocol::{Envelope, RequestKind};
+
+/// How often the timeout of one request begins again because the caller was not running.
+const MAX_RESTARTS: usize = 2;
+
+/// Sends a request of a lease now. Without a reply it times out at `give_up_at`.
+pub(crate) fn submit(env: &dyn Env, node: &Arc<dyn Node>, request: NodeRequest, give_up_at: Instant) {
+    let store = || Arc::clone(node);
+    match store().submit(request, give_up_at) {
+        None => {}
+        Some(NodeRequest::Acquire(request, to)) => poll(env, node, store().acquire(request), give_up_at, to),
+        Some(NodeRequest::Extend(request, to)) => poll(env, node, store().extend(request), give_up_at, to),
+        Some(NodeRequest::Raise(request, to)) => poll(env, node, store().raise(request), give_up_at, to),
+        Some(NodeRequest::Release(request, to)) => poll(env, node, store().release(request), give_up_at, to),
+    }
+}
+
+/// Polls a future here, which sends the request, and then in the background.
+fn poll<T: Send + 'static>(
+    env: &dyn Env,
+    node: &Arc<dyn Node>,
+    mut reply: NodeFuture<T>,
+    give_up_at: Instant,
+    callback: ReplyTo<T>,
+) {
+    if let Poll::Ready(reply) = first_poll(&mut reply) {
+        return callback(reply);
+    }
+    let (node, timeout) = (Arc::clone(node), give_up_at.saturating_since(env.now()));
+    let timer = env.sleep_until(give_up_at);
+    env.spawn(Box::pin(async move {
+        callback(match select(reply, timer).await {
+            Either::Left((reply, _)) => reply,
+            Either::Right(_) => Err(no_reply(&node.address().into(), timeout)),
+        });
+    }));
+}
+
+fn first_poll<T>(reply: &mut NodeFuture<T>) -> Poll<Result<T, NodeError>> {
+    reply.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+}
+
+fn no_reply(address: &Arc<str>, timeout: Duration) -> NodeError {
+    NodeError::with_unknown_effect(address, NodeErrorKind::Timeout, format!("no reply within {timeout:.1?}"))
+}
+
+impl Dispatcher {
+    /// Dispatches any other request. It runs in the background, so that it keeps its room when the caller has gone.
+    pub(crate) fn request<T: Send + 'static>(
+        self: &Arc<Self>,
+        node: usize,
+        name: &LockName,
+        kind: RequestKind,
+        timeout: Duration,
+        mut reply: NodeFuture<T>,
+        callback: impl FnOnce(Result<T, NodeError>) + Send + 'static,
+    ) {
+        let (dispatcher, now) = (Arc::clone(self), self.env.now());
+        self.dispatch(node, name, Envelope::new(kind, timeout, now), now, move |sent| {
+            let sent = match sent {
+                Ok(sent) => sent,
+                Err(error) => return callback(Err(error)),
+            };
+            let (env, address) = (Arc::clone(&dispatcher.env), Arc::clone(&dispatcher.addresses[node]));
+            let finish = move |reply: Result<T, NodeError>| {
+                dispatcher.finish(node, sent, reply.as_ref().err());
+                callback(reply);
+            };
+            match first_poll(&mut reply) {
+                Poll::Ready(reply) => finish(reply),
+                Poll::Pending => Arc::clone(&env).spawn(Box::pin(async move {
+                    finish(reply_within(&*env, &address, timeout, reply).await);
+                })),
+            }
+        });
+    }
+
+    /// As [`request`](Self::request), for a caller that waits.
+    pub(crate) fn ask<T: Send + 'static>(
+        self: &Arc<Self>,
+        node: usize,
+        name: &LockName,
+        kind: RequestKind,
+        timeout: Duration,
+        reply: NodeFuture<T>,
+    ) -> impl Future<Output = Result<T, NodeError>> + use<T> {
+        let ((sender, receiver), address) = (oneshot::channel(), Arc::clone(&self.addresses[node]));
+        self.request(node, name, kind, timeout, reply, |reply| drop(sender.send(reply)));
+        async move { receiver.await.unwrap_or_else(|_| Err(no_reply(&address, timeout))) }
+    }
+}
+
+/// Waits for the reply to one request. The timeout begins with the first poll, which sends the request.
+///
+/// A reply that has arrived beats the timer. If the caller was blocked or the process stood still, the timeout begins
+/// again: the reply may still be in the socket, or the next step of the request may not have been sent.
+pub(crate) async fn reply_within<T>(
+    env: &dyn Env,
+    address: &Arc<str>,
+    timeout: Duration,
+    request: impl Future<Output = Result<T, NodeError>> + Unpin,
+) -> Result<T, NodeError> {
+    // A task that has used up Tokio's budget would otherwise see the timer, but not the reply.
+    let mut request = tokio::task::unconstrained(request);
+    for _ in 0..=MAX_RESTARTS {
+        let deadline = env.now().saturating_add(timeout);
+        tokio::select! {
+            biased;
+            reply = &mut request => return reply,
+            () = env.sleep_until(deadline) => {}
+        }
+        let was_blocked = env.now().saturating_since(deadline) > timeout / 10;
+        if !was_blocked {
+            break;
+        }
+    }
+    Err(no_reply(address, timeout))
+}

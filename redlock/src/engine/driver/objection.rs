@@ -1,0 +1,160 @@
+//! Words the reason why a reply does not count.
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::engine::fleet::health::{NodeHealth, Shift};
+use crate::node::{Effect, Node, NodeError, NodeErrorKind};
+use crate::protocol::safety::admit::{Objection, Purpose};
+use crate::protocol::safety::restart::ConfigMismatch;
+
+/// The reference for the clock of a node.
+const MEDIAN: &str = "the median of the nodes' clocks";
+
+/// The reasons of grants that count as soon as their server is vetted.
+const UNCHECKED: &str = "its vote counts once it has passed the preflight checks";
+const UNJUDGED: &str = "its marker is new to this client, and is being checked";
+
+/// Whether this error stands for the grant of a server that was not vetted yet.
+pub(crate) fn awaits_vetting(error: &NodeError) -> bool {
+    [UNCHECKED, UNJUDGED].iter().any(|reason| error.detail.starts_with(reason))
+}
+
+/// The error that stands for the reply of `node`.
+#[cold]
+pub(crate) fn error(
+    objection: Objection,
+    purpose: Purpose,
+    node: usize,
+    nodes: &[Arc<dyn Node>],
+    health: Option<&NodeHealth>,
+) -> NodeError {
+    let clock = |state: String, for_votes: &str| {
+        let result = if purpose == Purpose::Vote {
+            for_votes
+        } else {
+            "it may have expired locks that are still held"
+        };
+        (NodeErrorKind::Clock, format!("its clock {state}; {result}"))
+    };
+    let (kind, detail) = match objection {
+        Objection::Foreign(mismatch) => (kind_of(mismatch), mismatch.to_string()),
+        Objection::SameServer(first) => (NodeErrorKind::Foreign, same_server(nodes[first].address())),
+        Objection::ServerChanged => {
+            (NodeErrorKind::NotReady, "it was restarted, flushed or replaced during the request".to_owned())
+        }
+        Objection::ClockMoved(by) => clock(
+            format!("has moved and is {}", Shift(by).relative_to("what it was")),
+            "its vote does not count",
+        ),
+        Objection::ClockUnwatched(distance) => {
+            let window = health.map(|health| health.guard.quarantine).unwrap_or_default();
+            let state = match distance {
+                Some(distance) => format!("is {}", Shift(distance).relative_to(MEDIAN)),
+                None => "cannot be compared with those of a quorum of nodes yet".to_owned(),
+            };
+            clock(state, &format!("its vote counts once the clock was watched for {window:.1?}"))
+        }
+        Objection::ClockTooFar(by) => clock(
+            format!("is {}, which is more than maxExpiration", Shift(by).relative_to(MEDIAN)),
+            "its vote does not count with fencing tokens: synchronise the clocks",
+        ),
+        Objection::Unchecked => (NodeErrorKind::NotReady, UNCHECKED.to_owned()),
+        Objection::Unjudged => (NodeErrorKind::NotReady, UNJUDGED.to_owned()),
+        Objection::MixedList(stray) => (
+            NodeErrorKind::Foreign,
+            format!(
+                "it belongs to another fleet than {}, so other clients may hold the same locks; correct the list of nodes",
+                nodes[stray].address()
+            ),
+        ),
+        Objection::NewFleet(wait) => (
+            NodeErrorKind::NotReady,
+            format!(
+                "its address leads to another fleet than before; it counts in {}s, when the locks of the old fleet have ended",
+                wait.as_secs() + 1
+            ),
+        ),
+        Objection::LowToken => (
+            NodeErrorKind::NotReady,
+            "its fencing counters are being raised above the tokens of the old fleet".to_owned(),
+        ),
+        Objection::Forgetful => (
+            NodeErrorKind::NotReady,
+            "new, restarted or flushed, so it may have lost locks that are still held".to_owned(),
+        ),
+    };
+    let effect = if purpose == Purpose::Query { Effect::None } else { Effect::Unknown };
+    NodeError::new(&nodes[node].address().into(), kind, effect, detail)
+}
+
+/// A returned server only needs a quarantine, so its error is transient.
+pub(crate) fn kind_of(mismatch: ConfigMismatch) -> NodeErrorKind {
+    if mismatch == ConfigMismatch::Returned { NodeErrorKind::NotReady } else { NodeErrorKind::Foreign }
+}
+
+/// The detail for an address that leads to the server of `first`.
+pub(crate) fn same_server(first: &str) -> String {
+    format!(
+        "it is the same server as {first}, which counts only once; give every node a server of its own. If one was \
+         started on a copy of the other's data, delete the key #redlock:marker on the copy"
+    )
+}
+
+impl fmt::Display for ConfigMismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::MaxTtl { theirs, ours } => write!(
+                f,
+                "its clients use maxExpiration = {theirs:?}, and this one {ours:?}; all clients of a node must agree on it: \
+                 set {theirs:?} here (maxExpiration, --max-ttl or REDLOCK_MAX_EXPIRATION), or give all clients \
+                 {ours:?} and, with all of them stopped, run \
+                 `redlock init --max-ttl={ours:?}`"
+            ),
+            Self::Size { theirs, their_quorum, ours, our_quorum } => write!(
+                f,
+                "it belongs to a set of {theirs} {} with a quorum of {their_quorum}, and this client has {ours} \
+                 with a quorum of {our_quorum}; all clients must name the same nodes. To change the list, stop all \
+                 clients and run `redlock init` with the new one; while clients run, use `redlock nodes add` or \
+                 `redlock nodes remove`",
+                if theirs == 1 { "node" } else { "nodes" }
+            ),
+            Self::Fleet { theirs, ours } => write!(
+                f,
+                "it belongs to another set of nodes than the others (fleet {theirs:016x} instead of {ours:016x}); \
+                 check the list of nodes, and if it is right, stop all clients and run `redlock init`"
+            ),
+            Self::Replaced { theirs, ours } => write!(
+                f,
+                "it belongs to node set {theirs}, and this client is configured with node set {ours}, which has been replaced; \
+                 restart it with the list of nodes of set {theirs} and nodeSet = {theirs}"
+            ),
+            Self::Behind { theirs, ours } => write!(
+                f,
+                "it still belongs to node set {theirs}, and this client has node set {ours}; `redlock nodes` moves the nodes to \
+                 the new set: run it, or run it again if this node was unreachable then. If the change has removed this node, \
+                 correct the list"
+            ),
+            Self::SecondFleet { fleet, theirs } => write!(
+                f,
+                "it serves a second fleet ({fleet:016x}, node set {theirs}), where a forgotten client with an earlier \
+                 list may hold the same locks; stop that client, and then flush this server"
+            ),
+            Self::Astray { fleet } => write!(
+                f,
+                "it has joined another fleet ({fleet:016x}), so it does not vote; if the other nodes are healthy and \
+                 this address is right, stop the clients that use it with another list, and empty this one server"
+            ),
+            Self::Stranger { ours } => write!(
+                f,
+                "it is not a member of node set {ours}, so it does not vote; was the list of nodes edited? Use the list of \
+                 that set, and `redlock nodes replace OLD NEW` to change an address"
+            ),
+            Self::Returned => write!(
+                f,
+                "its address leads to an earlier server again, which knows no lock that was granted since; it votes \
+                 after a quarantine"
+            ),
+        }
+    }
+}

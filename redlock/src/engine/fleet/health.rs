@@ -1,0 +1,149 @@
+//! The health of the nodes: their markers and clocks, and whether their grants count.
+//!
+//! This module sends nothing. The monitor inspects the nodes, and records its results here.
+
+mod members;
+mod mismatches;
+mod outlook;
+mod shift;
+mod usage;
+mod votes;
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+
+use tokio::sync::Notify;
+
+use crate::engine::settings::Settings;
+use crate::env::lock;
+use crate::id::{Incarnation, Instant};
+use crate::node::Node;
+use crate::protections::Protections;
+use crate::protocol::safety::restart::{ConfigMismatch, RestartGuard, ShortQuarantines};
+use crate::protocol::safety::verdict::Verdicts;
+use crate::protocol::{Clocks, LostReason, Quorum};
+pub(crate) use members::known_states;
+pub(crate) use shift::Shift;
+use usage::UsageRecord;
+
+/// The known state of the nodes, shared by all rounds.
+#[derive(Debug)]
+pub(crate) struct NodeHealth {
+    pub(crate) guard: RestartGuard,
+    /// For each node, whether its clock can be set, and so must be watched.
+    pub(crate) watched: Vec<bool>,
+    pub(crate) state: Mutex<State>,
+    /// A vote has shown a problem, or the monitor must end.
+    pub(crate) wake: Notify,
+    pub(crate) closed: AtomicBool,
+    /// The number of times that this client has given up all its leases.
+    total_losses: AtomicU64,
+    /// The node set that has replaced this client's. Once it is set, the client gets no locks any more.
+    pub(crate) replaced: OnceLock<u64>,
+    pub(crate) usage: UsageRecord,
+}
+
+#[derive(Debug)]
+pub(crate) struct State {
+    pub(crate) clocks: Clocks,
+    pub(crate) verdicts: Verdicts,
+    /// The reason why all leases were last given up.
+    total_loss: Option<LostReason>,
+    pub(crate) nodes: Vec<NodeRecord>,
+    pub(crate) short_quarantines: ShortQuarantines,
+}
+
+/// The known state of a node, apart from its clock and its verdict.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NodeRecord {
+    /// The minimum for its fencing counters. They may have reached it before the node's clock was set back.
+    pub(crate) min_floor: u64,
+    /// When the node was last asked for its identity.
+    pub(crate) asked: Option<Instant>,
+    /// The last state that was logged, to log each state once.
+    pub(crate) logged: Option<LoggedState>,
+    /// When the last logged jump of its clock was noticed.
+    pub(crate) moved: Option<Instant>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LoggedState {
+    Quarantined(Incarnation),
+    Admitted(Incarnation),
+    AdmittedProvisionally(Incarnation),
+    Foreign(ConfigMismatch),
+}
+
+impl NodeHealth {
+    /// `fleet` is a random number for nodes that belong to no fleet yet.
+    pub(crate) fn new(
+        quorum: Quorum,
+        settings: &Settings,
+        protections: Protections,
+        nodes: &[Arc<dyn Node>],
+        fleet: u64,
+    ) -> Self {
+        let &Settings { ttl, max_ttl, drift_factor: drift, node_set, .. } = settings;
+        let guard = RestartGuard::new(fleet, node_set, quorum, max_ttl, drift, protections);
+        let state = State {
+            clocks: Clocks::new(quorum, guard.quarantine, ttl, drift),
+            verdicts: Verdicts::new(guard, nodes.iter().map(|node| node.address()), !settings.only_looks),
+            total_loss: None,
+            nodes: vec![NodeRecord::default(); quorum.nodes()],
+            short_quarantines: ShortQuarantines::default(),
+        };
+        Self {
+            guard,
+            watched: nodes.iter().map(|node| node.abilities().settable_clock).collect(),
+            state: Mutex::new(state),
+            wake: Notify::new(),
+            closed: AtomicBool::new(false),
+            total_losses: AtomicU64::new(0),
+            replaced: OnceLock::new(),
+            usage: UsageRecord::default(),
+        }
+    }
+
+    pub(crate) fn total_losses(&self) -> u64 {
+        self.total_losses.load(Ordering::SeqCst)
+    }
+
+    /// Voids the acquisitions that are under way. Call it before all leases are ended, so that none slips through.
+    pub(crate) fn void_acquisitions(&self, state: &mut State, reason: LostReason) {
+        state.total_loss = Some(reason);
+        self.total_losses.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// The reason, if all leases were given up since [`total_losses`](Self::total_losses) had this value.
+    pub(crate) fn loss_since(&self, losses: u64) -> Option<LostReason> {
+        (self.total_losses() != losses).then(|| self.state().total_loss)?
+    }
+
+    /// The number of this client's node set and of the one that has replaced it. `None` until so many nodes
+    /// refuse this client that it can get no lock any more.
+    pub(crate) fn replaced(&self) -> Option<(u64, u64)> {
+        self.replaced.get().map(|&theirs| (self.guard.wanted.epoch, theirs))
+    }
+
+    /// This is final, even if nodes forget the new set later.
+    pub(crate) fn note_replaced(&self, theirs: Option<u64>) {
+        if let Some(theirs) = theirs {
+            self.replaced.get_or_init(|| theirs);
+        }
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+
+    /// Whether the clock of this node is watched.
+    pub(crate) fn is_watched(&self, node: usize) -> bool {
+        self.guard.watches(self.watched.get(node) == Some(&true))
+    }
+
+    /// Ends the monitor.
+    pub(crate) fn close(&self) {
+        self.closed.store(true, Ordering::SeqCst);
+        self.wake.notify_one();
+    }
+}

@@ -1,0 +1,92 @@
+//! Predicts which nodes would not grant to this client now.
+
+use std::sync::Arc;
+
+use super::NodeHealth;
+use crate::engine::driver::objection;
+use crate::engine::fleet::readiness::{NodeOutlook, Obstacle, ObstacleKind, Outlook, Usage};
+use crate::env::Env;
+use crate::id::{Instant, MemoryStatus};
+use crate::node::{Grant, Node};
+use crate::protocol::Trust;
+use crate::protocol::safety::admit::{Evidence, Facts, GrantFacts, Purpose, Servers, admit};
+
+impl NodeHealth {
+    /// The nodes that would not grant now, and the state from which their return is predicted. Changes nothing.
+    pub(crate) async fn assess(
+        &self,
+        env: &dyn Env,
+        nodes: &[Arc<dyn Node>],
+    ) -> (Vec<Obstacle>, Arc<Outlook>) {
+        // The monitor of a running client has seen the nodes before.
+        let is_first_look = self.usage.get() == Usage::Unknown;
+        self.usage.observe_markers(nodes);
+        if is_first_look && self.usage.get() == Usage::New {
+            self.usage.search_unmarked(env, nodes).await;
+        }
+        let now = env.now();
+        let outlook = self.outlook(nodes, now);
+        (self.obstacles(nodes, now), outlook)
+    }
+
+    /// A snapshot of the markers and clocks. Contacts no node.
+    pub(crate) fn outlook(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Arc<Outlook> {
+        self.observe_clocks(nodes);
+        let known: Vec<_> =
+            nodes.iter().map(|node| (node.address().into(), node.standing(), node.clock())).collect();
+        let state = self.state();
+        let nodes = known.into_iter().enumerate().map(|(index, (address, status, reading))| NodeOutlook {
+            address,
+            status,
+            clock: reading.map(|reading| reading.at(now)),
+            is_clock_trusted: !self.is_watched(index) || state.clocks.trust(index, now) == Trust::Trusted,
+        });
+        Arc::new(Outlook { wanted: self.guard.wanted, usage: self.usage.get(), nodes: nodes.collect() })
+    }
+
+    fn observe_clocks(&self, nodes: &[Arc<dyn Node>]) {
+        for (index, node) in nodes.iter().enumerate().filter(|(index, _)| self.is_watched(*index)) {
+            if let Some(reading) = node.clock() {
+                self.state().clocks.observe(index, reading.least, reading.most, reading.taken);
+            }
+        }
+    }
+
+    /// The nodes that would not grant now, with the reasons, by their settings, markers and clocks. Nodes of unknown
+    /// state are left out.
+    pub(crate) fn obstacles(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Vec<Obstacle> {
+        self.observe_clocks(nodes);
+        let foreign = self.errors(nodes, &self.exclusions(nodes));
+        let mut counted = Servers::default();
+        let kind = |(index, node): (usize, &Arc<dyn Node>)| {
+            let address: Arc<str> = node.address().into();
+            let (status, reading) = (node.standing(), node.clock());
+            if let Some(error) = foreign.iter().find(|error| error.node == address) {
+                return Some(Obstacle { node: address, kind: ObstacleKind::Failed(error.clone()) });
+            }
+            let kind = match ObstacleKind::of_marker(status, reading.map(|reading| reading.at(now))) {
+                Some(kind) => kind,
+                None if status == MemoryStatus::Unknown => return None,
+                // Check whether a grant of this node would count.
+                None => {
+                    let (membership, clock, clock_too_far) =
+                        self.examine_grant(index, &**node, &Grant::default(), now);
+                    // The caller reports the preflight checks itself.
+                    let grant = GrantFacts {
+                        membership,
+                        is_checked: true,
+                        is_extension: false,
+                        counter: None,
+                        clock,
+                        clock_too_far,
+                    };
+                    let evidence = Evidence { server: node.incarnation(), facts: Facts::Grant(grant) };
+                    let found = admit(index, &evidence, &mut counted, &self.guard.on).err()?;
+                    ObstacleKind::Failed(objection::error(found, Purpose::Vote, index, nodes, Some(self)))
+                }
+            };
+            Some(Obstacle { node: address, kind })
+        };
+        nodes.iter().enumerate().filter_map(kind).collect()
+    }
+}

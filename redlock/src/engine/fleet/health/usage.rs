@@ -1,0 +1,95 @@
+//! Remembers whether this client's nodes were in use before.
+//!
+//! Nodes that restart without persistence look new. Only what was seen earlier, or is left on them, tells them apart.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use crate::engine::deadline::before;
+use crate::engine::fleet::readiness::Usage;
+use crate::engine::query::look::LockView;
+use crate::env::Env;
+use crate::id::MemoryStatus;
+use crate::node::{NamePage, Node, NodeFuture};
+
+/// The time that nodes without a marker get to list what they store.
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Evidence only accumulates: no later restart takes it back.
+#[derive(Debug, Default)]
+pub(crate) struct UsageRecord {
+    /// This client has seen the nodes without any marker.
+    was_empty: AtomicBool,
+    was_used: AtomicBool,
+}
+
+impl UsageRecord {
+    pub(crate) fn get(&self) -> Usage {
+        match (self.was_used.load(Ordering::Relaxed), self.was_empty.load(Ordering::Relaxed)) {
+            (true, _) => Usage::Used,
+            (false, true) => Usage::New,
+            (false, false) => Usage::Unknown,
+        }
+    }
+
+    pub(crate) fn note_use(&self) {
+        // Every grant calls this, so avoid a write that threads would contend for.
+        if !self.was_used.load(Ordering::Relaxed) {
+            self.was_used.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Records what the markers show. Contacts no node.
+    pub(crate) fn observe_markers(&self, nodes: &[Arc<dyn Node>]) {
+        let (mut is_unmarked, mut is_quarantined) = (false, false);
+        for node in nodes {
+            match node.standing() {
+                MemoryStatus::Marked(marker) if marker.floor.is_none() => is_quarantined = true,
+                MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_)) => return self.note_use(),
+                MemoryStatus::Unmarked(None) => is_unmarked = true,
+                MemoryStatus::Unguarded | MemoryStatus::Unknown => {}
+            }
+        }
+        // The client that has begun a quarantine may hold locks that the nodes have forgotten.
+        if is_unmarked && !is_quarantined {
+            self.was_empty.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Records a holder or a fencing counter of these names, on a node that keeps markers.
+    pub(crate) fn observe_locks(&self, views: &[LockView]) {
+        let guarded =
+            views.iter().flat_map(|view| &view.nodes).filter(|node| node.standing != MemoryStatus::Unguarded);
+        if guarded.flat_map(|node| &node.answer).any(|found| found.held || found.counter.is_some()) {
+            self.note_use();
+        }
+    }
+
+    /// Searches nodes without a marker for locks and period records. For operators: most clients may not list.
+    pub(super) async fn search_unmarked(&self, env: &dyn Env, nodes: &[Arc<dyn Node>]) {
+        let unmarked = nodes.iter().filter(|node| node.standing() == MemoryStatus::Unmarked(None));
+        let lists = unmarked.flat_map(|node| {
+            let periods = node.has_periods().then(|| Arc::clone(node).list_period_keys());
+            periods.into_iter().chain([Arc::clone(node).list_pages()])
+        });
+        let searches = join_all(lists.map(|list| self.search(list)));
+        before(env, Some(env.now().saturating_add(LIST_TIMEOUT)), searches).await;
+    }
+
+    /// Reads a list up to its first name. A node that cannot list gives no evidence.
+    async fn search(&self, list: NodeFuture<NamePage>) {
+        /// Bounds the work on a server with many other keys.
+        const MAX_PAGES: usize = 100;
+        let mut request = list;
+        for _ in 0..MAX_PAGES {
+            match request.await {
+                Ok(page) if !page.names.is_empty() => return self.note_use(),
+                Ok(NamePage { next: Some(next), .. }) => request = next,
+                Ok(_) | Err(_) => return,
+            }
+        }
+    }
+}

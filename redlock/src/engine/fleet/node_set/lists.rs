@@ -1,0 +1,63 @@
+//! Stores the plan and the lists of a change in the rosters of the nodes.
+
+use super::Call;
+use crate::engine::fleet::roster::{self, RosterError};
+use crate::id::Roster;
+use crate::node::NodeError;
+use crate::protocol::safety::membership::change::{Refusal, SeenNode, View};
+use crate::protocol::safety::membership::plan::Proposal;
+use crate::telemetry::events;
+
+impl Call<'_> {
+    /// Deletes any plan for the new number. Returns whether there was one.
+    pub(crate) async fn abandon(&mut self) -> Result<bool, Refusal> {
+        let view = self.look().await?;
+        let proposal = Proposal::new(&view)?;
+        let planned = proposal.to_abandon()?;
+        for (found, node) in planned.iter().enumerate() {
+            if let Some(error) = self.update(node, |stored| proposal.abandoned(stored)).await? {
+                self.failed = vec![error];
+                return Err(Refusal::TooFew { needed: planned.len(), found });
+            }
+        }
+        Ok(!planned.is_empty())
+    }
+
+    /// Stores the plan on enough old nodes to exclude every other one, unless the new set is open already.
+    pub(super) async fn store_plan(&mut self, view: &View<'_>) -> Result<(), Refusal> {
+        let proposal = Proposal::new(view)?;
+        let Some(keepers) = proposal.keepers() else { return Ok(()) };
+        proposal.validate_keepers(keepers.len())?;
+        let mut stored = 0;
+        for node in keepers {
+            match self.update(node, |stored| proposal.planned(stored)).await? {
+                None => stored += 1,
+                Some(error) => self.failed.push(error),
+            }
+        }
+        proposal.validate_keepers(stored)
+    }
+
+    /// Changes the roster of a node. Returns whether its marker may follow.
+    pub(super) async fn store_list(
+        &self,
+        node: &SeenNode<'_>,
+        change: impl Fn(Option<&Roster>) -> Result<Roster, Refusal>,
+    ) -> Result<bool, Refusal> {
+        Ok(self.update(node, change).await?.inspect(events::marker_not_changed).is_none())
+    }
+
+    /// Changes the roster of a node. Returns the node's failure, which the other nodes may make up for.
+    async fn update(
+        &self,
+        node: &SeenNode<'_>,
+        change: impl Fn(Option<&Roster>) -> Result<Roster, Refusal>,
+    ) -> Result<Option<NodeError>, Refusal> {
+        let driver = &self.change.driver;
+        match roster::update(driver, node.index, node.copy.clone(), driver.admin_timeout(), change).await {
+            Ok(()) => Ok(None),
+            Err(RosterError::Node(error)) => Ok(Some(error)),
+            Err(RosterError::Refused(refusal)) => Err(refusal),
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Asks the nodes how they are configured, and reports what could lose a lock.
+
+mod fleet;
+mod report;
+mod restart;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use crate::engine::dispatch::reply_within;
+use crate::engine::settings::Settings;
+use crate::env::Env;
+use crate::id::Ttl;
+use crate::node::{
+    Examination, Finding, FindingKind, Identity, Node, NodeError, NodeErrorKind, NodeFuture, Severity,
+};
+use crate::protocol::{DriftFactor, Quorum};
+
+pub(crate) use report::OneLine;
+pub use report::Report;
+pub use restart::{RestartCost, RestartEffect};
+
+/// The minimum time that a node gets to describe its configuration. Backends detect nodes that hang before this.
+const MIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// An examination has several round trips, so it gets this many node timeouts.
+const NODE_TIMEOUTS: u32 = 4;
+
+/// The settings that the nodes are judged against.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Criteria {
+    pub(crate) quorum: Quorum,
+    ttl: Ttl,
+    node_timeout: Duration,
+    drift: DriftFactor,
+    allow_eviction: bool,
+    restart_guard: bool,
+    trust_aof: bool,
+    max_ttl: Ttl,
+}
+
+impl Criteria {
+    pub(crate) fn new(quorum: Quorum, settings: &Settings) -> Self {
+        let (ttl, drift) = (settings.ttl, settings.drift_factor);
+        Self {
+            quorum,
+            ttl,
+            node_timeout: settings.node_timeout(ttl),
+            allow_eviction: settings.allow_eviction,
+            restart_guard: settings.restart_guard,
+            trust_aof: settings.trust_aof,
+            max_ttl: settings.max_ttl,
+            drift,
+        }
+    }
+
+    /// The time that a node gets for a probe or an examination.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.node_timeout.saturating_mul(NODE_TIMEOUTS).max(MIN_TIMEOUT)
+    }
+}
+
+/// The reply of one node.
+#[derive(Debug)]
+struct NodeReply {
+    address: Arc<str>,
+    /// Its identity and configuration, or why it gave none.
+    reply: Result<(Identity, Examination), NodeError>,
+}
+
+/// Asks all nodes who they are.
+pub(crate) async fn probe(
+    env: &Arc<dyn Env>,
+    nodes: &[Arc<dyn Node>],
+    criteria: Criteria,
+) -> Vec<Result<Identity, NodeError>> {
+    join_all(nodes.iter().map(|node| in_time(env, node, criteria, Arc::clone(node).probe()))).await
+}
+
+/// Asks nodes that were probed how they are configured.
+pub(crate) async fn run_on_probed(
+    env: &Arc<dyn Env>,
+    nodes: &[Arc<dyn Node>],
+    identities: Vec<Result<Identity, NodeError>>,
+    criteria: Criteria,
+) -> Report {
+    let (looked, costs) = examine(env, nodes, identities, criteria).await;
+    report(&looked, costs, criteria)
+}
+
+/// As [`run_on_probed`], for one node. Its clock is compared with the known clocks of the others.
+pub(crate) async fn run_on_one(
+    env: &Arc<dyn Env>,
+    nodes: &[Arc<dyn Node>],
+    index: usize,
+    identity: &Identity,
+    criteria: Criteria,
+) -> Report {
+    let (mut looked, costs) = examine(env, &nodes[index..=index], vec![Ok(identity.clone())], criteria).await;
+    for (_, other) in nodes.iter().enumerate().filter(|&(other, _)| other != index) {
+        let clock = other.clock().filter(|_| other.abilities().settable_clock);
+        let reply = Ok((Identity::default(), Examination { clock, ..Examination::default() }));
+        looked.push(NodeReply { address: other.address().into(), reply });
+    }
+    report(&looked, costs, criteria).about(nodes[index].address())
+}
+
+/// As [`run_on_probed`], for connections that only read. They skip the checks of `trust_aof`, so a node that
+/// would fail those is reported as a client would find it.
+pub(crate) async fn run_for_client(
+    env: &Arc<dyn Env>,
+    nodes: &[Arc<dyn Node>],
+    identities: Vec<Result<Identity, NodeError>>,
+    criteria: Criteria,
+) -> Report {
+    let (mut looked, costs) = examine(env, nodes, identities, criteria).await;
+    for (node, cost) in looked.iter_mut().zip(&costs) {
+        if cost.effect == RestartEffect::Unusable {
+            let detail = cost.reason.clone();
+            node.reply = Err(NodeError::without_effect(&node.address, NodeErrorKind::Denied, detail));
+        }
+    }
+    report(&looked, costs, criteria)
+}
+
+async fn examine(
+    env: &Arc<dyn Env>,
+    nodes: &[Arc<dyn Node>],
+    identities: Vec<Result<Identity, NodeError>>,
+    criteria: Criteria,
+) -> (Vec<NodeReply>, Vec<RestartCost>) {
+    let looks = nodes.iter().zip(identities).map(|(node, identity)| async move {
+        let reply = match identity {
+            Ok(identity) => {
+                let examination = in_time(env, node, criteria, Arc::clone(node).examine()).await;
+                examination.map(|examination| (identity, examination))
+            }
+            Err(error) => Err(error),
+        };
+        NodeReply { address: node.address().into(), reply }
+    });
+    let looked = join_all(looks).await;
+    let cost = |(node, reply): (&Arc<dyn Node>, _)| {
+        restart::cost(reply, node.abilities().durability, node.standing(), criteria)
+    };
+    let costs = nodes.iter().zip(&looked).map(cost).collect();
+    (looked, costs)
+}
+
+fn report(looked: &[NodeReply], costs: Vec<RestartCost>, criteria: Criteria) -> Report {
+    Report::new(criteria.quorum, looked, fleet::judge(looked, criteria)).with_restart_costs(costs)
+}
+
+async fn in_time<T>(
+    env: &Arc<dyn Env>,
+    node: &Arc<dyn Node>,
+    criteria: Criteria,
+    request: NodeFuture<T>,
+) -> Result<T, NodeError> {
+    let timeout = criteria.timeout();
+    reply_within(&**env, &node.address().into(), timeout, request).await
+}

@@ -1,0 +1,257 @@
+//! The result of preflight, and how it is printed.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::{Finding, FindingKind, NodeReply, RestartCost, Severity};
+use crate::engine::fleet::readiness::{Obstacle, Outlook, Readiness};
+use crate::node::{NodeError, NodeErrorKind};
+use crate::protocol::Quorum;
+use crate::telemetry::events;
+
+/// The findings of preflight. `Display` formats it for a terminal: the worst findings first, the good ones
+/// last, and equal findings on several nodes in one paragraph. The text contains no password and no control
+/// character.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Report {
+    quorum: Quorum,
+    nodes: Vec<Arc<str>>,
+    findings: Vec<Finding>,
+    /// Other obstacles to granting, such as quarantines.
+    obstacles: Vec<Obstacle>,
+    outlook: Option<Arc<Outlook>>,
+    /// Why a new client would refuse to start.
+    start_error: Option<String>,
+    restart_costs: Vec<RestartCost>,
+    absent_members: Vec<NodeError>,
+}
+
+impl Report {
+    pub(super) fn new(quorum: Quorum, looked: &[NodeReply], findings: Vec<Finding>) -> Self {
+        let nodes = looked.iter().map(|looked| Arc::clone(&looked.address)).collect();
+        let mut absent_members = Vec::new();
+        for NodeReply { address, reply } in looked {
+            let reasons = reply.iter().flat_map(|(_, examination)| &examination.absent_members);
+            absent_members.extend(
+                reasons.map(|why| NodeError::without_effect(address, NodeErrorKind::NotReady, why.clone())),
+            );
+        }
+        Self {
+            quorum,
+            nodes,
+            findings,
+            obstacles: Vec::new(),
+            outlook: None,
+            start_error: None,
+            restart_costs: Vec::new(),
+            absent_members,
+        }
+    }
+
+    pub(super) fn with_restart_costs(self, restart_costs: Vec<RestartCost>) -> Self {
+        Self { restart_costs, ..self }
+    }
+
+    /// The cost of a restart of each node, in the order of the nodes.
+    pub fn restart_costs(&self) -> &[RestartCost] {
+        &self.restart_costs
+    }
+
+    /// An error for each configured member of an etcd or ZooKeeper ensemble that does not serve, although the
+    /// ensemble does. ZooKeeper's members are only checked without TLS, and on the nodes of
+    /// [`LocksBuilder::look`](crate::LocksBuilder::look).
+    pub fn absent_members(&self) -> &[NodeError] {
+        &self.absent_members
+    }
+
+    /// Adds a finding from elsewhere, about one of these nodes or all of them together.
+    pub fn add(&mut self, finding: Finding) {
+        self.findings.push(finding);
+    }
+
+    pub(crate) fn hindered_by(self, (obstacles, outlook): (Vec<Obstacle>, Arc<Outlook>)) -> Self {
+        Self { obstacles, outlook: Some(outlook), ..self }
+    }
+
+    /// Adds a node whose process a running client refuses.
+    pub(crate) fn add_unfit(&mut self, error: &NodeError) {
+        self.obstacles.push(Obstacle::failed(error));
+    }
+
+    pub(crate) fn with_start_error(self, start_error: Option<String>) -> Self {
+        Self { start_error, ..self }
+    }
+
+    /// Keeps only the findings about this node.
+    pub(crate) fn about(mut self, node: &str) -> Self {
+        self.findings.retain(|finding| finding.node.as_deref() == Some(node));
+        self
+    }
+
+    /// Whether a quorum of these nodes would grant a lock now. Considers the findings, the markers of the
+    /// nodes and their clocks.
+    pub fn readiness(&self) -> Readiness {
+        let found = self.findings.iter().filter_map(Obstacle::found);
+        // The first obstacle of a node is shown. A refused setting outlasts a quarantine.
+        let unfit =
+            self.obstacles.iter().filter(|one| one.kind.failure() == Some(NodeErrorKind::Unsupported));
+        let readiness =
+            Readiness::new(self.quorum, unfit.cloned().chain(found).chain(self.obstacles.iter().cloned()));
+        Readiness { start_error: self.start_error.clone(), ..readiness.with_outlook(self.outlook.clone()) }
+    }
+
+    /// How many nodes were checked, and how many must grant.
+    pub fn quorum(&self) -> Quorum {
+        self.quorum
+    }
+
+    /// All findings, the good ones included. Those about all nodes together come first, then each node's.
+    pub fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+
+    /// The findings with this severity.
+    pub fn of(&self, severity: Severity) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().filter(move |finding| finding.severity() == severity)
+    }
+
+    /// The severity of the worst finding.
+    pub fn worst(&self) -> Severity {
+        self.findings.iter().map(Finding::severity).max().unwrap_or(Severity::Good)
+    }
+
+    /// The findings that make a build fail, the worst first: errors, and in strict mode warnings too. Whether
+    /// a node replies now is not a matter of its settings, so it is judged elsewhere.
+    pub(crate) fn refused(&self, strict: bool) -> Vec<Finding> {
+        let worst = if strict { &Severity::WORST_FIRST[..2] } else { &Severity::WORST_FIRST[..1] };
+        let found = worst.iter().flat_map(|severity| self.of(*severity));
+        let found = found.filter(|found| is_set_up(&found.kind));
+        found.filter(|found| strict || !self.is_outvoted(&found.kind)).cloned().collect()
+    }
+
+    /// Whether the finding only costs the vote of one node, and enough other nodes are left.
+    fn is_outvoted(&self, kind: &FindingKind) -> bool {
+        let is_silent = |kind: &FindingKind| matches!(kind, FindingKind::RefusesWrites { .. });
+        let silent = self.findings.iter().filter(|found| is_silent(&found.kind)).count();
+        is_silent(kind) && !self.quorum.blocked_by(silent)
+    }
+
+    /// Logs each warning once, with the nodes that it concerns. Also logs errors that did not make the build
+    /// fail.
+    pub(crate) fn log_warnings(&self) {
+        let warnings =
+            [Severity::Error, Severity::Warning].into_iter().flat_map(|severity| self.of(severity));
+        let warnings = warnings.filter(|found| is_set_up(&found.kind));
+        for Paragraph { text, kind, nodes } in paragraphs(warnings) {
+            let advice = kind.advice().unwrap_or_default();
+            events::preflight_warning(&join(&nodes), &text.to_string(), &advice.to_string());
+        }
+    }
+
+    /// The nodes that a paragraph is about; `None` if it is about all of them together.
+    fn whom(&self, nodes: &[&Arc<str>]) -> Option<String> {
+        match nodes {
+            [] => None,
+            [one] => Some(one.to_string()),
+            all if all.len() == self.nodes.len() => Some(format!("each of the {} nodes", all.len())),
+            some => Some(format!("each of {}", join(some))),
+        }
+    }
+}
+
+/// Whether a change of settings can solve it, rather than waiting.
+fn is_set_up(kind: &FindingKind) -> bool {
+    !matches!(
+        kind,
+        FindingKind::Unreachable { .. }
+            | FindingKind::NoQuorum { .. }
+            | FindingKind::RefusesWrites { setting: None, .. }
+    )
+}
+
+/// Prints findings on one line. Equal findings on several nodes are grouped.
+pub(crate) struct OneLine<'a>(pub(crate) &'a [Finding]);
+
+impl fmt::Display for OneLine<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (index, Paragraph { text, kind, nodes }) in paragraphs(self.0.iter()).into_iter().enumerate() {
+            f.write_str(if index == 0 { "" } else { "; " })?;
+            if !nodes.is_empty() {
+                write!(f, "{}: ", join(&nodes))?;
+            }
+            f.write_str(&text)?;
+            if let Some(advice) = kind.advice() {
+                write!(f, " -> {advice}")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// One finding, with the nodes that have it. No nodes if it concerns all of them together.
+struct Paragraph<'a> {
+    text: String,
+    kind: &'a FindingKind,
+    nodes: Vec<&'a Arc<str>>,
+}
+
+fn paragraphs<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<Paragraph<'a>> {
+    let mut paragraphs: Vec<Paragraph<'a>> = Vec::new();
+    for finding in findings {
+        let text = finding.kind.to_string();
+        match paragraphs.iter_mut().find(|known| known.text == text && !known.nodes.is_empty()) {
+            Some(known) => known.nodes.extend(&finding.node),
+            None => {
+                let nodes = finding.node.iter().collect();
+                paragraphs.push(Paragraph { text, kind: &finding.kind, nodes });
+            }
+        }
+    }
+    paragraphs
+}
+
+fn join(nodes: &[&Arc<str>]) -> String {
+    nodes.iter().map(|node| &***node).collect::<Vec<_>>().join(", ")
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const COLUMN: usize = 9;
+        let (nodes, size) = (self.nodes.len(), self.quorum.size());
+        let s = if nodes == 1 { "" } else { "s" };
+        write!(f, "preflight of {nodes} node{s}, {size} must grant: ")?;
+        let counts = Severity::WORST_FIRST.map(|severity| (severity, paragraphs(self.of(severity)).len()));
+        let bad = counts.iter().filter(|(severity, count)| *severity > Severity::Note && *count > 0);
+        let bad: Vec<String> = bad.map(|&(severity, count)| counted(severity, count)).collect();
+        writeln!(f, "{}", if bad.is_empty() { "all good".to_owned() } else { bad.join(", ") })?;
+
+        for severity in Severity::WORST_FIRST.into_iter().filter(|severity| *severity > Severity::Good) {
+            for Paragraph { text, kind, nodes } in paragraphs(self.of(severity)) {
+                match self.whom(&nodes) {
+                    Some(whom) => writeln!(f, "\n{severity:COLUMN$}{whom}\n{:COLUMN$}{text}", "")?,
+                    None => writeln!(f, "\n{severity:COLUMN$}{text}")?,
+                }
+                if let Some(advice) = kind.advice() {
+                    writeln!(f, "{:COLUMN$}-> {advice}", "")?;
+                }
+            }
+        }
+        let mut lead = "\n";
+        for node in &self.nodes {
+            let good = self.of(Severity::Good).filter(|finding| finding.node.as_ref() == Some(node));
+            let good: Vec<String> = good.map(|finding| finding.kind.to_string()).collect();
+            if !good.is_empty() {
+                writeln!(f, "{lead}{:COLUMN$}{node}: {}", "passed", good.join(", "))?;
+                lead = "";
+            }
+        }
+        Ok(())
+    }
+}
+
+fn counted(severity: Severity, count: usize) -> String {
+    // "unknown" is an adjective and has no plural: "2 unknown".
+    let s = if count == 1 || severity == Severity::Unknown { "" } else { "s" };
+    format!("{count} {severity}{s}")
+}

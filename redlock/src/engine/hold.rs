@@ -1,0 +1,8 @@
+//! Keeps leases on the nodes: their rounds, their renewal and their release.
+
+pub(crate) mod error;
+pub(crate) mod holder;
+pub(crate) mod lease;
+pub(crate) mod lease_guard;
+pub(crate) mod open_leases;
+pub(crate) mod renewal;

@@ -1,0 +1,211 @@
+//! Runs a [`LeaseMachine`]: locks it, steps it, unlocks it, and then sends requests and wakes tasks.
+
+mod acquire;
+mod extend;
+mod hold;
+mod release;
+mod requests;
+mod state;
+mod subscription;
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::Waker;
+use std::time::Duration;
+
+use smallvec::SmallVec;
+use tokio::sync::Notify;
+
+use crate::engine::acquire::line::ReaderSlot;
+use crate::engine::acquire::wait_queue::QueueEntries;
+use crate::engine::driver::Driver;
+use crate::engine::hold::holder::HolderInfo;
+use crate::engine::report::NodeReport;
+use crate::env::{Env, lock};
+use crate::id::{Instant, LockName, OwnerToken};
+use crate::node::LockMode;
+use crate::protocol::LostReason;
+use crate::protocol::safety::lease::{Actions, Change, End, Event, LeaseMachine, Outcome, State};
+use crate::protocol::safety::session::{NextRequest, ReleaseEvent};
+use crate::telemetry::events;
+
+pub(crate) use acquire::{Claim, HoldOptions, RoundError, RoundOutcome};
+pub(crate) use hold::Hold;
+pub use state::LockState;
+use subscription::Subscriber;
+
+/// One owner token on the nodes, from the first request until none of them holds anything of it.
+#[derive(Debug)]
+pub(crate) struct Lease {
+    driver: Arc<Driver>,
+    pub(crate) name: LockName,
+    pub(crate) owner: OwnerToken,
+    pub(crate) mode: LockMode,
+    node_timeout: Duration,
+    /// The time that nodes keep the fencing counter beyond the lease.
+    retention: Duration,
+    /// The TTL of the first request.
+    ttl: Duration,
+    /// The deadline of the acquisition.
+    give_up_at: Option<Instant>,
+    /// [`Driver::total_losses`] before the first request.
+    total_losses: u64,
+    /// The entries of the ticket that the acquire carried.
+    queue: Option<Arc<QueueEntries>>,
+    inner: Mutex<Inner>,
+    /// Signals a change of the state, and a late reply to a failed acquire.
+    changed: Notify,
+}
+
+/// No waker, node or log subscriber runs while this is locked.
+#[derive(Debug)]
+struct Inner {
+    machine: LeaseMachine,
+    subscribers: SmallVec<[Subscriber; 1]>,
+    /// The description of the current holder. The next extension sends it.
+    info: HolderInfo,
+    /// The replies to the last extension, if it has failed.
+    failed_renewal: Option<Vec<NodeReport>>,
+    /// The entry of a reader, until it is released or lost.
+    reader: Option<ReaderSlot>,
+}
+
+impl Lease {
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        lock(&self.inner)
+    }
+
+    pub(crate) fn env(&self) -> &dyn Env {
+        &*self.driver.env
+    }
+
+    pub(crate) fn now(&self) -> Instant {
+        self.driver.env.now()
+    }
+
+    pub(crate) fn was_left_by_fork(&self) -> bool {
+        self.driver.was_left_by_fork()
+    }
+
+    /// Reads the machine, with the current time.
+    pub(crate) fn inspect<T>(&self, read: impl FnOnce(&LeaseMachine, Instant) -> T) -> T {
+        let inner = self.inner();
+        read(&inner.machine, self.now())
+    }
+
+    pub(crate) fn step(self: &Arc<Self>, event: Event) -> Outcome {
+        self.step_with(event, |_, outcome| outcome)
+    }
+
+    /// Steps the machine. `record` runs under the same lock, before any request is sent.
+    fn step_with<T>(self: &Arc<Self>, event: Event, record: impl FnOnce(&mut Inner, Outcome) -> T) -> T {
+        let mut inner = self.inner();
+        let now = self.now();
+        let actions = inner.machine.step(event, now);
+        if actions.begins_release {
+            // Another thread may settle the release as soon as the mutex is free.
+            self.driver.count_release();
+        }
+        let result = record(&mut inner, actions.outcome);
+        let wakers = inner.take_wakers(now);
+        let reader = inner.reader.take_if(|_| matches!(actions.change, Some(Change::Ended { .. })));
+        drop(inner);
+        self.carry_out(actions, now);
+        // The next reader asks behind the release.
+        drop(reader);
+        wakers.iter().for_each(Waker::wake_by_ref);
+        result
+    }
+
+    fn carry_out(self: &Arc<Self>, actions: Actions, now: Instant) {
+        let Actions { change, requests, begins_release, release, .. } = actions;
+        let meters = &self.driver.meters;
+        match change {
+            Some(Change::Granted) => meters.held(),
+            Some(Change::HandedOver { held_since }) => meters.handed_over(now.saturating_since(held_since)),
+            Some(Change::Ended { lost, held_since }) => {
+                meters.ended(lost, || now.saturating_since(held_since))
+            }
+            None => {}
+        }
+        // The holder must learn of a loss before its keys go, and before a log subscriber can block.
+        if change.is_some_and(|change| change != Change::Granted) {
+            self.changed.notify_waiters();
+        }
+        if begins_release {
+            meters.unsettled();
+        }
+        if requests.iter().any(|request| matches!(request, NextRequest::Raise { .. })) {
+            meters.raise_round();
+        }
+        requests.into_iter().for_each(|request| self.send(request, now));
+        match release {
+            Some(ReleaseEvent::Settled) => self.driver.note_settled(),
+            Some(ReleaseEvent::Stalled) => self.driver.env.spawn(Box::pin(Arc::clone(self).retry_release())),
+            None => {}
+        }
+        if let Some(Change::Ended { lost: Some(reason), .. }) = change {
+            events::lock_lost(&self.name, reason);
+        }
+    }
+
+    /// Keeps the slot of a reader until the lease ends, even if its guard is never dropped.
+    pub(crate) fn keep_slot(&self, slot: ReaderSlot) {
+        let mut inner = self.inner();
+        if !matches!(inner.machine.state(), State::Lost { .. } | State::Released) {
+            inner.reader = Some(slot);
+        }
+    }
+
+    /// The reason, if the client has given up all its leases since the first request.
+    pub(crate) fn voided(&self) -> Option<LostReason> {
+        self.driver.health.as_ref()?.loss_since(self.total_losses)
+    }
+
+    /// The state of a hold, or of the current one. Exact, because it reads the clock.
+    fn state_of(&self, hold: Option<usize>) -> LockState {
+        // A thread of the parent may have held the mutex at the fork.
+        if self.was_left_by_fork() {
+            return LockState::Lost(LostReason::Forked);
+        }
+        let inner = self.inner();
+        let hold = hold.unwrap_or(inner.machine.hold());
+        match inner.machine.end_of(hold, self.now()) {
+            Some(End::Lost(reason)) => LockState::Lost(reason),
+            Some(End::Released) => LockState::Released,
+            None if inner.failed_renewal.is_none() => LockState::Held,
+            None => LockState::Suspect { until: inner.machine.valid_until(hold) },
+        }
+    }
+
+    pub(crate) fn state(&self) -> LockState {
+        self.state_of(None)
+    }
+
+    /// Completes when a hold has ended, or the whole lease. Returns `None` after a release.
+    pub(crate) async fn lost(self: &Arc<Self>, hold: Option<usize>) -> Option<LostReason> {
+        self.until(|| {
+            if !self.was_left_by_fork() {
+                self.step(Event::Tick);
+            }
+            match self.state_of(hold) {
+                LockState::Lost(reason) => Ok(Some(reason)),
+                LockState::Released => Ok(None),
+                LockState::Held | LockState::Suspect { .. } => Err(self.inner().machine.lost_at()),
+            }
+        })
+        .await
+    }
+
+    /// Calls `check` now, after every change, and at the time that it returns as `Err`.
+    async fn until<T>(&self, check: impl Fn() -> Result<T, Instant>) -> T {
+        loop {
+            // This receives every later `notify_waiters`, even before its first poll.
+            let changed = std::pin::pin!(self.changed.notified());
+            let at = match check() {
+                Ok(done) => return done,
+                Err(at) => at,
+            };
+            futures::future::select(changed, self.driver.env.sleep_until(at)).await;
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! One round of acquire. It asks every node, and succeeds when a quorum has granted and stores the fencing token.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use smallvec::smallvec;
+use tokio::sync::Notify;
+
+use super::requests::VoteRequest;
+use super::subscription::{Subscriber, Subscription, Topic};
+use super::{Inner, Lease};
+use crate::engine::acquire::wait_queue::QueueEntries;
+use crate::engine::core::Core;
+use crate::engine::dispatch::Permit;
+use crate::engine::hold::holder::HolderInfo;
+use crate::engine::hold::open_leases::OpenLease;
+use crate::engine::report::{NodeReport, NodeVote, readiness_of};
+use crate::id::{Instant, LockName, OwnerToken};
+use crate::node::{AcquireRequest, Fence, LockMode, NodeRequest, OwnerId, RefusalReason};
+use crate::protocol::safety::lease::{Acquire, LeaseMachine, Terms};
+use crate::protocol::safety::session::Conclusion;
+use crate::protocol::{Ballot, Budget, Envelope, RequestKind, RoundFailure, classify_failure};
+
+/// The options of one hold.
+#[derive(Debug, Clone)]
+pub(crate) struct HoldOptions {
+    pub(crate) terms: Terms,
+    /// The time that nodes keep an unused fencing counter.
+    pub(crate) retention: Duration,
+    pub(crate) info: HolderInfo,
+}
+
+impl HoldOptions {
+    pub(crate) fn mode(&self) -> LockMode {
+        if self.terms.is_shared { LockMode::Shared } else { LockMode::Exclusive }
+    }
+}
+
+/// The input of one round.
+pub(crate) struct Claim<'a> {
+    pub(crate) name: LockName,
+    pub(crate) owner: OwnerToken,
+    /// The time of the nodes, which fencing counters follow.
+    pub(crate) hint: u64,
+    /// The entries of the ticket that the round carries.
+    pub(crate) queue: Option<Arc<QueueEntries>>,
+    pub(crate) budget: Option<Budget>,
+    /// The room that is reserved for the round, if it had to wait.
+    pub(crate) permit: Option<Permit<'a>>,
+}
+
+pub(crate) enum RoundOutcome {
+    Granted(OpenLease),
+    Failed(RoundError),
+    /// Nothing was sent, because of a shutdown.
+    ShutDown,
+}
+
+/// A failed round. Its grants are being released.
+#[derive(Debug, Clone)]
+pub(crate) struct RoundError {
+    pub(crate) cause: RoundFailure,
+    /// The replies at the time of the decision.
+    pub(crate) nodes: Vec<NodeReport>,
+    pub(crate) started: Instant,
+    /// Whether the caller's deadline left the nodes less than their timeout.
+    pub(crate) cut_short: bool,
+    lease: Arc<Lease>,
+}
+
+impl RoundError {
+    pub(crate) fn owner(&self) -> OwnerToken {
+        self.lease.owner
+    }
+
+    /// Whether an operator must change a setting or a key, so that waiting does not help.
+    pub(crate) fn is_permanent(&self) -> bool {
+        self.cause == RoundFailure::Unreachable
+            && readiness_of(&self.nodes).is_some_and(|readiness| readiness.needs_people())
+    }
+
+    pub(crate) fn ballots(&self) -> Vec<Ballot<OwnerId>> {
+        self.nodes.iter().map(|node| ballot(&node.vote)).collect()
+    }
+
+    /// Waits for the vote of one node, which may come after the decision.
+    pub(crate) async fn vote_of(&self, node: usize) -> NodeVote {
+        loop {
+            let changed = self.lease.changed.notified();
+            let vote = self.lease.inner().late_vote(node);
+            match vote {
+                NodeVote::Pending => changed.await,
+                vote => return vote,
+            }
+        }
+    }
+
+    /// The ballots, including replies that came after the decision.
+    pub(crate) fn latest_ballots(&self) -> Vec<Ballot<OwnerId>> {
+        let inner = self.lease.inner();
+        (0..self.nodes.len()).map(|node| ballot(&inner.late_vote(node))).collect()
+    }
+}
+
+fn ballot(vote: &NodeVote) -> Ballot<OwnerId> {
+    match vote {
+        NodeVote::Granted => Ballot::Granted,
+        NodeVote::Pending => Ballot::Pending,
+        NodeVote::Failed(_) => Ballot::Unusable,
+        NodeVote::Refused(refusal) => match refusal.reason {
+            RefusalReason::Stale | RefusalReason::Quarantined => Ballot::Unusable,
+            RefusalReason::Queued => Ballot::Queued,
+            _ => Ballot::Held { owner: refusal.owner, remaining: refusal.remaining },
+        },
+    }
+}
+
+impl Lease {
+    /// Runs one round.
+    ///
+    /// Cancel safe: a dropped future releases every node that was asked, in the background.
+    pub(crate) async fn acquire(core: &Core, claim: Claim<'_>, options: &HoldOptions) -> RoundOutcome {
+        let (driver, terms) = (&core.driver, options.terms);
+        let Claim { name, owner, hint, queue, budget, permit } = claim;
+        let give_up_at = budget.map(|budget| budget.deadline);
+        let total_losses = driver.total_losses();
+        let info = options.info.now(&*driver.env);
+        let started = driver.env.now();
+        // Every node counts as asked from here on, so that a release misses none.
+        let (machine, Acquire { round, ttl, deadline, span }) = LeaseMachine::acquire(
+            driver.quorum,
+            driver.protections,
+            driver.drift,
+            terms,
+            give_up_at,
+            started,
+        );
+        let mut request = AcquireRequest::new(name.clone(), owner, ttl, deadline);
+        request.mode = options.mode();
+        request.place = queue.as_ref().map(|entries| entries.place.clone());
+        request.fence = terms.is_fenced.then(|| Fence::new(hint, span, options.retention));
+        request.description = info.description();
+
+        let subscribers = smallvec![Subscriber::new(Topic::Acquire(round))];
+        let lease = Arc::new(Self {
+            driver: Arc::clone(driver),
+            name,
+            owner,
+            mode: request.mode,
+            node_timeout: terms.node_timeout,
+            retention: options.retention,
+            ttl: ttl.get(),
+            give_up_at,
+            total_losses,
+            queue,
+            inner: Mutex::new(Inner { machine, subscribers, info, failed_renewal: None, reader: None }),
+            changed: Notify::new(),
+        });
+        let Some(open) = core.open_leases.register(&lease) else { return RoundOutcome::ShutDown };
+        let subscription = Subscription::new(&lease, Topic::Acquire(round));
+        let vote = VoteRequest { round, creates_until: Some(deadline), is_extension: false };
+        let envelope = Envelope {
+            kind: RequestKind::Acquire(owner),
+            node_timeout: terms.node_timeout,
+            wait_limit: budget.map(Budget::for_each_lock),
+            // The node needs the other half.
+            expires_at: started.saturating_add(deadline.saturating_since(started) / 2),
+        };
+        for (node, request) in std::iter::repeat_n(request, driver.nodes().len()).enumerate() {
+            let request = move |callback| NodeRequest::Acquire(request, callback);
+            let on_reply = move |lease: &Arc<Self>, reply| lease.on_vote(node, vote, reply);
+            lease.request(node, envelope, started, Some(deadline), request, on_reply);
+        }
+        drop(permit);
+
+        let (conclusion, replies) = subscription.concluded(round).await;
+        if let Conclusion::Held { .. } = conclusion {
+            if let Some(health) = &driver.health {
+                health.usage.note_use();
+            }
+            return RoundOutcome::Granted(open);
+        }
+        let votes = replies.votes(driver.nodes().len());
+        let cause = classify_failure(&votes.iter().map(ballot).collect::<Vec<_>>(), driver.quorum);
+        // The deadline may also have ended a raise, which has a timeout of its own.
+        let timeout_at = started.saturating_add(terms.node_timeout);
+        let cut_short = give_up_at.is_some_and(|at| at < timeout_at || at <= driver.env.now());
+        RoundOutcome::Failed(RoundError { cause, nodes: driver.report(votes), started, cut_short, lease })
+    }
+}

@@ -1,0 +1,125 @@
+//! Sends one round of extensions, and reports its result.
+
+use std::sync::Arc;
+
+use super::Lease;
+use super::requests::VoteRequest;
+use super::subscription::{Subscriber, Subscription, Topic};
+use crate::engine::hold::error::{ExtendError, renewal_end};
+use crate::engine::report::{NodeReport, Nodes};
+use crate::id::Instant;
+use crate::node::{ExtendRequest, NodeRequest, Raise};
+use crate::protocol::safety::lease::{Extension, Length, State};
+use crate::protocol::safety::session::Conclusion;
+use crate::protocol::{Envelope, RequestKind};
+use crate::telemetry::events;
+
+impl Lease {
+    /// Extends the lease, and returns the end of its validity.
+    ///
+    /// Cancel safe: the requests of a dropped future affect only this owner's keys, and only within the old
+    /// validity. Keys that they restore are released with the rest.
+    pub(crate) async fn extend(
+        self: &Arc<Self>,
+        length: Length,
+        kind: RequestKind,
+    ) -> Result<Instant, ExtendError> {
+        self.state().held()?;
+        let (env, meters) = (&*self.driver.env, &self.driver.meters);
+        let began = meters.now(env);
+        let mut may_await_vetting = true;
+        let result = loop {
+            let deadline = self.inner().machine.session().valid_until();
+            let result = self.round(length, kind).await;
+            let Err(ExtendError::Failed { nodes, .. }) = &result else { break result };
+            if std::mem::take(&mut may_await_vetting) && self.await_vetting(nodes).await {
+                continue;
+            }
+            self.failed(nodes);
+            if let Err(ended) = self.state().held() {
+                break Err(ended);
+            }
+            // Otherwise the caller was polled too late for this round, and renewals have kept the lock meanwhile.
+            if self.now() < deadline {
+                break result;
+            }
+        };
+        meters.extended(began, env, renewal_end(&result));
+        result
+    }
+
+    async fn round(self: &Arc<Self>, length: Length, kind: RequestKind) -> Result<Instant, ExtendError> {
+        let driver = &self.driver;
+        let memories: Vec<_> = driver.nodes().iter().map(|node| node.incarnation()).collect();
+        let started = self.now();
+        let (Extension { round, ttl, deadline, restore, raise_to, shortfall }, description) = {
+            let mut inner = self.inner();
+            let extension = inner.machine.extend(length, &memories, driver.drift, started);
+            inner.subscribers.push(Subscriber::new(Topic::Extend(extension.round)));
+            (extension, inner.info.description())
+        };
+        let subscription = Subscription::new(self, Topic::Extend(round));
+        let mut request = ExtendRequest::new(self.name.clone(), self.owner, ttl, deadline);
+        request.mode = self.mode;
+        request.fence =
+            raise_to.map(|token| Raise::new(token.get(), self.retention.saturating_add(shortfall)));
+        request.description = description;
+        let mut envelope = Envelope::new(kind, self.node_timeout, started);
+        envelope.expires_at = envelope.expires_at.min(deadline);
+        for (node, mut request) in std::iter::repeat_n(request, memories.len()).enumerate() {
+            request.restore = restore.contains(node);
+            let vote =
+                VoteRequest { round, creates_until: request.restore.then_some(deadline), is_extension: true };
+            let request = move |callback| NodeRequest::Extend(request, callback);
+            let on_reply = move |lease: &Arc<Self>, reply| lease.on_vote(node, vote, reply);
+            self.request(node, envelope, started, Some(deadline), request, on_reply);
+        }
+
+        let (conclusion, replies) = subscription.concluded(round).await;
+        match conclusion {
+            Conclusion::Held { valid_until, .. } => {
+                self.prolonged();
+                Ok(valid_until)
+            }
+            Conclusion::Lost(reason) => {
+                self.state().held()?;
+                Err(ExtendError::Lost(reason))
+            }
+            Conclusion::Failed => {
+                driver.hasten_connections();
+                let nodes = driver.report(replies.votes(driver.nodes().len()));
+                Err(ExtendError::Failed { name: self.name.clone(), nodes })
+            }
+        }
+    }
+
+    /// Waits for new servers, for one node timeout at most. Returns whether another round is worthwhile.
+    async fn await_vetting(&self, round: &[NodeReport]) -> bool {
+        let deadline =
+            self.inspect(|machine, now| now.saturating_add(self.node_timeout).min(machine.lost_at()));
+        self.driver.await_new_servers(round, deadline).await && self.state().held().is_ok()
+    }
+
+    fn prolonged(&self) {
+        let has_healed = self.inner().failed_renewal.take().is_some();
+        if has_healed {
+            events::lock_healthy(&self.name);
+        }
+        self.changed.notify_waiters();
+    }
+
+    fn failed(&self, nodes: &[NodeReport]) {
+        let mut inner = self.inner();
+        let has_ended = matches!(inner.machine.state(), State::Lost { .. } | State::Released);
+        let is_first = inner.failed_renewal.is_none() && !has_ended;
+        inner.failed_renewal = Some(nodes.to_vec());
+        let remaining = inner.machine.session().valid_until().saturating_since(self.now());
+        drop(inner);
+        if is_first {
+            events::lock_suspect(&self.name, remaining, Nodes(nodes));
+            self.changed.notify_waiters();
+        } else {
+            events::renewal_attempt_failed(&self.name, Nodes(nodes));
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! One holder's share of a lease: the state behind its guard and all its views.
+//!
+//! A hold ends when it is handed over, released or lost. Later changes of the lease do not affect it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{HoldOptions, Inner, Lease, LockState};
+use crate::engine::hold::error::ExtendError;
+use crate::id::{FencingToken, Instant, Ttl};
+use crate::protocol::safety::lease::{Event, Length, Outcome, State};
+use crate::protocol::{LostReason, RequestKind};
+
+#[derive(Debug, Clone)]
+pub(crate) struct Hold {
+    pub(crate) lease: Arc<Lease>,
+    /// The number of earlier holds of this lease.
+    number: usize,
+    pub(crate) token: Option<FencingToken>,
+    pub(crate) acquired_at: Instant,
+    pub(crate) ttl: Ttl,
+}
+
+impl Lease {
+    /// The current hold.
+    pub(crate) fn hold(self: &Arc<Self>) -> Hold {
+        self.hold_of(&self.inner())
+    }
+
+    fn hold_of(self: &Arc<Self>, Inner { machine, .. }: &Inner) -> Hold {
+        Hold {
+            lease: Arc::clone(self),
+            number: machine.hold(),
+            token: machine.token(),
+            acquired_at: machine.held_since(),
+            ttl: machine.ttl(),
+        }
+    }
+
+    /// The hold that has begun with the grant. `None` if the lease waits for [`begin`](Self::begin).
+    pub(crate) fn first_hold(self: &Arc<Self>) -> Option<Hold> {
+        let inner = self.inner();
+        (inner.machine.state() != State::Offered).then(|| self.hold_of(&inner))
+    }
+
+    /// Begins the next hold of an offered lease. Extends the lease first if too little of its validity is left.
+    pub(crate) async fn begin(self: &Arc<Self>, options: &HoldOptions) -> Option<Hold> {
+        let begin = || {
+            let info = options.info.now(&*self.driver.env);
+            self.step_with(Event::Begin(options.terms), |inner, outcome| match outcome {
+                Outcome::Done => {
+                    inner.info = info;
+                    Ok(self.hold_of(inner))
+                }
+                refusal => Err(refusal),
+            })
+        };
+        match begin() {
+            Err(Outcome::NeedsExtension) => {
+                // The validity decides, because the scheduler may renew the lease too.
+                let _ = self.extend(Length::FullTtl, RequestKind::FollowUp).await;
+                begin().ok()
+            }
+            result => result.ok(),
+        }
+    }
+}
+
+impl Hold {
+    /// Stays the same once the hold has ended.
+    pub(crate) fn valid_until(&self) -> Instant {
+        self.lease.inner().machine.valid_until(self.number)
+    }
+
+    pub(crate) fn state(&self) -> LockState {
+        self.lease.state_of(Some(self.number))
+    }
+
+    pub(crate) fn renewal_error(&self) -> Option<ExtendError> {
+        if matches!(self.state(), LockState::Released | LockState::Lost(LostReason::Forked)) {
+            return None;
+        }
+        let nodes = self.lease.inner().failed_renewal.clone()?;
+        Some(ExtendError::Failed { name: self.lease.name.clone(), nodes })
+    }
+
+    /// Ends this hold, so that a waiter can begin the next one.
+    pub(crate) fn offer(&self) -> Outcome {
+        self.lease.step(Event::Offer { hold: self.number })
+    }
+
+    pub(crate) async fn extend(&self, length: Length) -> Result<Instant, ExtendError> {
+        self.state().held()?;
+        let result = self.lease.extend(length, RequestKind::FollowUp).await;
+        // After a hand-over, the new validity belongs to the next holder.
+        self.state().held()?;
+        result
+    }
+
+    /// Counts the renewal limit and the minimum hold time from now, on the nodes too.
+    pub(crate) async fn restart_times(&self) -> Result<(), ExtendError> {
+        self.state().held()?;
+        self.step_and_extend(Event::RestartTimes).await
+    }
+
+    /// Raises the token to at least `token`, and returns once a quorum stores it.
+    pub(crate) async fn raise_token(&mut self, token: FencingToken) -> Result<(), ExtendError> {
+        self.token = self.token.max(Some(token));
+        self.step_and_extend(Event::RaiseToken(token)).await
+    }
+
+    async fn step_and_extend(&self, event: Event) -> Result<(), ExtendError> {
+        match self.lease.step(event) {
+            Outcome::NeedsExtension => self.extend(Length::FullTtl).await.map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// Changes the holder's description on the nodes.
+    pub(crate) async fn describe(&self, text: Arc<str>) -> Result<(), ExtendError> {
+        self.state().held()?;
+        {
+            let mut inner = self.lease.inner();
+            if self.number == inner.machine.hold() {
+                inner.info = inner.info.says(text);
+            }
+        }
+        self.extend(Length::HalfTtl).await.map(drop)
+    }
+
+    /// Completes when the hold has ended; level-triggered. Returns `None` after a release or a hand-over.
+    pub(crate) async fn lost(&self) -> Option<LostReason> {
+        self.lease.lost(Some(self.number)).await
+    }
+
+    /// Completes when less than `margin` of the validity is left, or none.
+    pub(crate) async fn at_risk(&self, margin: Duration) {
+        let is_at_risk = || {
+            let end = self.valid_until().saturating_sub(margin);
+            let is_over = matches!(self.state(), LockState::Lost(_) | LockState::Released);
+            if is_over || self.lease.now() >= end { Ok(()) } else { Err(end) }
+        };
+        self.lease.until(is_at_risk).await;
+    }
+
+    /// Completes with the next state that differs from `state`.
+    pub(crate) async fn changed_from(&self, state: LockState) -> LockState {
+        // A final state never changes.
+        if matches!(state, LockState::Lost(_) | LockState::Released) && self.state() == state {
+            return std::future::pending().await;
+        }
+        let changed = || match self.state() {
+            same if same == state => Err(self.valid_until()),
+            other => Ok(other),
+        };
+        self.lease.until(changed).await
+    }
+}

@@ -1,0 +1,190 @@
+//! Sends the requests of a lease, and turns their replies into events.
+//!
+//! A callback runs in the thread that has read the reply, so a reply
+//! that decides nothing wakes no task. Each callback keeps the lease alive, so no request is forgotten when the
+//! caller has gone.
+
+use std::sync::Arc;
+
+use super::Lease;
+use super::subscription::Topic;
+use crate::engine::dispatch::submit;
+use crate::engine::driver::vote_of;
+use crate::engine::report::NodeVote;
+use crate::id::{Instant, OwnerToken};
+use crate::node::{
+    Effect, NodeError, NodeRequest, Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo,
+};
+use crate::protocol::safety::admit::{Evidence, Facts, Objection};
+use crate::protocol::safety::lease::Event;
+use crate::protocol::safety::session::{Leftover, NextRequest, ReleaseReply, RoundId, VoteReply};
+use crate::protocol::{Envelope, LostReason, RequestKind};
+
+/// The context of an acquire or an extension.
+#[derive(Clone, Copy)]
+pub(super) struct VoteRequest {
+    pub(super) round: RoundId,
+    /// The deadline of a request that may create a key.
+    pub(super) creates_until: Option<Instant>,
+    pub(super) is_extension: bool,
+}
+
+impl Lease {
+    /// Dispatches a request. Its node timeout begins when it is sent, and ends by `deadline`.
+    pub(super) fn request<T: 'static>(
+        self: &Arc<Self>,
+        node: usize,
+        envelope: Envelope,
+        now: Instant,
+        deadline: Option<Instant>,
+        request: impl FnOnce(ReplyTo<T>) -> NodeRequest + Send + 'static,
+        on_reply: impl FnOnce(&Arc<Self>, Result<T, NodeError>) + Send + 'static,
+    ) {
+        let lease = Arc::clone(self);
+        self.driver.dispatcher.dispatch(node, &self.name, envelope, now, move |sent| {
+            let sent = match sent {
+                Ok(sent) => sent,
+                Err(error) => return on_reply(&lease, Err(error)),
+            };
+            let timeout_at = sent.at.saturating_add(lease.node_timeout);
+            let kept = Arc::clone(&lease);
+            let request = request(Box::new(move |reply| {
+                kept.driver.dispatcher.finish(node, sent, reply.as_ref().err());
+                on_reply(&kept, reply);
+            }));
+            let give_up_at = deadline.map_or(timeout_at, |deadline| deadline.min(timeout_at));
+            submit(lease.env(), &lease.driver.nodes()[node], request, give_up_at);
+        });
+    }
+
+    pub(super) fn on_vote(
+        self: &Arc<Self>,
+        node: usize,
+        request: VoteRequest,
+        mut reply: Result<Reply, NodeError>,
+    ) {
+        let VoteRequest { round, creates_until, is_extension } = request;
+        let leftover = creates_until.map(|until| leftover_of(&reply, until));
+        if is_extension && matches!(leftover, Some(Leftover::Key(_))) {
+            self.driver.meters.restored(node);
+        }
+        if let Some(entries) = self.queue.as_ref().filter(|_| !is_extension) {
+            entries.on_reply(node, &reply);
+        }
+        let admit = |evidence: &Evidence| self.inner().machine.admit(Some(round), node, evidence);
+        self.driver.validate_vote(node, &mut reply, is_extension, admit);
+        if is_extension && is_revocation(&reply, &self.owner) {
+            self.step(Event::Lose(LostReason::Revoked));
+        }
+        let vote = VoteReply { round, node, vote: vote_of(&reply), counter: counter_of(&reply), leftover };
+        let is_late = self.step_with(Event::Vote(vote), |inner, _| {
+            let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
+            inner.publish(topic, node, NodeVote::of(reply));
+            inner.machine.session().is_closing()
+        });
+        if is_late {
+            self.changed.notify_waiters();
+        }
+    }
+
+    fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, mut reply: Result<Reply, NodeError>) {
+        // The address may lead to another server than at the time of its grant.
+        let evidence = Evidence { server: self.driver.sender(node, &reply), facts: Facts::Receipt };
+        let verdict = self.inner().machine.admit(Some(round), node, &evidence);
+        if let Err(objection) = verdict {
+            reply = Err(self.driver.reject(node, &evidence, objection));
+        }
+        self.step_with(Event::Raised { round, node, counter: counter_of(&reply) }, |inner, _| {
+            // This replaces the grant: a node that does not store the token is of no use.
+            inner.publish(Topic::Acquire(round), node, NodeVote::of(reply));
+        });
+    }
+
+    fn on_release(self: &Arc<Self>, node: usize, reply: Result<Released, NodeError>, is_leaving: bool) {
+        let may_have_entry = is_leaving && !reply.as_ref().is_ok_and(|released| released.has_left);
+        if let Some(entries) = self.queue.as_ref().filter(|_| may_have_entry) {
+            entries.leave(node);
+        }
+        let (reply, error) = match reply {
+            Ok(Released { was_held, settled, .. }) => match self.validate_release(node, was_held) {
+                Ok(()) => (ReleaseReply::Done { was_held, settled }, None),
+                Err(error) => (ReleaseReply::Uncounted { was_held, settled }, Some(error)),
+            },
+            Err(error) => (ReleaseReply::Failed, Some(error)),
+        };
+        self.step_with(Event::ReleaseReply { node, reply }, |inner, _| {
+            if let Some(error) = error {
+                inner.publish(Topic::Release, node, NodeVote::Failed(error));
+            }
+        });
+    }
+
+    /// Fails if the reply to a release must not count for its outcome.
+    fn validate_release(&self, node: usize, was_held: bool) -> Result<(), NodeError> {
+        let evidence = Evidence { server: self.driver.nodes()[node].incarnation(), facts: Facts::Receipt };
+        let verdict = if was_held {
+            self.inner().machine.admit(None, node, &evidence)
+        } else {
+            // The release through the other address may have removed the key, even if its reply comes later.
+            self.driver.twin_of(node).map_or(Ok(()), |twin| Err(Objection::SameServer(twin)))
+        };
+        verdict.map_err(|objection| self.driver.reject(node, &evidence, objection))
+    }
+
+    pub(super) fn send(self: &Arc<Self>, request: NextRequest, now: Instant) {
+        match request {
+            NextRequest::Raise { node, round, to, deadline } => {
+                let raise = Raise::new(to, self.retention);
+                let ttl = self.inspect(|machine, now| machine.on_nodes(machine.ttl(), now));
+                let mut request = RaiseRequest::new(self.name.clone(), self.owner, ttl, deadline, raise);
+                request.mode = self.mode;
+                let deadline = self.give_up_at.map_or(deadline, |at| at.min(deadline));
+                let mut envelope = Envelope::new(RequestKind::FollowUp, self.node_timeout, now);
+                envelope.expires_at = envelope.expires_at.min(deadline);
+                let request = move |callback| NodeRequest::Raise(request, callback);
+                let on_reply = move |lease: &Arc<Self>, reply| lease.on_raise(node, round, reply);
+                self.request(node, envelope, now, Some(deadline), request, on_reply);
+            }
+            NextRequest::Release { node, unknown_until } => {
+                let mut request = ReleaseRequest::new(self.name.clone(), self.owner, unknown_until);
+                request.mode = self.mode;
+                request.leaving =
+                    self.queue.as_ref().and_then(|queue| queue.take_for_release(node, self.owner));
+                let is_leaving = request.leaving.is_some();
+                let mut envelope = Envelope::new(RequestKind::Release(self.owner), self.node_timeout, now);
+                // A release is useful until the key expires.
+                envelope.expires_at = now.saturating_add(self.ttl);
+                let request = move |callback| NodeRequest::Release(request, callback);
+                let on_reply = move |lease: &Arc<Self>, reply| lease.on_release(node, reply, is_leaving);
+                self.request(node, envelope, now, None, request, on_reply);
+            }
+        }
+    }
+}
+
+/// Whether a node refuses an extension because this very owner was revoked there.
+fn is_revocation(reply: &Result<Reply, NodeError>, owner: &OwnerToken) -> bool {
+    match reply {
+        Ok(Reply::Refused(refusal)) => {
+            refusal.owner.is_some_and(|holder| holder.token() == Some(owner.tombstone()))
+        }
+        _ => false,
+    }
+}
+
+/// The effect of a request that may create a key until this deadline.
+fn leftover_of(reply: &Result<Reply, NodeError>, until: Instant) -> Leftover {
+    match reply {
+        Ok(Reply::Granted(grant)) => Leftover::Key(grant.incarnation),
+        Ok(Reply::Refused(_)) => Leftover::Nothing,
+        Err(error) if error.effect == Effect::None => Leftover::Nothing,
+        Err(_) => Leftover::Unknown { until },
+    }
+}
+
+fn counter_of(reply: &Result<Reply, NodeError>) -> Option<u64> {
+    match reply {
+        Ok(Reply::Granted(grant)) => grant.counter,
+        _ => None,
+    }
+}

@@ -1,0 +1,71 @@
+//! Tracks the leases of a `Locks`, so that a shutdown reaches each of them.
+//!
+//! Their acquisitions cannot pass the shutdown on, because a future may never be polled again.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use slab::Slab;
+
+use crate::engine::hold::lease::{Lease, LockState};
+use crate::engine::hold::renewal::{Renewal, RenewalTicket};
+use crate::env::lock;
+use crate::protocol::safety::lease::Event;
+
+/// Each lease has its ticket once it is renewed. `None` after a shutdown.
+type Leases = Option<Slab<(Arc<Lease>, Option<RenewalTicket>)>>;
+
+#[derive(Debug)]
+pub(crate) struct OpenLeases(Mutex<Leases>);
+
+impl OpenLeases {
+    pub(crate) fn new() -> Arc<Self> {
+        Arc::new(Self(Mutex::new(Some(Slab::new()))))
+    }
+
+    fn leases(&self) -> MutexGuard<'_, Leases> {
+        lock(&self.0)
+    }
+
+    /// Tracks a lease. Returns `None` after a shutdown.
+    pub(crate) fn register(self: &Arc<Self>, lease: &Arc<Lease>) -> Option<OpenLease> {
+        let id = self.leases().as_mut()?.insert((Arc::clone(lease), None));
+        Some(OpenLease { registry: Arc::clone(self), id, lease: Arc::clone(lease) })
+    }
+
+    pub(crate) fn shut_down(&self, schedule: &Renewal) {
+        let leases = self.leases().take();
+        for (_, (lease, renewal)) in leases.into_iter().flatten() {
+            lease.step(Event::Shutdown);
+            if let Some(ticket) = renewal.filter(|_| lease.state() == LockState::Released) {
+                schedule.remove(ticket);
+            }
+        }
+    }
+}
+
+/// A lease that is tracked until this is dropped. Begin its release first, so that a shutdown waits for it.
+#[derive(Debug)]
+pub(crate) struct OpenLease {
+    registry: Arc<OpenLeases>,
+    id: usize,
+    pub(crate) lease: Arc<Lease>,
+}
+
+impl OpenLease {
+    pub(crate) fn set_renewal(&self, ticket: RenewalTicket) {
+        if let Some((_, renewal)) = self.registry.leases().as_mut().and_then(|leases| leases.get_mut(self.id))
+        {
+            *renewal = Some(ticket);
+        }
+    }
+}
+
+impl Drop for OpenLease {
+    fn drop(&mut self) {
+        if !self.lease.was_left_by_fork()
+            && let Some(leases) = &mut *self.registry.leases()
+        {
+            leases.try_remove(self.id);
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! The order of renewals: first by the time when they are due, then by the time when the lock would be lost.
+//! Pure code without a clock.
+//!
+//! With 100,000 locks each of these steps runs about 30,000 times a second, and a lock that is released at
+//! once needs two of them. So nothing is searched: entries have an index, and renewals share points in time
+//! (see [`Grid`]).
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::time::Duration;
+
+use slab::Slab;
+
+use crate::id::Instant;
+
+/// Identifies an entry of the plan. Indices are reused and serial numbers are not, so an old ticket does not
+/// match a new entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RenewalTicket {
+    index: usize,
+    serial: u64,
+}
+
+/// When a renewal is due, and how long it can wait.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Times {
+    pub(super) due: Instant,
+    /// When the lock is lost, unless it is renewed before.
+    pub(super) end: Instant,
+}
+
+/// Everything that is renewed.
+#[derive(Debug)]
+pub(super) struct Plan<T> {
+    slots: Slab<Slot<T>>,
+    /// The number of entries that were ever added.
+    added: u64,
+    /// Indices of the entries, by the time when they are due.
+    times: BTreeMap<Instant, Vec<usize>>,
+    /// Entries that are due and not taken yet, ordered by the end of their validity. Removed entries are
+    /// skipped later.
+    backlog: BinaryHeap<Reverse<(Instant, RenewalTicket)>>,
+}
+
+#[derive(Debug)]
+struct Slot<T> {
+    serial: u64,
+    /// Its position among the entries that are due at the same time. `None` in the backlog and during a renewal.
+    at: Option<usize>,
+    times: Times,
+    /// The latest time for the renewal after the running one.
+    hastened: Option<Instant>,
+    value: T,
+}
+
+impl<T> Default for Plan<T> {
+    fn default() -> Self {
+        Self { slots: Slab::new(), added: 0, times: BTreeMap::new(), backlog: BinaryHeap::new() }
+    }
+}
+
+impl<T> Plan<T> {
+    pub(super) fn add(&mut self, value: T, times: Times) -> RenewalTicket {
+        self.added += 1;
+        let serial = self.added;
+        let ticket = RenewalTicket {
+            index: self.slots.insert(Slot { serial, at: None, times, hastened: None, value }),
+            serial,
+        };
+        self.schedule(ticket, times);
+        ticket
+    }
+
+    pub(super) fn get(&self, ticket: RenewalTicket) -> Option<&T> {
+        self.slots.get(ticket.index).filter(|slot| slot.serial == ticket.serial).map(|slot| &slot.value)
+    }
+
+    /// Removes an entry. `None` if it was removed before.
+    pub(super) fn remove(&mut self, ticket: RenewalTicket) -> Option<T> {
+        self.get(ticket)?;
+        self.unschedule(ticket.index);
+        self.slots.try_remove(ticket.index).map(|slot| slot.value)
+    }
+
+    /// Sets the next renewal, and replaces an earlier one. `false` if the entry was removed.
+    pub(super) fn schedule(&mut self, ticket: RenewalTicket, mut times: Times) -> bool {
+        if self.get(ticket).is_none() {
+            return false;
+        }
+        self.unschedule(ticket.index);
+        times.due = self.slots[ticket.index].hastened.take().map_or(times.due, |due| due.min(times.due));
+        let indices = self.times.entry(times.due).or_default();
+        indices.push(ticket.index);
+        if let Some(slot) = self.slots.get_mut(ticket.index) {
+            slot.times = times;
+            slot.at = Some(indices.len() - 1);
+        }
+        true
+    }
+
+    /// Makes every entry due. One that is being renewed is due again right after that.
+    pub(super) fn hasten(&mut self, now: Instant) {
+        self.slots.iter_mut().for_each(|(_, slot)| slot.hastened = Some(now));
+        self.fall_due(now.saturating_add(Duration::MAX));
+    }
+
+    fn unschedule(&mut self, index: usize) {
+        let Some(slot) = self.slots.get_mut(index) else { return };
+        let (Some(at), due) = (slot.at.take(), slot.times.due) else { return };
+        let Some(indices) = self.times.get_mut(&due) else { return };
+        indices.swap_remove(at);
+        if let Some(moved) = indices.get(at).and_then(|&moved| self.slots.get_mut(moved)) {
+            moved.at = Some(at);
+        }
+        if indices.is_empty() {
+            self.times.remove(&due);
+        }
+    }
+
+    /// Moves all entries that are due to the backlog.
+    pub(super) fn fall_due(&mut self, now: Instant) {
+        while let Some(first) = self.times.first_entry().filter(|first| *first.key() <= now) {
+            for index in first.remove() {
+                let Some(slot) = self.slots.get_mut(index) else { continue };
+                slot.at = None;
+                let ticket = RenewalTicket { index, serial: slot.serial };
+                self.backlog.push(Reverse((slot.times.end, ticket)));
+            }
+        }
+    }
+
+    /// Takes the entry that ends first out of the backlog.
+    pub(super) fn take_due(&mut self) -> Option<(RenewalTicket, &T)> {
+        let ticket = loop {
+            let Reverse((_, ticket)) = self.backlog.pop()?;
+            if self.get(ticket).is_some() {
+                break ticket;
+            }
+        };
+        self.slots.get_mut(ticket.index)?.hastened = None;
+        Some((ticket, self.get(ticket)?))
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty()
+    }
+
+    /// When the next entry is due, not counting the backlog.
+    pub(super) fn next_time(&self) -> Option<Instant> {
+        self.times.first_key_value().map(|(&due, _)| due)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
+        self.slots.iter().map(|(_, slot)| &slot.value)
+    }
+}
+
+/// Rounds points in time down to a grid. Renewals that are due at about the same time then share one wake-up,
+/// and a node can process their requests together.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Grid {
+    /// The offset of the grid. It is random, so that the clients of a machine do not renew in step.
+    phase: u64,
+}
+
+impl Grid {
+    /// The largest distance between two points: about 8 ms, a power of two.
+    const WIDEST: u64 = 1 << 23;
+    /// The distance is at most this fraction of the TTL.
+    const OF_TTL: u64 = 64;
+
+    pub(super) fn new(random: u64) -> Self {
+        Self { phase: random % Self::WIDEST }
+    }
+
+    /// The last point of the grid at or before `at`. The distance depends on the TTL, and every wider grid
+    /// uses points of the narrower ones.
+    pub(super) fn before(self, at: Instant, ttl: Duration) -> Instant {
+        let widest = u64::try_from(ttl.as_nanos()).unwrap_or(u64::MAX) / Self::OF_TTL;
+        let mesh = 1 << widest.clamp(1, Self::WIDEST).ilog2();
+        let since = at.as_nanos().saturating_sub(self.phase);
+        Instant::from_nanos(since - since % mesh + self.phase.min(at.as_nanos()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(ms: u64) -> Instant {
+        Instant::from_nanos(ms * 1_000_000)
+    }
+
+    fn times(due: u64, end: u64) -> Times {
+        Times { due: at(due), end: at(end) }
+    }
+
+    fn taken(plan: &mut Plan<u64>, most: usize) -> Vec<u64> {
+        (0..most).map_while(|_| plan.take_due().map(|(_, &end)| end)).collect()
+    }
+
+    #[test]
+    fn due_entries_are_ordered_by_expiry() {
+        let mut plan = Plan::default();
+        for (due, end) in [(10, 90), (20, 50), (30, 70), (40, 60)] {
+            plan.add(end, times(due, end));
+        }
+        plan.fall_due(at(30));
+        assert_eq!(taken(&mut plan, 2), [50, 70]);
+        plan.fall_due(at(40));
+        assert_eq!(taken(&mut plan, 9), [60, 90]);
+        assert_eq!((plan.next_time(), plan.len()), (None, 4));
+    }
+
+    #[test]
+    fn old_ticket_matches_no_new_entry() {
+        let mut plan = Plan::default();
+        let tickets: Vec<_> = (0..5).map(|end| plan.add(end, times(1, end))).collect();
+        assert_eq!(plan.remove(tickets[1]), Some(1));
+        assert_eq!(plan.remove(tickets[1]), None);
+        plan.fall_due(at(1));
+        assert_eq!(plan.remove(tickets[2]), Some(2));
+        let new = plan.add(7, times(1, 7));
+        assert!(!plan.schedule(tickets[2], times(3, 3)));
+        assert_eq!((plan.remove(tickets[2]), plan.get(new)), (None, Some(&7)));
+        assert_eq!(taken(&mut plan, 9), [0, 3, 4]);
+        plan.fall_due(at(1));
+        assert_eq!(taken(&mut plan, 9), [7]);
+    }
+
+    #[test]
+    fn removed_entries_free_their_memory() {
+        let mut plan = Plan::default();
+        for round in 0..1_000 {
+            let tickets: Vec<_> = (0..3).map(|end| plan.add(end, times(round % 7, end))).collect();
+            for ticket in [tickets[1], tickets[0], tickets[2]] {
+                assert!(plan.remove(ticket).is_some());
+            }
+        }
+        assert_eq!((plan.len(), plan.times.len()), (0, 0));
+        assert!(plan.slots.capacity() <= 4);
+    }
+
+    #[test]
+    fn the_grid_is_never_late_and_at_most_a_sixty_fourth_of_the_ttl_early() {
+        for phase in [0, 1, 5_000_000, u64::MAX] {
+            let grid = Grid::new(phase);
+            for ttl in [10, 100, 3_000, 86_400_000].map(Duration::from_millis) {
+                for nanos in [0, 7, 8_388_608, 1_000_000_123, u64::MAX] {
+                    let at = Instant::from_nanos(nanos);
+                    let before = grid.before(at, ttl);
+                    assert!(before <= at, "{before:?} {at:?}");
+                    let early = at.saturating_since(before);
+                    assert!(early <= (ttl / 64).min(Duration::from_nanos(Grid::WIDEST)), "{early:?}");
+                    assert_eq!(grid.before(before, ttl), before);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The queries of a `Locks`. They take no lock, and change nothing.
+
+pub(crate) mod look;
+mod sharing;
+mod slots;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::engine::acquire::line::LineKey;
+use crate::engine::driver::{CheckState, Driver};
+use crate::engine::fleet::preflight::{self, Criteria, Report};
+use crate::engine::period::{self, Period, PeriodError};
+use crate::id::LockName;
+use crate::node::NodeError;
+use look::{ListError, LockView};
+use sharing::Shared;
+pub(crate) use slots::SlotView;
+
+/// The callers of a small query that need not wait for a shared run.
+const DIRECT: usize = 16;
+
+#[derive(Debug)]
+pub(crate) struct Queries {
+    driver: Arc<Driver>,
+    timeout: Duration,
+    looks: Arc<Shared<(LockName, Duration), LockView>>,
+    surveys: Arc<Shared<(LineKey, Duration), Survey>>,
+    lists: Arc<Shared<(), Result<Vec<LockView>, ListError>>>,
+    periods: Arc<Shared<(), Result<Vec<Period>, PeriodError>>>,
+    markers: Arc<Shared<(), Result<(), Vec<NodeError>>>>,
+    preflights: Arc<Shared<(), Report>>,
+}
+
+/// A view of each slot of a lock.
+pub(crate) type Survey = Arc<[SlotView]>;
+
+impl Queries {
+    pub(crate) fn new(driver: &Arc<Driver>, timeout: Duration) -> Self {
+        Self {
+            driver: Arc::clone(driver),
+            timeout,
+            looks: Shared::with_pause(driver, DIRECT, |&(_, timeout), view, took| {
+                slots::pause_after(view, took, timeout)
+            }),
+            surveys: Shared::with_pause(driver, 0, |&(_, timeout), survey: &Survey, took| {
+                survey.first().map_or(Duration::ZERO, |slot| slots::pause_after(&slot.view, took, timeout))
+            }),
+            lists: Shared::new(driver, 1),
+            periods: Shared::new(driver, 1),
+            markers: Shared::new(driver, DIRECT),
+            // If a caller polled the replies late, the nodes' clocks would seem wrong.
+            preflights: Shared::new(driver, 0),
+        }
+    }
+
+    pub(crate) async fn look(&self, name: LockName) -> LockView {
+        let (key, timeout) = (name.clone(), self.timeout);
+        let look = move |driver: Arc<Driver>| {
+            let name = name.clone();
+            async move { look::look(&driver, name, timeout).await }
+        };
+        self.looks.run((key, timeout), look).await
+    }
+
+    /// Inspects `names`, which are the slots of `key`.
+    pub(crate) async fn survey(&self, key: LineKey, names: Vec<LockName>, timeout: Duration) -> Survey {
+        self.surveys.run((key, timeout), move |driver| slots::survey(driver, names.clone(), timeout)).await
+    }
+
+    pub(crate) async fn list(&self) -> Result<Vec<LockView>, ListError> {
+        let timeout = self.timeout;
+        self.lists.run((), move |driver| async move { look::list(&driver, timeout).await }).await
+    }
+
+    pub(crate) async fn period(&self, name: LockName) -> Result<Option<Period>, PeriodError> {
+        let timeout = self.timeout;
+        let confirmed =
+            self.markers.run((), move |driver| async move { driver.confirm_markers(timeout).await });
+        confirmed.await.map_err(|nodes| PeriodError::Unavailable { nodes })?;
+        period::look(&self.driver, name, timeout).await
+    }
+
+    pub(crate) async fn periods(&self) -> Result<Vec<Period>, PeriodError> {
+        let timeout = self.timeout;
+        self.periods.run((), move |driver| async move { period::list(&driver, timeout).await }).await
+    }
+
+    pub(crate) async fn preflight(&self, criteria: Criteria) -> Report {
+        self.preflights.run((), move |driver| async move { examine(&driver, criteria).await }).await
+    }
+}
+
+async fn examine(driver: &Driver, criteria: Criteria) -> Report {
+    let (env, nodes) = (&driver.env, driver.nodes());
+    let mut probes = driver.survey(0..nodes.len(), criteria.timeout()).await;
+    probes.sort_by_key(|&(node, _)| node);
+    let probes = probes.into_iter().map(|(_, reply)| reply).collect();
+    let mut report = preflight::run_on_probed(env, nodes, probes, criteria).await;
+    // The probes may have shown new servers. One that has an obstacle anyway is not waited for.
+    let obstacles = report.readiness().obstacles;
+    let is_healthy =
+        |&node: &usize| obstacles.iter().all(|obstacle| *obstacle.node != *nodes[node].address());
+    let healthy: Vec<_> = (0..nodes.len()).filter(is_healthy).collect();
+    let deadline = env.now().saturating_add(criteria.timeout());
+    for &node in &healthy {
+        driver.checks.request(node);
+        driver.await_vetting(&[node], 1, deadline).await;
+    }
+    if let Some(health) = &driver.health {
+        report = report.hindered_by(health.assess(&**env, nodes).await);
+    }
+    let is_quarantined =
+        |node: usize| nodes[node].standing().marker().is_some_and(|marker| marker.floor.is_none());
+    for node in (0..nodes.len()).filter(|node| healthy.contains(node) || is_quarantined(*node)) {
+        if let CheckState::Unfit(error) = driver.checks.state(node) {
+            report.add_unfit(&error);
+        }
+    }
+    report
+}

@@ -1,0 +1,325 @@
+//! Shows who holds a lock: what each node says, and what follows from that.
+
+mod fleet;
+mod holding;
+mod list;
+mod readers;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::engine::dispatch::Rank;
+use crate::engine::driver::{Doubt, Driver, IndexedReply, Inquiry};
+use crate::engine::report::{NodeReport, NodeVote};
+use crate::id::LockName;
+use crate::node::{
+    Inspection, MemoryStatus, Node, NodeError, NodeErrorKind, OwnerId, ReaderEntry, Refusal, RefusalReason,
+};
+use crate::protocol::Quorum;
+use crate::protocol::safety::admit::Purpose;
+use crate::protocol::safety::query::{Content, Key, NodeReply, Snapshot};
+
+pub use fleet::{FleetView, NodeState};
+pub use holding::Holding;
+pub use list::ListError;
+pub(crate) use list::list;
+
+/// The pauses before a query with an unknown result is repeated. It may have met a round in flight, or a node
+/// that is reconnecting.
+const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
+
+/// The state of a lock on all nodes, from [`Locks::look`](crate::Locks::look). It is a snapshot for people and
+/// reports, and may be outdated when it is returned. To find out whether you hold a lock yourself, ask its
+/// guard.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct LockView {
+    /// The name of the lock.
+    pub name: LockName,
+    /// How many nodes there are, and how many must grant.
+    pub quorum: Quorum,
+    /// The reply of every node, in the order in which the nodes were given.
+    pub nodes: Vec<NodeView>,
+    /// The wall clock of this machine at the time of the look, in milliseconds since 1970.
+    pub at: u64,
+    /// Whether all nodes keep a wait queue.
+    has_queue: bool,
+    /// The number of nodes that must lack an owner to rule it out, whichever node set it has.
+    pub(crate) witnesses: usize,
+}
+
+/// The state of a lock on one node.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct NodeView {
+    /// The node's address, without credentials.
+    pub address: Arc<str>,
+    /// The known state of the node's memory, which decides whether it may grant.
+    pub standing: MemoryStatus,
+    /// The holder of the lock on this node, or why it did not reply. [`Locks::look`](crate::Locks::look) does
+    /// not wait for nodes whose reply cannot change the result. They are shown with an error of the kind
+    /// [`NodeErrorKind::Timeout`](crate::node::NodeErrorKind::Timeout).
+    pub answer: Result<Inspection, NodeError>,
+    /// The reason why its reply does not count.
+    pub(crate) doubt: Option<Doubt>,
+    /// Whether the look has waited for its reply.
+    pub(crate) is_awaited: bool,
+}
+
+/// Whether somebody holds a lock: yes, no or unknown. From [`LockView::occupancy`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Occupancy {
+    /// A writer, or at least one reader, has the lock on a quorum of nodes.
+    Held(Holding),
+    /// Nobody holds the lock. [`LockView::is_free`] says whether it can be acquired.
+    Vacant,
+    /// Somebody may hold the lock. [`LockView::doubts`] names the nodes that cannot rule it out.
+    Unknown,
+}
+
+/// The errors of some nodes, for a message.
+pub(crate) fn in_one_line(errors: &[NodeError]) -> String {
+    errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+}
+
+impl LockView {
+    /// Whether somebody holds the lock. Missing replies never count as "no".
+    pub fn occupancy(&self) -> Occupancy {
+        match self.holder() {
+            Some(holding) => Occupancy::Held(holding),
+            None if self.is_held_by_nobody() => Occupancy::Vacant,
+            None => Occupancy::Unknown,
+        }
+    }
+
+    /// The nodes that cannot rule out a holder, with the reasons. They have not replied, have lost their data, or
+    /// do not count for this client. Or they have the key of an owner that may hold the lock in another node set.
+    pub fn doubts(&self) -> Vec<NodeError> {
+        let seen = self.snapshot();
+        let may_hold_in_another_set =
+            |owner| seen.could_hold(Some(owner)) && seen.possible_votes(Some(owner)) < self.quorum.size();
+        let doubt = |node: &NodeView| match (&node.answer, &node.doubt) {
+            (Err(error), _) | (_, Some(Doubt { error, .. })) => Some(error.clone()),
+            (Ok(reply), None) => {
+                let readers = reply.readers.iter().map(|reader| reader.owner);
+                let mut owners = readers.chain(reply.owner.filter(|_| reply.readers.is_empty()));
+                owners.any(may_hold_in_another_set).then(|| of_another_set(node))
+            }
+        };
+        self.nodes.iter().filter_map(doubt).collect()
+    }
+
+    /// The replies in the form that the safety rules take.
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        let nodes = self.nodes.iter().map(|node| NodeReply {
+            content: node.reply().map_or(Content::Unknown, content),
+            is_held: node.answer.as_ref().is_ok_and(|reply| reply.held),
+            objection: node.doubt.as_ref().map(|doubt| doubt.objection),
+            status: node.standing,
+        });
+        Snapshot { quorum: self.quorum, witnesses: self.witnesses, nodes: nodes.collect() }
+    }
+
+    /// The holder: one owner on a quorum of nodes. `None` if nobody holds the lock, or if that is unknown:
+    /// [`occupancy`](LockView::occupancy) tells these apart.
+    ///
+    /// For a shared lock it is the first of the [readers](LockView::readers), with their number and their latest
+    /// expiry.
+    pub fn holder(&self) -> Option<Holding> {
+        let writer = self.writers().find(|&owner| self.is_held_by(owner));
+        writer.map(|owner| Holding::of(self, owner)).or_else(|| Holding::of_readers(&self.readers()))
+    }
+
+    /// Whether this owner has the lock on a quorum of nodes.
+    pub(crate) fn is_held_by(&self, owner: OwnerId) -> bool {
+        let as_writer = self.replies().filter(|reply| reply.owner == Some(owner)).count();
+        as_writer + self.votes_of_reader(owner) >= self.quorum.size()
+    }
+
+    /// How many clients are in the [wait queue](crate::LocksBuilder::wait_queue): the median of the nodes that
+    /// replied, or `None` if no quorum with a queue did. All tasks of one `Locks` count as one client.
+    ///
+    /// Nodes store at most [64](crate::node::QueuePlace::MAX_ENTRIES) entries. The waiters of a semaphore are
+    /// counted at its highest slot.
+    pub fn waiters(&self) -> Option<usize> {
+        let mut counts: Vec<usize> = self.replies().map(|reply| reply.waiters).collect();
+        counts.sort_unstable();
+        (self.has_queue && counts.len() >= self.quorum.size()).then(|| counts[(counts.len() - 1) / 2])
+    }
+
+    /// Whether the lock is available now: on a quorum of nodes nobody has it, and these nodes may grant.
+    /// `false` if a node shows that a client of another fleet may hold it.
+    pub fn is_free(&self) -> bool {
+        self.has_free_quorum() && !self.snapshot().may_be_held_elsewhere()
+    }
+
+    /// Whether a quorum would grant the lock to this client.
+    pub(crate) fn has_free_quorum(&self) -> bool {
+        self.nodes.iter().filter(|node| node.is_free()).count() >= self.quorum.size()
+    }
+
+    /// Whether it is certain that nobody holds the lock: no owner can have a quorum, whatever the nodes
+    /// without a reply have stored. A node that has lost its data counts as one without a reply, because
+    /// the holder may restore the lock there. So does a node whose vote would not count for this client.
+    ///
+    /// With an even number of nodes that keep markers, half of them rule out no owner. The other half may be part of
+    /// a quorum of the previous or the next [node set](crate::LocksBuilder::change_nodes).
+    pub fn is_held_by_nobody(&self) -> bool {
+        self.snapshot().is_held_by_nobody()
+    }
+
+    /// Whether an owner that no reply names may have a quorum, for example in the fleet that had these addresses.
+    pub(crate) fn may_hide_holder(&self) -> bool {
+        self.snapshot().could_hold(None)
+    }
+
+    /// Whether a quorum of nodes has replied. The [holder](LockView::occupancy) can be unknown all the same.
+    pub fn is_known(&self) -> bool {
+        self.nodes.iter().filter(|node| node.answer.is_ok()).count() >= self.quorum.size()
+    }
+
+    /// Whether `more` further replies could change neither the holder nor whether the lock is free.
+    fn is_settled(&self, more: usize) -> bool {
+        if self.has_undecided_reader(more) {
+            return false;
+        }
+        let could_be_free =
+            || self.nodes.iter().filter(|node| node.is_free()).count() + more >= self.quorum.size();
+        self.holder().is_some() || self.has_free_quorum() || (self.is_held_by_nobody() && !could_be_free())
+    }
+
+    /// The exclusive owner of each node that has one.
+    pub(crate) fn writers(&self) -> impl Iterator<Item = OwnerId> {
+        self.replies().filter(|reply| reply.held && reply.readers.is_empty()).filter_map(|reply| reply.owner)
+    }
+
+    /// The replies whose keys count.
+    pub(crate) fn replies(&self) -> impl Iterator<Item = &Inspection> {
+        self.nodes.iter().filter_map(NodeView::reply)
+    }
+}
+
+impl NodeView {
+    /// The reply, if its keys count.
+    fn reply(&self) -> Option<&Inspection> {
+        self.answer
+            .as_ref()
+            .ok()
+            .filter(|_| self.doubt.as_ref().is_none_or(|doubt| doubt.objection.keeps_keys()))
+    }
+
+    /// The vote of a node that did not reply in time during a round, as this later look shows it.
+    pub(crate) fn vote_after(&self, round: &NodeReport) -> NodeVote {
+        match (&self.answer, &self.doubt) {
+            _ if !round.is_silent() => round.vote.clone(),
+            _ if !self.is_awaited => NodeVote::Pending,
+            (Err(error), _) => NodeVote::Failed(error.clone()),
+            (_, Some(doubt)) if !doubt.objection.keeps_keys() => NodeVote::Failed(doubt.error.clone()),
+            _ if self.may_grant() => NodeVote::Pending,
+            _ => NodeVote::Refused(Refusal::new(RefusalReason::Quarantined, None)),
+        }
+    }
+
+    /// Whether the state of its memory lets the node grant new locks.
+    pub fn may_grant(&self) -> bool {
+        self.standing.may_grant()
+    }
+
+    /// Whether nobody has the lock on this node, and the node may grant it.
+    fn is_free(&self) -> bool {
+        self.may_grant() && self.doubt.is_none() && self.answer.as_ref().is_ok_and(|reply| !reply.held)
+    }
+}
+
+fn content(reply: &Inspection) -> Content {
+    let key = |reader: &ReaderEntry| Key { owner: reader.owner, remaining: Some(reader.remaining) };
+    match reply.owner {
+        _ if !reply.readers.is_empty() => Content::Readers(reply.readers.iter().map(key).collect()),
+        _ if !reply.held => Content::Vacant,
+        Some(owner) => Content::Writer(Key { owner, remaining: reply.remaining }),
+        None => Content::Anonymous,
+    }
+}
+
+fn of_another_set(node: &NodeView) -> NodeError {
+    let detail = "it has the key of an owner that may hold the lock with one node more or less, as during a change of \
+                  the node set; ask with the other list of nodes, or when the change is finished";
+    NodeError::without_effect(&node.address, NodeErrorKind::NotReady, detail)
+}
+
+/// Looks at a name on every node, and waits for all of them.
+pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
+    let look = async {
+        let inquiry = driver.inquiry(Purpose::Query);
+        let replies = driver.inspect(&name, timeout, |_| false).await;
+        view(driver, name, replies, &inquiry)
+    };
+    driver.with_room(Rank::New, look).await
+}
+
+/// Looks at a name on every node, and returns as soon as the holder is certain.
+pub(crate) async fn look(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
+    look_as(Rank::New, driver, name, timeout).await
+}
+
+pub(crate) async fn look_as(rank: Rank, driver: &Driver, name: LockName, timeout: Duration) -> LockView {
+    driver.with_room(rank, look_now(driver, name, timeout)).await
+}
+
+async fn look_now(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
+    let inquiry = driver.inquiry(Purpose::Query);
+    let is_enough = |replies: &[IndexedReply<Inspection>]| {
+        let more = driver.nodes().len() - replies.len();
+        replies.len() >= driver.quorum.size()
+            && !inquiry.awaits_second_fleet(replies)
+            && view(driver, name.clone(), replies.to_vec(), &inquiry).is_settled(more)
+    };
+    let replies = driver.inspect(&name, timeout, is_enough).await;
+    view(driver, name, replies, &inquiry)
+}
+
+/// As [`look`], and repeats it a few times while the result is unknown.
+pub(crate) async fn look_with_retries(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
+    for pause in RETRY_PAUSES {
+        let view = look(driver, name.clone(), timeout).await;
+        if view.occupancy() != Occupancy::Unknown || driver.was_left_by_fork() {
+            return view;
+        }
+        driver.env.sleep_until(driver.env.now().saturating_add(pause)).await;
+    }
+    look(driver, name, timeout).await
+}
+
+fn view(
+    driver: &Driver,
+    name: LockName,
+    mut replies: Vec<IndexedReply<Inspection>>,
+    inquiry: &Inquiry<'_>,
+) -> LockView {
+    let mut doubts = inquiry.doubts(&replies);
+    let at = driver.env.wall_micros() / 1_000;
+    let node = |(index, node): (usize, &Arc<dyn Node>)| {
+        let address: Arc<str> = node.address().into();
+        let replied = replies.iter().position(|&(of, _)| of == index);
+        let reply = replied.map(|at| replies.swap_remove(at).1).unwrap_or_else(|| {
+            Err(NodeError::without_effect(
+                &address,
+                NodeErrorKind::Timeout,
+                "not awaited: the other replies decide the result",
+            ))
+        });
+        let (doubt, is_awaited) = (doubts[index].take(), replied.is_some());
+        NodeView { address, standing: node.standing(), answer: reply, doubt, is_awaited }
+    };
+    let nodes = driver.nodes().iter().enumerate().map(node).collect();
+    LockView {
+        name,
+        quorum: driver.quorum,
+        nodes,
+        at,
+        has_queue: driver.has_queue(),
+        witnesses: inquiry.witnesses(),
+    }
+}

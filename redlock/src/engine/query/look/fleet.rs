@@ -1,0 +1,98 @@
+//! The state of all nodes, for operators.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::LockView;
+use crate::engine::fleet::readiness::Readiness;
+use crate::engine::period::{Period, PeriodError};
+use crate::env::Env;
+use crate::node::{ClockReading, Identity, MemoryStatus, Node, NodeError};
+use crate::protocol::Quorum;
+
+/// The state of all nodes, and what they say about some locks. From
+/// [`LocksBuilder::view`](crate::LocksBuilder::view).
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct FleetView {
+    /// How many nodes there are, and how many must grant.
+    pub quorum: Quorum,
+    /// The configured number of the node set.
+    pub node_set: u64,
+    /// Every node, in the order in which the nodes were given.
+    pub nodes: Vec<NodeState>,
+    /// The locks that were asked about, in the same order.
+    pub locks: Vec<LockView>,
+    /// The running [periods](crate::Lock::once_per) of those locks, sorted by name.
+    pub periods: Result<Vec<Period>, PeriodError>,
+    /// Whether a quorum of nodes would grant a lock now.
+    pub readiness: Readiness,
+}
+
+/// The state of one node.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct NodeState {
+    /// The node's address, without credentials.
+    pub address: Arc<str>,
+    /// The node's identity, or why it cannot be reached.
+    pub identity: Result<Identity, NodeError>,
+    /// The known state of the node's memory, which decides whether it may grant.
+    pub standing: MemoryStatus,
+    /// For how long it still grants no new locks, by its own clock; `None` if it is not in quarantine.
+    pub quarantined_for: Option<Duration>,
+    /// How far its clock is ahead of this machine's wall clock, in microseconds. The error is up to half a
+    /// round trip. `None` if the node does not tell the time of day.
+    pub clock_ahead: Option<i64>,
+}
+
+impl FleetView {
+    /// How many nodes have replied.
+    pub fn reached(&self) -> usize {
+        self.nodes.iter().filter(|node| node.identity.is_ok()).count()
+    }
+
+    /// Whether a quorum of nodes has replied.
+    pub fn has_quorum(&self) -> bool {
+        self.reached() >= self.quorum.size()
+    }
+
+    /// The nodes that refuse clients with this configuration, because they belong to another node set. Either
+    /// the configuration was not updated after a change of the set, or the nodes were unreachable during it.
+    pub fn of_other_sets(&self) -> impl Iterator<Item = &NodeState> {
+        self.nodes.iter().filter(|node| node.is_of_another_set(self.node_set))
+    }
+}
+
+impl NodeState {
+    /// The number of the node set in the node's marker; `None` if it has no marker.
+    pub fn node_set(&self) -> Option<u64> {
+        Some(self.standing.marker()?.charter.epoch)
+    }
+
+    /// Whether the node refuses clients that are configured with this node set.
+    pub fn is_of_another_set(&self, node_set: u64) -> bool {
+        self.standing.marker().is_some_and(|marker| !marker.charter.serves(node_set))
+    }
+
+    pub(crate) fn of(node: &dyn Node, identity: Result<Identity, NodeError>, env: &dyn Env) -> Self {
+        let (standing, clock) = (node.standing(), node.clock());
+        let now = env.now();
+        let left = |until: u64| {
+            let now = clock.map_or(until, |clock| clock.at(now));
+            Duration::from_micros(until.saturating_sub(now))
+        };
+        let quarantined_for = match standing {
+            MemoryStatus::Marked(marker) if marker.floor.is_none() => Some(left(marker.until)),
+            _ => None,
+        };
+        let of_day = clock.filter(|_| node.abilities().settable_clock && identity.is_ok());
+        let ahead = |clock: ClockReading| {
+            let [theirs, ours] =
+                [clock.at(now), env.wall_micros()].map(|at| i64::try_from(at).unwrap_or(i64::MAX));
+            theirs.saturating_sub(ours)
+        };
+        let (address, clock_ahead) = (node.address().into(), of_day.map(ahead));
+        Self { address, identity, standing, quarantined_for, clock_ahead }
+    }
+}

@@ -1,0 +1,218 @@
+//! The requests that wait for room in one node's [`Window`].
+//!
+//! They go by class, and within a class by their expiry. Each class also has a reserve, so none is starved.
+//! Requests for one name keep their order, except that a query may be overtaken.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::window::Window;
+use crate::id::{Instant, LockName, OwnerToken};
+
+/// The reserve of a class is the window divided by this.
+const RESERVE: usize = 8;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RequestKind {
+    Renewal,
+    Release(OwnerToken),
+    /// Any other request of a call that has begun or of a holder, such as a raise.
+    FollowUp,
+    Acquire(OwnerToken),
+    Query,
+}
+
+/// In order of precedence.
+#[derive(Debug, Clone, Copy)]
+enum Class {
+    Renewals,
+    FollowUps,
+    Calls,
+}
+
+const CLASSES: [Class; 3] = [Class::Renewals, Class::FollowUps, Class::Calls];
+
+impl RequestKind {
+    fn class(self) -> Class {
+        match self {
+            Self::Renewal => Class::Renewals,
+            Self::Release(_) | Self::FollowUp => Class::FollowUps,
+            Self::Acquire(_) | Self::Query => Class::Calls,
+        }
+    }
+}
+
+/// The facts of a request that flow control needs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Envelope {
+    pub(crate) kind: RequestKind,
+    pub(crate) node_timeout: Duration,
+    /// The part of the caller's wait limit for this lock.
+    pub(crate) wait_limit: Option<Duration>,
+    /// The request is dropped if it is still unsent at this time.
+    pub(crate) expires_at: Instant,
+}
+
+impl Envelope {
+    /// The envelope of a request that may wait for one node timeout.
+    pub(crate) fn new(kind: RequestKind, node_timeout: Duration, now: Instant) -> Self {
+        Self { kind, node_timeout, wait_limit: None, expires_at: now.saturating_add(node_timeout) }
+    }
+}
+
+/// A request that counts as in flight until it is passed to `Flow::on_end`.
+#[derive(Debug)]
+#[must_use]
+pub(crate) struct Sent {
+    pub(crate) at: Instant,
+    pub(super) node_timeout: Duration,
+    /// The requests in flight at that time, including this one.
+    pub(super) position: usize,
+    class: Class,
+}
+
+/// The expiry and the serial number of a request.
+type Key = (Instant, u64);
+
+/// Requests that have left the outbox. Those without a [`Sent`] were dropped.
+pub(crate) type Departures<T> = Vec<(T, Option<Sent>)>;
+
+/// `T` is the request itself.
+pub(super) struct Outbox<T> {
+    pub(super) window: Window,
+    /// By class.
+    in_flight: [usize; 3],
+    unsent: [BTreeMap<Key, (LockName, Envelope, T)>; 3],
+    /// The unsent requests without the queries, by name and serial number.
+    by_name: BTreeMap<(LockName, u64), (RequestKind, Instant)>,
+    serial: u64,
+}
+
+impl<T> Outbox<T> {
+    pub(super) fn new() -> Self {
+        let (window, in_flight, unsent, by_name) = Default::default();
+        Self { window, in_flight, unsent, by_name, serial: 0 }
+    }
+
+    pub(super) fn in_flight(&self) -> usize {
+        self.in_flight.iter().sum()
+    }
+
+    /// The requests of a class that are in flight or unsent.
+    fn open(&self, class: Class) -> usize {
+        self.in_flight[class as usize] + self.unsent[class as usize].len()
+    }
+
+    pub(super) fn open_calls(&self) -> usize {
+        self.open(Class::Calls)
+    }
+
+    /// The number of further acquires and queries that would be sent at once.
+    pub(super) fn room_for_calls(&self) -> usize {
+        let free = self.window.size().saturating_sub(CLASSES.map(|class| self.open(class)).iter().sum());
+        free.max(self.reserve().saturating_sub(self.open_calls()))
+    }
+
+    /// The number of further renewals that would be sent within a round trip.
+    pub(super) fn room_for_renewals(&self) -> usize {
+        self.window.size().saturating_sub(self.open(Class::Renewals))
+    }
+
+    fn reserve(&self) -> usize {
+        self.window.size() / RESERVE
+    }
+
+    fn has_room(&self, class: Class) -> bool {
+        self.in_flight() < self.window.size() || self.in_flight[class as usize] < self.reserve()
+    }
+
+    /// Counts a request as sent, if there is room and no other one waits.
+    pub(super) fn try_send(&mut self, envelope: &Envelope, now: Instant) -> Option<Sent> {
+        let may_send = self.unsent.iter().all(BTreeMap::is_empty) && self.has_room(envelope.kind.class());
+        may_send.then(|| self.send(envelope, now))
+    }
+
+    fn send(&mut self, envelope: &Envelope, now: Instant) -> Sent {
+        let (class, node_timeout) = (envelope.kind.class(), envelope.node_timeout);
+        self.window.on_send(node_timeout, envelope.wait_limit, now);
+        self.in_flight[class as usize] += 1;
+        Sent { at: now, node_timeout, position: self.in_flight(), class }
+    }
+
+    pub(super) fn on_end(&mut self, sent: &Sent) {
+        self.in_flight[sent.class as usize] -= 1;
+    }
+
+    /// Stores a request. A release and its unsent acquire cancel each other, and are returned.
+    pub(super) fn push(&mut self, name: &LockName, envelope: Envelope, request: T) -> Option<[T; 2]> {
+        self.serial += 1;
+        if let RequestKind::Release(owner) = envelope.kind {
+            let acquire =
+                self.before(name, self.serial).rfind(|(kind, _)| *kind == RequestKind::Acquire(owner));
+            if let Some((.., acquire)) = acquire.and_then(|(_, key)| self.remove(Class::Calls, key)) {
+                return Some([acquire, request]);
+            }
+        }
+        if envelope.kind != RequestKind::Query {
+            self.by_name.insert((name.clone(), self.serial), (envelope.kind, envelope.expires_at));
+        }
+        let key = (envelope.expires_at, self.serial);
+        self.unsent[envelope.kind.class() as usize].insert(key, (name.clone(), envelope, request));
+        None
+    }
+
+    /// The requests for a name that must be sent before the one with this serial number.
+    fn before(&self, name: &LockName, serial: u64) -> impl DoubleEndedIterator<Item = (RequestKind, Key)> {
+        let earlier = self.by_name.range((name.clone(), 0)..(name.clone(), serial));
+        earlier.map(|(&(_, serial), &(kind, expires_at))| (kind, (expires_at, serial)))
+    }
+
+    fn first(&self, class: Class) -> Option<Key> {
+        self.unsent[class as usize].first_key_value().map(|(key, _)| *key)
+    }
+
+    fn remove(&mut self, class: Class, key: Key) -> Option<(LockName, Envelope, T)> {
+        let entry = self.unsent[class as usize].remove(&key)?;
+        self.by_name.remove(&(entry.0.clone(), key.1));
+        Some(entry)
+    }
+
+    pub(super) fn next_expiry(&self) -> Option<Instant> {
+        CLASSES.into_iter().filter_map(|class| Some(self.first(class)?.0)).min()
+    }
+
+    /// Drops the unsent releases. Their leases repeat them later.
+    pub(super) fn drop_releases(&mut self, out: &mut Departures<T>) {
+        let follow_ups = self.unsent[Class::FollowUps as usize].iter();
+        let releases = follow_ups.filter(|(_, (_, envelope, _))| envelope.kind != RequestKind::FollowUp);
+        for key in releases.map(|(key, _)| *key).collect::<Vec<_>>() {
+            out.extend(self.remove(Class::FollowUps, key).map(|(.., request)| (request, None)));
+        }
+    }
+
+    pub(super) fn drop_expired(&mut self, now: Instant, out: &mut Departures<T>) {
+        for class in CLASSES {
+            while let Some(key) = self.first(class).filter(|key| key.0 <= now) {
+                out.extend(self.remove(class, key).map(|(.., request)| (request, None)));
+            }
+        }
+    }
+
+    /// Takes the requests that have room, in the order in which they must be sent.
+    pub(super) fn send_next(&mut self, now: Instant, out: &mut Departures<T>) {
+        for class in CLASSES {
+            while self.has_room(class)
+                && let Some(key) = self.first(class)
+                && let Some((name, envelope, request)) = self.remove(class, key)
+            {
+                for (kind, key) in self.before(&name, key.1).collect::<Vec<_>>() {
+                    let earlier = self.remove(kind.class(), key);
+                    out.extend(
+                        earlier.map(|(_, envelope, request)| (request, Some(self.send(&envelope, now)))),
+                    );
+                }
+                out.push((request, Some(self.send(&envelope, now))));
+            }
+        }
+    }
+}

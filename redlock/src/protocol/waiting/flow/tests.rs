@@ -1,0 +1,172 @@
+use super::*;
+use crate::id::OwnerToken;
+
+const MS: Duration = Duration::from_millis(1);
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+struct Fixture {
+    flow: Flow<&'static str>,
+    now: Instant,
+}
+
+fn owner(byte: u8) -> OwnerToken {
+    OwnerToken::from_bytes([byte; OwnerToken::BYTES])
+}
+
+impl Fixture {
+    fn new(nodes: usize) -> Self {
+        Self { flow: Flow::new(Quorum::majority(nodes).unwrap()), now: Instant::from_nanos(1 << 50) }
+    }
+
+    fn pass(&mut self, time: Duration) {
+        self.now = self.now.saturating_add(time);
+    }
+
+    fn fill(&mut self, node: usize, kind: RequestKind) -> Vec<Sent> {
+        let envelope = Envelope::new(kind, TIMEOUT, self.now);
+        std::iter::from_fn(|| self.flow.try_send(node, &envelope, self.now)).collect()
+    }
+
+    fn end(&mut self, node: usize, all: Vec<Sent>, end: RequestEnd) -> Departures<&'static str> {
+        all.into_iter().flat_map(|sent| self.flow.on_end(node, sent, end, self.now)).collect()
+    }
+
+    fn push(&mut self, name: &str, kind: RequestKind, request: &'static str) -> Vec<&'static str> {
+        let envelope = Envelope::new(kind, TIMEOUT, self.now);
+        let dropped = self.flow.push(0, &LockName::new(name).unwrap(), envelope, request);
+        dropped.into_iter().map(|(request, _)| request).collect()
+    }
+
+    fn sent(&mut self) -> Vec<&'static str> {
+        let departures = self.flow.advance(0, self.now).into_iter();
+        departures.filter_map(|(request, sent)| sent.map(|_| request)).collect()
+    }
+
+    /// Fills the window ten times, on a node that takes `cost` for each request. Returns its last size.
+    fn saturate(&mut self, distance: Duration, cost: Duration) -> u32 {
+        let mut size = 0;
+        for _ in 0..10 {
+            let all = self.fill(0, RequestKind::Query);
+            size = all.len() as u32;
+            self.pass(distance);
+            for sent in all {
+                self.pass(cost);
+                self.end(0, vec![sent], RequestEnd::Replied);
+            }
+        }
+        size
+    }
+}
+
+#[test]
+fn saturated_node_keeps_a_short_queue() {
+    for cost in [MS / 50, MS / 5, 2 * MS] {
+        let queueing = Fixture::new(1).saturate(MS, cost) * cost;
+        assert!((50 * MS..100 * MS).contains(&queueing), "{queueing:?} at {cost:?}");
+    }
+}
+
+#[test]
+fn distance_does_not_shrink_the_window() {
+    let mut fixture = Fixture::new(1);
+    fixture.saturate(MS, MS / 5);
+    assert_eq!(fixture.saturate(100 * MS, Duration::ZERO), 4_096);
+    assert!(Fixture::new(1).saturate(400 * MS, Duration::ZERO) > 400);
+}
+
+#[test]
+fn shortest_timeout_bounds_the_queue() {
+    let mut fixture = Fixture::new(1);
+    let _short =
+        fixture.flow.try_send(0, &Envelope::new(RequestKind::Renewal, 50 * MS, fixture.now), fixture.now);
+    assert!(fixture.saturate(MS, MS / 5) * (MS / 5) < 25 * MS);
+}
+
+#[test]
+fn idle_window_starts_over() {
+    let mut fixture = Fixture::new(1);
+    assert_eq!(fixture.saturate(MS, Duration::ZERO), 4_096);
+    fixture.pass(3 * TIMEOUT);
+    assert_eq!(fixture.fill(0, RequestKind::Query).len(), 200);
+}
+
+#[test]
+fn renewals_go_first() {
+    let mut fixture = Fixture::new(1);
+    fixture.push("a", RequestKind::Acquire(owner(1)), "acquire");
+    fixture.push("b", RequestKind::Release(owner(2)), "release");
+    fixture.push("c", RequestKind::Renewal, "renewal");
+    assert_eq!(fixture.sent(), ["renewal", "release", "acquire"]);
+}
+
+#[test]
+fn call_passes_all_releases_but_that_of_its_name() {
+    let mut fixture = Fixture::new(1);
+    let _full = fixture.fill(0, RequestKind::FollowUp);
+    fixture.push("a", RequestKind::Release(owner(1)), "release a");
+    fixture.push("b", RequestKind::Release(owner(2)), "release b");
+    assert!(fixture.sent().is_empty() && fixture.flow.room_for_calls(fixture.now) > 0);
+    fixture.push("b", RequestKind::Acquire(owner(3)), "acquire b");
+    assert_eq!(fixture.sent(), ["release b", "acquire b"]);
+}
+
+#[test]
+fn release_cancels_only_its_own_acquire() {
+    let mut fixture = Fixture::new(1);
+    fixture.push("a", RequestKind::Acquire(owner(1)), "first");
+    fixture.push("a", RequestKind::Acquire(owner(2)), "second");
+    assert_eq!(fixture.push("a", RequestKind::Release(owner(1)), "release"), ["first", "release"]);
+    assert_eq!(fixture.sent(), ["second"]);
+}
+
+#[test]
+fn expired_request_is_dropped() {
+    let mut fixture = Fixture::new(1);
+    fixture.push("a", RequestKind::Renewal, "renewal");
+    fixture.now = fixture.flow.next_expiry().unwrap();
+    assert!(matches!(fixture.flow.advance(0, fixture.now)[..], [("renewal", None)]));
+    assert_eq!((fixture.flow.next_expiry(), fixture.flow.link(0)), (None, Link::Replying));
+}
+
+#[test]
+fn silent_node_fails_its_releases() {
+    let mut fixture = Fixture::new(1);
+    let all = fixture.fill(0, RequestKind::FollowUp);
+    fixture.push("a", RequestKind::Release(owner(1)), "release");
+    fixture.pass(TIMEOUT);
+    assert!(matches!(fixture.end(0, all, RequestEnd::TimedOut)[..], [("release", None)]));
+    assert!(fixture.flow.has_outage());
+}
+
+#[test]
+fn only_voters_make_room() {
+    let mut fixture = Fixture::new(3);
+    let _slow = fixture.fill(2, RequestKind::Query);
+    fixture.flow.on_abstention(0, fixture.now);
+    assert_eq!(fixture.flow.room_for_calls(fixture.now), 0);
+    fixture.pass(ABSTENTION);
+    assert_eq!(fixture.flow.room_for_calls(fixture.now), 200);
+    let all = fixture.fill(0, RequestKind::Query);
+    fixture.end(0, all, RequestEnd::Failed);
+    assert_eq!(fixture.flow.room_for_calls(fixture.now), 0);
+}
+
+#[test]
+fn lag_is_reported_once() {
+    let mut fixture = Fixture::new(1);
+    let reports = [MS, TIMEOUT, TIMEOUT, TIMEOUT, LAG_ENDS, LAG_BEGINS].map(|pause| {
+        fixture.pass(pause);
+        fixture.flow.on_skip(0, fixture.now)
+    });
+    assert_eq!(reports, [false, false, true, false, false, true]);
+}
+
+#[test]
+fn failure_restores_skipped_locks_once() {
+    let mut fixture = Fixture::new(3);
+    let all = fixture.fill(0, RequestKind::Query);
+    fixture.end(0, all, RequestEnd::Failed);
+    assert!(!fixture.flow.must_restore(0, fixture.now));
+    fixture.flow.on_skip(2, fixture.now);
+    assert_eq!([1, 0, 0].map(|node| fixture.flow.must_restore(node, fixture.now)), [false, true, false]);
+}

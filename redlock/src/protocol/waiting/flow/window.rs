@@ -1,0 +1,114 @@
+//! Decides how many requests one node may have without a reply.
+//!
+//! A node replies in order, so a renewal waits behind all of them. The window is the number that the node answers
+//! within a target time, which is its round trip and a part of the node timeout. Each reply measures that number:
+//! if n requests took half of the target, 2n fit. So distance alone never shrinks the window, and the load of other
+//! processes does.
+
+use std::time::Duration;
+
+use crate::id::Instant;
+
+/// Each measurement is raised by this much, which evens out the shares of several processes.
+const MIN_SIZE: usize = 8;
+/// The size without a recent measurement.
+const FIRST_SIZE: usize = 200;
+/// Half of the requests that a backend stores for one node.
+const MAX_SIZE: usize = 4_096;
+/// The largest factor for one round trip. Idle processes must not each count on the whole node.
+const MAX_GROWTH: f32 = 4.0;
+/// Shorter delays come from disks and schedulers.
+const NOISE: Duration = Duration::from_millis(20);
+/// A wait limit counts as at least this long, so that one hasty caller does not slow down all others.
+const MIN_WAIT_LIMIT: Duration = Duration::from_millis(50);
+/// A timeout is remembered for this multiple of itself. By default that is the TTL, so it lasts until the next renewal.
+const MEMORY: u32 = 20;
+
+#[derive(Debug)]
+pub(super) struct Window {
+    size: usize,
+    /// The time of the latest reply that has confirmed the size.
+    measured_at: Instant,
+    /// The round trip without a queue.
+    distance: Option<Duration>,
+    /// A moving average of all round trips.
+    typical: Duration,
+    /// The shortest timeout of the recent requests.
+    timeout: Duration,
+    timeout_until: Instant,
+}
+
+impl Default for Window {
+    fn default() -> Self {
+        Self {
+            size: FIRST_SIZE,
+            measured_at: Instant::default(),
+            distance: None,
+            typical: Duration::ZERO,
+            timeout: Duration::ZERO,
+            timeout_until: Instant::default(),
+        }
+    }
+}
+
+impl Window {
+    pub(super) fn size(&self) -> usize {
+        self.size
+    }
+
+    pub(super) fn typical(&self) -> Duration {
+        self.typical
+    }
+
+    pub(super) fn on_send(&mut self, node_timeout: Duration, wait_limit: Option<Duration>, now: Instant) {
+        let distance = self.distance.unwrap_or_default();
+        let timeout = wait_limit.map_or(node_timeout, |limit| {
+            limit.max(MIN_WAIT_LIMIT).max(distance.saturating_mul(3)).min(node_timeout)
+        });
+        // No window helps a request whose timeout is shorter than the distance.
+        if now >= self.timeout_until || (distance < timeout && timeout <= self.timeout) {
+            (self.timeout, self.timeout_until) =
+                (timeout, now.saturating_add(timeout.saturating_mul(MEMORY)));
+        }
+        if self.size > FIRST_SIZE && now.saturating_since(self.measured_at) / 2 > self.timeout {
+            self.size = FIRST_SIZE;
+        }
+    }
+
+    /// A request that was sent as number `position` has its reply. `in_flight` requests have none yet.
+    pub(super) fn on_reply(&mut self, took: Duration, position: usize, in_flight: usize, now: Instant) {
+        self.typical =
+            if self.distance.is_some() { self.typical - self.typical / 8 + took / 8 } else { took };
+        let known = self.distance.unwrap_or(took);
+        // The cap keeps busy processes from taking each other's queues for distance.
+        self.distance = Some(took.min(if position == 1 { known.max(self.timeout / 4) } else { known }));
+        if took > self.target() {
+            return self.on_timeout(took, position, in_flight, now);
+        }
+        let fits = self.fits(position, took);
+        if fits >= self.size / 2 {
+            (self.size, self.measured_at) = (self.size.max(fits), now);
+        }
+    }
+
+    /// As [`on_reply`](Self::on_reply), for a request that takes at least this long.
+    pub(super) fn on_timeout(&mut self, took: Duration, position: usize, in_flight: usize, now: Instant) {
+        // The first request of a batch has also waited for the later ones.
+        let load = position.max(in_flight);
+        // A few requests are not the cause of a delay.
+        if took > self.target() && load > MIN_SIZE {
+            (self.size, self.measured_at) = (self.fits(load, took), now);
+        }
+    }
+
+    fn target(&self) -> Duration {
+        let distance = self.distance.unwrap_or_default();
+        let queueing = (self.timeout / 8).max(NOISE).max(distance.saturating_add(distance / 2));
+        distance.saturating_add(queueing.min(self.timeout.saturating_sub(distance) / 3))
+    }
+
+    fn fits(&self, requests: usize, took: Duration) -> usize {
+        let factor = MAX_GROWTH.min(self.target().div_duration_f32(took));
+        MAX_SIZE.min((requests as f32 * factor) as usize + MIN_SIZE)
+    }
+}

@@ -1,0 +1,216 @@
+//! A client's own traffic on nodes that are distant, unequal or saturated.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, FutureExt as _, join_all};
+use redlock::testing::faulty::{Fault, FaultyNode};
+use redlock::{AcquireError, Leadership, Lock, LockGuard, Locks};
+use redlock_simulation::capacity::LimitedNode;
+
+use crate::world::{Client, HOUR, MS, SECOND, World};
+
+/// The round trip in milliseconds, and the requests a second, of each node.
+type Layout = [(u32, u32); 3];
+
+const NEAR: Layout = [(2, 1_000); 3];
+const FAR: Layout = [(80, 1_000); 3];
+const ONE_FAR: Layout = [(2, 3_000), (2, 3_000), (80, 600)];
+const ONE_WEAK: Layout = [(2, 3_000), (2, 3_000), (2, 300)];
+/// A capacity that no test uses up.
+const FAST: u32 = 50_000;
+
+const NODE_TIMEOUT: Duration = Duration::from_millis(500);
+const WAIT: Duration = Duration::from_millis(800);
+const LEADER_TTL: Duration = Duration::from_secs(2);
+/// The TTL of all other locks, whose renewals every node can carry.
+const TTL: Duration = Duration::from_secs(30);
+
+/// Nodes, and clients that each have a leader.
+struct Fleet {
+    leaders: Vec<Leadership>,
+    clients: Vec<Client>,
+    servers: Vec<Arc<LimitedNode>>,
+    world: World,
+}
+
+impl Fleet {
+    fn start(layout: Layout, clients: usize) -> Self {
+        let world = World::fresh(layout.len());
+        let limit =
+            |node: usize| LimitedNode::new(world.nodes[node].clone(), world.sim.env(), layout[node].1);
+        let servers: Vec<_> = (0..layout.len()).map(limit).collect();
+        let link = |node: usize| {
+            let (link, delay) =
+                (FaultyNode::new(servers[node].clone(), world.sim.env()), layout[node].0 * MS / 2);
+            link.set(Fault::delay(delay, delay));
+            link
+        };
+        let client = |_| {
+            let links = (0..layout.len()).map(link).collect();
+            world.start(links, |builder| builder.ttl(TTL).node_timeout(NODE_TIMEOUT).init())
+        };
+        let clients: Vec<_> = (0..clients).map(client).collect();
+        let mut fleet = Self { leaders: Vec::new(), clients, servers, world };
+        fleet.leaders = fleet.burst(0..fleet.clients.len(), |locks, index| async move {
+            locks.election(format!("leader-{index}")).ttl(LEADER_TTL).campaign().await.unwrap()
+        });
+        fleet.world.sim.advance(SECOND);
+        fleet
+    }
+
+    /// Starts a task after each `gap`. The clients take turns.
+    fn offer<F: Future<Output: Send> + Send + 'static>(
+        &self,
+        calls: Range<usize>,
+        gap: Duration,
+        call: impl Fn(Locks, usize) -> F,
+    ) -> BoxFuture<'static, Vec<F::Output>> {
+        let tasks = calls.zip(0..).map(|(index, place)| {
+            let client = &self.clients[index % self.clients.len()];
+            let call = call(client.locks.clone(), index);
+            client.env.run(self.world.sim.sleep(gap * place).then(|()| call)).map(Option::unwrap)
+        });
+        join_all(tasks).boxed()
+    }
+
+    fn burst<F: Future<Output: Send> + Send + 'static>(
+        &self,
+        calls: Range<usize>,
+        call: impl Fn(Locks, usize) -> F,
+    ) -> Vec<F::Output> {
+        self.world.within(HOUR, self.offer(calls, Duration::ZERO, call))
+    }
+
+    fn kill_first_node(&self) {
+        for client in &self.clients {
+            client.links[0].set(Fault::refuse());
+            client.links[0].break_connection();
+        }
+    }
+
+    /// Requires that after `time` no backlog is left, free locks are granted, and no leader was lost.
+    #[track_caller]
+    fn assert_recovers_in(&self, time: Duration) {
+        self.world.sim.advance(time);
+        assert!(self.leaders.iter().all(|leader| leader.term().is_valid()), "a leader was lost");
+        let backlogs: Vec<_> = self.servers.iter().map(|server| server.backlog()).collect();
+        assert!(backlogs.iter().all(|backlog| *backlog < 50 * MS), "{backlogs:?}");
+        let tries = self.burst(1_000_000..1_000_010, cycle);
+        assert!(tries.iter().all(Result::is_ok), "{tries:?}");
+    }
+}
+
+fn named(locks: &Locks, index: usize) -> Lock {
+    locks.lock(format!("name-{index}"))
+}
+
+async fn hold(locks: Locks, index: usize) -> LockGuard {
+    named(&locks, index).wait_at_most(TTL).acquire().await.unwrap()
+}
+
+async fn cycle(locks: Locks, index: usize) -> Result<(), AcquireError> {
+    named(&locks, index).try_acquire().await.map(|guard| drop(guard.expect("a free lock is busy")))
+}
+
+/// Defines a module with one test for each list of arguments.
+macro_rules! cases {
+    ($test:ident: $($case:ident $arguments:tt),+) => {
+        mod $test {
+            use super::*;
+            $(#[test]
+            fn $case() {
+                $test $arguments;
+            })+
+        }
+    };
+}
+
+cases!(dropped_guards_cost_no_lock: far(FAR, 1), one_weak(ONE_WEAK, 1), four_clients(NEAR, 4));
+
+fn dropped_guards_cost_no_lock(layout: Layout, clients: usize) {
+    let fleet = Fleet::start(layout, clients);
+    drop(fleet.burst(0..2_000, hold));
+    fleet.assert_recovers_in(4 * SECOND);
+    assert!((0..2_000).all(|index| fleet.world.holders(&format!("name-{index}")) == 0));
+}
+
+cases!(death_under_load_costs_no_lock: one_far(ONE_FAR, 1), one_weak(ONE_WEAK, 1), four_clients(ONE_FAR, 4));
+
+fn death_under_load_costs_no_lock(layout: Layout, clients: usize) {
+    let fleet = Fleet::start(layout, clients);
+    let load = fleet.offer(100..2_600, MS, cycle);
+    fleet.world.sim.advance(1_800 * MS);
+    // The slow node may have skipped these locks.
+    let guards = fleet.burst(0..20, |locks, index| named(&locks, index).ttl(LEADER_TTL).acquire());
+    fleet.kill_first_node();
+    let results = fleet.world.within(HOUR, load);
+    assert!(results[..1_700].iter().all(Result::is_ok), "the slow node has held up a quorum");
+    fleet.assert_recovers_in(3 * SECOND);
+    assert!(guards.into_iter().all(|guard| guard.unwrap().is_valid()));
+}
+
+cases!(queries_cost_no_lock: far(FAR, 1), one_weak(ONE_WEAK, 1), four_clients(NEAR, 4));
+
+fn queries_cost_no_lock(layout: Layout, clients: usize) {
+    let fleet = Fleet::start(layout, clients);
+    let views = fleet.offer(0..2_000, Duration::ZERO, |locks, index| async move {
+        locks.look(format!("name-{index}")).await.unwrap().is_known()
+    });
+    fleet.world.sim.advance(500 * MS);
+    fleet.kill_first_node();
+    let unknown = fleet.world.within(10 * SECOND, views).iter().filter(|is_known| !**is_known).count();
+    fleet.assert_recovers_in(LEADER_TTL);
+    assert_eq!(unknown, 0);
+}
+
+cases!(tenfold_load_keeps_the_throughput: near(NEAR, 1, 1), pairs(FAR, 1, 2), pairs_of_four_clients(NEAR, 4, 2));
+
+/// Each call wants `names` free locks. It gets them, or fails in time as overloaded.
+fn tenfold_load_keeps_the_throughput(layout: Layout, clients: usize, names: usize) {
+    let fleet = Fleet::start(layout, clients);
+    // A lock takes an acquire and a release.
+    let capacity = layout[0].1 as usize / 2 / names;
+    let start = fleet.world.sim.now();
+    let calls = fleet.offer(0..25 * capacity, SECOND / 10 / capacity as u32, |locks, index| {
+        let env = fleet.world.sim.env();
+        async move {
+            let each = (0..names).map(|name| named(&locks, index * names + name).wait_at_most(WAIT));
+            let began = env.now();
+            let result = Lock::acquire_each(each.collect::<Vec<_>>()).await;
+            let took = env.now().saturating_since(began);
+            assert!(took <= WAIT + NODE_TIMEOUT, "{took:?}");
+            result.map(|_| env.now()).map_err(|error| assert!(error.is_overloaded(), "{error}")).ok()
+        }
+    });
+    let last_second = start + 1_500 * MS..start + 2_500 * MS;
+    let served =
+        fleet.world.within(HOUR, calls).iter().flatten().filter(|at| last_second.contains(at)).count();
+    assert!(served * 10 >= capacity * 8, "{served} of {capacity} calls a second");
+    fleet.assert_recovers_in(LEADER_TTL);
+}
+
+#[test]
+fn far_node_serves_bursts_after_a_near_one_dies() {
+    let fleet = Fleet::start([(1, FAST), (1, FAST), (80, FAST)], 1);
+    let quiet = fleet.offer(0..60, 50 * MS, cycle);
+    fleet.world.sim.advance(SECOND);
+    fleet.kill_first_node();
+    fleet.world.within(HOUR, quiet);
+    for first in [1_000, 2_000] {
+        assert_eq!(fleet.burst(first..first + 1_000, cycle).iter().flatten().count(), 1_000);
+        fleet.assert_recovers_in(LEADER_TTL);
+    }
+}
+
+#[test]
+fn many_queries_take_few_round_trips() {
+    let fleet = Fleet::start([(80, FAST); 3], 1);
+    let began = fleet.world.sim.now();
+    fleet.burst(0..500, |locks, index| async move {
+        let leader = locks.election(format!("leader-{index}")).leader().await.unwrap();
+        assert_eq!(leader.is_some(), index == 0);
+    });
+    assert!(fleet.world.since(began) < 4 * 80 * MS, "{:?}", fleet.world.since(began));
+}
