@@ -20,6 +20,7 @@ tests:
       - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="1"}', values: '0+9x80'}
       - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="+Inf"}', values: '0+9x80'}
       - {series: 'redlock_unsettled_releases{job="a", instance="1"}', values: '0x20 3x20 1x40'}
+      - {series: 'redlock_skipped_requests_total{job="a", instance="1", node="n1"}', values: '0x70 500x10'}
       - {series: 'redlock_quarantines_total{job="a", instance="1", node="n1"}', values: '2x80'}
       - {series: 'redlock_clock_jumps_total{job="a", instance="1", node="n1"}', values: '1x80'}
       - {series: 'redlock_own_clock_jumps_total{job="a", instance="1"}', values: '0x80'}
@@ -55,6 +56,7 @@ tests:
       - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="30"}', values: '0+9x80'}
       - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="+Inf"}', values: '0+9x80'}
       - {series: 'redlock_unsettled_releases{job="a", instance="1"}', values: '200+10x80'}
+      - {series: 'redlock_skipped_requests_total{job="a", instance="1", node="n1"}', values: '0+9x80'}
       - {series: 'redlock_quarantines_total{job="a", instance="1", node="n1"}', values: '0x60 1x20'}
       - {series: 'redlock_clock_jumps_total{job="a", instance="1", node="n1"}', values: '0x60 1x20'}
       - {series: 'redlock_own_clock_jumps_total{job="a", instance="1"}', values: '0x60 1x20'}
@@ -83,6 +85,7 @@ tests:
           - {labels: '{alertname="RedlockNoNodeToSpare"}', value: 1}
           - {labels: '{alertname="RedlockNodeDown"}', value: 1}
           - {labels: '{alertname="RedlockNodeUnreachable"}', value: 1}
+          - {labels: '{alertname="RedlockNodeLags"}', value: 1}
           - {labels: '{alertname="RedlockNodeForgot"}', value: 1}
           - {labels: '{alertname="RedlockNodeClockJumped"}', value: 1}
           - {labels: '{alertname="RedlockOwnClockJumped"}', value: 1}

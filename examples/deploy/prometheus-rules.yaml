@@ -78,6 +78,13 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} does not reach lock node {{ $labels.node }}, and others do"
+      - alert: RedlockNodeLags
+        expr: sum by (job, node) (rate(redlock_skipped_requests_total[2m])) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Lock node {{ $labels.node }} cannot keep up with its clients"
+          description: "If another node fails, this one limits the throughput. Check its CPU, disk and link."
       - alert: RedlockNodeForgot
         expr: max by (job, node) (increase(redlock_quarantines_total[15m])) > 0
         labels: {severity: ticket}

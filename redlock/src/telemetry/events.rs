@@ -67,7 +67,7 @@ pub(crate) fn node_quarantined(node: &str, lasts: Duration) {
 }
 
 pub(crate) fn node_lags(node: &str) {
-    warn!(target: NODE, node, "node cannot keep up and skips requests; if another node fails, it limits the throughput");
+    warn!(target: NODE, node, "node cannot keep up and skips requests");
 }
 
 pub(crate) fn node_admitted(node: &str) {

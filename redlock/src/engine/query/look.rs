@@ -10,7 +10,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::dispatch::Rank;
+use crate::engine::dispatch::{Rank, is_skipped};
 use crate::engine::driver::{Doubt, Driver, IndexedReply, Inquiry};
 use crate::engine::report::{NodeReport, NodeVote};
 use crate::id::LockName;
@@ -29,6 +29,8 @@ pub(crate) use list::list;
 /// The pauses before a query with an unknown result is repeated. It may have met a round in flight, or a node
 /// that is reconnecting.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
+/// A node that no quorum needs may skip requests for as long as the load lasts.
+const MAX_SKIPS: usize = 2;
 
 /// The state of a lock on all nodes, from [`Locks::look`](crate::Locks::look). It is a snapshot for people and
 /// reports, and may be outdated when it is returned. To find out whether you hold a lock yourself, ask its
@@ -264,7 +266,16 @@ pub(crate) async fn look(driver: &Driver, name: LockName, timeout: Duration) -> 
     look_as(Rank::New, driver, name, timeout).await
 }
 
-pub(crate) async fn look_as(rank: Rank, driver: &Driver, name: LockName, timeout: Duration) -> LockView {
+/// As [`look`]. A look that needed a node which has skipped it is repeated.
+pub(crate) async fn look_as(mut rank: Rank, driver: &Driver, name: LockName, timeout: Duration) -> LockView {
+    for _ in 0..MAX_SKIPS {
+        let view = driver.with_room(rank, look_now(driver, name.clone(), timeout)).await;
+        let skipped = view.nodes.iter().filter(|node| node.answer.as_ref().is_err_and(is_skipped)).count();
+        if skipped == 0 || view.is_settled(skipped) {
+            return view;
+        }
+        rank = Rank::Begun;
+    }
     driver.with_room(rank, look_now(driver, name, timeout)).await
 }
 

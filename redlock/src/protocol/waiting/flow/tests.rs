@@ -87,7 +87,7 @@ fn idle_window_starts_over() {
     let mut fixture = Fixture::new(1);
     assert_eq!(fixture.saturate(MS, Duration::ZERO), 4_096);
     fixture.pass(3 * TIMEOUT);
-    assert_eq!(fixture.fill(0, RequestKind::Query).len(), 200);
+    assert_eq!(fixture.fill(0, RequestKind::Query).len(), 32);
 }
 
 #[test]

@@ -11,8 +11,10 @@ use crate::id::Instant;
 
 /// Each measurement is raised by this much, which evens out the shares of several processes.
 const MIN_SIZE: usize = 8;
-/// The size without a recent measurement.
-const FIRST_SIZE: usize = 200;
+/// Without a recent measurement, a node is expected to take this long for a request, within [`FIRST_SIZES`]. A near
+/// node is measured at once, so many processes can start together without saturating it.
+const PRESUMED_COST: Duration = Duration::from_micros(400);
+const FIRST_SIZES: (usize, usize) = (32, 200);
 /// Half of the requests that a backend stores for one node.
 const MAX_SIZE: usize = 4_096;
 /// The largest factor for one round trip. Idle processes must not each count on the whole node.
@@ -41,7 +43,7 @@ pub(super) struct Window {
 impl Default for Window {
     fn default() -> Self {
         Self {
-            size: FIRST_SIZE,
+            size: FIRST_SIZES.1,
             measured_at: Instant::default(),
             distance: None,
             typical: Duration::ZERO,
@@ -70,8 +72,9 @@ impl Window {
             (self.timeout, self.timeout_until) =
                 (timeout, now.saturating_add(timeout.saturating_mul(MEMORY)));
         }
-        if self.size > FIRST_SIZE && now.saturating_since(self.measured_at) / 2 > self.timeout {
-            self.size = FIRST_SIZE;
+        if self.distance.is_some() && now.saturating_since(self.measured_at) / 2 > self.timeout {
+            let presumed = distance.div_duration_f32(PRESUMED_COST) as usize;
+            self.size = self.size.min(presumed.clamp(FIRST_SIZES.0, FIRST_SIZES.1));
         }
     }
 

@@ -39,6 +39,7 @@ scenarios! {
     acquisitions {
         a_lock_is_used,
         a_client_is_overloaded,
+        a_node_lags,
         #[ignore = "second tier: needs real time"]
         nobody_can_have_it,
         counters_are_behind,

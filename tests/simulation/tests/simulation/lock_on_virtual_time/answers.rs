@@ -25,12 +25,12 @@ fn a_lock_that_is_held_is_busy_wherever_the_limit_cuts_a_round_short() {
         assert!((limit..=limit + 10 * MS).contains(&world.since(started)), "{limit:?}");
     }
     drop(guard);
-    // A limit that is shorter than a round trip is no outage.
+    // A limit that is shorter than a round trip is no outage, and the lock is not busy.
     for limit in (0..10).map(|limit| limit * MS) {
         world.sim.advance(100 * MS);
         let error = world.sim.block_on(waiter.locks.lock("a").wait_at_most(limit).acquire()).unwrap_err();
-        assert!(error.is_busy() && error.retry_after().is_none(), "{error}");
-        assert!(error.to_string().contains("the nodes had too little time to answer"), "{error}");
+        assert!(error.is_unavailable() && error.readiness().is_none() && !error.is_overloaded(), "{error}");
+        assert!(error.to_string().contains("the nodes had too little time to reply"), "{error}");
     }
     world.sim.advance(100 * MS);
     assert_eq!(world.holders("a"), 0);
@@ -47,9 +47,9 @@ fn a_short_limit_hides_no_outage() {
     assert!(error.is_unavailable(), "{error}");
     assert_eq!(error.readiness().unwrap().obstacles.len(), 2, "{error}");
     client.links[0].resume();
-    assert!(world.sim.block_on(lock.acquire()).unwrap_err().is_busy());
+    assert!(world.sim.block_on(lock.acquire()).unwrap_err().readiness().is_none());
     client.links[0].set(Fault::refuse());
-    assert!(world.sim.block_on(lock.acquire()).unwrap_err().is_unavailable());
+    assert!(world.sim.block_on(lock.acquire()).unwrap_err().readiness().is_some());
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn a_wait_limit_that_ends_a_raise_is_no_outage() {
     client.meets(&Fault::delay(15 * MS, 15 * MS));
     client.links[0].set(Fault::none());
     let error = world.within(SECOND, client.locks.lock("a").wait_at_most(50 * MS).acquire()).unwrap_err();
-    assert!(error.is_busy(), "{error}");
+    assert!(error.is_unavailable() && error.readiness().is_none(), "{error}");
 }
 
 #[test]

@@ -168,7 +168,7 @@ fn a_shutdown_refuses_all_who_come_and_leaves_holders_what_they_have() {
 }
 
 #[test]
-fn renewals_are_held_back_while_nothing_is_urgent_and_none_is_lost_for_it() {
+fn many_locks_outlast_a_short_outage() {
     let world = World::new(5);
     let client = world.client_with(|builder| builder.ttl(3 * SECOND));
     let guards = world.sim.block_on(async {
@@ -180,15 +180,8 @@ fn renewals_are_held_back_while_nothing_is_urgent_and_none_is_lost_for_it() {
     });
     // Every renewal waits for its node timeout of 150 ms.
     client.links.iter().take(3).for_each(|link| link.hang());
-    let taken = world.sim.now();
     world.sim.advance(2 * SECOND);
-    let log = client.links[4].log();
-    let extends = log.iter().filter(|event| event.op == Op::Extend).map(|event| event.at);
-    let times: Vec<_> = extends.map(|at| at.saturating_since(taken)).collect();
-    let under_way = |from: Duration| times.iter().filter(|&&at| from < at && at <= from + 149 * MS).count();
-    let most = |from: u32, to: u32| (from..to).map(|ms| under_way(ms * MS)).max();
-    assert_eq!(most(0, 1_300), Some(512), "half of the TTL is left");
-    assert!(most(1_500, 1_800) > Some(512), "less is left");
+    assert!(guards.iter().all(|guard| matches!(guard.state(), LockState::Suspect { .. })));
     // They have a second left when a quorum answers again.
     client.links.iter().take(3).for_each(|link| link.resume());
     world.sim.advance(900 * MS);

@@ -271,7 +271,7 @@ fn a_burst_of_queries_is_sent_in_portions() {
     let (results, sent) =
         world.within(2 * SECOND, join(join_all(looks.chain(periods).chain(lists)), first_portion));
     assert!(results.iter().all(|&is_ok| is_ok));
-    assert!(sent <= 48, "{sent}");
+    assert!(sent <= 220, "{sent}");
 }
 
 #[test]

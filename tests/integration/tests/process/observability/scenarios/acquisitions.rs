@@ -24,6 +24,20 @@ pub(super) fn a_lock_is_used(stage: &Stage) {
     block_on(guard.release()).unwrap();
 }
 
+pub(super) fn a_node_lags(stage: &Stage) {
+    let fleet = fleet(3);
+    let links: Vec<_> = fleet.iter().map(|server| faulty(server, false)).collect();
+    let builder = Locks::builder().restart_guard(false).ttl(support::LONG).node_timeout(support::LONG);
+    let locks = stage.build(links.iter().fold(builder, |builder, link| builder.node(link.clone())));
+    links[0].hang();
+    let (node, lock) = (locks.nodes()[0].address(), locks.lock(stage.name("often")));
+    eventually("the lag is reported", || {
+        (0..50).for_each(|_| block_on(lock.run(async |_| ())).unwrap());
+        stage.said("node cannot keep up and skips requests", "node", node) == 1
+    });
+    assert!(stage.recorder.value("redlock_skipped_requests_total", &[("node", node)]) > 0.0);
+}
+
 pub(super) fn a_client_is_overloaded(stage: &Stage) {
     let fleet = fleet(1);
     let link = faulty(fleet.server(0), false);
