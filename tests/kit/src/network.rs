@@ -22,6 +22,7 @@ mod route;
 mod scanner;
 mod tamper;
 mod way;
+mod wire;
 
 pub use observer::{Barrier, Hold, Message, Stage};
 pub use resp::{Command, Reply, Value};

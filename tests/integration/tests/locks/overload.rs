@@ -1,5 +1,7 @@
 //! Bursts of callers on Redis. The simulation checks the exact order and the number of requests.
 
+mod narrow_links;
+
 use std::time::SystemTime;
 
 use futures::FutureExt as _;

@@ -10,7 +10,7 @@ use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::held::{Inlet, Mark, Part, queue};
@@ -84,8 +84,7 @@ async fn carry(
         return End::Closed;
     }
     let is_opaque = Arc::new(AtomicBool::new(false));
-    let (requests, requests_out) = queue();
-    let (replies, replies_out) = queue();
+    let [(requests, requests_out), (replies, replies_out)] = way.wires.clone().map(queue);
     tokio::select! {
         end = pass_replies(replies_out, client, way) => end,
         end = pass_requests(requests_out, way, route, server, &replies, &is_opaque, tap) => end,
@@ -156,7 +155,7 @@ async fn pass_requests(
                 if let Some(observed) = &mut observed {
                     observed.wait_for_barriers().await;
                 }
-                let late = begins.as_ref().map(|_| arrived);
+                let late = cross_wire(arrived, begins.is_some()).await;
                 let leads_to = gate(way, &mut conditions, late, |now| now.requests_are_cut).await;
                 let leads_to = route.destination(leads_to);
                 let leg = match &mut leg {
@@ -211,7 +210,7 @@ async fn pass_replies(mut replies: UnboundedReceiver<Part>, client: &TcpStream, 
                 if let Some(observed) = &mut observed {
                     observed.wait_for_barriers().await;
                 }
-                let late = begins.as_ref().map(|_| arrived);
+                let late = cross_wire(arrived, begins.is_some()).await;
                 gate(way, &mut conditions, late, |now| now.replies_are_cut).await;
                 if let Mark::BeginsReply(word) = mark
                     && way.takes_reply_to(word.as_deref())
@@ -233,6 +232,14 @@ async fn pass_replies(mut replies: UnboundedReceiver<Part>, client: &TcpStream, 
     End::Closed
 }
 
+/// Waits for the bandwidth. Returns the start of the delay, which only the first part of a message has.
+async fn cross_wire(arrived: Instant, is_first: bool) -> Option<Instant> {
+    if arrived > Instant::now() {
+        sleep_until(arrived).await;
+    }
+    is_first.then_some(arrived)
+}
+
 /// Waits until a part may pass, and says where the way leads then. Only messages that `arrived` are late.
 async fn gate(
     way: &Way,
@@ -252,9 +259,11 @@ async fn gate(
         if is_cut(&now) {
             let _ = conditions.changed().await;
         } else if let Some(due) = due
-            && now.delay.is_some_and(|range| range.end < TICK)
+            && now.delay.is_some_and(|range| range.end <= TICK)
         {
-            std::thread::sleep(due.saturating_duration_since(Instant::now()));
+            // A timer of tokio would double so short a delay.
+            let _ = spawn_blocking(move || std::thread::sleep(due.saturating_duration_since(Instant::now())))
+                .await;
         } else if let Some(due) = due {
             tokio::select! {
                 () = sleep_until(due) => {}

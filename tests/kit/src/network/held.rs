@@ -8,9 +8,11 @@ use tokio::time::Instant;
 
 use super::observer::Observed;
 use super::tamper::Deed;
+use super::wire::Wire;
 
-/// How many bytes of a connection are held in one direction; senders beyond that are held up.
-const BYTES: usize = 256 * 1024;
+/// How many bytes of a connection are held in one direction; senders beyond that are held up. A smaller buffer would
+/// limit the throughput of a way with a delay.
+const BYTES: usize = 1024 * 1024;
 
 /// What the smallest message costs of that.
 const LEAST: usize = 64;
@@ -24,6 +26,7 @@ pub(super) enum Part {
         mark: Mark,
         /// Set on the last part of a message that observers have seen.
         observed: Option<Box<Observed>>,
+        /// The time at which it has passed the wire, which may be ahead.
         arrived: Instant,
         _room: OwnedSemaphorePermit,
     },
@@ -60,12 +63,13 @@ impl Drop for Counted {
 pub(super) struct Inlet {
     parts: mpsc::UnboundedSender<Part>,
     room: Arc<Semaphore>,
+    wire: Arc<Wire>,
 }
 
 /// A queue of one direction of a connection.
-pub(super) fn queue() -> (Inlet, mpsc::UnboundedReceiver<Part>) {
+pub(super) fn queue(wire: Arc<Wire>) -> (Inlet, mpsc::UnboundedReceiver<Part>) {
     let (parts, outlet) = mpsc::unbounded_channel();
-    (Inlet { parts, room: Arc::new(Semaphore::new(BYTES)) }, outlet)
+    (Inlet { parts, room: Arc::new(Semaphore::new(BYTES)), wire }, outlet)
 }
 
 impl Inlet {
@@ -77,7 +81,7 @@ impl Inlet {
         mark: Mark,
         observed: Option<Box<Observed>>,
     ) {
-        let arrived = Instant::now();
+        let arrived = self.wire.carry(bytes.len());
         let cost = u32::try_from(bytes.len().clamp(LEAST, BYTES)).unwrap_or(u32::MAX);
         // Never closed.
         let Ok(room) = Arc::clone(&self.room).acquire_many_owned(cost).await else { return };

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use super::held::Counted;
 use super::scanner::Protocol;
 use super::tamper::{Deed, Request, Rewrite, Tampering};
+use super::wire::Wire;
 
 /// Which way round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -45,6 +46,8 @@ pub struct Way {
     traffic: AtomicU64,
     flooded: AtomicUsize,
     tampering: Mutex<Tampering>,
+    /// For requests, and for replies.
+    pub(super) wires: [Arc<Wire>; 2],
 }
 
 /// What the connections of a way watch.
@@ -92,6 +95,7 @@ impl Way {
             traffic: AtomicU64::new(0),
             flooded: AtomicUsize::new(0),
             tampering: Mutex::default(),
+            wires: Default::default(),
         }
     }
 
@@ -118,11 +122,14 @@ impl Way {
 
     /// From now on every message is late by a duration of this range, and their order stays: the same seed draws the same
     /// durations. `None` ends it, also for those that are late already.
-    ///
-    /// A range below a millisecond is finer than tokio's timers, and blocks the network's thread instead.
     pub fn delay(&self, by: Option<Range<Duration>>, seed: u64) {
         *lock(&self.lateness) = StdRng::seed_from_u64(seed);
         self.conditions.send_modify(|now| now.delay = by);
+    }
+
+    /// From now on each direction carries this many bytes a second, for all connections together.
+    pub fn limit_bandwidth(&self, bytes_per_second: u32) {
+        self.wires.iter().for_each(|wire| wire.limit(bytes_per_second));
     }
 
     /// The next reply to a command is lost, and with it all that comes from the node on that connection: a lost segment on

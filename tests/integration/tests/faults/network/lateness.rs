@@ -37,3 +37,18 @@ fn a_delay_that_ends_ends_for_what_is_late_already() {
     way.delay(None, 0);
     assert_eq!(client.line(), "+PONG");
 }
+
+#[test]
+fn connections_share_the_bandwidth() {
+    let (_server, network) = server_and_way();
+    let way = network.way(0, 0);
+    way.limit_bandwidth(100_000);
+    let (started, text) = (Instant::now(), "x".repeat(10_000));
+    let mut clients = [Raw::connect(way), Raw::connect(way)];
+    clients.iter_mut().for_each(|client| client.send(&["ECHO", &text]));
+    for client in &mut clients {
+        client.line();
+        assert_eq!(client.line(), text);
+    }
+    assert!(started.elapsed() >= Duration::from_millis(300), "two requests pass, and then the last reply");
+}
