@@ -9,8 +9,8 @@ use crate::peers::Peers;
 use crate::section::Section;
 use crate::yardstick::Effort;
 use crate::{
-    Result, contention, cost, distance, failover, hung, instructions, latency, machine, maintenance, nodes,
-    one_key, overload, renewal, stores, throughput,
+    Result, contention, cost, failover, hung, instructions, latency, machine, maintenance, nodes, one_key,
+    overload, production, renewal, stores, throughput,
 };
 
 /// Measures on servers that it starts itself on loopback; tables go to stdout, progress to stderr
@@ -29,7 +29,7 @@ struct Command {
 
 #[derive(Subcommand)]
 enum What {
-    /// All of the others, one after the other
+    /// All of the others, one after the other; with `--write`, those of that document
     All {
         /// As little as possible of these benchmarks, or of all: shows only that they work
         #[arg(long, num_args = 0.., value_name = "BENCHMARK", value_parser = ALL.map(|(name, _)| name))]
@@ -41,8 +41,8 @@ enum What {
     Throughput(throughput::Effort),
     /// Acquire and release of free locks on more and fewer nodes
     Nodes(nodes::Effort),
-    /// The same on nodes that are half a millisecond away
-    Distance(Effort),
+    /// Free and contended locks on distant nodes that sync every write, beside rslock and etcd
+    Production(production::Effort),
     /// Many tasks of one process that want one lock, with hand-over and without
     OneKey(one_key::Effort),
     /// More calls than can be served, beside a leader and a quiet lock
@@ -84,18 +84,18 @@ impl What {
     }
 }
 
-/// Every benchmark in the order of the document, and how little of it is enough to see that it works.
+/// Every benchmark in the order in which they run, and how little of it is enough to see that it works.
 const ALL: [(&str, &str); 14] = [
+    ("production", "--blocks 1 --for 50ms --tasks 2 --processes 2"),
     ("latency", "--blocks 5 --cycles 10"),
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
     ("nodes", "--blocks 5 --cycles 5 --nodes 1,3 --tasks 1,2"),
-    ("distance", "--blocks 5 --cycles 5"),
     (
         "contention",
-        "--blocks 5 --handovers 1 --processes 2 --always 2 --flood 2 --crowd 2 --contend-millis 20 --cycles 5",
+        "--blocks 5 --handovers 1 --processes 2 --always 2 --flood 2 --crowd 2 --contend-millis 20",
     ),
     ("one-key", "--blocks 5 --tasks 5 --waiters 10 --handoffs 4,0"),
-    ("overload", "--blocks 1 --for 20ms --wait 20ms --readers 130"),
+    ("overload", "--for 20ms --wait 200ms --burst 130 --loads pairs,one-name"),
     ("hung", "--blocks 5 --cycles 10 --tasks 1 --for 1s"),
     ("failover", "--resignations 2 --faults 1 --ttl 1s"),
     ("maintenance", "--runs 1 --rate 5 --ttl 1s --down 100ms"),
@@ -116,7 +116,7 @@ pub fn main() -> Result<()> {
     }
     let name = std::env::args().find(|word| ALL.iter().any(|(name, _)| name == word)).unwrap_or_default();
     let is_suite = matches!(what, What::All { .. });
-    let chosen = match what {
+    let mut chosen: Vec<_> = match what {
         What::All { quick: None } => ALL.map(|(name, _)| (name, parse(name, ""))).into(),
         What::All { quick: Some(names) } => ALL
             .into_iter()
@@ -125,8 +125,9 @@ pub fn main() -> Result<()> {
             .collect(),
         one => vec![(name.as_str(), one)],
     };
-    let names: Vec<&str> = chosen.iter().map(|(name, _)| *name).collect();
-    let document = write.map(|path| Document::open(&path, &names)).transpose()?;
+    let required = if is_suite { &[][..] } else { &[name.as_str()] };
+    let document = write.map(|path| Document::open(&path, required)).transpose()?;
+    chosen.retain(|(name, _)| document.as_ref().is_none_or(|document| document.has_chapter(name)));
     let peers = Peers::install(without_peers || !chosen.iter().any(|(_, what)| what.has_peers()));
     let mut machine = None;
     let count = chosen.len();
@@ -167,7 +168,7 @@ fn run(what: &What, peers: &Peers) -> Result<Section> {
         What::Latency(effort) => latency::run(effort, peers),
         What::Throughput(effort) => throughput::run(effort, peers),
         What::Nodes(effort) => nodes::run(effort, peers),
-        What::Distance(effort) => distance::run(effort),
+        What::Production(effort) => production::run(effort),
         What::Contention(effort) => contention::run(effort),
         What::OneKey(effort) => one_key::run(effort),
         What::Overload(effort) => overload::run(effort),

@@ -13,8 +13,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use redlock::Locks;
 use redlock::testing::servers::RedisFleet;
 
-use super::contender::{OURS, RSLOCK};
-use super::figures::Metric::CycleMedian;
+use super::Result;
 use super::lines::JsonProcess;
 use super::plot::{Axis, Plot};
 use super::progress::Progress;
@@ -22,7 +21,6 @@ use super::section::Section;
 use super::stats::{self, Ratio};
 use super::table::Table;
 use super::usage::Served;
-use super::{Result, distance, yardstick};
 use client::{Account, NOT_TOLD, Order, Way};
 
 /// How much to measure.
@@ -52,14 +50,11 @@ pub struct Effort {
     /// The time between the arrivals in that queue
     #[arg(long, default_value = "10ms", value_parser = humantime::parse_duration)]
     pub arrival_gap: Duration,
-    /// Cycles a block on a free lock, with nodes half a millisecond away
-    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..))]
-    pub cycles: u32,
 }
 
 const NODES: usize = 5;
 /// The hold time of processes that always want the lock.
-const HOLD: Duration = Duration::from_millis(1);
+pub(super) const HOLD: Duration = Duration::from_millis(1);
 /// In pairs: the table compares the first of each pair with the second.
 const WAYS: [(Way, &str); 4] =
     [(Way::Queue, "queue"), (Way::Rslock, "rslock"), (Way::NoQueue, "no queue"), (Way::Polling, "polling")];
@@ -81,27 +76,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
     stage.together(&mut table)?;
     effort.always.iter().try_for_each(|&count| stage.always(count.into(), &mut table))?;
     let section = stage.rounds(section, &mut table)?;
-    free_lock(effort, &mut table)?;
     Ok(section.text(stage.extremes()?).table(table))
-}
-
-/// Adds the row for a lock that nobody else wants, on distant nodes.
-fn free_lock(effort: &Effort, table: &mut Table) -> Result<()> {
-    let effort = yardstick::Effort { blocks: effort.blocks, cycles: effort.cycles };
-    let measured = distance::measure(&[OURS, RSLOCK], &effort)?.pop().ok_or("nothing was measured")?;
-    let cycle =
-        |name| measured.median(name, CycleMedian).map_or("-".to_owned(), |micros| format!("{micros:.0}"));
-    let label = format!("a free lock, nodes {} ms away: cycle, us", distance::WAY.as_secs_f64() * 1e3);
-    table.row([
-        &label,
-        &cycle(OURS),
-        &cycle(RSLOCK),
-        "-",
-        "-",
-        &measured.ratio(OURS, RSLOCK, CycleMedian),
-        "-",
-    ]);
-    Ok(())
 }
 
 struct Stage<'a> {
@@ -128,32 +103,12 @@ impl<'a> Stage<'a> {
         ways.iter().map(|(way, _)| Crowd::start(*way, count, &self.urls)).collect()
     }
 
-    /// Calls `measure` for every crowd in every block, in an order drawn anew for each.
-    fn blocks(
-        &self,
-        what: &str,
-        crowds: &mut [Crowd],
-        mut measure: impl FnMut(usize, &mut Crowd, &mut StdRng) -> Result<()>,
-    ) -> Result<()> {
-        let mut progress = Progress::start(what, self.effort.blocks);
-        for block in 0..self.effort.blocks {
-            let mut random = StdRng::seed_from_u64(block.into());
-            let mut order: Vec<_> = (0..crowds.len()).collect();
-            order.shuffle(&mut random);
-            for index in order {
-                measure(index, &mut crowds[index], &mut random)?;
-            }
-            progress.step();
-        }
-        Ok(())
-    }
-
     /// From one process to another: from the call of release until the other one holds.
     fn handovers(&self, section: Section, table: &mut Table) -> Result<Section> {
         let mut crowds = self.crowds(&WAYS, 2)?;
         let mut sides = vec![Side::default(); crowds.len()];
         let mut all = vec![Vec::new(); crowds.len()];
-        self.blocks("handover", &mut crowds, |index, crowd, random| {
+        in_blocks("handover", self.effort.blocks, &mut crowds, |index, crowd, random| {
             let name = format!("handover-{index}");
             crowd.send(0, &Order::Acquire { name: name.clone() })?;
             crowd.account(0)?;
@@ -192,7 +147,7 @@ impl<'a> Stage<'a> {
     fn together(&self, table: &mut Table) -> Result<()> {
         let mut crowds = self.crowds(&WAYS, self.effort.crowd.into())?;
         let mut sides = vec![Side::default(); crowds.len()];
-        self.blocks("counter", &mut crowds, |index, crowd, random| {
+        in_blocks("counter", self.effort.blocks, &mut crowds, |index, crowd, random| {
             let (millis, accounts) = self.count(crowd, self.effort.crowd.into(), random)?;
             let waits: Vec<f64> =
                 accounts.iter().flat_map(|account| &account.waits_micros).map(|wait| *wait as f64).collect();
@@ -236,7 +191,7 @@ impl<'a> Stage<'a> {
         let mut sides = vec![Side::default(); crowds.len()];
         let mut costs = sides.clone();
         let lasts_millis = self.effort.contend_millis;
-        self.blocks("always", &mut crowds, |index, crowd, random| {
+        in_blocks("always", self.effort.blocks, &mut crowds, |index, crowd, random| {
             let name = format!("always-{:x}", random.random::<u64>());
             let hold_micros = u64::try_from(HOLD.as_micros())?;
             // The connections for notifications may have closed since the last block.
@@ -267,18 +222,23 @@ impl<'a> Stage<'a> {
             let mut crowds = self.crowds(&WAYS, count.into())?;
             let mut sides = vec![Side::default(); crowds.len()];
             let mut all = vec![Vec::new(); crowds.len()];
-            self.blocks(&format!("{count} processes"), &mut crowds, |index, crowd, random| {
-                let (millis, accounts) = self.count(crowd, 1, random)?;
-                let rounds: Vec<f64> = accounts
-                    .iter()
-                    .flat_map(|account| &account.rounds)
-                    .map(|rounds| *rounds as f64)
-                    .collect();
-                sides[index].first.push(millis);
-                sides[index].second.push(stats::share(&rounds, 1.0));
-                all[index].extend(rounds);
-                Ok(())
-            })?;
+            in_blocks(
+                &format!("{count} processes"),
+                self.effort.blocks,
+                &mut crowds,
+                |index, crowd, random| {
+                    let (millis, accounts) = self.count(crowd, 1, random)?;
+                    let rounds: Vec<f64> = accounts
+                        .iter()
+                        .flat_map(|account| &account.rounds)
+                        .map(|rounds| *rounds as f64)
+                        .collect();
+                    sides[index].first.push(millis);
+                    sides[index].second.push(stats::share(&rounds, 1.0));
+                    all[index].extend(rounds);
+                    Ok(())
+                },
+            )?;
             compare(
                 table,
                 &format!("{count} processes ask at once"),
@@ -303,12 +263,32 @@ impl<'a> Stage<'a> {
     }
 }
 
+/// Calls `measure` for every crowd in every block, in an order drawn anew for each.
+pub(super) fn in_blocks(
+    what: &str,
+    blocks: u32,
+    crowds: &mut [Crowd],
+    mut measure: impl FnMut(usize, &mut Crowd, &mut StdRng) -> Result<()>,
+) -> Result<()> {
+    let mut progress = Progress::start(what, blocks);
+    for block in 0..blocks {
+        let mut random = StdRng::seed_from_u64(block.into());
+        let mut order: Vec<_> = (0..crowds.len()).collect();
+        order.shuffle(&mut random);
+        for index in order {
+            measure(index, &mut crowds[index], &mut random)?;
+        }
+        progress.step();
+    }
+    Ok(())
+}
+
 /// Clients of one kind, each a process of this very program.
-struct Crowd(Vec<JsonProcess>);
+pub(super) struct Crowd(Vec<JsonProcess>);
 
 impl Crowd {
     /// Returns when all are connected.
-    fn start(way: Way, count: usize, urls: &[String]) -> Result<Self> {
+    pub(super) fn start(way: Way, count: usize, urls: &[String]) -> Result<Self> {
         Self::start_with(way, &[], count, urls)
     }
 
@@ -326,7 +306,7 @@ impl Crowd {
     }
 
     /// Has all of them do the same at once; what came of it, a member each.
-    fn all(&mut self, order: &Order) -> Result<Vec<Account>> {
+    pub(super) fn all(&mut self, order: &Order) -> Result<Vec<Account>> {
         self.send_all(order)?;
         self.accounts()
     }

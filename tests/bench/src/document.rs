@@ -25,6 +25,11 @@ impl Document {
         Ok(document)
     }
 
+    /// Whether the document has the marks of a benchmark.
+    pub fn has_chapter(&self, benchmark: &str) -> bool {
+        self.read().is_ok_and(|text| marks(benchmark).part(&text).is_ok())
+    }
+
     /// Puts what a benchmark found in the place of its chapter, and draws its pictures.
     pub fn write(&self, benchmark: &str, section: &Section) -> Result<()> {
         let folder = self.path.with_extension("");

@@ -1,7 +1,7 @@
 //! The `bench` command: what is compared, how it is measured, and how it is reported.
 //!
 //! A new benchmark is a file with a function `run` that returns a [`section::Section`], a few lines in `command.rs`,
-//! a pair of marks in `docs/performance.md`, and its name in `tests/bench.rs`.
+//! a pair of marks in `docs/performance.md` or `loopback.md`, and its name in `tests/bench.rs`.
 //! A new thing to measure is a [`contender::Contender`].
 
 #![allow(missing_docs, reason = "a name that says it all has no comment")]
@@ -11,7 +11,6 @@ pub mod command;
 pub mod contender;
 pub mod contention;
 pub mod cost;
-pub mod distance;
 pub mod document;
 pub mod draw;
 pub mod failover;
@@ -19,6 +18,7 @@ pub mod figures;
 pub mod hung;
 pub mod instructions;
 pub mod latency;
+mod layout;
 mod lines;
 pub mod machine;
 pub mod maintenance;
@@ -28,6 +28,7 @@ pub mod overload;
 pub mod peers;
 pub mod place;
 pub mod plot;
+pub mod production;
 pub mod progress;
 pub mod renewal;
 pub mod section;

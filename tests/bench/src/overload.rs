@@ -1,200 +1,177 @@
 //! More calls than can be served: how many still are, and what happens to a leader and a quiet lock beside them.
 
+mod bursts;
 pub mod bystander;
 mod load;
 
-use std::sync::mpsc;
-use std::thread;
 use std::time::{Duration, Instant};
 
-use clap::ValueEnum as _;
 use futures::future::{join_all, try_join_all};
 use redlock::Locks;
 use redlock::node::ReaderEntry;
-use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::testing::servers::RedisFleet;
 use tokio::runtime::Runtime;
 
 use super::Result;
+use super::layout::{NODES, SyncedFleet};
 use super::progress::Progress;
 use super::section::Section;
-use super::stats;
 use super::table::Table;
-use super::usage::{Served, resident};
-use bystander::{Bystanders, LEADER_TTL, QUIET_WAIT, Seen};
-use load::{CLIENTS, Load, Offered};
+use super::usage::resident;
+use bystander::{Bystanders, LEADER_TTL, NODE_TIMEOUT, QUIET_WAIT};
+use load::{CLIENTS, Load};
 
 /// How much to measure.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Effort {
-    /// Repetitions of every load
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
-    pub blocks: u32,
     /// How long each rate is measured
-    #[arg(long = "for", default_value = "2s", value_parser = humantime::parse_duration)]
+    #[arg(long = "for", default_value = "1500ms", value_parser = humantime::parse_duration)]
     pub lasts: Duration,
     /// The wait limit of each call
-    #[arg(long, default_value = "500ms", value_parser = humantime::parse_duration)]
+    #[arg(long, default_value = "800ms", value_parser = humantime::parse_duration)]
     pub wait: Duration,
-    /// Readers that ask at once
-    #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u32).range(1..))]
-    pub readers: u32,
+    /// The calls of a burst; 0 leaves the bursts out
+    #[arg(long, default_value_t = 5_000)]
+    pub burst: u32,
     /// The loads to measure [default: all]
     #[arg(long, value_delimiter = ',')]
     pub loads: Vec<Load>,
 }
 
-const NODES: usize = 3;
-/// The offered rates, as multiples of the capacity.
+/// The offered rates, as multiples of the highest rate that was served before.
 const FACTORS: [f64; 3] = [1.0, 2.0, 10.0];
 /// The time for which each reader of the burst holds the lock.
 const READ_TIME: Duration = Duration::from_millis(200);
+/// The bytes a second of a link. So the nodes are the limit, and the callers have CPU time for ten times as much.
+const BANDWIDTH: u32 = 400_000;
 
-/// Slow nodes run and stop in turn for these times.
-const RUN_TIME: Duration = Duration::from_micros(500);
-const STOP_TIME: Duration = Duration::from_millis(5);
-
-/// One load at all rates.
-struct Block {
-    capacity: f64,
-    /// One for each factor.
-    offered: Vec<Offered>,
-    /// The commands that a node has run for each served call, at the highest rate.
-    commands: f64,
+struct Layout {
+    name: &'static str,
+    /// In milliseconds.
+    round_trips: [u64; NODES],
+    /// The bandwidth of the last node.
+    last: u32,
 }
 
-impl Block {
-    fn highest(&self) -> &Offered {
-        &self.offered[FACTORS.len() - 1]
-    }
+const LAYOUTS: [Layout; 4] = [
+    Layout { name: "2 ms", round_trips: [2; NODES], last: BANDWIDTH },
+    Layout { name: "80 ms", round_trips: [80; NODES], last: BANDWIDTH },
+    Layout { name: "2+2+80 ms", round_trips: [2, 2, 80], last: BANDWIDTH },
+    Layout { name: "one weak", round_trips: [2; NODES], last: BANDWIDTH / 10 },
+];
 
-    fn share_of_peak(&self) -> f64 {
-        self.highest().served / self.offered.iter().map(|one| one.served).fold(f64::MIN_POSITIVE, f64::max)
+impl Layout {
+    fn start(&self) -> Result<SyncedFleet> {
+        let fleet = SyncedFleet::start(self.round_trips)?;
+        fleet
+            .network
+            .ways()
+            .zip([BANDWIDTH, BANDWIDTH, self.last])
+            .for_each(|(way, limit)| way.limit_bandwidth(limit));
+        Ok(fleet)
     }
 }
 
+/// The clients of one fleet.
 struct Bench<'a> {
     effort: &'a Effort,
-    runtime: Runtime,
-    fleet: RedisFleet,
+    runtime: &'a Runtime,
+    urls: Vec<String>,
     clients: Vec<Locks>,
 }
 
 pub fn run(effort: &Effort) -> Result<Section> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let fleet = RedisFleet::start(NODES)?;
-    let builder = Locks::builder().nodes(fleet.admin_urls());
-    drop(runtime.block_on(builder.clone().init())?);
-    let clients = runtime.block_on(try_join_all((0..CLIENTS).map(|_| builder.clone().build())))?;
-    let bench = Bench { effort, runtime, fleet, clients };
-    let loads = if effort.loads.is_empty() { Load::value_variants() } else { &effort.loads };
-
-    let burst = bench.burst()?;
+    use Load::*;
+    let Effort { lasts, wait, burst, .. } = *effort;
+    let runtime = &tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let mut section = Section::new("Overload")
+        .text(format!(
+            "One process calls at 1, 2 and 10 times the capacity, for {lasts:?} each, with a wait limit of {wait:?}. The peak is the best rate. \
+             This process and another each have a leader with a TTL of {LEADER_TTL:?}, and make 50 quiet calls a second. \
+             `nodeTimeout` is {NODE_TIMEOUT:?}."
+        ))
+        .text(format!(
+            "Four layouts have {NODES} Redis with `appendfsync always`, behind links of {} KB/s; the weak node has a tenth of that. \
+             Their calls want free names, and `acquire_each` two. On loopback, callers take the servers' CPU, and may offer less than intended.",
+            BANDWIDTH / 1_000
+        ));
     let mut table = Table::new([
         "",
-        "capacity, calls/s",
-        "1x: served/s",
-        "2x: served/s",
-        "10x: served/s",
-        "10x: served / peak",
-        "10x: really offered",
-        "10x: commands a served call and node",
+        "peak, calls/s",
+        "offered/peak",
+        "served/peak",
+        "busy though free",
         "errors that blame nodes",
         "leaders lost",
         "quiet calls failed",
-        "quiet p99 ms: same / other process",
     ]);
-    let mut progress = Progress::start("overload", effort.blocks * loads.len() as u32);
-    for &load in loads {
-        let bystanders = bench.bystanders()?;
-        let mut blocks = Vec::new();
-        for _ in 0..effort.blocks {
-            blocks.push(bench.block(load)?);
-            progress.step();
-        }
-        table.row(row(load, &blocks, &bystanders.stop(&bench.runtime)?));
+    let fleet = RedisFleet::start(NODES)?;
+    let builder = Locks::builder().nodes(fleet.admin_urls()).node_timeout(NODE_TIMEOUT);
+    drop(runtime.block_on(builder.clone().init())?);
+    let clients = runtime.block_on(try_join_all((0..CLIENTS).map(|_| builder.clone().build())))?;
+    let bench = Bench { effort, runtime, urls: fleet.admin_urls(), clients };
+    if burst > 0 {
+        // The readers come first, because other loads would hide their memory.
+        section = section.text(bench.readers()?).text(runtime.block_on(bursts::describe(burst))?);
     }
-    drop(progress);
-
-    let Effort { blocks, lasts, wait, .. } = effort;
-    Ok(Section::new("Overload")
-        .text(format!(
-            "One process calls at 1, 2 and 10 times the capacity, for {lasts:?} each, on {NODES} Redis. The capacity is what tasks get that call \
-             again as soon as they are served. Each call waits for at most {wait:?}. The peak is the best of the three rates. \
-             \"Really offered\" is below 10 where the machine cannot start calls any faster: the callers then take the CPU of the servers. \
-             Slow nodes are stopped for {STOP_TIME:?} after each {RUN_TIME:?}, so that they are the limit. Rates are medians of {blocks} block{}.",
-            if *blocks == 1 { "" } else { "s" }
-        ))
-        .text(format!(
-            "The same process and another one each have a leader with a TTL of {LEADER_TTL:?}. Both also take a quiet lock 50 times a second, \
-             with a wait limit of {QUIET_WAIT:?}."
-        ))
-        .text(burst)
-        .table(table))
-}
-
-fn row(load: Load, blocks: &[Block], [same, other]: &[Seen; 2]) -> Vec<String> {
-    let median = |of: &dyn Fn(&Block) -> f64| stats::median(&blocks.iter().map(of).collect::<Vec<_>>());
-    let mut cells = vec![load.label(), format!("{:.0}", median(&|block| block.capacity))];
-    cells
-        .extend((0..FACTORS.len()).map(|rate| format!("{:.0}", median(&|block| block.offered[rate].served))));
-    cells.extend([
-        format!("{:.2}", median(&Block::share_of_peak)),
-        format!("{:.1}x", median(&|block| block.highest().started / block.capacity)),
-        format!("{:.0}", median(&|block| block.commands)),
-        blocks.iter().flat_map(|block| &block.offered).map(|one| one.blamed).sum::<u64>().to_string(),
-        (same.lost + other.lost).to_string(),
-        format!("{} of {}", same.failed + other.failed, same.calls + other.calls),
-        format!("{:.0} / {:.0}", same.p99_millis, other.p99_millis),
-    ]);
-    cells
-}
-
-/// Stops the servers for most of the time, until the channel closes.
-fn slow_down(fleet: &RedisFleet, ended: &mpsc::Receiver<()>) -> Result<()> {
-    while ended.recv_timeout(RUN_TIME) == Err(mpsc::RecvTimeoutError::Timeout) {
-        fleet.iter().try_for_each(RedisServer::pause)?;
-        thread::sleep(STOP_TIME);
-        fleet.iter().try_for_each(RedisServer::resume)?;
+    for (index, layout) in LAYOUTS.iter().enumerate() {
+        let fleet = layout.start()?;
+        let clients = vec![runtime.block_on(fleet.builder().node_timeout(NODE_TIMEOUT).build())?];
+        let loads: &[_] = if index == 0 { &[Names, NamesTry, Pairs] } else { &[Names, Pairs] };
+        Bench { effort, runtime, urls: fleet.urls.clone(), clients }.add_rows(
+            layout.name,
+            loads,
+            &mut table,
+        )?;
     }
-    Ok(())
+    let loads = [OneName, OneNameTry, OneNameRetries, Readers, ReadersOfClients, Permits, Names];
+    bench.add_rows("loopback", &loads, &mut table)?;
+    Ok(section.table(table))
 }
 
 impl Bench<'_> {
     fn bystanders(&self) -> Result<Bystanders> {
-        Bystanders::start(&self.runtime, &self.clients[0], &self.fleet.admin_urls())
+        Bystanders::start(self.runtime, &self.clients[0], &self.urls)
     }
 
-    fn block(&self, load: Load) -> Result<Block> {
-        let (measuring, ended) = mpsc::channel::<()>();
-        thread::scope(|scope| {
-            let fleet = &self.fleet;
-            let slowing = load.has_slow_nodes().then(|| scope.spawn(move || slow_down(fleet, &ended)));
-            let block = self.measure(load);
-            drop(measuring);
-            slowing
-                .map(|thread| thread.join().map_err(|_| "the thread that slows the nodes panicked")?)
-                .transpose()?;
-            block
-        })
-    }
-
-    fn measure(&self, load: Load) -> Result<Block> {
-        let Effort { lasts, wait, .. } = *self.effort;
-        let capacity = self.runtime.block_on(load.capacity(&self.clients, lasts / 2))?;
-        let (mut offered, mut commands) = (Vec::new(), 0.0);
-        for factor in FACTORS {
-            let before = Served::by_all(&self.fleet)?;
-            let one = self.runtime.block_on(load.offer(&self.clients, capacity * factor, wait, lasts));
-            let calls = (one.all_served.max(1) * NODES as u64) as f64;
-            commands = Served::by_all(&self.fleet)?.since(before, calls).commands;
-            offered.push(one);
+    fn add_rows(&self, layout: &str, loads: &[Load], table: &mut Table) -> Result<()> {
+        let Effort { lasts, wait, loads: ref chosen, .. } = *self.effort;
+        for &load in loads.iter().filter(|load| chosen.is_empty() || chosen.contains(load)) {
+            let label = format!("{layout}, {}", load.label());
+            let mut progress = Progress::start(&label, FACTORS.len());
+            let bystanders = self.bystanders()?;
+            let capacity = self.runtime.block_on(load.capacity(&self.clients, lasts / 2))?;
+            let mut peak = 1.0_f64;
+            let offered = FACTORS.map(|factor| {
+                let one = self.runtime.block_on(load.offer(
+                    &self.clients,
+                    capacity.max(peak) * factor,
+                    wait,
+                    lasts,
+                ));
+                peak = peak.max(one.served);
+                progress.step();
+                one
+            });
+            let ([same, other], [.., highest]) = (bystanders.stop(self.runtime)?, &offered);
+            let busy: u64 = offered.iter().map(|one| one.busy).sum();
+            table.row([
+                label,
+                format!("{peak:.0}"),
+                format!("{:.1}", highest.started / peak),
+                format!("{:.2}", highest.served / peak),
+                if load.is_free() { busy.to_string() } else { "-".to_owned() },
+                offered.iter().map(|one| one.blamed).sum::<u64>().to_string(),
+                (same.lost + other.lost).to_string(),
+                format!("{}/{}", same.failed + other.failed, same.calls + other.calls),
+            ]);
         }
-        Ok(Block { capacity, offered, commands })
+        Ok(())
     }
 
     /// Lets all readers ask at once, and describes the result.
-    fn burst(&self) -> Result<String> {
-        let readers = self.effort.readers;
+    fn readers(&self) -> Result<String> {
+        let readers = self.effort.burst;
         let possible = READ_TIME * readers.div_ceil(ReaderEntry::MAX_PER_NAME as u32);
         let lock = self.clients[0].lock("burst").shared().wait_at_most(possible * 3 + QUIET_WAIT);
         let bystanders = self.bystanders()?;
@@ -203,7 +180,7 @@ impl Bench<'_> {
         let results = self.runtime.block_on(join_all((0..readers).map(read)));
         let (took, grown) = (started.elapsed(), resident()?.saturating_sub(memory));
         let served = results.iter().filter(|result| matches!(result, Ok(Ok(())))).count();
-        let [same, other] = bystanders.stop(&self.runtime)?;
+        let [same, other] = bystanders.stop(self.runtime)?;
         Ok(format!(
             "**{readers} readers** asked for one name at once, and held it for {READ_TIME:?} each. {served} were served in {took:.1?}, which is {:.2} \
              times the possible {possible:?}. The process grew by {:.1} KB a reader. {} leaders were lost, and {} of {} quiet calls failed.",

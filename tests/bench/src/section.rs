@@ -1,4 +1,4 @@
-//! What one benchmark has found: a chapter of `docs/performance.md`, and what it prints.
+//! What one benchmark has found: a chapter of a document, and what it prints.
 
 use std::fmt;
 

@@ -6,8 +6,8 @@ use std::process::{Command, Output};
 
 use redlock_bench::document::marks;
 
-fn document() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/performance.md")
+fn documents() -> [PathBuf; 2] {
+    ["../../docs/performance.md", "loopback.md"].map(|path| Path::new(env!("CARGO_MANIFEST_DIR")).join(path))
 }
 
 fn bench(arguments: &[&str]) -> Output {
@@ -30,8 +30,8 @@ fn written_by_people(text: &str) -> Vec<&str> {
 
 /// The pictures that a document shows.
 fn shown(text: &str) -> Vec<String> {
-    let behind = text.split("](performance/").skip(1);
-    let mut shown: Vec<String> = behind.filter_map(|rest| Some(rest.split_once(')')?.0.to_owned())).collect();
+    let file = |link: &str| Some(link.split_once("](")?.1.split_once(')')?.0.split_once('/')?.1.to_owned());
+    let mut shown: Vec<String> = text.split("![").skip(1).filter_map(file).collect();
     shown.sort();
     shown
 }
@@ -47,7 +47,8 @@ fn files(folder: &Path) -> Vec<String> {
 fn check_chapter(benchmark: &str, texts: &[&str]) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("performance.md");
-    let before = fs::read_to_string(document()).unwrap();
+    let mut all = documents().into_iter().map(|path| fs::read_to_string(path).unwrap());
+    let before = all.find(|text| marks(benchmark).part(text).is_ok()).unwrap();
     fs::write(&path, marks(benchmark).replace(&before, "").unwrap()).unwrap();
     bench(&["all", "--quick", benchmark, "--without-peers", "--write", path.to_str().unwrap()]);
     let after = fs::read_to_string(&path).unwrap();
@@ -85,9 +86,9 @@ benchmarks! {
     latency "**node-redlock was left out**: not asked for." "| fred, current-thread ",
     throughput,
     nodes,
-    distance,
+    production "| 2+2+80 ms, one lock ",
     one_key,
-    overload,
+    overload "**Bursts** of 130" "| one weak, `acquire_each` ",
     contention,
     stores,
     renewal,
@@ -114,8 +115,8 @@ fn every_benchmark_has_a_test() {
 }
 
 #[test]
-fn the_document_shows_the_pictures_beside_it_and_no_others() {
-    let text = fs::read_to_string(document()).unwrap();
-    let folder = document().with_extension("");
-    assert_eq!(if folder.exists() { files(&folder) } else { Vec::new() }, shown(&text));
+fn documents_show_exactly_their_pictures() {
+    for path in documents() {
+        assert_eq!(files(&path.with_extension("")), shown(&fs::read_to_string(&path).unwrap()));
+    }
 }

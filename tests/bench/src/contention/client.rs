@@ -2,14 +2,17 @@
 //!
 //! A line each way, JSON. The process is connected before it says that it is ready, so that no start is measured.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ValueEnum;
 use futures::future::try_join_all;
 use redlock::backend::redis::RedisConfig;
 use redlock::{Instant, LockGuard, Locks};
+use redlock_testkit::load::{Load, UNTIL_STOPPED};
 use rslock::{LockError, LockManager};
 use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::rounds::Rounds;
@@ -20,6 +23,8 @@ use crate::one_key::jittered;
 const TTL: Duration = Duration::from_secs(30);
 /// The longest pause between two rounds of rslock.
 const PAUSE: Duration = Duration::from_millis(20);
+/// Tasks start within this time, so that they do not run in step.
+const ARRIVALS: Duration = Duration::from_millis(50);
 
 /// Who may do everything but be told; then the library polls.
 pub(super) const NOT_TOLD: &[&str] = &["ACL", "SETUSER", "nottold", "on", ">pw", "~*", "+@all", "-client"];
@@ -35,6 +40,11 @@ pub enum Way {
     NoQueue,
     /// rslock, with pauses from 0 to 20 ms.
     Rslock,
+    /// The library with `trustAof`. Its rounds are not counted, because that takes time.
+    Synced,
+    /// etcd's own lock API, with one lease for all locks.
+    #[cfg(feature = "etcd")]
+    Etcd,
 }
 
 /// What such a process is started with.
@@ -51,7 +61,7 @@ pub struct Options {
 
 /// What it is to do.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Order {
+pub(crate) enum Order {
     /// So many tasks acquire the lock at once, and each adds 1 to the file.
     Together {
         name: String,
@@ -63,6 +73,11 @@ pub(super) enum Order {
         lasts_millis: u64,
         hold_micros: u64,
     },
+    /// So many tasks acquire and release new names.
+    Free {
+        tasks: u32,
+        lasts_millis: u64,
+    },
     Acquire {
         name: String,
     },
@@ -72,13 +87,13 @@ pub(super) enum Order {
 
 /// What came of it.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Account {
+pub(crate) struct Account {
     /// From the order until a task held the lock.
-    pub(super) waits_micros: Vec<u64>,
+    pub(crate) waits_micros: Vec<u64>,
     /// That the acquisitions took, those that needed none left out.
     pub(super) rounds: Vec<u64>,
-    /// When it was acquired, or when the release began: nanoseconds of the machine's clock.
-    pub(super) at: u64,
+    /// When it was acquired, the release began, or the last cycle ended: nanoseconds of the machine's clock.
+    pub(crate) at: u64,
 }
 
 pub fn run(options: &Options) -> Result<()> {
@@ -86,7 +101,7 @@ pub fn run(options: &Options) -> Result<()> {
         // Threads inherit it, so this comes before the first.
         rustix::process::nice(19)?;
     }
-    let rounds = Rounds::count()?;
+    let rounds = if options.way == Way::Synced { Rounds::default() } else { Rounds::count()? };
     let (mut lines, (forward, orders)) = (orders(), mpsc::unbounded_channel());
     // A client must end with its benchmark, even while it waits for a lock.
     let until_input_ends = async {
@@ -104,7 +119,7 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, rounds: Rounds) -> Result<()> {
-    let client = Client::connect(options).await?;
+    let client = Arc::new(Client::connect(options).await?);
     say(&())?;
     let mut held = None;
     while let Some(line) = orders.recv().await {
@@ -135,6 +150,12 @@ async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, r
                     tokio::time::sleep(Duration::from_micros(hold_micros)).await;
                     held.release().await?;
                 }
+                account.at = Instant::now().as_nanos();
+            }
+            Order::Free { tasks, lasts_millis } => {
+                account.waits_micros =
+                    take_free_locks(Arc::clone(&client), tasks, Duration::from_millis(lasts_millis)).await?;
+                account.at = Instant::now().as_nanos();
             }
             Order::Acquire { name } => {
                 held = Some(client.acquire(&name).await?.0);
@@ -151,6 +172,25 @@ async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, r
     Ok(())
 }
 
+/// Returns the microseconds of each acquire.
+async fn take_free_locks(client: Arc<Client>, tasks: u32, lasts: Duration) -> Result<Vec<u64>> {
+    let block = Instant::now().as_nanos() / 1_000_000;
+    let load = Load::start(&Handle::current(), tasks as usize, UNTIL_STOPPED, move |task, call| {
+        let client = Arc::clone(&client);
+        async move {
+            if call == 0 && task > 0 {
+                tokio::time::sleep(ARRIVALS * task as u32 / tasks).await;
+            }
+            let started = Instant::now();
+            let (held, _) = client.acquire(&format!("{block:x}:{task}:{call}")).await?;
+            let waited = since(started);
+            held.release().await.map(|()| waited)
+        }
+    });
+    tokio::time::sleep(lasts).await;
+    load.stop().await
+}
+
 fn since(started: Instant) -> u64 {
     u64::try_from(Instant::now().saturating_since(started).as_micros()).unwrap_or(u64::MAX)
 }
@@ -158,11 +198,15 @@ fn since(started: Instant) -> u64 {
 enum Client {
     Ours(Locks),
     Rslock(LockManager),
+    #[cfg(feature = "etcd")]
+    Etcd(Box<etcd_client::LockClient>, etcd_client::LockOptions),
 }
 
 enum Held {
     Ours(LockGuard),
     Rslock(rslock::Lock),
+    #[cfg(feature = "etcd")]
+    Etcd(Box<etcd_client::LockClient>, etcd_client::LockResponse),
 }
 
 impl Client {
@@ -175,7 +219,19 @@ impl Client {
             manager.set_retry(1, PAUSE);
             return Ok(Self::Rslock(manager));
         }
-        let mut builder = Locks::builder().ttl(TTL).wait_queue(way == Way::Queue);
+        #[cfg(feature = "etcd")]
+        if way == Way::Etcd {
+            /// The lease outlasts the benchmark, so it needs no renewal.
+            const LEASE_SECONDS: i64 = 86_400;
+            let mut client = etcd_client::Client::connect(&options.urls, None).await?;
+            let lease = client.lease_grant(LEASE_SECONDS, None).await?.id();
+            return Ok(Self::Etcd(
+                Box::new(client.lock_client()),
+                etcd_client::LockOptions::new().with_lease(lease),
+            ));
+        }
+        let has_queue = matches!(way, Way::Queue | Way::Synced);
+        let mut builder = Locks::builder().ttl(TTL).wait_queue(has_queue).trust_aof(way == Way::Synced);
         for url in &options.urls {
             let config = RedisConfig::from_url(url)?;
             builder = builder.redis(if way != Way::Polling {
@@ -191,6 +247,12 @@ impl Client {
     async fn acquire(&self, name: &str) -> Result<(Held, Option<u64>)> {
         match self {
             Self::Ours(locks) => Ok((Held::Ours(locks.lock(name).acquire().await?), None)),
+            #[cfg(feature = "etcd")]
+            Self::Etcd(client, options) => {
+                let mut client = client.clone();
+                let lock = client.lock(name, Some(options.clone())).await?;
+                Ok((Held::Etcd(client, lock), None))
+            }
             Self::Rslock(manager) => {
                 let mut rounds = 1;
                 loop {
@@ -209,6 +271,8 @@ impl Held {
     async fn release(self) -> Result<()> {
         match self {
             Self::Ours(guard) => Ok(guard.release().await?),
+            #[cfg(feature = "etcd")]
+            Self::Etcd(mut client, lock) => Ok(client.unlock(lock.key()).await.map(drop)?),
             Self::Rslock(lock) => {
                 lock.release().await;
                 Ok(())

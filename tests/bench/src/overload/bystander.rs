@@ -1,6 +1,6 @@
 //! A leader and a quiet lock, in the overloaded process and in another one.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::try_join_all;
 use redlock::{Leadership, Locks};
@@ -9,10 +9,12 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use crate::Result;
 use crate::lines::{JsonProcess, orders, say};
-use crate::{Result, stats};
 
 pub(super) const LEADER_TTL: Duration = Duration::from_secs(2);
+/// The default for [`LEADER_TTL`] would be too short for distant nodes.
+pub(super) const NODE_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) const QUIET_WAIT: Duration = Duration::from_secs(2);
 const QUIET_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -30,7 +32,6 @@ pub(super) struct Seen {
     pub(super) lost: usize,
     pub(super) calls: usize,
     pub(super) failed: usize,
-    pub(super) p99_millis: f64,
 }
 
 /// Both bystanders, while they run.
@@ -61,7 +62,7 @@ impl Bystanders {
 /// Runs the other process. It says when it leads, and says its results after the first line on stdin.
 pub fn run(options: &Options) -> Result<()> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let locks = Locks::builder().nodes(&options.urls).build().await?;
+        let locks = Locks::builder().nodes(&options.urls).node_timeout(NODE_TIMEOUT).build().await?;
         let leadership = lead(&locks).await?;
         say(&())?;
         say(&watch(locks, leadership, orders().recv()).await?)
@@ -79,17 +80,15 @@ async fn watch(locks: Locks, mut leadership: Leadership, stopped: impl Future) -
         // A name for each call, so that a slow call holds up no other.
         let lock =
             locks.lock(format!("quiet:{}:{}", std::process::id(), calls.len())).wait_at_most(QUIET_WAIT);
-        let started = Instant::now();
-        calls.push(tokio::spawn(async move { lock.run(|_| async { started.elapsed() }).await.ok() }));
+        calls.push(tokio::spawn(lock.run(|_| async {})));
         if tokio::time::timeout(QUIET_INTERVAL, &mut stopped).await.is_ok() {
             break;
         }
     }
     let calls = try_join_all(calls).await?;
-    let millis: Vec<f64> = calls.iter().map(|took| took.unwrap_or(QUIET_WAIT).as_secs_f64() * 1e3).collect();
     let lost = usize::from(!leadership.term().is_valid());
     // A lost leadership cannot be resigned, and is counted.
     let _ = leadership.resign().await;
-    let failed = calls.iter().filter(|took| took.is_none()).count();
-    Ok(Seen { lost, calls: calls.len(), failed, p99_millis: stats::share(&millis, 0.99) })
+    let failed = calls.iter().filter(|call| call.is_err()).count();
+    Ok(Seen { lost, calls: calls.len(), failed })
 }

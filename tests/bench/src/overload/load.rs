@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use redlock::{AcquireError, Locks, Permit};
+use redlock::{AcquireError, Lock, Locks, Permit};
 use redlock_testkit::load::{Load as Tasks, UNTIL_STOPPED};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -29,8 +29,7 @@ const MAX_LAG: Duration = Duration::from_millis(20);
 pub enum Load {
     Names,
     NamesTry,
-    SlowNames,
-    SlowNamesTry,
+    Pairs,
     OneName,
     OneNameTry,
     OneNameRetries,
@@ -45,8 +44,7 @@ pub(super) struct Offered {
     pub(super) started: f64,
     /// Calls a second that got their lock meanwhile.
     pub(super) served: f64,
-    /// All calls that got their lock, also before and after that.
-    pub(super) all_served: u64,
+    pub(super) busy: u64,
     /// Calls that failed, and were neither busy nor overloaded.
     pub(super) blamed: u64,
 }
@@ -54,6 +52,7 @@ pub(super) struct Offered {
 #[derive(Default)]
 struct Counts {
     served: AtomicU64,
+    busy: AtomicU64,
     blamed: AtomicU64,
 }
 
@@ -61,10 +60,9 @@ impl Load {
     pub(super) fn label(self) -> String {
         let hold = self.hold();
         match self {
-            Self::Names => "distinct names".to_owned(),
-            Self::NamesTry => "distinct names, `try_acquire`".to_owned(),
-            Self::SlowNames => "distinct names, slow nodes".to_owned(),
-            Self::SlowNamesTry => "the same, `try_acquire`".to_owned(),
+            Self::Names => "`acquire`".to_owned(),
+            Self::NamesTry => "`try_acquire`".to_owned(),
+            Self::Pairs => "`acquire_each`".to_owned(),
             Self::OneName => format!("one name, held {hold:?}"),
             Self::OneNameTry => "one name, `try_acquire`".to_owned(),
             Self::OneNameRetries => format!("one name, `retries({RETRIES})`"),
@@ -74,13 +72,14 @@ impl Load {
         }
     }
 
-    pub(super) fn has_slow_nodes(self) -> bool {
-        matches!(self, Self::SlowNames | Self::SlowNamesTry)
+    /// Whether each call has names that nobody else wants.
+    pub(super) fn is_free(self) -> bool {
+        matches!(self, Self::Names | Self::NamesTry | Self::Pairs)
     }
 
     fn hold(self) -> Duration {
         Duration::from_millis(match self {
-            Self::Names | Self::NamesTry | Self::SlowNames | Self::SlowNamesTry => 0,
+            Self::Names | Self::NamesTry | Self::Pairs => 0,
             Self::OneName | Self::OneNameTry | Self::OneNameRetries => 1,
             Self::Permits => 10,
             Self::Readers | Self::ReadersOfClients => 100,
@@ -97,9 +96,10 @@ impl Load {
         let lock = |name: &str| locks.lock(name).wait_at_most(wait);
         let distinct = || lock(&format!("name:{}", NEXT_NAME.fetch_add(1, Ordering::Relaxed) % NAMES));
         let guard = match self {
-            Self::NamesTry | Self::SlowNamesTry => distinct().try_acquire().await,
+            Self::NamesTry => distinct().try_acquire().await,
             Self::OneNameTry => lock("one").try_acquire().await,
-            Self::Names | Self::SlowNames => distinct().acquire().await.map(Some),
+            Self::Pairs => Lock::acquire_each([distinct(), distinct()]).await.map(|[first, _]| Some(first)),
+            Self::Names => distinct().acquire().await.map(Some),
             Self::OneName => lock("one").acquire().await.map(Some),
             Self::OneNameRetries => lock("one").retries(RETRIES).acquire().await.map(Some),
             Self::Readers | Self::ReadersOfClients => lock("read").shared().acquire().await.map(Some),
@@ -108,10 +108,10 @@ impl Load {
                 semaphore.acquire().await.map(Permit::into_guard).map(Some)
             }
         };
-        let is_expected = |error: &AcquireError| error.is_busy() || error.is_overloaded();
-        counts
-            .blamed
-            .fetch_add(guard.as_ref().is_err_and(|error| !is_expected(error)).into(), Ordering::Relaxed);
+        let is_busy = guard.as_ref().map_or_else(AcquireError::is_busy, Option::is_none);
+        let blames = !is_busy && guard.as_ref().is_err_and(|error| !error.is_overloaded());
+        counts.busy.fetch_add(is_busy.into(), Ordering::Relaxed);
+        counts.blamed.fetch_add(blames.into(), Ordering::Relaxed);
         let Ok(Some(guard)) = guard else { return };
         counts.served.fetch_add(1, Ordering::Relaxed);
         if !self.hold().is_zero() {
@@ -123,7 +123,7 @@ impl Load {
     /// The calls a second that are served if each task calls again at once. Tasks that wait set it for all loads.
     pub(super) async fn capacity(self, clients: &[Locks], lasts: Duration) -> Result<f64> {
         let load = match self {
-            Self::NamesTry | Self::SlowNamesTry => Self::Names,
+            Self::NamesTry => Self::Names,
             Self::OneNameTry | Self::OneNameRetries => Self::OneName,
             Self::ReadersOfClients => Self::Readers,
             load => load,
@@ -170,7 +170,7 @@ impl Load {
         Offered {
             started: started as f64 / took,
             served: measured as f64 / took,
-            all_served: served(),
+            busy: counts.busy.load(Ordering::Relaxed),
             blamed: counts.blamed.load(Ordering::Relaxed),
         }
     }

@@ -1,0 +1,105 @@
+//! Free and contended locks on the recommended set-up, beside rslock and etcd's own lock API.
+
+use std::time::Duration;
+
+use redlock::Instant;
+use redlock::testing::servers::EtcdEnsemble;
+
+use super::Result;
+use super::contention::client::{Order, Way};
+use super::contention::{Crowd, HOLD, in_blocks};
+use super::figures::counted;
+use super::layout::{NODES, SyncedFleet, delayed};
+use super::section::Section;
+use super::stats::{self, Ratio};
+use super::table::Table;
+
+/// How much to measure.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Effort {
+    /// Interleaved blocks
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    pub blocks: u32,
+    /// How long each client starts new cycles in a block
+    #[arg(long = "for", default_value = "750ms", value_parser = humantime::parse_duration)]
+    pub lasts: Duration,
+    /// Numbers of tasks that take free locks
+    #[arg(long, value_delimiter = ',', default_value = "1,64,1000", value_parser = clap::value_parser!(u32).range(1..))]
+    pub tasks: Vec<u32>,
+    /// Processes that want one lock
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(2..))]
+    pub processes: u16,
+}
+
+/// Round trips in milliseconds, the shortest first.
+const LAYOUTS: [(&str, [u64; NODES]); 3] =
+    [("2 ms", [2; NODES]), ("40 ms", [40; NODES]), ("2+2+80 ms", [2, 2, 80])];
+
+const CLIENTS: &[(Way, &str)] = &[
+    (Way::Synced, "redlock"),
+    (Way::Rslock, "rslock"),
+    #[cfg(feature = "etcd")]
+    (Way::Etcd, "etcd"),
+];
+
+pub fn run(effort: &Effort) -> Result<Section> {
+    let Effort { blocks, lasts, processes, .. } = *effort;
+    let names = || CLIENTS.iter().map(|(_, name)| (*name).to_owned());
+    let ratios = names().skip(1).map(|name| format!("redlock/{name}"));
+    let waits = ["median acquire, ms", "p99 acquire, ms"].map(String::from);
+    let mut table = Table::new(["cycles/s".to_owned()].into_iter().chain(names()).chain(ratios).chain(waits));
+    let (lasts_millis, hold_micros) = (lasts.as_millis().try_into()?, HOLD.as_micros().try_into()?);
+    // The fixture's timeouts are shorter than etcd's defaults.
+    let etcd =
+        EtcdEnsemble::options().args(["--heartbeat-interval=100", "--election-timeout=1000"]).start(NODES)?;
+    for (layout, round_trips) in LAYOUTS {
+        let fleet = SyncedFleet::start(round_trips)?;
+        let to_etcd = delayed(&[etcd.member(etcd.leader()?).address()], &round_trips)?;
+        let urls = [&fleet.urls, &fleet.urls, &to_etcd.reached_at(0)];
+        let start = |count| -> Result<Vec<_>> {
+            CLIENTS.iter().zip(urls).map(|((way, _), urls)| Crowd::start(*way, count, urls)).collect()
+        };
+        let mut crowds = start(1)?;
+        for &tasks in &effort.tasks {
+            let label = format!("{layout}, {}", counted(tasks as usize, "task"));
+            table.row(row(label, blocks, &mut crowds, &Order::Free { tasks, lasts_millis })?);
+        }
+        crowds = start(processes.into())?;
+        let order = Order::Always { name: "contended".to_owned(), lasts_millis, hold_micros };
+        table.row(row(format!("{layout}, one lock"), blocks, &mut crowds, &order)?);
+    }
+    let about_etcd = match cfg!(feature = "etcd") {
+        true => {
+            "\"etcd\" is its own lock API on three members, with a reused lease. The set-up favours it: clients reach its leader \
+                 over the shortest round trip, and the members have no delay between them."
+        }
+        false => "**etcd was left out**: it needs the feature `etcd`.",
+    };
+    Ok(Section::new("The recommended set-up")
+        .text(format!(
+            "{NODES} Redis have `appendfsync always`, and redlock has `trustAof`. Proxies add the round trips. Tasks take free locks. \
+             \"One lock\" is wanted by {processes} processes, and held for {HOLD:?}. Rates are medians of {blocks} blocks of {lasts:?}. \
+             Times are in the order of the columns."
+        ))
+        .text(about_etcd)
+        .table(table))
+}
+
+fn row(label: String, blocks: u32, crowds: &mut [Crowd], order: &Order) -> Result<Vec<String>> {
+    let (mut rates, mut waits) = (vec![Vec::new(); crowds.len()], vec![Vec::new(); crowds.len()]);
+    in_blocks(&label, blocks, crowds, |index, crowd, _| {
+        let started = Instant::now();
+        let accounts = crowd.all(order)?;
+        let ended = Instant::from_nanos(accounts.iter().map(|account| account.at).max().unwrap_or_default());
+        let micros = accounts.iter().flat_map(|account| &account.waits_micros);
+        rates[index].push(micros.clone().count() as f64 / ended.saturating_since(started).as_secs_f64());
+        waits[index].extend(micros.map(|&micros| micros as f64 / 1e3));
+        Ok(())
+    })?;
+    let number = |value: f64| format!("{value:.*}", usize::from(value < 20.0));
+    let medians = rates.iter().map(|blocks| number(stats::median(blocks)));
+    let ratios = rates[1..].iter().map(|theirs| Ratio::told(Ratio::paired(&rates[0], theirs)));
+    let times =
+        |share| waits.iter().map(|millis| number(stats::share(millis, share))).collect::<Vec<_>>().join("/");
+    Ok([label].into_iter().chain(medians).chain(ratios).chain([0.5, 0.99].map(times)).collect())
+}
