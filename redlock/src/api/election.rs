@@ -35,7 +35,6 @@ pub use view::{Disconnected, Leader};
 pub(crate) use record::describe_candidate;
 
 use eligibility::{Candidacy, Eligibility};
-use heartbeat::Heartbeat;
 use office::{ElectionState, OnOverrun};
 use record::CandidateText;
 
@@ -203,7 +202,7 @@ impl Election {
     /// The longest time between two calls of [`Term::heartbeat`], counted from the start of the term. No limit
     /// by default. Choose a multiple of the work's longest step.
     ///
-    /// A leader that misses it has stalled, and makes way:
+    /// A leader that misses it has stalled, and steps down:
     ///
     /// * [`Term::stop_requested`] completes with [`StopReason::Stalled`].
     /// * The leadership is never renewed again, even if the caller's runtime is deadlocked. The next leader
@@ -211,8 +210,10 @@ impl Election {
     /// * While the work is stuck, [`health`](Election::health) is [`Health::Stalled`], and this candidate does
     ///   not campaign. The work is stuck until it has dropped every clone of its [`Term`], or sends another
     ///   heartbeat.
+    /// * After two stalled terms in a row, `health` stays `Stalled` until a term has lasted for three timeouts, or has
+    ///   ended without a stall. The candidate still campaigns.
     ///
-    /// A campaign that has won and is no longer polled makes way too, after this time or the TTL, whichever is
+    /// A campaign that has won and is no longer polled steps down too, after this time or the TTL, whichever is
     /// longer.
     pub fn heartbeat_timeout(mut self, timeout: Duration) -> Self {
         self.heartbeat_timeout = Some(timeout.max(Duration::from_millis(1)));
@@ -261,7 +262,7 @@ impl Election {
         self.eligibility.get() == Candidacy::Eligible
     }
 
-    /// Removes this candidate from the election for good, for example before the program ends. It has the
+    /// Removes this candidate from the election permanently, for example before the program ends. It has the
     /// effect of [`set_eligible(false)`](Election::set_eligible), and [`run`](Election::run) returns after it
     /// has resigned.
     pub fn retire(&self) {
@@ -279,7 +280,8 @@ impl Election {
 
     /// Acquires the lock. A refused campaign fails at once, so one that waits shows that an earlier refusal is over.
     async fn acquire(&self) -> Result<LockGuard, AcquireError> {
-        let mut acquiring = std::pin::pin!(self.lock.acquire());
+        let lock = self.ranked_lock();
+        let mut acquiring = std::pin::pin!(lock.acquire());
         if self.office.refusal().is_some() {
             let env = self.locks.env();
             tokio::select! {
@@ -416,7 +418,8 @@ impl Election {
         if !self.is_eligible() || self.office.stuck().is_some() {
             return Ok(None);
         }
-        term.heartbeat = self.heartbeat_timeout.map(|timeout| Heartbeat::start(timeout, self.locks.env()));
+        term.heartbeat =
+            self.heartbeat_timeout.map(|timeout| self.office.next_heartbeat(timeout, self.locks.env()));
         self.office.began(&term, self.locks.env(), self.on_overrun.clone());
         if announcement == Announcement::Meanwhile {
             let winner = term.clone();

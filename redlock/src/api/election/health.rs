@@ -40,6 +40,7 @@ pub enum Health {
     CannotWin,
     /// Unhealthy: the work has sent no heartbeat within
     /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout), and still leads or is still stuck.
+    /// Or it has stalled in two terms in a row, and has not recovered.
     Stalled {
         /// How long ago the heartbeat was due.
         since: Duration,
@@ -81,10 +82,20 @@ impl Election {
     /// Nodes that are down do not make it unhealthy, because restarting this program does not bring them
     /// back. See [`Health`].
     pub fn health(&self) -> Health {
-        match self.office.health(self.locks.env().now()) {
+        let now = self.locks.env().now();
+        let health = match self.office.health(now) {
             Health::Standby => self.obstacle().map_or(Health::Standby, |(health, _)| health),
             health => health,
+        };
+        match self.repeated_stall() {
+            Some(at) if health.is_ok() => Health::Stalled { since: now.saturating_since(at) },
+            _ => health,
         }
+    }
+
+    /// The latest stall of work that stalls in every term, unless the candidate has left the election.
+    fn repeated_stall(&self) -> Option<Instant> {
+        self.office.repeated_stall().filter(|_| self.is_eligible() && !self.is_shut_down())
     }
 
     /// Why this candidate cannot win until somebody acts. Contacts no node.
@@ -93,13 +104,16 @@ impl Election {
     ///   [`run`](Election::run) continues to campaign while nodes refuse it. This becomes `None` when they
     ///   accept it again.
     /// * Its work has panicked, or the future of `run` was dropped. This becomes `None` with the next campaign.
-    /// * Its work is [stuck](Election::heartbeat_timeout).
+    /// * Its work is [stuck](Election::heartbeat_timeout), or stalls in every term that it wins.
     pub fn why_cannot_win(&self) -> Option<String> {
         match self.office.stuck() {
             Some(heartbeat) => {
                 Some(format!("the work of the leader has sent no heartbeat within {:?}", heartbeat.timeout))
             }
-            None => self.obstacle().map(|(_, why)| why),
+            None => self.obstacle().map(|(_, why)| why).or_else(|| {
+                self.repeated_stall()
+                    .map(|_| "the work of the leader has stalled in two terms in a row".to_owned())
+            }),
         }
     }
 

@@ -8,6 +8,9 @@ use tokio::sync::watch;
 use crate::env::Env;
 use crate::{Held, Instant};
 
+/// A term that lasts for this many timeouts shows that the work has recovered from earlier stalls.
+const RECOVERY: u32 = 3;
+
 /// The progress of a term's work. Pure: the time is an argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Progress {
@@ -54,13 +57,25 @@ pub(super) struct Heartbeat {
     /// The clock is read under this lock, so no heartbeat undoes a stall that somebody has seen.
     progress: watch::Sender<Progress>,
     users: watch::Sender<()>,
+    started: Instant,
+    /// The stalls of the two terms before this one, latest first.
+    earlier: [Option<Instant>; 2],
 }
 
 impl Heartbeat {
     /// The start of the term counts as the first heartbeat.
-    pub(super) fn start(timeout: Duration, env: &Arc<dyn Env>) -> Arc<Self> {
-        let progress = watch::Sender::new(Progress::Due(env.now().saturating_add(timeout)));
-        Arc::new(Self { timeout, env: Arc::clone(env), progress, users: watch::Sender::new(()) })
+    pub(super) fn start(timeout: Duration, env: &Arc<dyn Env>, previous: Option<&Self>) -> Arc<Self> {
+        let started = env.now();
+        let progress = watch::Sender::new(Progress::Due(started.saturating_add(timeout)));
+        let earlier = previous.map_or([None; 2], |previous| [previous.stalled_at(), previous.earlier[0]]);
+        Arc::new(Self {
+            timeout,
+            env: Arc::clone(env),
+            progress,
+            users: watch::Sender::new(()),
+            started,
+            earlier,
+        })
     }
 
     pub(super) fn in_use(&self) -> InUse {
@@ -90,6 +105,16 @@ impl Heartbeat {
         match self.progress() {
             Progress::Stalled(since) | Progress::Resumed(since) => Some(since),
             Progress::Due(_) | Progress::Ended => None,
+        }
+    }
+
+    /// The time of the latest stall, if two terms in a row have stalled and the work has not recovered.
+    pub(super) fn repeated_stall(&self) -> Option<Instant> {
+        let is_young = self.env.now().saturating_since(self.started) < self.timeout.saturating_mul(RECOVERY);
+        match (self.progress(), self.earlier) {
+            (Progress::Stalled(at) | Progress::Resumed(at), [Some(_), _]) => Some(at),
+            (Progress::Due(_), [Some(at), Some(_)]) if is_young => Some(at),
+            _ => None,
         }
     }
 
@@ -134,7 +159,7 @@ pub(super) async fn stalls_during(
         step.await;
         return false;
     };
-    let heartbeat = Heartbeat::start(limit, env);
+    let heartbeat = Heartbeat::start(limit, env, None);
     let (watched, held) = (Arc::clone(&heartbeat), held.clone());
     let in_use = heartbeat.in_use();
     env.spawn(Box::pin(async move {

@@ -2,6 +2,7 @@
 //! or outlives them.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -49,6 +50,8 @@ pub(crate) struct ElectionState {
     current: Mutex<Option<Held>>,
     /// The error of the latest campaign, if it lasts until somebody changes a setting.
     refusal: Mutex<Option<String>>,
+    /// Whether the candidate has led, and has not stepped down on request. Its priority does not apply then.
+    is_demoted: AtomicBool,
 }
 
 impl ElectionState {
@@ -59,6 +62,7 @@ impl ElectionState {
             heartbeat: Mutex::new(None),
             current: Mutex::new(None),
             refusal: Mutex::new(None),
+            is_demoted: AtomicBool::new(false),
         })
     }
 
@@ -80,6 +84,26 @@ impl ElectionState {
         heartbeat.filter(|heartbeat| heartbeat.is_stuck())
     }
 
+    /// The time of the latest stall, if the work stalls in every term.
+    pub(super) fn repeated_stall(&self) -> Option<Instant> {
+        let heartbeat = self.heartbeat().clone();
+        heartbeat?.repeated_stall()
+    }
+
+    /// Starts the heartbeats of a new term.
+    pub(super) fn next_heartbeat(&self, timeout: Duration, env: &Arc<dyn Env>) -> Arc<Heartbeat> {
+        let previous = self.heartbeat().clone();
+        Heartbeat::start(timeout, env, previous.as_deref())
+    }
+
+    pub(super) fn is_demoted(&self) -> bool {
+        self.is_demoted.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn restore_priority(&self) {
+        self.is_demoted.store(false, Ordering::Relaxed);
+    }
+
     pub(super) fn health(&self, now: Instant) -> Health {
         let held = self.current().clone();
         let heartbeat = self.heartbeat().clone();
@@ -96,6 +120,7 @@ impl ElectionState {
     pub(super) fn began(self: &Arc<Self>, term: &Term, env: &Arc<dyn Env>, on_overrun: Option<OnOverrun>) {
         *self.current() = Some(term.held.clone());
         self.heartbeat().clone_from(&term.heartbeat);
+        self.is_demoted.store(true, Ordering::Relaxed);
         self.meters.won(term.epoch);
         events::leads(term.name(), term.epoch, &term.candidate);
         let (office, held, epoch, watch) = (Arc::clone(self), term.held.clone(), term.epoch, Arc::clone(env));

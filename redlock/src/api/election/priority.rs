@@ -1,6 +1,7 @@
 //! The order among waiting candidates.
 
 use super::Election;
+use crate::Lock;
 use crate::telemetry::events;
 
 impl Election {
@@ -19,8 +20,13 @@ impl Election {
     /// ```
     ///
     /// A priority only orders the [wait queue](crate::LocksBuilder::wait_queue). It never deposes a leader, and
-    /// [`try_campaign`](Election::try_campaign) ignores it. A leader that resigns and campaigns again at once may win
-    /// again. [`run`](Election::run) pauses first, so that the next candidate gets its turn.
+    /// [`try_campaign`](Election::try_campaign) ignores it.
+    ///
+    /// **A leader that has failed goes behind the candidates that wait,** so that a healthy one gets its turn. It
+    /// campaigns with priority 0 after a term that was lost, revoked or stalled. The library cannot see whether work
+    /// has succeeded, so the same holds if the work returns, panics or resigns by itself. Only a leader that steps
+    /// down by [`set_eligible(false)`](Election::set_eligible) keeps or regains its priority. Clones share this state.
+    /// A new `Election` does not have it, so campaign again with the same one instead of exiting.
     ///
     /// It has no effect without that queue: on nodes other than Redis and memory, with `waitQueue = false`, and with a
     /// limit of [retries](crate::LocksBuilder::retries). This call then logs the warning "setting has no effect".
@@ -36,5 +42,11 @@ impl Election {
     /// or is 0. Contacts no node.
     pub fn why_priority_is_ignored(&self) -> Option<String> {
         self.lock.ignored_priority().map(|ignored| format!("{}; {}", ignored.reason, ignored.advice))
+    }
+
+    /// The lock, with the priority for the next campaign.
+    pub(super) fn ranked_lock(&self) -> Lock {
+        let lock = self.lock.clone();
+        if self.office.is_demoted() { lock.priority(0) } else { lock }
     }
 }

@@ -211,18 +211,30 @@ impl Term {
         }
     }
 
-    /// Expects no more heartbeats. This value no longer counts as work that may be stuck.
+    /// Expects no more heartbeats. This value no longer counts as work that may be stuck. A healthy leader that
+    /// steps down on request keeps its priority.
     pub(super) fn end_work(&mut self) {
         self.in_use = None;
         if let Some(heartbeat) = &self.heartbeat {
             heartbeat.end();
         }
+        let has_failed = !self.is_valid() || self.has_stalled() || std::thread::panicking();
+        if !has_failed && self.eligibility.get() != Candidacy::Eligible {
+            self.office.restore_priority();
+        }
+    }
+
+    fn has_stalled(&self) -> bool {
+        self.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.stalled_at().is_some())
     }
 
     /// Refuses a round to the nodes after a stall, because it would extend the term.
     fn refuse_if_stalled(&self) -> Result<(), ExtendError> {
-        let is_stalled = self.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.stalled_at().is_some());
-        if is_stalled && self.is_valid() { Err(ExtendError::Lost(LostReason::Stalled)) } else { Ok(()) }
+        if self.has_stalled() && self.is_valid() {
+            Err(ExtendError::Lost(LostReason::Stalled))
+        } else {
+            Ok(())
+        }
     }
 
     /// Completes with the reason when the leader must stop working:

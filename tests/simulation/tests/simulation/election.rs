@@ -3,6 +3,7 @@
 //! That nobody leads beside another one, and that epochs rise, is shown by the scenarios and the simulation.
 
 mod campaigns;
+mod failover;
 mod fixture;
 mod health;
 mod heartbeats;

@@ -92,6 +92,34 @@ fn a_stalled_leader_that_resigns_can_campaign_again() {
 }
 
 #[test]
+fn repeated_stalls_are_unhealthy_until_a_term_lasts() {
+    let world = World::new(5);
+    let process = candidate(&world);
+    for term in 0..5 {
+        let leadership = world.campaign(&process);
+        leadership.heartbeat();
+        assert_eq!(process.election.health().is_ok(), term < 2);
+        world.sim.block_on(leadership.stop_requested());
+        drop(leadership);
+        assert_eq!(process.election.health().is_ok(), term < 1);
+    }
+    assert!(process.election.why_cannot_win().unwrap().contains("two terms in a row"));
+    process.election.set_eligible(false);
+    assert_eq!(process.election.health(), Health::Standby);
+    process.election.set_eligible(true);
+
+    let leadership = world.campaign(&process);
+    for _ in 0..6 {
+        assert!(matches!(process.election.health(), Health::Stalled { .. }));
+        world.sim.advance(SECOND / 2);
+        leadership.heartbeat();
+    }
+    assert!(process.election.health().is_ok());
+    drop(leadership);
+    assert_eq!(process.election.health(), Health::Standby);
+}
+
+#[test]
 fn a_term_that_has_ended_needs_no_heartbeats() {
     let world = World::new(5);
     let process = candidate(&world);

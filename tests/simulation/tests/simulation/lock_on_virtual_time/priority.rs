@@ -1,7 +1,6 @@
 //! The order among candidates with priorities.
 
 use std::cell::RefCell;
-use std::ops::ControlFlow;
 
 use futures::future::{join, join_all};
 use redlock::node::QueuePlace;
@@ -70,18 +69,21 @@ fn priority_enters_a_full_queue() {
 }
 
 #[test]
-fn resigned_leader_lets_the_next_one_lead_and_keeps_its_priority() {
+fn leader_that_steps_down_on_request_keeps_its_priority() {
     let world = &World::new(3);
     let order = &RefCell::new(Vec::new());
     let candidates = [9, 0, 0].map(|priority| candidate(&world.client(), priority));
     let stand = async |(index, election): (u32, &Election)| {
         world.sim.sleep(index * 10 * MS).await;
-        let work = |_| async move {
+        while order.borrow().len() < 4 {
+            let leadership = election.campaign().await.unwrap();
             order.borrow_mut().push(index);
             world.sim.sleep(SECOND).await;
-            if order.borrow().len() < 4 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        };
-        election.run(work).await.unwrap()
+            election.set_eligible(false);
+            drop(leadership);
+            world.sim.sleep(100 * MS).await;
+            election.set_eligible(true);
+        }
     };
     world.within(HOUR, join_all((0..).zip(&candidates).map(stand)));
     assert_eq!(order.borrow()[..4], [0, 1, 0, 2]);
