@@ -12,6 +12,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use rustix::fs::{
     AtFlags, Dir, FlockOperation, Mode, OFlags, flock, fstat, linkat, openat, statat, unlinkat,
@@ -31,6 +32,8 @@ use crate::node::{Effect, NodeErrorKind};
 const SWEEP: usize = 3;
 /// Longer than any record.
 const LONGEST: usize = 8_192;
+/// The clock of macOS can step back by microseconds. That only makes a lock last longer, and is no sign of another clock.
+const MAX_CLOCK_STEP: Duration = Duration::from_millis(10);
 
 /// The result of opening a lock's file.
 #[derive(Debug)]
@@ -75,7 +78,7 @@ impl OpenDirectory {
         }
         let record = Record::decode(&read(&file, &path)?, key)
             .ok_or_else(|| damaged(&path, "the record of this lock"))?;
-        if record.written > now() {
+        if record.written > now().saturating_add(MAX_CLOCK_STEP) {
             let problem = format!(
                 "{} has a timestamp in the future (CLOCK_BOOTTIME); run all users of the directory in one \
                  time namespace",

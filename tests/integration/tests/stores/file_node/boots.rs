@@ -75,6 +75,17 @@ fn a_record_that_was_written_in_the_future_is_not_read() {
 }
 
 #[test]
+fn small_backward_step_is_tolerated() {
+    let (directory, envs) = (Directory::new(), [MovedEnv::new(), MovedEnv::new()]);
+    let [before, after] = envs.each_ref().map(|env| on_boot(&directory, "first", env));
+    let now = redlock::Instant::now();
+    envs[0].stop_at(now);
+    envs[1].stop_at(now.saturating_sub(Duration::from_micros(50)));
+    token(&before, "a", 1, 60_000);
+    assert!(look(&after, "a").held);
+}
+
+#[test]
 fn a_period_survives_a_reboot_and_its_file_is_swept_after_its_end() {
     let (directory, env) = (Directory::new(), MovedEnv::new());
     let runs = |boot: &str, name: &str| {

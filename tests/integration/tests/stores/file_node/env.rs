@@ -1,7 +1,7 @@
 //! An environment whose clocks a test can move.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -14,17 +14,28 @@ pub(crate) struct MovedEnv {
     real: Arc<dyn Env>,
     ahead: AtomicU64,
     wall: AtomicI64,
+    stopped_at: OnceLock<Instant>,
 }
 
 impl MovedEnv {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self { real: real_env().unwrap(), ahead: AtomicU64::new(0), wall: AtomicI64::new(0) })
+        Arc::new(Self {
+            real: real_env().unwrap(),
+            ahead: AtomicU64::new(0),
+            wall: AtomicI64::new(0),
+            stopped_at: OnceLock::new(),
+        })
     }
 
     /// So much time has passed, by both clocks.
     pub(crate) fn pass(&self, time: Duration) {
         self.ahead.fetch_add(u64::try_from(time.as_nanos()).unwrap(), Ordering::SeqCst);
         self.set_wall(i64::try_from(time.as_micros()).unwrap());
+    }
+
+    /// The clock shows this time from now on.
+    pub(crate) fn stop_at(&self, time: Instant) {
+        self.stopped_at.set(time).unwrap();
     }
 
     /// The wall clock is set, by so many microseconds.
@@ -39,7 +50,7 @@ impl MovedEnv {
 
 impl Env for MovedEnv {
     fn now(&self) -> Instant {
-        self.real.now().saturating_add(self.ahead())
+        self.stopped_at.get().copied().unwrap_or_else(|| self.real.now().saturating_add(self.ahead()))
     }
 
     fn wall_micros(&self) -> u64 {
