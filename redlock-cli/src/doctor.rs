@@ -38,7 +38,7 @@ Examples:
   redlock doctor --json
 
 Exit codes: 0 nothing to do, 1 errors or warnings were found (see --fail-on), or no lock can be acquired now, 64 usage, \
-69 too few nodes answer, 78 the configuration is wrong or missing, or a setting keeps too many nodes from being used")]
+69 too few nodes reply, 78 the configuration is wrong or missing, or a setting keeps too many nodes from being used")]
 pub(crate) struct Args {
     #[command(flatten)]
     source: LockSource,

@@ -4,6 +4,7 @@
 //! manager.
 
 mod check;
+mod explain;
 mod health;
 mod priority;
 mod reporter;
@@ -39,18 +40,18 @@ const MAX_REFUSALS: u32 = 4;
 /// Of all processes that use the same election name, one leads at a time. It runs the command, and the others wait. The command finds the
 /// election's name in REDLOCK_NAME, and the epoch of the leadership in REDLOCK_FENCING_TOKEN.
 ///
-/// If the leadership cannot be renewed, the command is ended before the next leader starts, as by `redlock run`. Then this process stands for
-/// election again.
+/// If the leadership cannot be renewed, the command is stopped before the next leader starts, as by `redlock run`. Then this process
+/// campaigns again.
 ///
-/// If the command ends by itself, this process ends with its exit code, and another leader takes over at once. A supervisor such as systemd can
-/// restart it. With --restart, this process resigns, waits for a second, and stands for election again.
+/// If the command exits by itself, this process exits with its code, and another leader takes over at once. A supervisor such as systemd can
+/// restart it. With --restart, this process resigns, waits for a second, and campaigns again.
 ///
-/// Signals are passed on to the command. TERM, INT and QUIT ask it to stop, also behind `sh -c`. When it has ended, this process resigns and
-/// ends. That has no time limit, unless you give --stop-timeout. HUP, USR1 and USR2 are reload signals, which a standby ignores.
+/// Signals are passed on to the command. TERM, INT and QUIT ask it to stop, also behind `sh -c`. When it has exited, this process resigns and
+/// exits. That has no time limit, unless you give --stop-timeout. HUP, USR1 and USR2 are reload signals, which a standby ignores.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. While too few of them can be \
-reached, redlock waits.
+reached, redlock says why and waits.
 
 Examples:
   redlock elect --config etc/etc.toml --value http://web-3:8080 scheduler -- /usr/bin/scheduler
@@ -59,12 +60,12 @@ Examples:
   redlock elect --probe /run/scheduler.health       (a liveness probe)
 
 Exit codes: that of the command, 128 + N if signal N has ended it or the wait, 0 (with --probe) healthy, 1 (with --probe) not \
-healthy, 64 usage, 75 the check has failed or the leadership was lost as the command ended, 78 the configuration is wrong or missing, 126 the command \
+healthy, 64 usage, 75 the check or redlock itself has failed, or the leadership was lost as the command ended, 78 the configuration is wrong or missing, 126 the command \
 cannot be executed, 127 the command does not exist")]
 pub(crate) struct Args {
     #[command(flatten)]
     source: LockSource,
-    /// Stand for election again after the command has ended by itself
+    /// Campaign again after the command has exited by itself
     #[arg(long)]
     restart: bool,
     /// The time between SIGTERM and SIGKILL when the leadership cannot be renewed [default: a quarter of the TTL]
@@ -110,12 +111,12 @@ pub(crate) fn run(args: &Args) -> ExitCode {
         return health::probe(file);
     }
     args.telemetry.start_log(args.verbose);
-    match args.election_name() {
-        Ok(_) if args.value.as_ref().is_some_and(|value| value.len() > Term::MAX_VALUE_BYTES) => {
+    match args.election_name().and_then(|_| args.check.validate()) {
+        Ok(()) if args.value.as_ref().is_some_and(|value| value.len() > Term::MAX_VALUE_BYTES) => {
             let most = Term::MAX_VALUE_BYTES;
             CliError::Usage(format!("--value: the text has more than {most} bytes; shorten it")).report()
         }
-        Ok(_) => {
+        Ok(()) => {
             let code = supervise::front(&args.signals, Workload::Service);
             args.health_file.iter().for_each(|file| health::withdraw(file));
             code
@@ -124,9 +125,9 @@ pub(crate) fn run(args: &Args) -> ExitCode {
     }
 }
 
-/// Stands for election, and runs the command while it leads.
+/// Campaigns, and runs the command while it leads.
 pub(crate) fn run_keeper(args: &Args) -> ExitCode {
-    exit::block_on(async {
+    exit::block_on_supervising(async {
         let mut keeper = Keeper::connect(&args.signals, Workload::Service)?;
         let name = args.election_name()?;
         args.telemetry.observe(&name, args.verbose, args.elect(&name, &mut keeper)).await
@@ -146,14 +147,20 @@ impl Args {
         let margins = self.source.margins(&locks, self.grace)?;
         let election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
         let election = self.takeover_delay.into_iter().fold(election, Election::takeover_delay);
-        let election = self.priority.apply(election, keeper);
+        let used = self.health_file.as_ref().and_then(|file| self.priority.used_before(file));
+        let election = self.priority.apply(election, used.is_some(), keeper);
         let reporter = match &self.health_file {
             None => Reporter::silent(),
-            Some(file) => Reporter::start(file.clone(), election.clone(), margins.check_interval()).map_err(
-                |error| CliError::Misconfigured(format!("--health-file: {}: {error}", file.display())),
-            )?,
+            Some(file) => Reporter::start(file.clone(), election.clone(), margins.check_interval(), used)
+                .map_err(|error| {
+                    CliError::Misconfigured(format!("--health-file: {}: {error}", file.display()))
+                })?,
         };
-        let result = self.campaign(&election, &reporter, margins, keeper).await;
+        let result = tokio::select! {
+            biased;
+            result = self.campaign(&election, &reporter, margins, keeper) => result,
+            never = explain::report_outages(&locks, &election) => match never {},
+        };
         reporter.set_unless_stalled(State::Ended);
         reporter.flush().await;
         locks.shutdown(Duration::from_secs(1)).await;
@@ -192,7 +199,7 @@ impl Args {
         }
     }
 
-    /// Runs the command as the leader. Breaks with the exit code if this process is not to stand for election again.
+    /// Runs the command as the leader. Breaks with the exit code if this process is not to campaign again.
     async fn lead(
         &self,
         mut leadership: Leadership,
@@ -214,13 +221,16 @@ impl Args {
             keeper.say(format!("leads {}, epoch {}", leadership.name(), leadership.epoch()));
         }
         let job = Job::new(leadership.name(), self.words.clone());
+        // A process that is killed could not record its failure afterwards.
+        reporter.set_used_priority(self.priority.get());
         let watch = async {
             let _leading = reporter.leading();
-            let why = self.check.failure(&leadership).await;
+            let why = self.check.failure(&leadership, || reporter.set(State::Leading)).await;
             reporter.set(State::Stalled(why.clone()));
             why
         };
         let outcome = job.run_watched(&leadership.term(), margins, keeper, watch).await?;
+        self.settle_priority(&outcome, reporter, keeper);
         // The file must not name this leader once the next one can begin.
         reporter.flush().await;
         let resigned = leadership.resign().await;
@@ -230,7 +240,24 @@ impl Args {
         Ok(self.after(&outcome, &resigned, reporter.is_stalled()))
     }
 
-    /// Whether to stand for election again after the command has ended.
+    /// Decides whether the next process gets the priority. Within this process, the library does that.
+    fn settle_priority(&self, outcome: &Outcome, reporter: &Reporter, keeper: &mut Keeper) {
+        let is_forgotten = self.priority.get().is_some() && self.health_file.is_none() && !self.restart;
+        match (outcome.reason, outcome.was_told_to_end, reporter.is_stalled()) {
+            (EndReason::Normal, true, false) => reporter.set_used_priority(None),
+            (EndReason::Normal, false, is_stalled)
+                if is_forgotten && (is_stalled || outcome.exit_code != 0) =>
+            {
+                keeper.warn(
+                    "after a restart, --priority puts this failed candidate before healthy ones again; \
+                     give --health-file or --restart",
+                );
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether to campaign again after the command has ended.
     fn after(
         &self,
         outcome: &Outcome,

@@ -19,7 +19,7 @@ use crate::terminal;
 const USAGE: u8 = 64;
 /// Too few nodes can be reached.
 pub(crate) const UNAVAILABLE: u8 = 69;
-/// The lock was lost while the command ran, or people must do something before the command can go on.
+/// The lock was lost while the command ran, its supervision has failed, or an operator must act first.
 pub(crate) const TRY_LATER: u8 = 75;
 /// The configuration is wrong, or there is none.
 pub(crate) const CONFIGURATION: u8 = 78;
@@ -89,6 +89,8 @@ pub(crate) enum CliError {
     Misconfigured(String),
     /// The command line is wrong.
     Usage(String),
+    /// `run` or `elect` itself has failed.
+    Internal(String),
     Other(String),
     /// The user has ended the command, and needs no message.
     Interrupted(ExitCode),
@@ -149,6 +151,7 @@ impl CliError {
             Self::Unavailable(message)
             | Self::Misconfigured(message)
             | Self::Usage(message)
+            | Self::Internal(message)
             | Self::Other(message) => message,
             Self::Interrupted(_) => "interrupted",
         }
@@ -159,6 +162,7 @@ impl CliError {
             Self::Unavailable(_) => UNAVAILABLE.into(),
             Self::Misconfigured(_) => CONFIGURATION.into(),
             Self::Usage(_) => USAGE.into(),
+            Self::Internal(_) => TRY_LATER.into(),
             Self::Other(_) => ExitCode::FAILURE,
             Self::Interrupted(code) => *code,
         }
@@ -175,15 +179,23 @@ impl CliError {
 
 /// Runs a subcommand on this thread, and reports its error.
 pub(crate) fn block_on(work: impl Future<Output = Result<ExitCode, CliError>>) -> ExitCode {
-    match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => {
-            let code = runtime.block_on(work).unwrap_or_else(CliError::report);
-            // A write to a disk that hangs must not keep this process alive.
-            runtime.shutdown_timeout(Duration::from_millis(500));
-            code
-        }
-        Err(error) => failure(error),
-    }
+    complete(work).unwrap_or_else(CliError::report)
+}
+
+/// As [`block_on`], for `run` and `elect`. No error exits with 1, which means that another client holds the lock.
+pub(crate) fn block_on_supervising(work: impl Future<Output = Result<ExitCode, CliError>>) -> ExitCode {
+    complete(work).unwrap_or_else(|error| match error {
+        CliError::Other(message) => CliError::Internal(message).report(),
+        error => error.report(),
+    })
+}
+
+fn complete(work: impl Future<Output = Result<ExitCode, CliError>>) -> Result<ExitCode, CliError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let result = runtime.block_on(work);
+    // A write to a disk that hangs must not keep this process alive.
+    runtime.shutdown_timeout(Duration::from_millis(500));
+    result
 }
 
 /// The exit code of a process that this signal has ended, as shells have it.

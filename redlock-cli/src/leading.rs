@@ -17,14 +17,18 @@ use std::process::ExitCode;
 Examples:
   redlock elect --health-file /run/scheduler.health scheduler -- /usr/bin/scheduler
   redlock leading /run/scheduler.health
+  redlock leading --ready /run/scheduler.health
 
-Exit codes: 0 it leads, 1 it does not lead or that is unknown, 64 usage")]
+Exit codes: 0 it leads, 1 it does not lead, is not ready (with --ready), or that is unknown, 64 usage")]
 pub(crate) struct Args {
+    /// Also fail until the first `elect --check` of this term has passed; without a check it changes nothing
+    #[arg(long)]
+    ready: bool,
     /// The health file of the candidate
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }
 
 pub(crate) fn run(args: &Args) -> ExitCode {
-    crate::elect::probe_leading(&args.file)
+    crate::elect::probe_leading(&args.file, args.ready)
 }

@@ -1,4 +1,4 @@
-//! `redlock list`: shows all locks that somebody holds.
+//! `redlock list`: shows all locks that are held.
 
 use std::process::ExitCode;
 
@@ -13,7 +13,7 @@ use crate::source::LockSource;
 use crate::status;
 use crate::status::table::{align, readable};
 
-/// Show all locks that somebody holds
+/// Show all locks that are held
 ///
 /// Each line is a lock with its holder, how long it has held the lock, and how long the nodes keep the lock if it is not renewed. Nothing is
 /// changed, and no lock is taken. A lock that is taken or released meanwhile may be missing, or shown.

@@ -40,11 +40,11 @@ The nodes store the plan of a change, and refuse any other change until it is fi
 opened a node, --abandon deletes the plan.
 
 Example, a dead server is replaced:
-  redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml --step 1   (ends with 75)
+  redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml --step 1   (exits with 75)
       restart the clients with the list and number that it prints
-  redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml --step 2   (ends with 75)
+  redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml --step 2   (exits with 75)
       restart the clients with the next list and number
-  redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml --step 3   (ends with 0: done)
+  redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml --step 3   (exits with 0: done)
 
 Exit codes: 0 done, 75 restart the clients, then run the command again, 1 not confirmed, 64 usage (also: no terminal and no \
 --yes, or a step that is too early), 69 too few nodes reached, 78 the configuration is wrong or missing")]

@@ -32,7 +32,7 @@ With --json, each line is an object. `redlock man observe` describes it.
 Exit codes: 0 (with --once) there is a leader, 1 (with --once) there is none, 64 usage, 69 (with --once) the leader is \
 not known, 78 the configuration is wrong or missing
 
-Without --once it runs until it is ended, or until nobody reads its output.")]
+Without --once it runs until it is stopped, or until nobody reads its output.")]
 pub(crate) struct Args {
     #[command(flatten)]
     source: LockSource,
@@ -47,7 +47,7 @@ pub(crate) struct Args {
     name: OsString,
 }
 
-/// Runs until it is ended, or nobody reads its output any more.
+/// Runs until it is stopped, or nobody reads its output any more.
 pub(crate) fn run(args: Args) -> ExitCode {
     exit::block_on(args.observe())
 }

@@ -25,9 +25,10 @@ pub(crate) use explain::warn_of_self_deadlock;
 /// record it each time, and refuse smaller tokens.
 ///
 /// If the lock cannot be renewed, the command gets SIGTERM, and SIGKILL after --grace. Both happen before another client can get the lock.
-/// Processes that the command has started are ended too.
+/// Processes that the command has started are stopped too.
 ///
-/// If the command ends and leaves processes running, they have --grace to end by themselves. Then they are ended, and the lock is released.
+/// If the command exits and leaves processes running, they have --grace to exit too. Then they are stopped, and the lock is released.
+/// If any process needs SIGKILL, an exit code of 0 becomes 137.
 /// With --close they go on, and the lock is released at once. If redlock itself is killed, so are the command and all that it has started (on
 /// macOS, its process group).
 ///
@@ -35,7 +36,8 @@ pub(crate) use explain::warn_of_self_deadlock;
 /// give --stop-timeout. These signals end the wait for the lock, and so do HUP, USR1, USR2 and ALRM.
 ///
 /// Ctrl-C on a terminal reaches its whole process group. A command that is stopped with Ctrl-Z keeps its
-/// lock. redlock cannot end a process of another user, so write `sudo redlock run NAME COMMAND`, not `redlock run NAME sudo COMMAND`.
+/// lock. redlock cannot stop a process of another user, so write `sudo redlock run NAME COMMAND`, not `redlock run NAME sudo COMMAND`.
+/// Nor can it stop work that the command has started elsewhere, as with curl, ssh or `docker exec`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Other users of this machine \
@@ -56,9 +58,9 @@ Examples:
   redlock run -s catalog -- ./export-catalog
   redlock run --slots 3 import -c './import --shard $REDLOCK_SLOT'
 
-Exit codes: that of the command, 128 + N if signal N has ended it, 1 (or -E) the lock is held by somebody else or the job is not due, 64 usage, \
+Exit codes: that of the command, 128 + N if signal N has ended it, 1 (or -E) the lock is held by another client or the job is not due, 64 usage, \
 69 too few nodes can be reached (with -w, at the end of the wait), 75 the lock was lost while the command ran, whatever its own \
-exit code was, 78 the configuration is wrong or missing, or the key is not a lock, 124 the command has run for --max-time, \
+exit code was, or redlock itself has failed, 78 the configuration is wrong or missing, or the key is not a lock, 124 the command has run for --max-time, \
 126 the command cannot be executed, 127 the command does not exist")]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -81,7 +83,7 @@ pub(crate) struct Args {
     /// Start the command at most once in this time, on all machines together: 20h, 7d, up to 365d
     ///
     /// The period counts from the start, so choose it shorter than the schedule: 20h for a daily job. A skipped
-    /// run ends as with -n, and -v says who ran the job and when it is due. Only --wait waits for the lock, and
+    /// run exits as with -n, and -v says who ran the job and when it is due. Only --wait waits for the lock, and
     /// nothing waits for the period. A command that fails has used its period, until `redlock reset`, unless
     /// you give --retry-failed. With --local, a reboot usually ends the period.
     #[arg(long, value_name = "DURATION", value_parser = crate::periods::parse, conflicts_with_all = ["slots", "shared"])]
@@ -94,7 +96,7 @@ pub(crate) struct Args {
     /// lock with slots and one without do not exclude each other.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=64))]
     slots: Option<u32>,
-    /// The exit code if somebody else holds the lock
+    /// The exit code if another client holds the lock
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = 1)]
     conflict_exit_code: u8,
     /// The time between SIGTERM and SIGKILL when the lock cannot be renewed [default: a quarter of the TTL]
@@ -102,7 +104,7 @@ pub(crate) struct Args {
     grace: Option<Duration>,
     /// Stop the command if it still runs after this time, and exit with 124: 90s, 1h; 0 is no limit
     ///
-    /// The time counts from the start of the command. It gets SIGTERM, and SIGKILL after --stop-timeout, or else
+    /// The time counts from the start of the command. Its processes get SIGTERM, and SIGKILL after --stop-timeout, or else
     /// after --grace. The lock is released when all its processes have ended, even with --close.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     max_time: Option<Duration>,
@@ -150,7 +152,7 @@ pub(crate) fn run(args: &Args) -> ExitCode {
 
 /// Takes the lock and runs the command.
 pub(crate) fn run_keeper(args: &Args) -> ExitCode {
-    exit::block_on(async {
+    exit::block_on_supervising(async {
         let mut keeper = Keeper::connect(&args.signals, Workload::Job)?;
         let name = args.lock_name()?;
         args.telemetry.observe(&name, args.verbose, args.run_locked(&name, &mut keeper)).await

@@ -112,7 +112,8 @@ impl Source {
 
     /// The value of `--trust-aof` or of its variable, and the name of the one that has set it.
     fn stated_trust_aof(&self) -> Result<Option<(bool, &'static str)>, CliError> {
-        match env::var_os(TRUST_AOF).as_ref().map(|text| text.to_str()) {
+        match env::var_os(TRUST_AOF).map(|text| text.to_ascii_lowercase()).as_ref().map(|text| text.to_str())
+        {
             _ if self.trust_aof => Ok(Some((true, "--trust-aof"))),
             None => Ok(None),
             Some(Some("true" | "1")) => Ok(Some((true, TRUST_AOF))),

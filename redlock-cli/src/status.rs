@@ -30,7 +30,7 @@ Examples:
   redlock status invoice:42 nightly
   redlock status --json invoice:42
 
-Exit codes: 0 a quorum of nodes has answered, 64 usage, 69 no quorum has answered or the holder of a NAME is unknown \
+Exit codes: 0 a quorum of nodes has replied, 64 usage, 69 no quorum has replied or the holder of a NAME is unknown \
 (what is known is printed), \
 78 the configuration is wrong or missing")]
 pub(crate) struct Args {

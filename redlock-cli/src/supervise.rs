@@ -2,7 +2,7 @@
 //!
 //! Three processes take part, and all of them start as this program:
 //!
-//! * The **front** is the process that the user called. It forwards signals to the keeper, stops when the command is stopped, and
+//! * The **front** is the process that the user called. It forwards signals to the keeper, is suspended with the command, and
 //!   exits with the command's exit code.
 //! * The **keeper** is its child. It holds the lock, starts the command, and waits until everything of the command has ended. It has a
 //!   process group of its own, so signals to the front's group do not reach it, and it renews the lock while the front is stopped.
@@ -16,9 +16,8 @@
 //!
 //! Processes of another user (`sudo`) cannot be killed. The keeper holds the lock until they end, as long as renewal works.
 //!
-//! [`rule`] says what each signal means, and [`recipients`] which processes get it. When the lock cannot be renewed, the command
-//! gets SIGTERM before the processes that it has started, because a server shuts down its workers in its own order. They get it when
-//! the command has ended, or after half of the grace period.
+//! [`rule`] says what each signal means, and [`recipients`] which processes get it. [`stop`] decides when they get SIGTERM
+//! and SIGKILL.
 //!
 //! The front also watches the keeper, which reports until when the lock is valid. If that time comes near and no later one was
 //! reported, the front kills everything.
@@ -39,6 +38,7 @@ mod process;
 mod recipients;
 mod rule;
 mod signals;
+mod stop;
 mod supervisor;
 
 use std::ffi::OsString;

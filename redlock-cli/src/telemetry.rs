@@ -27,7 +27,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct TelemetryArgs {
     /// Write metrics to this file, for node_exporter's textfile collector (*.prom)
     ///
-    /// Counters continue from run to run. Each name needs its own file, and its metrics have the label lock="NAME". The alarms in examples/deploy
+    /// Counters continue from run to run. Each name needs its own file, and its metrics have the label lock="NAME". The alerts in examples/deploy
     /// use these metrics.
     #[arg(long, value_name = "FILE")]
     metrics_file: Option<PathBuf>,

@@ -1,9 +1,10 @@
 //! The check command, which tells whether the leader's command still works.
 
+mod command;
 mod process;
 mod tally;
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
 
@@ -11,20 +12,28 @@ use redlock::Term;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::duration;
+use crate::exit::CliError;
+use command::CommandLine;
 pub(crate) use process::{Args as CheckProcessArgs, run as run_check_process};
 use tally::Tally;
+
+/// The longest pause between checks until one has passed. Traffic may be waiting for that.
+const START_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct CheckArgs {
     /// Check the command while it leads; stop it and resign if this keeps failing
     ///
     /// The text is run by /bin/sh, and exit code 0 means that the command works. A JSON array, such as '["/app", "ping"]', is run
-    /// without a shell. After too many failures the command gets SIGTERM, and SIGKILL after --stop-timeout, or else after --grace.
-    /// Then this process ends with 75, or with --restart stands for election again. A request to stop ends the checks, so give
+    /// without a shell. The program must exist when redlock starts.
+    /// After too many failures the command gets SIGTERM, and SIGKILL after --stop-timeout, or else after --grace.
+    /// Then this process exits with 75, or with --restart campaigns again. A request to stop ends the checks, so give
     /// --stop-timeout too.
-    #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
+    #[arg(long, value_name = "COMMAND", value_parser = CommandLine::parse)]
     check: Option<CommandLine>,
     /// The pause before each check
+    ///
+    /// Until a check has passed, extra checks run every second. Their failures do not count.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_positive, requires = "check")]
     check_interval: Duration,
     /// Kill a check after this time, and count it as failed
@@ -38,22 +47,38 @@ pub(super) struct CheckArgs {
     check_start_period: Duration,
 }
 
-/// A program and its arguments.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct CommandLine(Vec<OsString>);
-
 impl CheckArgs {
+    /// Refuses a check that cannot start. It would stop each leader in turn.
+    pub(super) fn validate(&self) -> Result<(), CliError> {
+        self.check
+            .iter()
+            .try_for_each(CommandLine::validate)
+            .map_err(|why| CliError::Misconfigured(format!("--check: {why}")))
+    }
+
     /// Completes with the reason when too many checks have failed, and never without a check. Dropping the future ends a running check.
-    pub(super) async fn failure(&self, term: &Term) -> String {
-        let Some(CommandLine(words)) = &self.check else { return std::future::pending().await };
+    /// Calls `on_ready` when the first check has passed, or at once if there is none.
+    pub(super) async fn failure(&self, term: &Term, on_ready: impl FnOnce()) -> String {
+        let Some(words) = self.check.as_ref().map(CommandLine::words) else {
+            on_ready();
+            return std::future::pending().await;
+        };
         let (name, started) = (OsStr::from_bytes(term.name().as_bytes()), Instant::now());
-        let mut tally = Tally::Starting;
+        let (mut tally, mut counted_at, mut on_ready) = (Tally::Starting, started, Some(on_ready));
         loop {
-            sleep(self.check_interval).await;
+            let pause = self.check_interval.saturating_sub(counted_at.elapsed());
+            let is_extra = on_ready.is_some() && pause > START_INTERVAL;
+            sleep(if is_extra { START_INTERVAL } else { pause }).await;
             let is_early = started.elapsed() < self.check_start_period;
-            let result = timeout(self.check_timeout, process::check(words, name, term.epoch())).await;
+            let result = timeout(self.check_timeout, process::check(&words, name, term.epoch())).await;
             let result = result.unwrap_or_else(|_| Err(format!("no result within {:?}", self.check_timeout)));
-            tally = tally.after(result.is_ok(), is_early);
+            if let Some(on_ready) = on_ready.take_if(|_| result.is_ok()) {
+                on_ready();
+            }
+            if is_extra {
+                continue;
+            }
+            (tally, counted_at) = (tally.after(result.is_ok(), is_early), Instant::now());
             match (result, tally.failures()) {
                 (Err(why), count) if count >= self.check_failures => {
                     count_stall(term);
@@ -76,34 +101,8 @@ fn count_stall(term: &Term) {
 #[cfg(not(feature = "metrics"))]
 fn count_stall(_: &Term) {}
 
-/// Reads the two forms of Docker's HEALTHCHECK. Text that is no JSON, such as `[ -e file ]`, is for the shell.
-fn parse_command(text: &str) -> Result<CommandLine, String> {
-    let words = serde_json::from_str::<Vec<String>>(text);
-    let words = words.unwrap_or_else(|_| ["/bin/sh", "-c", text].map(str::to_owned).into());
-    if text.trim().is_empty() || words.first().is_none_or(String::is_empty) {
-        return Err(
-            "the check is empty; give a command, such as 'curl -fsS localhost:8080/health'".to_owned()
-        );
-    }
-    Ok(CommandLine(words.into_iter().map(OsString::from).collect()))
-}
-
 fn parse_positive(text: &str) -> Result<Duration, String> {
     Some(duration::parse(text)?)
         .filter(|time| !time.is_zero())
         .ok_or_else(|| "it must be more than 0".to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_json_array_runs_without_a_shell() {
-        assert_eq!(parse_command(r#"["/app", "a b"]"#).unwrap().0, ["/app", "a b"]);
-        assert_eq!(parse_command("[ -e file ]").unwrap().0, ["/bin/sh", "-c", "[ -e file ]"]);
-        for empty in ["", " ", "[]", r#"[""]"#] {
-            assert!(parse_command(empty).is_err(), "{empty}");
-        }
-    }
 }

@@ -2,6 +2,9 @@
 //!
 //! The file is one line, `UNTIL STATE`. The state is valid until that time of this machine's suspend-aware clock. A candidate that hangs
 //! no longer writes the file, so its state expires. The state of a leader never outlasts its leadership.
+//!
+//! The line may end with ` used-priority=N`. It tells the next process that a term with this priority has begun, and
+//! was not ended by a request to stop.
 
 use std::fmt;
 use std::fs::File;
@@ -17,10 +20,14 @@ use crate::{atomic_file, exit, output};
 /// The longest validity of a report. Much longer than the time between two writes, because a machine may be busy.
 pub(super) const VALID_FOR: Duration = Duration::from_secs(10);
 
+const USED_PRIORITY: &str = " used-priority=";
+
 /// The state of a candidate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum State {
     Standby,
+    /// It leads, and no check has passed yet.
+    Starting,
     /// It leads, and runs its command.
     Leading,
     /// It leads, and its command is ending.
@@ -38,30 +45,40 @@ pub(super) enum State {
 pub(super) struct Report {
     pub(super) until: Instant,
     pub(super) state: State,
+    pub(super) used_priority: Option<u64>,
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ", self.until.as_nanos())?;
-        f.write_str(match &self.state {
+        let text = match &self.state {
             State::Standby => "standby",
+            // Probes of earlier versions read only the first word.
+            State::Starting => "leading starting",
             State::Leading => "leading",
             // The only other word that probes of earlier versions accept as healthy.
             State::Stopping => "well",
-            State::Stalled(why) => return write!(f, "stalled {why}"),
+            State::Stalled(why) => {
+                f.write_str("stalled ")?;
+                why
+            }
             State::Overdue => "overdue",
             State::Refused => "refused",
             State::Wedged => "wedged",
             State::Ended => "ended",
-        })
+        };
+        f.write_str(text)?;
+        self.used_priority.map_or(Ok(()), |priority| write!(f, "{USED_PRIORITY}{priority}"))
     }
 }
 
 impl Report {
     fn parse(text: &str) -> Option<Self> {
         let (until, state) = text.trim_end().split_once(' ')?;
+        let (state, used_priority) = state.rsplit_once(USED_PRIORITY).unwrap_or((state, ""));
         let state = match state.split_once(' ').unwrap_or((state, "")) {
             ("standby", _) => State::Standby,
+            ("leading", "starting") => State::Starting,
             ("leading", _) => State::Leading,
             ("well", _) => State::Stopping,
             ("stalled", why) => State::Stalled(why.to_owned()),
@@ -71,10 +88,14 @@ impl Report {
             ("ended", _) => State::Ended,
             _ => return None,
         };
-        Some(Self { until: Instant::from_nanos(until.parse().ok()?), state })
+        Some(Self {
+            until: Instant::from_nanos(until.parse().ok()?),
+            state,
+            used_priority: used_priority.parse().ok(),
+        })
     }
 
-    fn read(file: &Path) -> Result<Self, String> {
+    pub(super) fn read(file: &Path) -> Result<Self, String> {
         // The limit is for files that are no health files.
         let text = File::open(file).and_then(|file| io::read_to_string(file.take(4_096)));
         Self::parse(&text.map_err(|error| error.to_string())?)
@@ -89,7 +110,7 @@ impl Report {
     fn role(&self, now: Instant) -> Result<&'static str, String> {
         let role = match &self.state {
             State::Standby => Ok("standby"),
-            State::Leading => Ok("leading"),
+            State::Starting | State::Leading => Ok("leading"),
             State::Stopping => Ok("stopping"),
             State::Stalled(why) => return Err(why.clone()),
             State::Overdue => Err("the leadership was lost, and the command has not ended"),
@@ -110,9 +131,17 @@ impl Report {
     /// As [`role`](Self::role), but only a leader that runs its command passes.
     fn leading(&self, now: Instant) -> Result<&'static str, String> {
         match (self.role(now)?, &self.state) {
-            (role, State::Leading) => Ok(role),
+            (role, State::Starting | State::Leading) => Ok(role),
             (_, State::Stopping) => Err("the leader is stopping".to_owned()),
             _ => Err("the candidate is a standby".to_owned()),
+        }
+    }
+
+    /// As [`leading`](Self::leading), but only after a good check.
+    fn ready(&self, now: Instant) -> Result<&'static str, String> {
+        match (self.leading(now)?, &self.state) {
+            (_, State::Starting) => Err("the leader is starting, and no check has passed yet".to_owned()),
+            (role, _) => Ok(role),
         }
     }
 }
@@ -123,8 +152,8 @@ pub(super) fn probe(file: &Path) -> ExitCode {
 }
 
 /// Says whether the candidate that writes this file leads and runs its command.
-pub(crate) fn probe_leading(file: &Path) -> ExitCode {
-    answer(file, Report::leading)
+pub(crate) fn probe_leading(file: &Path, must_be_ready: bool) -> ExitCode {
+    answer(file, if must_be_ready { Report::ready } else { Report::leading })
 }
 
 fn answer(file: &Path, ask: fn(&Report, Instant) -> Result<&'static str, String>) -> ExitCode {
@@ -139,9 +168,11 @@ fn answer(file: &Path, ask: fn(&Report, Instant) -> Result<&'static str, String>
 
 /// Withdraws the healthy report of a keeper that has died.
 pub(super) fn withdraw(file: &Path) {
-    if Report::read(file).is_ok_and(|report| report.role(Instant::now()).is_ok()) {
+    if let Ok(report) = Report::read(file)
+        && report.role(Instant::now()).is_ok()
+    {
         // After an error the report expires.
-        let _ = Report { until: Instant::now(), state: State::Ended }.write(file);
+        let _ = Report { until: Instant::now(), state: State::Ended, ..report }.write(file);
     }
 }
 
@@ -166,7 +197,7 @@ mod tests {
         for bad in ["100 leading", "101 overdue", "101 wedged", "101 refused", "101 ended"] {
             assert!(report(bad).role(NOW).is_err(), "{bad}");
         }
-        assert_eq!(report("1 stalled no reply").role(NOW), Err("no reply".to_owned()));
+        assert_eq!(report("1 stalled no reply used-priority=7").role(NOW), Err("no reply".to_owned()));
     }
 
     #[test]

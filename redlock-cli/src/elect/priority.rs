@@ -1,7 +1,10 @@
 //! `redlock elect --priority`.
 
+use std::path::Path;
+
 use redlock::Election;
 
+use super::health::Report;
 use crate::supervise::Keeper;
 use crate::telemetry::log;
 
@@ -12,13 +15,32 @@ pub(super) struct PriorityArgs {
     /// The range is 0 to 18446744073709551615. Equals go in order, and a leader is never deposed. With the version as
     /// the priority, a rollout changes the leader once. It needs the wait queue: with nodes other than Redis or Valkey,
     /// with waitQueue = false or with acquireMaxRetries, it has no effect and redlock warns.
+    ///
+    /// If a term ends without a request to stop, the candidate waits with priority 0 from then on, so that a healthy one
+    /// gets its turn. If a supervisor restarts redlock, give --health-file, in which it remembers that.
     #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = parse, allow_negative_numbers = true)]
     priority: u64,
 }
 
 impl PriorityArgs {
-    /// Sets the priority, and warns if it has no effect.
-    pub(super) fn apply(&self, election: Election, keeper: &mut Keeper) -> Election {
+    pub(super) fn get(&self) -> Option<u64> {
+        Some(self.priority).filter(|&priority| priority > 0)
+    }
+
+    /// The priority, if the health file shows that an earlier process has failed with it.
+    pub(super) fn used_before(&self, health_file: &Path) -> Option<u64> {
+        self.get().filter(|&priority| {
+            health_file.is_file()
+                && Report::read(health_file).is_ok_and(|report| report.used_priority == Some(priority))
+        })
+    }
+
+    /// Sets the priority unless it was used before, and warns if it has no effect.
+    pub(super) fn apply(&self, election: Election, was_used: bool, keeper: &mut Keeper) -> Election {
+        if was_used {
+            keeper.warn("the last term with this --priority has failed; waiting with priority 0");
+            return election;
+        }
         let election = election.priority(self.priority);
         // A log has the library's warning already.
         if let Some(why) = election.why_priority_is_ignored().filter(|_| !log::is_on()) {

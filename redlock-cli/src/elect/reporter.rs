@@ -14,38 +14,56 @@ use super::health::{Report, State, VALID_FOR};
 /// How long a resignation or an exit waits for the disk.
 const FLUSH_LIMIT: Duration = Duration::from_secs(1);
 
+/// The part of a report that does not come from the election.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Status {
+    state: State,
+    used_priority: Option<u64>,
+}
+
 /// Reports the state of the command, combined with the health of the election.
 pub(super) struct Reporter {
-    wanted: watch::Sender<State>,
-    written: watch::Receiver<State>,
+    wanted: watch::Sender<Status>,
+    written: watch::Receiver<Status>,
 }
 
 impl Reporter {
     /// A reporter without a file.
     pub(super) fn silent() -> Self {
-        Self { wanted: watch::Sender::new(State::Standby), written: watch::channel(State::Standby).1 }
+        let status = Status { state: State::Standby, used_priority: None };
+        Self { wanted: watch::Sender::new(status.clone()), written: watch::channel(status).1 }
     }
 
     /// Writes the file now, after every change, and at least once in `interval`. A runtime that hangs writes nothing.
-    pub(super) fn start(file: PathBuf, election: Election, interval: Duration) -> io::Result<Self> {
-        report(&State::Standby, &election).write(&file)?;
-        let (wanted, mut changes) = watch::channel(State::Standby);
-        let (confirm, written) = watch::channel(State::Standby);
+    pub(super) fn start(
+        file: PathBuf,
+        election: Election,
+        interval: Duration,
+        used_priority: Option<u64>,
+    ) -> io::Result<Self> {
+        let status = Status { state: State::Standby, used_priority };
+        report(&status, &election).write(&file)?;
+        let (wanted, mut changes) = watch::channel(status.clone());
+        let (confirm, written) = watch::channel(status);
         tokio::spawn(async move {
             while !matches!(timeout(interval, changes.changed()).await, Ok(Err(_))) {
-                let state = changes.borrow_and_update().clone();
-                let (file, report) = (file.clone(), report(&state, &election));
+                let status = changes.borrow_and_update().clone();
+                let (file, report) = (file.clone(), report(&status, &election));
                 // A disk that hangs must not block this runtime, which ends the command in time. An error needs no report: the
                 // next write may succeed, and otherwise the probe finds an expired state.
                 let _ = spawn_blocking(move || report.write(&file)).await;
-                confirm.send_replace(state);
+                confirm.send_replace(status);
             }
         });
         Ok(Self { wanted, written })
     }
 
     pub(super) fn set(&self, state: State) {
-        self.wanted.send_replace(state);
+        self.wanted.send_modify(|status| status.state = state);
+    }
+
+    pub(super) fn set_used_priority(&self, priority: Option<u64>) {
+        self.wanted.send_modify(|status| status.used_priority = priority);
     }
 
     /// Sets the state, unless a failed check is reported: that says more.
@@ -56,12 +74,12 @@ impl Reporter {
     }
 
     pub(super) fn is_stalled(&self) -> bool {
-        matches!(*self.wanted.borrow(), State::Stalled(_))
+        matches!(self.wanted.borrow().state, State::Stalled(_))
     }
 
     /// Reports a leader until the result is dropped, and then one that is stopping.
     pub(super) fn leading(&self) -> Leading<'_> {
-        self.set(State::Leading);
+        self.set(State::Starting);
         Leading(self)
     }
 
@@ -80,16 +98,18 @@ impl Drop for Leading<'_> {
     }
 }
 
-fn report(state: &State, election: &Election) -> Report {
+fn report(Status { state, used_priority }: &Status, election: &Election) -> Report {
     // The clock is read first, so that the report ends no later than the leadership.
     let now = Instant::now();
     let (state, valid_for) = match (state, election.health()) {
-        (State::Leading, Health::Leading { remaining }) => (State::Leading, remaining.min(VALID_FOR)),
+        (State::Starting | State::Leading, Health::Leading { remaining }) => {
+            (state.clone(), remaining.min(VALID_FOR))
+        }
         (State::Stalled(_) | State::Ended, _) | (_, Health::Leading { .. }) => (state.clone(), VALID_FOR),
         (_, Health::Standby) => (State::Standby, VALID_FOR),
         (_, Health::Overdue { .. }) => (State::Overdue, VALID_FOR),
         (_, Health::CannotWin) => (State::Refused, VALID_FOR),
         _ => (State::Wedged, VALID_FOR),
     };
-    Report { until: now.saturating_add(valid_for), state }
+    Report { until: now.saturating_add(valid_for), state, used_priority: *used_priority }
 }

@@ -16,7 +16,7 @@ pub(super) async fn run(change: &NodeSetChange, yes: bool) -> Result<ExitCode, C
     confirm(yes, &question, "give --yes when no other redlock nodes command runs")?;
     let was_planned = change.abandon().await.map_err(|error| match error {
         NodeSetError::TooFew { .. } => CliError::Unavailable(format!(
-            "{error}; start each node and try again, or declare it gone for good (--gone HOST:PORT)"
+            "{error}; start each node and try again, or declare it permanently gone (--gone HOST:PORT)"
         )),
         error => error.into(),
     })?;

@@ -26,7 +26,7 @@ pub(crate) fn describe(memory: MemoryStatus, clock: Option<ClockReading>) -> Str
         MemoryStatus::Unmarked(None) => "new".to_owned(),
         MemoryStatus::Unmarked(Some(config)) => {
             format!(
-                "has lost its memory (restarted, flushed or promoted); it was in {}",
+                "has lost its data (restarted, flushed or promoted); it was in {}",
                 describe_fleet(config)
             )
         }
@@ -113,6 +113,6 @@ mod tests {
             assert!(describe_fleet(config).contains(set), "{} instead of {set}", describe_fleet(config));
         }
         let lost = describe(MemoryStatus::Unmarked(Some(config)), clock);
-        assert!(lost.contains("has lost its memory") && lost.ends_with(fleet), "{lost}");
+        assert!(lost.contains("has lost its data") && lost.ends_with(fleet), "{lost}");
     }
 }

@@ -123,12 +123,12 @@ impl Position {
         print_in_force(change);
         copy_periods(change).await;
         output::line(
-            "Stop every client that still has an earlier list, for good. If nodes of that list restart empty, it can \
+            "Stop every client that still has an earlier list, permanently. If nodes of that list restart empty, it can \
              hold locks beside all other clients.",
         );
         for node in removed_nodes(change) {
             output::line(format_args!(
-                "Shut {} down for good. If it restarts empty, it can serve forgotten clients again.",
+                "Shut {} down permanently. If it restarts empty, it can serve forgotten clients again.",
                 node.address()
             ));
         }
@@ -144,7 +144,7 @@ async fn open(change: &NodeSetChange, yes: bool) -> Result<(), CliError> {
     ));
     if let Some(node) = needed_as_gone(change) {
         output::line(format_args!(
-            "{node} cannot be reached, and the other nodes are no majority. Shut it down for good now, before you go \
+            "{node} cannot be reached, and the other nodes are no majority. Shut it down permanently now, before you go \
              on: if it is only cut off, another change can run on it, and locks get two holders."
         ));
     }

@@ -37,10 +37,10 @@ pub(super) fn find(pid: Pid) -> Option<Process> {
     all().into_iter().find(|process| process.local_pid() == Some(pid))
 }
 
-/// Sends a signal to every process below this one but `except`.
-pub(super) fn signal_all(signal: Signal, except: Option<Pid>) -> Delivery {
+/// Sends a signal to every process below this one.
+pub(super) fn signal_all(signal: Signal) -> Delivery {
     let mut delivery = Delivery::default();
-    for process in all().iter().filter(|process| except.is_none() || process.local_pid() != except) {
+    for process in all() {
         match process.send(signal) {
             Err(rustix::io::Errno::PERM) => delivery.refused.push(process.to_string()),
             Ok(()) => delivery.signalled.push(process.to_string()),

@@ -10,7 +10,10 @@ use std::time::Duration;
 
 use redlock::Instant;
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_current_process_group, wait};
+use rustix::process::{
+    Pid, Resource, Signal, WaitOptions, WaitStatus, getpid, getrlimit, kill_current_process_group,
+    kill_process, wait,
+};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
@@ -21,7 +24,7 @@ use super::options::SignalArgs;
 use super::process::Process;
 use super::rule::{self, Workload};
 use super::signals::Signals;
-use super::{adopt_orphans, descendants, this_program};
+use super::{adopt_orphans, descendants, foreground, this_program};
 use crate::exit::{self, CliError};
 
 /// The shortest pause between two checks of the keeper.
@@ -30,17 +33,27 @@ const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// How long the keeper has to send what it could not send while this process was stopped.
 const CATCH_UP: Duration = Duration::from_secs(1);
+/// No keeper can start with fewer open files, and the runtime panics with very few.
+const MIN_OPEN_FILES: u64 = 15;
+/// The exit code of a Rust program that has panicked.
+const PANICKED: u8 = 101;
 
 /// Starts the keeper, which is a hidden subcommand with the same arguments, and exits as it does.
 pub(crate) fn front(options: &SignalArgs, workload: Workload) -> ExitCode {
-    exit::block_on(async {
+    if let Some(limit) = getrlimit(Resource::Nofile).current.filter(|&limit| limit < MIN_OPEN_FILES) {
+        return CliError::Misconfigured(format!(
+            "the limit of {limit} open files is too low; raise it: ulimit -n 1024"
+        ))
+        .report();
+    }
+    exit::block_on_supervising(async {
         options.rule(workload)?;
         require_proc()?;
-        run(match workload {
+        let keeper = match workload {
             Workload::Job => "run-keeper",
             Workload::Service => "elect-keeper",
-        })
-        .await
+        };
+        run(keeper, options.stop_timeout).await
     })
 }
 
@@ -56,11 +69,11 @@ fn require_proc() -> Result<(), CliError> {
     Ok(())
 }
 
-async fn run(keeper: &str) -> Result<ExitCode, CliError> {
+async fn run(keeper: &str, stop_timeout: Option<Duration>) -> Result<ExitCode, CliError> {
     adopt_orphans();
     let mut signals = Signals::catch_handled()?;
     let mut children = signal(SignalKind::child())?;
-    let mut front = Front::start(keeper)?;
+    let mut front = Front::start(keeper, stop_timeout)?;
     // The keeper and the command inherit what is ignored, so this comes after the start.
     signals.catch_ignored()?;
     loop {
@@ -100,10 +113,10 @@ struct Front {
 }
 
 impl Front {
-    fn start(keeper: &str) -> io::Result<Self> {
+    fn start(keeper: &str, stop_timeout: Option<Duration>) -> io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
         let mut program = this_program()?;
-        let notifier = Notifier::start(&mut program);
+        let notifier = Notifier::start(&mut program, stop_timeout);
         let child = program
             .arg(keeper)
             .args(env::args_os().skip(2))
@@ -141,6 +154,7 @@ impl Front {
                     self.until = Some(until);
                 }
                 Some(ToFront::Standby) => self.notifier.iter().for_each(Notifier::standby),
+                Some(ToFront::Stopping) => self.notifier.iter().for_each(Notifier::stopping),
                 Some(ToFront::Free) => self.until = None,
                 Some(ToFront::Say(text)) => exit::say(text),
                 Some(ToFront::Warn(text)) => exit::warn(text),
@@ -160,8 +174,11 @@ impl Front {
             }
             return;
         }
-        // The terminal would have stopped the whole group: a pipeline or a script. After SIGCONT the program goes on here.
-        let _ = kill_current_process_group(Signal::STOP);
+        // A terminal would have stopped the whole group: a pipeline or a script. After SIGCONT the program goes on here.
+        let _ = match foreground::has_terminal() {
+            true => kill_current_process_group(Signal::STOP),
+            false => kill_process(getpid(), Signal::STOP),
+        };
     }
 
     fn send(&mut self, signal: Signal) {
@@ -169,8 +186,8 @@ impl Front {
     }
 
     fn ping_watchdog(&mut self) {
-        if let (Some(notifier), None) = (&mut self.notifier, self.until) {
-            notifier.ping();
+        if let Some(notifier) = &mut self.notifier {
+            notifier.ping(self.until.is_some());
         }
     }
 
@@ -194,11 +211,9 @@ impl Front {
     }
 
     fn pause(&self) -> Duration {
-        let pause = match self.until {
-            None => self.notifier.as_ref().and_then(Notifier::ping_interval).unwrap_or(MAX_PAUSE),
-            Some(until) => until.saturating_since(Instant::now()),
-        };
-        pause.clamp(MIN_PAUSE, MAX_PAUSE)
+        let ping = self.notifier.as_ref().and_then(Notifier::ping_interval);
+        let check = self.until.map(|until| until.saturating_since(Instant::now()));
+        ping.into_iter().chain(check).fold(MAX_PAUSE, Duration::min).max(MIN_PAUSE)
     }
 
     /// Kills everything if the keeper has not reported in time that the lock is valid for longer: it is stopped or hangs.
@@ -214,7 +229,7 @@ impl Front {
                 exit::warn("the process that renews the lock has stalled; killing the command");
             }
             self.is_lost = true;
-            descendants::signal_all(Signal::KILL, None);
+            descendants::signal_all(Signal::KILL);
         }
     }
 
@@ -222,7 +237,7 @@ impl Front {
     fn finish(mut self, keeper: WaitStatus) -> ExitCode {
         // A keeper that died without saying that the lock is free has not released it.
         let code = keeper.exit_status().and_then(|code| u8::try_from(code).ok());
-        self.is_lost |= code.is_none() && self.until.is_some();
+        self.is_lost |= code.is_none_or(|code| code == PANICKED) && self.until.is_some();
         if self.is_lost {
             match &kill_orphans()[..] {
                 [] => exit::warn("the process that held the lock was killed, and the command with it"),
@@ -236,7 +251,7 @@ impl Front {
             .filter(|&number| Signal::from_named_raw(number).is_some_and(rule::is_fatal));
         match code.or_else(|| signal.map(exit::signal_code)) {
             Some(code) => code.into(),
-            None => exit::failure("the process that waited for the lock was killed"),
+            None => CliError::Internal("the process that waited for the lock was killed".to_owned()).report(),
         }
     }
 }
@@ -244,7 +259,7 @@ impl Front {
 /// Kills and collects every process below this one. Returns those that may not be killed.
 pub(crate) fn kill_orphans() -> Vec<String> {
     loop {
-        let delivery = descendants::signal_all(Signal::KILL, None);
+        let delivery = descendants::signal_all(Signal::KILL);
         match wait(WaitOptions::NOHANG) {
             Err(Errno::CHILD) => return Vec::new(),
             Ok(None) if !delivery.refused.is_empty() => return delivery.refused,

@@ -18,7 +18,9 @@ pub(super) enum ToFront {
     Free,
     /// The keeper waits for the lock, and its settings are valid.
     Standby,
-    /// This signal has stopped the command.
+    /// The command was asked to stop, or has exited.
+    Stopping,
+    /// This signal has suspended the command.
     Stopped(i32),
     /// Print this. The keeper does not print it itself, so that the messages keep their order.
     Say(String),
@@ -37,6 +39,7 @@ impl fmt::Display for ToFront {
         match self {
             Self::Until(at) => write!(f, "until {}", at.as_nanos()),
             Self::Free => f.write_str("free"),
+            Self::Stopping => f.write_str("stopping"),
             Self::Standby => f.write_str("standby"),
             Self::Stopped(number) => write!(f, "stopped {number}"),
             Self::Warn(text) => write!(f, "warn {}", text.replace('\n', " ")),
@@ -59,6 +62,7 @@ impl ToFront {
             Some(("warn", text)) => Some(Self::Warn(text.to_owned())),
             Some(("say", text)) => Some(Self::Say(text.to_owned())),
             None if line == "standby" => Some(Self::Standby),
+            None if line == "stopping" => Some(Self::Stopping),
             None if line == "free" => Some(Self::Free),
             _ => None,
         }
@@ -78,6 +82,7 @@ mod tests {
             ToFront::Until(Instant::from_nanos(u64::MAX)),
             ToFront::Free,
             ToFront::Standby,
+            ToFront::Stopping,
             ToFront::Stopped(20),
             ToFront::Warn("lost".to_owned()),
             ToFront::Say("two words".to_owned()),

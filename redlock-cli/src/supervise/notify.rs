@@ -6,6 +6,7 @@
 
 #[cfg(target_os = "linux")]
 mod relay;
+mod watchdog;
 
 #[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt as _;
@@ -13,6 +14,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::Command;
 use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{env, io, thread};
 
@@ -20,6 +22,7 @@ use redlock::Instant;
 
 use super::signals::without_signals;
 use crate::exit;
+use watchdog::{DEFAULT_TIMEOUT, Phase};
 
 const SOCKET: &str = "NOTIFY_SOCKET";
 const WATCHDOG_PID: &str = "WATCHDOG_PID";
@@ -32,13 +35,16 @@ pub(super) struct Notifier {
     /// The time between two pings, if the unit has `WatchdogSec`.
     ping_interval: Option<Duration>,
     pinged_at: Instant,
+    /// Shared with the relay.
+    phase: Arc<Mutex<Phase>>,
+    stop_timeout: Duration,
 }
 
 impl Notifier {
     /// Connects if a service manager listens, and gives the keeper the variables that the command inherits.
-    pub(super) fn start(keeper: &mut Command) -> Option<Self> {
+    pub(super) fn start(keeper: &mut Command, stop_timeout: Option<Duration>) -> Option<Self> {
         let name = env::var_os(SOCKET).filter(|name| !name.is_empty())?;
-        let started = Self::connect(name.as_bytes(), keeper);
+        let started = Self::connect(name.as_bytes(), keeper, stop_timeout);
         let warn = |error: &io::Error| {
             exit::warn(format_args!(
                 "cannot notify the service manager at {SOCKET}={}: {error}",
@@ -48,7 +54,7 @@ impl Notifier {
         started.inspect_err(warn).ok()
     }
 
-    fn connect(name: &[u8], keeper: &mut Command) -> io::Result<Self> {
+    fn connect(name: &[u8], keeper: &mut Command, stop_timeout: Option<Duration>) -> io::Result<Self> {
         let (manager, socket) = (address(name)?, UnixDatagram::unbound()?);
         let (queue, messages) = sync_channel::<String>(QUEUE_LENGTH);
         spawn("notify", move || {
@@ -57,8 +63,6 @@ impl Notifier {
                 let _ = socket.send_to_addr(message.as_bytes(), &manager);
             }
         })?;
-        #[cfg(target_os = "linux")]
-        keeper.env(SOCKET, relay::start(queue.clone())?);
         let is_watched = env::var(WATCHDOG_PID).ok().is_none_or(|pid| pid.parse() == Ok(std::process::id()));
         let micros = env::var("WATCHDOG_USEC").ok().and_then(|micros| micros.parse::<u64>().ok());
         let ping_interval =
@@ -67,23 +71,36 @@ impl Notifier {
             // The command would not ping for another process id.
             keeper.env_remove(WATCHDOG_PID);
         }
-        Ok(Self { queue, ping_interval, pinged_at: Instant::now() })
+        let phase = Arc::new(Mutex::new(Phase::Standby));
+        #[cfg(target_os = "linux")]
+        keeper.env(SOCKET, relay::start(queue.clone(), ping_interval.map(|_| Arc::clone(&phase)))?);
+        let stop_timeout = stop_timeout.unwrap_or_default().max(DEFAULT_TIMEOUT);
+        Ok(Self { queue, ping_interval, pinged_at: Instant::now(), phase, stop_timeout })
     }
 
     /// Reports a standby. Its start is complete, or a unit on a machine that never leads would time out.
     pub(super) fn standby(&self) {
+        *lock(&self.phase) = Phase::Standby;
         self.send("READY=1\nSTATUS=Standby");
     }
 
-    /// Reports the start of the command, which then has the whole time of the watchdog for its first ping.
+    /// Reports the start of the command.
     pub(super) fn active(&self) {
+        lock(&self.phase).start(Instant::now());
         self.send(if self.ping_interval.is_some() { "STATUS=Active\nWATCHDOG=1" } else { "STATUS=Active" });
     }
 
-    /// Pings the watchdog if that is due. Call it only while no command runs, or a command that hangs goes unnoticed.
-    pub(super) fn ping(&mut self) {
+    pub(super) fn stopping(&self) {
+        lock(&self.phase).stop(Instant::now().saturating_add(self.stop_timeout));
+    }
+
+    /// Pings the watchdog if that is due. A command that has started must ping itself, so that a hang is noticed.
+    pub(super) fn ping(&mut self, has_command: bool) {
         let now = Instant::now();
-        if self.ping_interval.is_some_and(|interval| now.saturating_since(self.pinged_at) >= interval / 2) {
+        let is_ours = !has_command || lock(&self.phase).is_covered(now);
+        if is_ours
+            && self.ping_interval.is_some_and(|interval| now.saturating_since(self.pinged_at) >= interval / 2)
+        {
             self.pinged_at = now;
             self.send("WATCHDOG=1");
         }
@@ -101,6 +118,10 @@ impl Notifier {
 /// Whether the service manager has started this process itself, as far as it says so.
 pub(super) fn is_main_process(pid: u32) -> bool {
     env::var("SYSTEMD_EXEC_PID").ok().is_none_or(|main| main.parse() == Ok(pid))
+}
+
+fn lock(phase: &Mutex<Phase>) -> MutexGuard<'_, Phase> {
+    phase.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn address(name: &[u8]) -> io::Result<SocketAddr> {

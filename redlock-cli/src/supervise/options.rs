@@ -12,8 +12,9 @@ use crate::exit::CliError;
 pub(crate) struct SignalArgs {
     /// Kill the command and all its processes if they have not ended this long after a request to stop [default: no limit]
     ///
-    /// The lock is renewed meanwhile, and released afterwards. Choose a shorter time than that of systemd or
-    /// Kubernetes. If the lock cannot be renewed, the command may be killed earlier: see --grace. With 0 it is killed at once.
+    /// Every process gets SIGTERM before that: the steps of a shell script after half of the time, and all others shortly before
+    /// its end. The lock is renewed meanwhile. Choose a shorter time than that of systemd or Kubernetes. If the lock cannot be
+    /// renewed, the command may be killed earlier: see --grace. With 0 it is killed at once.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub(super) stop_timeout: Option<Duration>,
     /// Treat this signal as a request to stop, like TERM, INT and QUIT: WINCH, SIGUSR1, 10

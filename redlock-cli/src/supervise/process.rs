@@ -17,6 +17,7 @@ pub(super) struct Process {
     pub(super) group: i32,
     pub(super) session: i32,
     pub(super) is_zombie: bool,
+    pub(super) is_stopped: bool,
     /// Tells two processes with the same id apart.
     pub(super) start_time: u64,
     pub(super) ignored: SignalSet,
@@ -40,9 +41,14 @@ impl Process {
         entries.flatten().filter_map(|entry| read(entry.file_name().to_str()?.parse::<i32>().ok()?)).collect()
     }
 
+    /// Whether both are the same process, seen at any two times.
+    pub(super) fn is(&self, other: &Self) -> bool {
+        (self.pid, self.start_time) == (other.pid, other.start_time)
+    }
+
     /// Whether it still runs.
     pub(super) fn is_alive(&self) -> bool {
-        read(self.pid).is_some_and(|now| now.start_time == self.start_time && !now.is_zombie)
+        read(self.pid).is_some_and(|now| now.is(self) && !now.is_zombie)
     }
 
     pub(super) fn is_shell(&self) -> bool {
@@ -72,7 +78,7 @@ impl Process {
             Err(rustix::io::Errno::NOSYS | rustix::io::Errno::PERM) => {}
             Err(error) => return Err(error),
         }
-        kill_process(pid, signal)
+        if self.is_alive() { kill_process(pid, signal) } else { Err(rustix::io::Errno::SRCH) }
     }
 }
 
@@ -97,6 +103,7 @@ fn parse(line: &str) -> Option<Process> {
         pid: pid.parse().ok()?,
         program: program.to_owned(),
         is_zombie: matches!(*fields.first()?, "Z" | "X"),
+        is_stopped: *fields.first()? == "T",
         parent: fields.get(1)?.parse().ok()?,
         group: fields.get(2)?.parse().ok()?,
         session: fields.get(3)?.parse().ok()?,
@@ -121,6 +128,7 @@ mod tests {
             group: 5,
             session: 3,
             is_zombie: false,
+            is_stopped: false,
             start_time: 4_242,
             ignored: SignalSet::default().with(Signal::HUP).with(Signal::PIPE),
             caught: SignalSet::default().with(Signal::INT),

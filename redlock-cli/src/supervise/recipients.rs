@@ -78,6 +78,43 @@ impl<'a> Search<'a> {
     }
 }
 
+/// The children of a script that count as its steps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    /// Those that it evidently waits for. A script may stop its background jobs itself.
+    Foreground,
+    All,
+}
+
+/// The processes that the shell scripts among `service` run, parents first. The workers of a program that handles
+/// SIGTERM are left out.
+pub(super) fn steps<'a>(
+    tree: &'a [Process],
+    service: &[&'a Process],
+    reach: Reach,
+    is_shell: fn(&Process) -> bool,
+) -> Vec<&'a Process> {
+    // A shell starts background jobs with SIGINT and SIGQUIT ignored. Handlers hide that, and bash always ignores SIGQUIT.
+    let is_foreground = |child: &Process| {
+        let has_set_quit = child.ignored.contains(Signal::QUIT) || child.caught.contains(Signal::QUIT);
+        !child.ignored.contains(Signal::INT) && (!has_set_quit || is_shell(child))
+    };
+    let mut parents: Vec<&Process> = service.iter().copied().filter(|process| is_shell(process)).collect();
+    let mut found = Vec::new();
+    while let Some(parent) = parents.pop() {
+        let takes_all = reach == Reach::All || !parent.caught.contains(Signal::TERM);
+        for child in
+            tree.iter().filter(|child| child.parent == parent.pid && (takes_all || is_foreground(child)))
+        {
+            found.push(child);
+            if is_shell(child) || !child.caught.contains(Signal::TERM) {
+                parents.push(child);
+            }
+        }
+    }
+    found
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::signals::SignalSet;
@@ -116,6 +153,25 @@ mod tests {
         let both = [Signal::TERM, Signal::INT];
         let tree = [process(1, 0, "sh", &both), process(2, 1, "server", &both)];
         assert_eq!(found(&tree, Signal::INT, Meaning::Stop), [vec![], vec![1]]);
+    }
+
+    #[test]
+    fn steps_exclude_the_workers_of_a_server() {
+        let tree = [
+            process(1, 0, "sh", &[Signal::TERM]),
+            process(2, 1, "tar", &[]),
+            process(3, 2, "gzip", &[]),
+            process(4, 1, "server", &[Signal::TERM, Signal::INT, Signal::QUIT]),
+            process(5, 4, "worker", &[]),
+            Process { ignored: SignalSet::default().with(Signal::INT), ..process(6, 1, "job", &[]) },
+        ];
+        let pids = |service: usize, reach| -> Vec<i32> {
+            let steps = steps(&tree, &[&tree[service]], reach, |process| process.program == "sh");
+            steps.iter().map(|process| process.pid).collect()
+        };
+        assert_eq!(pids(0, Reach::Foreground), [2, 3]);
+        assert_eq!(pids(0, Reach::All), [2, 4, 6, 3]);
+        assert!(pids(3, Reach::All).is_empty());
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! step may have overlapped with the next holder.
 
 mod forwarding;
+mod stopping;
 
 use std::io;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, wait};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use super::descendants::{self, Delivery};
+use super::descendants;
 use super::foreground;
 use super::job::Job;
 use super::keeper::Keeper;
@@ -23,13 +24,14 @@ use super::margins::Margins;
 use super::messages::ToFront;
 use super::process::Process;
 use super::signals::SignalSet;
+use super::stop::{Cause, Stage, Stop};
 use crate::exit;
-use forwarding::Limit;
 
 /// How a command has ended. Nothing that it has started runs any more, except survivors.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    /// The command's own exit code; 128 + N if signal N has ended it, and 124 if it has run for too long.
+    /// The command's own exit code; 128 + N if signal N has ended it, and 124 if it has run for too long. It is
+    /// never 0 if a process had to be killed.
     pub(crate) exit_code: u8,
     pub(crate) reason: EndReason,
     /// Whether a signal has asked redlock to stop.
@@ -80,33 +82,39 @@ impl Job {
         let mut supervisor = Supervisor {
             lease,
             margins,
+            stop: Stop::new(margins.grace, keeper.stop_timeout()),
             keeper,
             group,
             leaves_services: self.leaves_services,
             exit_code: None,
             reason: EndReason::Normal,
-            phase: Phase::Running,
             unkillable: Vec::new(),
             is_given_up: false,
             was_told_to_end: false,
             fatal_signals: SignalSet::default(),
             service: Vec::new(),
-            stop_limit: None,
-            max_time: self.max_time.map(|length| Limit::start("--max-time", length)),
+            steps: Vec::new(),
+            terminated: Vec::new(),
+            stop_signal: None,
+            is_suspending: false,
+            max_time: self.max_time.map(|length| (Instant::now().saturating_add(length), length)),
             has_timed_out: false,
         };
-        let (mut is_lost, mut is_late) = (false, false);
+        let (mut is_lost, mut is_late, mut has_front) = (false, false, true);
         while supervisor.reap() && !supervisor.is_given_up {
             supervisor.advance();
-            watch = watch.filter(|_| supervisor.phase == Phase::Running);
+            if watch.take_if(|_| supervisor.stop.stage() != Stage::Running).is_some() {
+                supervisor.keeper.send(&ToFront::Stopping);
+            }
             let pause = supervisor.pause();
+            let may_warn = supervisor.reason == EndReason::Normal && supervisor.stop.stage() != Stage::Killed;
             tokio::select! {
                 biased;
                 reason = lease.lost(), if !is_lost => {
                     is_lost = true;
                     if reason == Some(LostReason::Revoked) {
                         is_late = true;
-                        supervisor.end_revoked();
+                        supervisor.stop_before_expiry(reason, "the lock was revoked; stopping the command");
                     } else {
                         supervisor.kill_all(EndReason::LockLost(reason));
                     }
@@ -115,46 +123,27 @@ impl Job {
                     is_late = true;
                     supervisor.kill_all(EndReason::LockLost(None));
                 }
-                () = lease.at_risk(margins.terminate()), if supervisor.may_be_terminated() => {
-                    supervisor.terminate_command();
+                () = lease.at_risk(margins.terminate()), if may_warn => {
+                    let warning = "the lock could not be renewed; stopping the command before the lock expires";
+                    supervisor.stop_before_expiry(None, warning);
+                    supervisor.report_renewal_error();
                 }
-                signal = supervisor.keeper.next(), if supervisor.reason != EndReason::FrontDied => match signal {
+                signal = supervisor.keeper.next(), if has_front => match signal {
                     Some(signal) => supervisor.forward(signal),
-                    None => drop(supervisor.kill_all(EndReason::FrontDied)),
+                    None => {
+                        has_front = false;
+                        supervisor.kill_all(EndReason::FrontDied);
+                    }
                 },
                 _ = children.recv() => {}
                 Some(why) = async { Some(watch.as_mut()?.await) } => {
-                    supervisor.stop_with(format!("{why}; stopping the command"));
+                    supervisor.stop_with(Cause::Failure, format!("{why}; stopping the command"));
                 }
                 () = sleep(pause) => {}
             }
         }
         Ok(supervisor.finish())
     }
-}
-
-/// How far the command is on its way to its end.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    Running,
-    /// The command was asked to stop. Other processes get SIGTERM when it and the service have ended.
-    Stopping {
-        signal: Signal,
-    },
-    /// The command has ended by itself. Processes that it left have until then to do the same.
-    Leftovers {
-        until: Instant,
-    },
-    /// The command got SIGTERM. The processes that it has started get it when the command has ended, or at `terminate_at`.
-    CommandTerminated {
-        terminate_at: Instant,
-        kill_at: Instant,
-    },
-    /// Everything got SIGTERM.
-    AllTerminated {
-        kill_at: Instant,
-    },
-    Killed,
 }
 
 struct Supervisor<'a, L> {
@@ -167,7 +156,7 @@ struct Supervisor<'a, L> {
     /// Known once the command itself has ended.
     exit_code: Option<u8>,
     reason: EndReason,
-    phase: Phase,
+    stop: Stop,
     /// Processes of other users, which cannot be killed.
     unkillable: Vec<String>,
     /// Only such processes are left, and the lock is lost anyway.
@@ -177,9 +166,16 @@ struct Supervisor<'a, L> {
     fatal_signals: SignalSet,
     /// The processes behind the command that got a request to stop.
     service: Vec<Process>,
-    /// Everything is killed at its end.
-    stop_limit: Option<Limit>,
-    max_time: Option<Limit>,
+    /// The steps that scripts were running at the first request to stop.
+    steps: Vec<Process>,
+    /// The processes that have got SIGTERM.
+    terminated: Vec<Process>,
+    /// The signal of the latest request to stop.
+    stop_signal: Option<Signal>,
+    /// Whether the front has got SIGTSTP, and no SIGCONT since.
+    is_suspending: bool,
+    /// The deadline and the length of `--max-time`.
+    max_time: Option<(Instant, Duration)>,
     has_timed_out: bool,
 }
 
@@ -195,10 +191,7 @@ impl<L: Lease> Supervisor<'_, L> {
                 }
                 // An orphan.
                 Ok(Some(_)) | Err(Errno::INTR) => {}
-                Ok(None) => {
-                    let has_ended = self.exit_code.is_some() && self.reason == EndReason::Normal;
-                    return !(self.leaves_services && has_ended);
-                }
+                Ok(None) => return !(self.leaves_services && self.exit_code.is_some()),
                 Err(_) => return false,
             }
         }
@@ -213,18 +206,31 @@ impl<L: Lease> Supervisor<'_, L> {
                 self.command_died_of(signal);
             }
         } else if let Some(number) = status.stopping_signal() {
-            match self.phase {
-                // The command wants to use the terminal, which the front's group has.
-                Phase::Running | Phase::Stopping { .. } if wants_terminal(number) && self.pass_terminal() => {
-                    self.signal_job(Signal::CONT);
-                }
-                // The front stops as well, so that its caller notices. The lock is still renewed.
-                Phase::Running | Phase::Stopping { .. } => self.keeper.send(&ToFront::Stopped(number)),
-                // Leftovers that keep asking for the terminal would be continued in a loop.
-                _ if self.exit_code.is_some() => {}
-                // A stopped process cannot react to SIGTERM.
-                _ => self.signal_group(Signal::CONT),
+            self.command_stopped(number);
+        }
+    }
+
+    fn command_stopped(&mut self, number: i32) {
+        if !self.stop.is_up_to_service() || self.reason != EndReason::Normal {
+            // A stopped process cannot react to SIGTERM. Leftovers that keep asking for the terminal would be continued in a loop.
+            if self.exit_code.is_none() {
+                self.signal_group(Signal::CONT);
             }
+        } else if wants_terminal(number) && self.pass_terminal() {
+            self.signal_job(Signal::CONT);
+        } else if self.is_job_control(number) {
+            // The front stops as well, so that its caller notices. The lock is still renewed.
+            self.keeper.send(&ToFront::Stopped(number));
+        }
+    }
+
+    /// Whether the front's caller waits for this stop. Nobody would continue the front after a pause by a third party.
+    fn is_job_control(&self, number: i32) -> bool {
+        match number == Signal::STOP.as_raw() {
+            _ if self.is_suspending => true,
+            // Some programs catch Ctrl-Z, and then stop themselves with SIGSTOP.
+            true => foreground::is(Some(self.group)),
+            false => foreground::has_terminal(),
         }
     }
 
@@ -237,131 +243,31 @@ impl<L: Lease> Supervisor<'_, L> {
         if self.lease.is_valid() && self.unkillable.is_empty() {
             self.keeper.set_until(self.lease.valid_until().saturating_sub(self.margins.front_kill()));
         }
-        let now = Instant::now();
-        let has_ended = self.exit_code.is_some();
-        match self.phase {
-            Phase::Stopping { .. } if has_ended && !self.service.iter().any(Process::is_alive) => {
-                drop(self.terminate_all());
-            }
-            Phase::Running if has_ended => {
-                self.phase = Phase::Leftovers { until: now.saturating_add(self.margins.grace) };
-            }
-            Phase::Leftovers { until } if now >= until => {
-                let left = self.terminate_all().signalled;
-                // Other systems than Linux do not tell which processes are left, if any.
-                if !left.is_empty() || !cfg!(target_os = "linux") {
-                    let left = if left.is_empty() { "something".to_owned() } else { left.join(", ") };
-                    self.keeper.warn(format!(
-                        "the command has ended, and left running: {left}. Stopping these processes, \
-                         because they may rely on the lock; `redlock run --close` leaves them running"
-                    ));
-                }
-            }
-            Phase::CommandTerminated { terminate_at, .. } if now >= terminate_at || has_ended => {
-                drop(self.terminate_all());
-            }
-            Phase::AllTerminated { kill_at } if now >= kill_at => {
-                let killed = self.kill_all(EndReason::Normal).join(", ");
-                if !killed.is_empty() {
-                    self.keeper
-                        .warn(format!("still running after SIGTERM and --grace, and killed: {killed}"));
-                }
-            }
-            Phase::Killed => drop(self.kill_all(EndReason::Normal)),
-            _ => {}
+        if let Some((_, length)) = self.max_time.take_if(|(deadline, _)| Instant::now() >= *deadline)
+            && self.stop.is_up_to_service()
+            && (self.exit_code.is_none() || self.stop_signal.is_some())
+        {
+            self.has_timed_out = true;
+            self.stop_with(
+                Cause::Failure,
+                format!("the command has run for {length:?} (--max-time); stopping it"),
+            );
         }
-        self.enforce_limits();
+        self.advance_stop();
     }
 
     fn pause(&self) -> Duration {
-        let interval = match self.phase {
-            Phase::Running | Phase::Stopping { .. } if self.exit_code.is_none() => {
-                self.margins.check_interval()
-            }
-            _ => POLL_INTERVAL,
-        };
-        let limits = self.stop_limit.into_iter().chain(self.max_time);
-        limits.map(|limit| limit.end.saturating_since(Instant::now())).fold(interval, Duration::min)
-    }
-
-    fn may_be_terminated(&self) -> bool {
-        matches!(self.phase, Phase::Running | Phase::Stopping { .. } | Phase::Leftovers { .. })
-    }
-
-    /// Ends the command while the lock is still valid, because it cannot be renewed.
-    fn terminate_command(&mut self) {
-        self.terminate_within(EndReason::LockLost(None), self.margins.grace);
-        self.keeper.warn("the lock could not be renewed; stopping the command before the lock expires");
-        self.report_renewal_error();
+        let is_calm =
+            self.stop.is_up_to_service() && self.exit_code.is_none() && self.reason == EndReason::Normal;
+        let interval = if is_calm { self.margins.check_interval() } else { POLL_INTERVAL };
+        let deadlines = self.stop.deadline().into_iter().chain(self.max_time.map(|(deadline, _)| deadline));
+        deadlines.map(|deadline| deadline.saturating_since(Instant::now())).fold(interval, Duration::min)
     }
 
     fn report_renewal_error(&mut self) {
         if let Some(error) = self.lease.renewal_error() {
             self.keeper.warn(error.to_string());
         }
-    }
-
-    /// Ends the command because somebody has revoked the lock. Others get it only when its validity has ended.
-    fn end_revoked(&mut self) {
-        let end = self.lease.valid_until().saturating_sub(self.margins.kill);
-        let left = end.saturating_since(Instant::now()).min(self.margins.grace);
-        self.terminate_within(EndReason::LockLost(Some(LostReason::Revoked)), left);
-        self.keeper.warn("the lock was revoked; stopping the command");
-    }
-
-    fn terminate_within(&mut self, reason: EndReason, grace: Duration) {
-        self.set_reason(reason);
-        let now = Instant::now();
-        self.phase = Phase::CommandTerminated {
-            terminate_at: now.saturating_add(grace / 2),
-            kill_at: now.saturating_add(grace),
-        };
-        for signal in [Signal::TERM, Signal::CONT] {
-            self.signal_command(signal);
-        }
-    }
-
-    /// Sends SIGTERM to every process that has not got it yet, and continues those that are stopped.
-    fn terminate_all(&mut self) -> Delivery {
-        let (terminated, kill_at) = match self.phase {
-            Phase::CommandTerminated { kill_at, .. } => (Some(self.group), kill_at),
-            // The limit of the request to stop replaces the grace period.
-            Phase::Stopping { .. } if self.stop_limit.is_some() => (None, Instant::from_nanos(u64::MAX)),
-            _ => (None, Instant::now().saturating_add(self.margins.grace)),
-        };
-        self.phase = Phase::AllTerminated { kill_at };
-        if !cfg!(target_os = "linux") {
-            self.signal_group(Signal::TERM);
-            self.signal_group(Signal::CONT);
-        }
-        let delivery = descendants::signal_all(Signal::TERM, terminated);
-        descendants::signal_all(Signal::CONT, None);
-        delivery
-    }
-
-    /// Kills everything, and returns the names. Repeated until nothing is left, since processes may start others meanwhile.
-    fn kill_all(&mut self, reason: EndReason) -> Vec<String> {
-        let is_new_loss = self.reason == EndReason::Normal && matches!(reason, EndReason::LockLost(_));
-        self.set_reason(reason);
-        self.signal_group(Signal::KILL);
-        let Delivery { signalled, refused } = descendants::signal_all(Signal::KILL, None);
-        if self.phase != Phase::Killed {
-            (self.phase, self.stop_limit) = (Phase::Killed, None);
-            if let EndReason::LockLost(Some(reason)) = reason {
-                let killed = if refused.is_empty() { "; the command was killed" } else { "" };
-                self.keeper.warn(format!("the lock was lost: {reason}{killed}"));
-            }
-        }
-        if is_new_loss {
-            self.report_renewal_error();
-        }
-        if !refused.is_empty() && self.unkillable.is_empty() {
-            // The front could not kill them either, and would believe that the keeper is dead.
-            self.keeper.set_free();
-        }
-        self.unkillable = refused;
-        self.is_given_up = !self.unkillable.is_empty() && signalled.is_empty() && !self.lease.is_valid();
-        signalled
     }
 
     /// Keeps the first reason, but a loss without a cause may still get one.
@@ -383,7 +289,8 @@ impl<L: Lease> Supervisor<'_, L> {
         self.keeper.set_free();
         let exit_code = match self.exit_code {
             _ if self.has_timed_out => exit::TIMED_OUT,
-            code => code.unwrap_or_else(|| exit::signal_code(Signal::KILL.as_raw())),
+            Some(code) if code != 0 || self.stop.stage() != Stage::Killed => code,
+            _ => exit::signal_code(Signal::KILL.as_raw()),
         };
         Outcome {
             exit_code,

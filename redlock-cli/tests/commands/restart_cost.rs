@@ -230,7 +230,7 @@ fn flag_beats_variable_beats_file() {
             |flags, variable| doctor(flags, variable).json()["restart"]["nodes"][0]["effect"] == "nothing";
         let found = [
             trusts(&[], None),
-            trusts(&[], Some("true")),
+            trusts(&[], Some("True")),
             trusts(&[], Some("0")),
             trusts(&["--trust-aof"], Some("false")),
         ];

@@ -1,6 +1,7 @@
 //! `redlock run`, `elect` and `observe` with real commands.
 
 mod checks;
+mod cleanup;
 mod codes;
 mod elect;
 mod leftovers;

@@ -59,7 +59,7 @@ fn help_and_version_are_0() {
     for (subcommand, text) in [
         ("demo", "redlock demo --contenders"),
         ("init", "69 not every node"),
-        ("status", "69 no quorum has answered"),
+        ("status", "69 no quorum has replied"),
     ] {
         finish(redlock([subcommand, "--help"])).exits(0).prints(text);
     }

@@ -25,7 +25,7 @@ const PASSED: &str = "passed";
 const CANCELLED: &str = "it was cancelled";
 
 /// Runs the check, and returns why it has failed. The supervisor of the leader's command collects the process.
-pub(super) async fn check(words: &[OsString], name: &OsStr, epoch: FencingToken) -> Result<(), String> {
+pub(super) async fn check(words: &[&str], name: &OsStr, epoch: FencingToken) -> Result<(), String> {
     let ask = async {
         let (mut ours, theirs) = UnixStream::pair()?;
         this_program()?
@@ -62,7 +62,8 @@ pub(crate) fn run(args: &Args) -> ExitCode {
         let mut keeper = UnixStream::from_std(io::stdin().as_fd().try_clone_to_owned()?.into())?;
         let result = run_until_cancelled(args, &mut keeper).await;
         kill_orphans();
-        let result = result.unwrap_or_else(|error| format!("it cannot be started: {error}"));
+        let result =
+            result.unwrap_or_else(|error| format!("{} cannot be started: {error}", args.program.display()));
         // The keeper may have stopped waiting.
         let _ = keeper.write_all(result.as_bytes()).await;
         Ok(ExitCode::SUCCESS)

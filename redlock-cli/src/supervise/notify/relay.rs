@@ -4,6 +4,7 @@ use std::io::{self, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::unix::net::UnixDatagram;
 use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, Mutex};
 
 use redlock::Instant;
 use rustix::io::Errno;
@@ -11,13 +12,14 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, UCred, r
 use rustix::process::geteuid;
 
 use super::super::descendants;
+use super::watchdog::Phase;
 
 /// The assignments that are not relayed. The front stays the main process, and goes on when its command stops
 /// after a lost leadership. The others come with file descriptors, which are closed on receipt.
 const DROPPED: [&str; 4] = ["MAINPID", "STOPPING=", "BARRIER=", "FD"];
 
-/// Relays messages to this queue from now on. Returns the socket's name.
-pub(super) fn start(queue: SyncSender<String>) -> io::Result<String> {
+/// Relays messages to this queue from now on, and updates the phase if there is a watchdog. Returns the socket's name.
+pub(super) fn start(queue: SyncSender<String>, phase: Option<Arc<Mutex<Phase>>>) -> io::Result<String> {
     // An abstract socket needs no writable directory, and leaves no file behind.
     let name = format!("@redlock/{}/{}", std::process::id(), Instant::now().as_nanos());
     let socket = UnixDatagram::bind_addr(&super::address(name.as_bytes())?)?;
@@ -25,8 +27,13 @@ pub(super) fn start(queue: SyncSender<String>) -> io::Result<String> {
     super::spawn("relay", move || {
         loop {
             match receive(&socket) {
-                Ok(Some(message)) if !message.is_empty() => drop(queue.send(message)),
-                Ok(_) | Err(Errno::INTR) => {}
+                Ok(Some(message)) => {
+                    let message = relayed(&message, phase.as_deref());
+                    if !message.is_empty() {
+                        let _ = queue.send(message);
+                    }
+                }
+                Ok(None) | Err(Errno::INTR) => {}
                 Err(_) => return,
             }
         }
@@ -34,7 +41,7 @@ pub(super) fn start(queue: SyncSender<String>) -> io::Result<String> {
     Ok(name)
 }
 
-/// Waits for a message, and returns the part to relay. `None` if a stranger has sent it.
+/// Waits for a message. `None` if a stranger has sent it.
 fn receive(socket: &UnixDatagram) -> Result<Option<String>, Errno> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmCredentials(1))];
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
@@ -45,7 +52,7 @@ fn receive(socket: &UnixDatagram) -> Result<Option<String>, Errno> {
     let is_ours = ancillary
         .drain()
         .any(|part| matches!(part, RecvAncillaryMessage::ScmCredentials(sender) if is_trusted(sender)));
-    Ok(is_ours.then(|| relayed(&String::from_utf8_lossy(bytes.get(..received.bytes).unwrap_or_default()))))
+    Ok(is_ours.then(|| String::from_utf8_lossy(bytes.get(..received.bytes).unwrap_or_default()).into_owned()))
 }
 
 /// Every user can write to an abstract socket. A sender of another user counts only as a process of the command.
@@ -53,7 +60,16 @@ fn is_trusted(sender: UCred) -> bool {
     sender.uid == geteuid() || descendants::find(sender.pid).is_some()
 }
 
-fn relayed(message: &str) -> String {
-    let lines = message.lines().filter(|line| !DROPPED.iter().any(|start| line.starts_with(start)));
-    lines.collect::<Vec<_>>().join("\n")
+fn relayed(message: &str, phase: Option<&Mutex<Phase>>) -> String {
+    let mut lines: Vec<&str> =
+        message.lines().filter(|line| !DROPPED.iter().any(|start| line.starts_with(start))).collect();
+    if let Some(mut phase) = phase.map(super::lock) {
+        let before = *phase;
+        message.lines().for_each(|line| phase.notified(line, Instant::now()));
+        // The next ping of either side may take the whole time of the watchdog.
+        if *phase != before {
+            lines.push("WATCHDOG=1");
+        }
+    }
+    lines.join("\n")
 }

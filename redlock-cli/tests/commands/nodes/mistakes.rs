@@ -85,7 +85,7 @@ fn opposite_removals_are_reported() {
     };
     for node in [1, 0] {
         set_reachable(fleet.server(node), false);
-        remove(node, &[]).exits(64).prints("Shut it down for good now").reports("nothing was changed");
+        remove(node, &[]).exits(64).prints("Shut it down permanently now").reports("nothing was changed");
         remove(node, &["--yes", "--step", "1"]).exits(75);
         set_reachable(fleet.server(node), true);
     }
@@ -127,13 +127,13 @@ fn copied_marker_is_reported_and_deleted() {
     }
     clone.restart().unwrap();
     eventually("the copy passes for the original", || ask(&["status"]).stdout.contains("cannot grant"));
-    let advice = "delete the key #redlock:marker on the copy";
+    let advice = "run FLUSHALL on the copy";
     ask(&["doctor"]).exits(1).prints(advice);
     ask(&["status"]).exits(0).prints(advice);
     let why = ask(&["status", "--json"]).json()["readiness"]["why"].to_string();
     assert!(why.contains(advice), "{why}");
 
-    clone.command(&["DEL", "#redlock:marker"]).unwrap();
+    clone.command(&["FLUSHALL"]).unwrap();
     eventually("the copy is in quarantine", || ask(&["status"]).stdout.contains("quarantined for"));
     assert!(!ask(&["doctor"]).stdout.contains(advice));
 }

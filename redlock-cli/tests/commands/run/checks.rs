@@ -1,12 +1,13 @@
-//! `redlock elect --check`: a leader whose command hangs makes way.
+//! `redlock elect --check`: a leader whose command hangs steps down.
 
 use std::fs;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 
 use rustix::process::Signal;
 
 use super::probes::{candidate, leading, liveness};
 use crate::processes::{children, is_alive, until_gone};
-use crate::support::{Sandbox, eventually, finish};
+use crate::support::{Sandbox, eventually, finish, redlock};
 
 const SERVE: &str = "echo $$; read go";
 /// A service that says when it gets SIGTERM, and goes on.
@@ -130,10 +131,43 @@ fn a_wrong_check_is_reported() {
     let sandbox = Sandbox::new();
     let elect =
         |options: &[&str]| finish(sandbox.redlock("elect", &[options, &["a", "sleep", "1000"]].concat()));
-    elect(&every_moment(r#"["/no/such"]"#, &[])).exits(75).reports("cannot be started: No such file");
+    fs::set_permissions(sandbox.write("script", "#!/no/shell -e\n"), fs::Permissions::from_mode(0o755))
+        .unwrap();
+    sandbox.write("text", "");
+    for (check, why) in [
+        (r#"["/no/such"]"#, "/no/such is not an executable file"),
+        (r#"["CMD", "true"]"#, "CMD is not an executable file on PATH; remove this word"),
+        (r#"["CMD-SHELL", "true"]"#, "give only the text"),
+        ("no-such -f localhost || exit 1", "no-such is not an executable file on PATH"),
+        ("./text", "./text is not an executable file"),
+        ("./script", "needs the interpreter \"/no/shell\""),
+    ] {
+        elect(&["--check", check]).exits(78).reports(why);
+    }
+    assert!(!sandbox.path("locks").exists(), "it has not campaigned");
+    symlink("/bin/rm", sandbox.path("rm")).unwrap();
+    elect(&every_moment(r#"["./rm", "rm"]"#, &[])).exits(75).reports("./rm cannot be started: No such file");
     elect(&["--check", ""]).exits(64).reports("the check is empty");
     elect(&["--check-interval", "1"]).exits(64).reports("--check <COMMAND>");
     for option in ["--check-interval", "--check-timeout", "--check-failures"] {
         elect(&["--check", "true", option, "0"]).exits(64).reports(option);
+    }
+}
+
+#[test]
+fn each_term_is_ready_after_its_first_good_check() {
+    let sandbox = Sandbox::new();
+    let ready = || finish(redlock(["leading", "--ready"]).arg(sandbox.path("health")));
+    let options =
+        ["--restart", "--check", "echo >>checks; rm up", "--check-interval", "1h", "--check-failures", "1"];
+    let mut leader = candidate(&sandbox, "health", &options, ": >checks; echo $$; read go");
+    for _ in 0..2 {
+        leader.number();
+        eventually("a check runs", || !lines(&sandbox, "checks").is_empty());
+        eventually("it leads", || leading(&sandbox, "health").code == Some(0));
+        ready().exits(1).reports("no check has passed");
+        sandbox.write("up", "");
+        eventually("it is ready", || ready().code == Some(0));
+        leader.say("go");
     }
 }

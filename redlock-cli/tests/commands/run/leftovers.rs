@@ -19,7 +19,7 @@ fn leftovers_are_named_and_ended_before_the_lock_is_free() {
     let daemon = command.number();
     assert_eq!(command.line(), "ready");
     command.say("go");
-    command.finish().exits(0).prints("told\n").reports("left running: bash (pid ").reports("--close");
+    command.finish().exits(137).prints("told\n").reports("left running: bash (pid ").reports("--close");
     assert!(!is_alive(daemon));
     assert!(sandbox.is_free("a"));
 }

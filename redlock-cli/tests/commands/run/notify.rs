@@ -77,6 +77,32 @@ fn standby_pings_the_watchdog() {
 }
 
 #[test]
+fn watchdog_is_pinged_only_during_start_and_stop() {
+    let service = "
+import os, signal, socket, sys
+signal.signal(signal.SIGTERM, signal.SIG_IGN)
+address = os.environ['NOTIFY_SOCKET'].replace('@', '\\0', 1)
+for line in sys.stdin: socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM).sendto(line.encode(), address)";
+    let manager = Manager::new();
+    let mut unit = manager.sandbox.redlock("elect", &["a", "python3", "-SIc", service]);
+    unit.env("NOTIFY_SOCKET", manager.sandbox.path("notify")).env("WATCHDOG_USEC", "150000");
+    let mut unit = Process::start(unit);
+    let messages_before = |unit: &mut Process, line: &str| {
+        unit.say(line);
+        std::iter::repeat_with(|| manager.next(unit)).take_while(|message| !message.starts_with(line)).count()
+    };
+    while !manager.next(&unit).starts_with("STATUS=Active") {}
+    assert_eq!([(); 5].map(|()| manager.next(&unit)), ["WATCHDOG=1"; 5]);
+
+    messages_before(&mut unit, "READY=1");
+    std::thread::sleep(Duration::from_millis(500));
+    assert!(messages_before(&mut unit, "STATUS=Hanging") <= 1, "only one ping can be on its way");
+
+    unit.signal(Signal::TERM);
+    assert_eq!([(); 5].map(|()| manager.next(&unit)), ["WATCHDOG=1"; 5]);
+}
+
+#[test]
 fn wrong_socket_stops_no_command() {
     let sandbox = Sandbox::new();
     finish(sandbox.run(&["a", "true"]).env("NOTIFY_SOCKET", "nowhere"))

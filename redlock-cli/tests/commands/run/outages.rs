@@ -2,7 +2,7 @@
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 
-use crate::support::{Finished, Process, finish, fleet, on, unguarded};
+use crate::support::{Finished, Process, finish, fleet, on, unguarded, wrapped};
 
 fn run(fleet: &RedisFleet, options: &[&str]) -> Finished {
     finish(on(fleet, &[&["run"], options, &["a", "echo", "done"]].concat()))
@@ -42,4 +42,25 @@ fn a_key_that_is_no_lock_ends_every_wait_at_once_with_78() {
         let ran = run(&fleet, options).exits(78).reports("a value that is not a lock");
         assert_eq!(ran.stdout, "", "{options:?}");
     }
+}
+
+#[test]
+fn candidate_names_an_outage() {
+    let fleet = fleet(1);
+    fleet.server(0).kill();
+    let candidate = Process::start(on(&fleet, &["elect", "a", "true"]));
+    candidate.wait_for_stderr(&format!("{} refuses connections", fleet.server(0).address()));
+}
+
+#[test]
+fn lack_of_file_descriptors_is_named() {
+    let fleet = fleet(3);
+    let limited = |limit: u32, subcommand| {
+        wrapped(&["prlimit", &format!("--nofile={limit}")], &on(&fleet, &[subcommand, "a", "true"]))
+    };
+    for limit in [6, 14, 15, 16] {
+        let ran = finish(limited(limit, "run")).reports("open files");
+        assert!(matches!(ran.code, Some(69 | 75 | 78)), "{ran}");
+    }
+    Process::start(limited(16, "elect")).wait_for_stderr("open files");
 }

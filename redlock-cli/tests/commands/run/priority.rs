@@ -29,10 +29,14 @@ impl Replicas {
 
     /// Returns when the candidate leads, or waits as the last of `waiters`.
     fn start(&self, label: &str, priority: &str, work: &str, waiters: usize) -> Process {
+        self.start_with(label, &["--priority", priority], work, waiters)
+    }
+
+    fn start_with(&self, label: &str, options: &[&str], work: &str, waiters: usize) -> Process {
         let script = format!("echo {label} >>leaders; {work}");
         let mut elect = unguarded(
             &self.fleet,
-            &["elect", "--ttl", "30", "--priority", priority, "a", "sh", "-c", &script],
+            &[&["elect", "--ttl", "30"], options, &["a", "sh", "-c", &script]].concat(),
         );
         let running = Process::start(elect.current_dir(self.sandbox.path("")));
         self.settle(waiters);
@@ -86,6 +90,50 @@ fn highest_goes_first_and_equals_in_order() {
     stop(leader);
     waiting.into_iter().for_each(|replica| drop(replica.finish().exits(0)));
     assert_eq!(replicas.leaders(), ["leader", "5", "2", "3", "1", "4", "0", "6"]);
+}
+
+const CRASH: &str = "read go; exit 3";
+
+#[test]
+fn crashed_leader_goes_behind_the_waiting() {
+    let replicas = Replicas::new();
+    let mut broken = replicas.start_with("broken", &["--priority", "9", "--restart"], CRASH, 0);
+    let mut second = replicas.start("second", "9", CRASH, 1);
+    let _healthy = replicas.start("healthy", "0", SERVE, 2);
+    broken.say("go");
+    eventually("the second one leads", || replicas.leaders().len() == 2);
+    replicas.settle(2);
+    second.say("go");
+    second.finish().exits(3).reports("give --health-file or --restart");
+    eventually("the third one leads", || replicas.leaders().len() == 3);
+    assert_eq!(replicas.leaders(), ["broken", "second", "healthy"]);
+}
+
+#[test]
+fn health_file_remembers_a_failure() {
+    for (signal, priority, expected) in [
+        (None, "9", "healthy"),
+        (Some(Signal::KILL), "9", "healthy"),
+        (None, "10", "restarted"),
+        (Some(Signal::TERM), "9", "restarted"),
+    ] {
+        let replicas = Replicas::new();
+        let mut first = replicas.start_with("first", &["--priority", "9", "--health-file", "h"], CRASH, 0);
+        let second = replicas.start("second", "9", SERVE, 1);
+        let _healthy = replicas.start("healthy", "1", SERVE, 2);
+        match signal {
+            Some(signal) => first.signal(signal),
+            None => first.say("go"),
+        }
+        first.finish();
+        eventually("the second one leads", || replicas.leaders().len() == 2);
+        replicas.settle(1);
+        let _restarted =
+            replicas.start_with("restarted", &["--priority", priority, "--health-file", "h"], SERVE, 2);
+        stop(second);
+        eventually("the third one leads", || replicas.leaders().len() == 3);
+        assert_eq!(replicas.leaders()[2], expected, "{signal:?}, {priority}");
+    }
 }
 
 #[test]

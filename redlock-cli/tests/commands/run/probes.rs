@@ -33,6 +33,7 @@ fn only_the_leader_is_leading() {
     let sandbox = Sandbox::new();
     leading(&sandbox, "leader").exits(1).reports("No such file");
     let mut first = leader(&sandbox, &[], SERVE);
+    finish(redlock(["leading", "--ready"]).arg(sandbox.path("leader"))).exits(0);
     let mut second = candidate(&sandbox, "standby", &[], SERVE);
     eventually("the standby is healthy", || liveness(&sandbox, "standby").code == Some(0));
     leading(&sandbox, "standby").exits(1).reports("standby");

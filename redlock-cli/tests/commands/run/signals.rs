@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::processes::{children, hold, is_alive, send, until_gone};
+use crate::processes::{children, hold, is_alive, is_suspended, send, until_gone};
 use crate::support::{Process, Sandbox, eventually, finish, wrapped};
 
 /// A command that prints the process ids of itself, of a child, and of a process in another session. All ignore what can be ignored.
@@ -220,4 +220,33 @@ fn while_the_front_is_stopped_the_lock_is_kept() {
     command.signal(Signal::CONT);
     command.close_stdin();
     assert_eq!(command.finish().exits(0).stdout, "done\n");
+}
+
+#[test]
+fn killed_keeper_of_a_waiter_is_75() {
+    let sandbox = Sandbox::new();
+    let _holder = hold(&sandbox);
+    for subcommand in ["run", "elect"] {
+        let waiter = Process::start(sandbox.redlock(subcommand, &["-v", "a", "true"]));
+        waiter.wait_for_stderr("waits");
+        send(keeper(&waiter), Signal::KILL);
+        waiter.finish().exits(75).reports("was killed");
+    }
+}
+
+#[test]
+fn paused_service_suspends_nothing_else() {
+    // supervisord has no terminal, and gives each program a process group.
+    let supervisor = ["setsid", "-w", "bash", "-c", "set -m; \"$@\" & set +m; wait $!", "bash"];
+    for signal in [Signal::STOP, Signal::TSTP] {
+        let sandbox = Sandbox::new();
+        let elect = sandbox.redlock("elect", &["a", "sh", "-c", "echo $$; exec sleep 1000"]);
+        let mut supervisor = Process::start(wrapped(&supervisor, &elect));
+        let (service, front) = (supervisor.number(), children(supervisor.pid())[0]);
+        send(service, signal);
+        eventually("the service is paused", || is_suspended(service));
+        assert!(!sandbox.is_free("a") && !is_suspended(front));
+        send(front, Signal::TERM);
+        supervisor.finish().exits(143);
+    }
 }

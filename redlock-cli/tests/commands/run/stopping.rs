@@ -54,7 +54,7 @@ fn killed_leftover_is_named() {
     let mut leader = Process::start(sandbox.run(&["--grace", "0.1", "a", "sh", "-c", &script]));
     let pid = leader.number();
     leader.signal(Signal::TERM);
-    leader.finish().reports("and killed: ").reports(&format!("sh (pid {pid})"));
+    leader.finish().reports("(--grace); killing it: ").reports(&format!("sh (pid {pid})"));
 }
 
 #[test]
@@ -116,8 +116,7 @@ fn max_time_is_124_whatever_the_command_does() {
     let sandbox = Sandbox::new();
     for script in ["sleep 1000; true", "trap 'exit 0' TERM; sleep 1000 & wait", "kill -STOP $$", DEAF] {
         let run = sandbox.run(&["--max-time", "0.2", "--grace", "0.2", "a", "sh", "-c", script]);
-        // redlock is not suspended with its command in a session of its own.
-        finish(wrapped(&["setsid", "-w"], &run)).exits(124).reports("has run for 200ms (--max-time)");
+        finish(run).exits(124).reports("has run for 200ms (--max-time)");
         assert!(sandbox.is_free("a"));
     }
 }

@@ -131,3 +131,10 @@ fn on_a_terminal_a_long_wait_is_explained() {
     Session::start(&sandbox, NO_JOB_CONTROL, "$RUN a true")
         .converse(&[("redlock: waits: a is held by ", "")]);
 }
+
+#[test]
+fn command_that_suspends_itself_returns_the_terminal() {
+    let sandbox = Sandbox::new();
+    let script = "$RUN a sh -c 'kill -STOP $$; exit 3'; echo stopped-$?; fg; echo code-$?";
+    Session::start(&sandbox, JOB_CONTROL, script).converse(&[("stopped-1", ""), ("code-3", "")]);
+}

@@ -97,7 +97,7 @@ pub(crate) fn kind_of(mismatch: ConfigMismatch) -> NodeErrorKind {
 pub(crate) fn same_server(first: &str) -> String {
     format!(
         "it is the same server as {first}, which counts only once; give every node a server of its own. If one was \
-         started on a copy of the other's data, delete the key #redlock:marker on the copy"
+         started on a copy of the other's data, run FLUSHALL on the copy"
     )
 }
 

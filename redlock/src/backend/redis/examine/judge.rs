@@ -211,7 +211,7 @@ impl Judgement<'_> {
                 severity: Severity::Note,
                 what: "would start from an append only file whose end is missing (aof-load-truncated yes)".to_owned(),
                 advice: Some(
-                    "with trustAof, set aof-load-truncated no, and delete #redlock:marker after any repair or restore"
+                    "with trustAof, set aof-load-truncated no, and delete damaged data instead of repairing it"
                         .to_owned(),
                 ),
             });

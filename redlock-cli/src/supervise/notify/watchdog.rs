@@ -1,0 +1,92 @@
+//! Decides when redlock pings the watchdog in the place of its command. No I/O and no clock.
+//!
+//! systemd watches a plain service only between its start and its stop. A standby has reported its start long before,
+//! and stays when its command stops, so the front covers these two phases.
+
+use std::time::Duration;
+
+use redlock::Instant;
+
+/// The default of systemd's `TimeoutStartSec` and `TimeoutStopSec`.
+pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The phase of the command, with its deadline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    Standby,
+    Starting(Instant),
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux relays notifications"))]
+    Running,
+    Stopping(Instant),
+}
+
+impl Phase {
+    /// Records the start of the command. Its first notification may have arrived before.
+    pub(super) fn start(&mut self, now: Instant) {
+        if *self == Self::Standby {
+            *self = Self::Starting(now.saturating_add(DEFAULT_TIMEOUT));
+        }
+    }
+
+    pub(super) fn stop(&mut self, deadline: Instant) {
+        if !matches!(*self, Self::Stopping(known) if known >= deadline) {
+            *self = Self::Stopping(deadline);
+        }
+    }
+
+    /// Records a line of the command's notification.
+    #[cfg(any(target_os = "linux", test))]
+    pub(super) fn notified(&mut self, line: &str, now: Instant) {
+        match (&mut *self, line.split_once('=').unwrap_or_default()) {
+            (Self::Standby | Self::Starting(_), ("READY" | "WATCHDOG", "1")) => *self = Self::Running,
+            (Self::Starting(_) | Self::Running, ("STOPPING", "1")) => {
+                self.stop(now.saturating_add(DEFAULT_TIMEOUT))
+            }
+            (Self::Standby, ("EXTEND_TIMEOUT_USEC", _)) => {
+                self.start(now);
+                self.notified(line, now);
+            }
+            (Self::Starting(deadline) | Self::Stopping(deadline), ("EXTEND_TIMEOUT_USEC", micros)) => {
+                *deadline =
+                    now.saturating_add(Duration::from_micros(micros.parse().unwrap_or(0))).max(*deadline);
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether the front pings although a command runs.
+    pub(super) fn is_covered(self, now: Instant) -> bool {
+        matches!(self, Self::Starting(deadline) | Self::Stopping(deadline) if now < deadline)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The seconds for which a command is covered that sends these lines at its start.
+    fn covered(lines: &[&str]) -> usize {
+        let at = |seconds: u64| Instant::from_nanos(seconds * 1_000_000_000);
+        let mut phase = Phase::Standby;
+        phase.start(at(0));
+        for line in lines {
+            phase.notified(line, at(0));
+        }
+        (0..1_000).filter(|&now| phase.is_covered(at(now))).count()
+    }
+
+    #[test]
+    fn start_and_stop_are_covered_within_a_limit() {
+        assert_eq!(covered(&["STATUS=Loading", "EXTEND_TIMEOUT_USEC=x"]), 90);
+        assert_eq!(covered(&["EXTEND_TIMEOUT_USEC=300000000"]), 300);
+        assert_eq!(covered(&["READY=1", "STOPPING=1", "WATCHDOG=1"]), 90);
+    }
+
+    #[test]
+    fn running_service_pings_itself() {
+        assert_eq!(
+            [covered(&["READY=1", "EXTEND_TIMEOUT_USEC=300000000"]), covered(&["WATCHDOG=1"])],
+            [0, 0]
+        );
+    }
+}

@@ -1,0 +1,150 @@
+//! Carries out the decisions of [`Stop`](super::Stop): signals and messages.
+
+use redlock::{Instant, LostReason};
+use rustix::process::Signal;
+
+use super::super::descendants::{self, Delivery};
+use super::super::lease::Lease;
+use super::super::process::Process;
+use super::super::recipients::{Reach, Recipients, steps};
+use super::super::rule::Meaning;
+use super::super::stop::{Action, Alive, Cause, Limit, Stage};
+use super::{EndReason, Supervisor};
+
+impl<L: Lease> Supervisor<'_, L> {
+    /// Takes the step that is due.
+    pub(super) fn advance_stop(&mut self) {
+        if self.stop.stage() == Stage::Killed {
+            return drop(self.kill_all(EndReason::Normal));
+        }
+        let is_serving = self.exit_code.is_none() || self.service.iter().any(Process::is_alive);
+        match self.stop.step(if is_serving { Alive::Service } else { Alive::Others }, Instant::now()) {
+            None => {}
+            Some(Action::TerminateSteps) => {
+                let steps = std::mem::take(&mut self.steps);
+                self.terminate(&steps);
+                self.service.extend(steps);
+            }
+            Some(Action::TerminateAll) => drop(self.terminate_all()),
+            Some(Action::TerminateLeftovers) => {
+                let left = self.terminate_all().join(", ");
+                if !left.is_empty() {
+                    self.keeper.warn(format!(
+                        "the command has ended, and left running: {left}. Stopping these processes, \
+                         because they may rely on the lock; `redlock run --close` leaves them running"
+                    ));
+                }
+            }
+            Some(Action::Kill(Limit { length, option, .. })) => {
+                let killed = self.kill_all(EndReason::Normal).join(", ");
+                let colon = if killed.is_empty() { "" } else { ": " };
+                self.keeper.warn(format!(
+                    "the command has not ended {length:?} after the request to stop ({option}); killing it{colon}{killed}"
+                ));
+            }
+        }
+    }
+
+    /// Records a request to stop, and the processes to wait for. Call it before the signal is sent.
+    pub(super) fn begin_stop(&mut self, cause: Cause, signal: Signal) {
+        let is_first = self.stop.stage() == Stage::Running;
+        self.stop.request(cause, Instant::now());
+        self.stop_signal = Some(signal);
+        let tree = descendants::all();
+        let service = self.recipients(&tree, signal, Meaning::Stop).service;
+        // Later processes may belong to the clean-up.
+        if is_first {
+            self.steps = steps(&tree, &service, Reach::All, Process::is_shell).into_iter().cloned().collect();
+        }
+        self.service
+            .extend(service.into_iter().filter(|process| process.local_pid() != Some(self.group)).cloned());
+    }
+
+    /// Stops the command although no signal has asked for that. As under timeout(1), a script's step is interrupted.
+    pub(super) fn stop_with(&mut self, cause: Cause, warning: impl Into<String>) {
+        self.keeper.warn(warning);
+        self.leaves_services = false;
+        self.begin_stop(cause, Signal::TERM);
+        let tree = descendants::all();
+        let Recipients { wrappers, service } = self.recipients(&tree, Signal::TERM, Meaning::Stop);
+        if service.is_empty() {
+            self.signal_command(Signal::TERM);
+        }
+        let mut current = steps(&tree, &service, Reach::Foreground, Process::is_shell);
+        // A script that was asked before may be cleaning up.
+        if service.iter().any(|process| self.was_terminated(process)) {
+            current.retain(|step| self.steps.iter().any(|known| known.is(step)));
+        }
+        self.service.extend(current.iter().copied().cloned());
+        self.terminate(wrappers.into_iter().chain(service).chain(current));
+        self.resume_stopped();
+    }
+
+    /// Stops the command within the lock's validity. Others get the lock only after that.
+    pub(super) fn stop_before_expiry(&mut self, reason: Option<LostReason>, warning: &str) {
+        self.set_reason(EndReason::LockLost(reason));
+        self.stop_with(Cause::LockEnds(self.lease.valid_until().saturating_sub(self.margins.kill)), warning);
+    }
+
+    fn was_terminated(&self, process: &Process) -> bool {
+        self.terminated.iter().any(|known| known.is(process))
+    }
+
+    /// Sends SIGTERM to those that have not got it yet, and returns their names. A second one aborts many a clean-up.
+    fn terminate<'p>(&mut self, processes: impl IntoIterator<Item = &'p Process>) -> Vec<String> {
+        let mut names = Vec::new();
+        for process in processes {
+            if !self.was_terminated(process) && process.send(Signal::TERM).is_ok() {
+                self.terminated.push(process.clone());
+                names.push(process.to_string());
+            }
+        }
+        names
+    }
+
+    fn terminate_all(&mut self) -> Vec<String> {
+        self.leaves_services = false;
+        if !cfg!(target_os = "linux") {
+            self.signal_group(Signal::TERM);
+        }
+        let names = self.terminate(&descendants::all());
+        self.resume_stopped();
+        names
+    }
+
+    /// Continues the processes that are suspended, so that they can react to their signal.
+    pub(super) fn resume_stopped(&self) {
+        if !cfg!(target_os = "linux") {
+            self.signal_group(Signal::CONT);
+        }
+        for process in descendants::all().iter().filter(|process| process.is_stopped) {
+            let _ = process.send(Signal::CONT);
+        }
+    }
+
+    /// Kills everything, and returns the names. Repeated until nothing is left, since processes may start others meanwhile.
+    pub(super) fn kill_all(&mut self, reason: EndReason) -> Vec<String> {
+        let is_new_loss = self.reason == EndReason::Normal && matches!(reason, EndReason::LockLost(_));
+        self.set_reason(reason);
+        self.leaves_services = false;
+        self.signal_group(Signal::KILL);
+        let Delivery { signalled, refused } = descendants::signal_all(Signal::KILL);
+        if let EndReason::LockLost(Some(reason)) = reason
+            && self.stop.stage() != Stage::Killed
+        {
+            let killed = if refused.is_empty() { "; the command was killed" } else { "" };
+            self.keeper.warn(format!("the lock was lost: {reason}{killed}"));
+        }
+        self.stop.kill();
+        if is_new_loss {
+            self.report_renewal_error();
+        }
+        if !refused.is_empty() && self.unkillable.is_empty() {
+            // The front could not kill them either, and would believe that the keeper is dead.
+            self.keeper.set_free();
+        }
+        self.unkillable = refused;
+        self.is_given_up = !self.unkillable.is_empty() && signalled.is_empty() && !self.lease.is_valid();
+        signalled
+    }
+}

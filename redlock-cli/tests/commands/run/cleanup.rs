@@ -1,0 +1,111 @@
+//! Scripts clean up before they are killed, and servers drain their own workers.
+
+use std::process::Command;
+
+use redlock::testing::servers::RedisServer;
+use rustix::process::Signal;
+
+use crate::support::{Process, Sandbox, finish, fleet, on, wrapped};
+
+/// A clean-up that a second SIGTERM would spoil.
+const TRAP: &str = "trap 'sleep 0.1 && echo cleaned; exit 0' TERM";
+/// A long step that says when it runs.
+const STEP: &str = "sh -c 'echo ready; exec sleep 1000'";
+const CHECK: &[&str] =
+    &["--check", "test ! -e broken", "--check-interval", "50ms", "--stop-timeout", "1h", "a"];
+
+/// Starts a command as cron does. The caller of the tests may ignore these signals.
+fn start(command: &Command) -> Process {
+    let mut process = Process::start(wrapped(&["env", "--default-signal=INT,QUIT"], command));
+    assert_eq!(process.line(), "ready");
+    process
+}
+
+#[test]
+fn max_time_cleans_up_as_timeout_does() {
+    let sandbox = Sandbox::new();
+    let steps =
+        [STEP.to_owned(), format!("{STEP} | cat"), format!("({STEP}; echo next)"), format!("{STEP} & wait")];
+    let mut jobs = Vec::new();
+    for (shell, step) in steps.iter().flat_map(|step| [("bash", step), ("dash", step)]) {
+        let (name, script) = (jobs.len().to_string(), format!("{TRAP}; {step}; echo next"));
+        jobs.push(start(&sandbox.run(&[
+            "--max-time",
+            "5",
+            "--stop-timeout",
+            "1h",
+            &name,
+            shell,
+            "-c",
+            &script,
+        ])));
+        // timeout(1) signals the shell twice, so that a trap may run twice.
+        let script = script.replace("trap '", "trap 'trap \"\" TERM; ");
+        jobs.push(start(Command::new("timeout").args(["5", shell, "-c", &script])));
+    }
+    for job in jobs {
+        assert_eq!(job.finish().exits(124).stdout, "cleaned\n");
+    }
+}
+
+#[test]
+fn failed_check_runs_the_trap() {
+    for shell in ["bash", "dash"] {
+        let sandbox = Sandbox::new();
+        let leader = start(sandbox.redlock("elect", CHECK).args([shell, "-c", &format!("{TRAP}; {STEP}")]));
+        sandbox.write("broken", "");
+        assert_eq!(leader.finish().exits(75).stdout, "cleaned\n");
+    }
+}
+
+#[test]
+fn stop_timeout_runs_the_trap() {
+    let (sandbox, script) = (Sandbox::new(), format!("{TRAP}; {STEP}"));
+    let jobs = ["bash", "dash"]
+        .map(|shell| start(&sandbox.run(&["--stop-timeout", "12", shell, shell, "-c", &script])));
+    jobs.iter().for_each(|job| job.signal(Signal::TERM));
+    assert_eq!(jobs.map(|job| job.finish().exits(0).stdout), ["cleaned\n"; 2]);
+}
+
+#[test]
+fn revocation_and_outage_run_the_trap() {
+    let (fleets, script) = ([fleet(1), fleet(1)], format!("{TRAP}; {STEP}"));
+    let arguments = ["run", "--ttl", "15", "--grace", "6", "a", "bash", "-c", &script];
+    let jobs = fleets.each_ref().map(|fleet| start(&on(fleet, &arguments)));
+    let _revoke = Process::start(on(&fleets[0], &["revoke", "a"]));
+    fleets[1].iter().for_each(RedisServer::kill);
+    assert_eq!(jobs.map(|job| job.finish().exits(75).stdout), ["cleaned\n"; 2]);
+}
+
+#[test]
+fn service_drains_its_own_workers() {
+    let worker = "echo ready; until [ -e told ]; do sleep 0.05; done; sleep 0.3; echo drained";
+    let script = r#"trap ': >told' TERM; sh -c "$0" & wait; wait"#;
+    let server = "import signal, subprocess, sys
+signal.signal(signal.SIGTERM, lambda *_: open('told', 'w').close())
+worker = subprocess.Popen(['sh', '-c', sys.argv[1]])
+worker.wait(1000)";
+    for service in [
+        &["bash", "-c", script][..],
+        &["dash", "-c", script],
+        &["sh", "-c", r#"trap : TERM; python3 -c "$0" "$1""#, server],
+    ] {
+        let sandbox = Sandbox::new();
+        let leader = start(sandbox.redlock("elect", CHECK).args(service).arg(worker));
+        sandbox.write("broken", "");
+        assert_eq!(leader.finish().exits(75).stdout, "drained\n", "{service:?}");
+    }
+}
+
+#[test]
+fn killed_worker_gives_the_period_back() {
+    let sandbox = Sandbox::new();
+    let script = "trap 'exit 0' TERM; (trap '' TERM; echo ready; exec sleep 1000) & wait";
+    for limit in ["--grace", "--stop-timeout"] {
+        let options = ["--once-per", "1h", "--retry-failed", limit, "0.5", "--", limit];
+        let job = start(sandbox.run(&options).args(["sh", "-c", script]));
+        job.signal(Signal::TERM);
+        job.finish().exits(137);
+        finish(sandbox.run(&options).arg("true")).exits(0);
+    }
+}
