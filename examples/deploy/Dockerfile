@@ -12,7 +12,7 @@
 
 ARG BUILDER=docker.io/library/rust:1.88-slim-bookworm
 # This has glibc, CA certificates and a user `nonroot` (65532), but no shell and no package manager.
-ARG RUNTIME=gcr.io/distroless/cc-debian12:nonroot
+ARG RUNTIME=gcr.io/distroless/cc-debian13:nonroot
 
 FROM ${BUILDER} AS build
 ARG PROFILE=release

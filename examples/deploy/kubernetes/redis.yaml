@@ -2,13 +2,28 @@
 # to disk before they reply. So they forget nothing in a restart, and clients with `trustAof` usually need no quarantine.
 # A server still gets one if it had no client for about maxExpiration, or has just rewritten its append only file.
 #
+# The cluster needs a default StorageClass, and five machines with the label topology.kubernetes.io/zone. Otherwise pods stay Pending.
+# Locks survive the loss of a zone only if there are three zones.
+#
 # First change the passwords, here and in secret.yaml, and the image in reports.yaml and kubectl-redlock. Then run this once:
 #   kubectl apply -f secret.yaml -f redis.yaml
-#   kubectl rollout status statefulset/redlock-redis
+#   kubectl wait --timeout=10m --for=jsonpath='{.status.readyReplicas}'=5 statefulset/redlock-redis
 #   ./kubectl-redlock wait
 #   ./kubectl-redlock doctor --fail-on error
 #   kubectl apply -f reports.yaml
 # `wait` takes maxExpiration (30 s) on new servers. It is safe at any time, so a deploy script can repeat it.
+#
+# For a small cluster, such as kind or minikube, remove the rules of placement before you apply this file, and delete pods that are
+# already Pending. One machine can then take all locks down.
+#   sed -i.orig '/^ *# Placement begins/,/^ *# Placement ends/d' redis.yaml
+#
+# `kubectl apply` restarts no server, so a new image, ACL file or redis.conf has no effect yet. Run this as a script after each
+# change or upgrade of this file, and apply a new secret.yaml only afterwards. It stops at the first server that cannot grant:
+#   ./kubectl-redlock wait || exit
+#   for index in 4 3 2 1 0; do
+#     kubectl delete pod "redlock-redis-$index" || exit
+#     ./kubectl-redlock wait --timeout 10m || exit
+#   done
 #
 # Clients trust the volumes. Never repair, copy or restore one, and never switch the append only file off: a lock could get two
 # holders. Delete a damaged volume instead. docs/operations.md has all duties, under "Persistence".
@@ -27,7 +42,7 @@ stringData:
   users.acl: |
     user default off ~* +@all
     user locker reset on >CHANGE-ME ~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top +info +script|load +evalsha +time +get +set +del +pttl +pexpire +client|tracking +client|id +hello +config|get +scan
-    user admin reset on >CHANGE-ME-TOO ~* &* +@all
+    user admin reset on >CHANGE-ME-TOO ~* +@all
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -40,7 +55,7 @@ data:
     protected-mode no
     aclfile /etc/redis/users/users.acl
     dir /data
-    # Every grant is on disk before the reply, and a server with a damaged log does not start. `trustAof` relies on both.
+    # Every grant is on disk before the reply, and a server with a damaged AOF does not start. `trustAof` relies on both.
     appendonly yes
     appendfsync always
     no-appendfsync-on-rewrite no
@@ -74,7 +89,8 @@ spec:
   replicas: 5
   serviceName: redlock-redis
   podManagementPolicy: Parallel
-  updateStrategy: {type: RollingUpdate}
+  # A rolling update could delete a pod while two others are down, and no probe shows whether clients can use a server.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app.kubernetes.io/name: redlock-redis}
   template:
@@ -89,6 +105,7 @@ spec:
         runAsGroup: 999
         fsGroup: 999
         seccompProfile: {type: RuntimeDefault}
+      # Placement begins.
       affinity:
         podAntiAffinity:
           # Two servers on one machine would fail together.
@@ -103,6 +120,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
           labelSelector:
             matchLabels: {app.kubernetes.io/name: redlock-redis}
+      # Placement ends.
       containers:
         - name: redis
           image: docker.io/library/redis:7.4-bookworm
@@ -110,7 +128,7 @@ spec:
           ports:
             - {name: redis, containerPort: 6379}
           # A restarted node normally grants at once. But its new address takes time to pass DNS caches, and after a long absence or on an
-          # empty volume it has a quarantine of maxExpiration (30 s). The delay keeps a rollout or a drain from stopping the next node earlier.
+          # empty volume it has a quarantine of maxExpiration (30 s). The delay keeps a drain from stopping the next node earlier.
           readinessProbe:
             tcpSocket: {port: redis}
             initialDelaySeconds: 45

@@ -39,7 +39,13 @@ spec:
           image: registry.example.com/reports:1.0.0
           # After SIGTERM the service has --stop-timeout to end. When the leadership is lost, it has --grace.
           command: ["redlock", "elect", "--grace", "5s", "--stop-timeout", "5s", "--health-file", "/run/redlock/health"]
-          args: ["reports", "--", "/usr/local/bin/reports"]
+          args:
+            # If your service has a check, uncomment and adapt these lines. The image has no shell, so the check is a JSON array.
+            # - '--check=["/usr/local/bin/reports", "ping"]'
+            # - --check-start-period=60s
+            - reports
+            - --
+            - /usr/local/bin/reports
           env:
             - {name: REDLOCK_CONFIG, value: /etc/redlock/etc.toml}
           # A standby is healthy, and so is a leader. A process is unhealthy if it hangs, or still works after it has lost the leadership.
@@ -52,7 +58,8 @@ spec:
             failureThreshold: 3
           # Uncomment the next probe only if a Service must route to the leader alone. Standbys are then never ready. So set both
           # `maxUnavailable` in this file to "100%", or rollouts and drains stall. `kubectl rollout status` will never report success.
-          # readinessProbe: {exec: {command: ["redlock", "leading", "/run/redlock/health"]}, periodSeconds: 2, failureThreshold: 1}
+          # With --check, the leader gets traffic only after its first good check.
+          # readinessProbe: {exec: {command: ["redlock", "leading", "--ready", "/run/redlock/health"]}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 1}
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 256Mi}

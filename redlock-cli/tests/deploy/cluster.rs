@@ -15,9 +15,11 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::docker::{Sandbox, docker};
-use crate::manifests::{command_line, container, entries, items, objects_in, one_off_pod, text, texts};
+use crate::manifests::{
+    command_line, container, entries, items, objects_in, one_off_pod, recipe, text, texts,
+};
 use crate::policy;
-use crate::support::{Finished, command, deploy, eventually, files_in, finish, instructions, read, words};
+use crate::support::{Finished, command, deploy, eventually, files_in, finish, words};
 
 /// The fields of a pod and its container that are carried out, or that only concern the scheduler.
 const KNOWN_FIELDS: &str = "affinity automountServiceAccountToken containers securityContext volumes \
@@ -48,13 +50,13 @@ impl Cluster {
         let images = [("/redis:", sandbox.redis_image()), ("/reports:", reports)];
         let mut cluster = Self { sandbox, images, objects: Vec::new(), pods: BTreeMap::new() };
         let mut unused = files_in(&deploy("kubernetes"));
-        for line in instructions(&read(&deploy("kubernetes/redis.yaml"))) {
+        for line in recipe("kubectl apply").lines() {
             if let Some(files) = line.strip_prefix("kubectl apply -f ") {
                 let files = files.split(" -f ").inspect(|file| assert!(unused.remove(*file)));
                 let mut objects: Vec<Value> = files.flat_map(objects_in).collect();
                 objects.iter_mut().for_each(adapt);
                 cluster.apply(&objects);
-            } else if let Some(name) = line.strip_prefix("kubectl rollout status statefulset/") {
+            } else if let Some((_, name)) = line.split_once("readyReplicas}'=5 statefulset/") {
                 cluster.pods_of(name).iter().for_each(|pod| cluster.wait_until_ready(pod));
             } else {
                 cluster.redlock(line.strip_prefix("./kubectl-redlock ").unwrap()).exits(0);

@@ -24,13 +24,16 @@ fn leader(cluster: &Cluster, replicas: &[String]) -> String {
     starts[0].clone()
 }
 
-/// Lets the service ignore SIGTERM, and adds the probe that `reports.yaml` offers in a comment.
+/// Lets the service ignore SIGTERM, and adds the probe and the check that `reports.yaml` offers in comments.
 fn adapt_reports(object: &mut Value) {
     if object["kind"] == "Deployment" {
         let manifest = read(&deploy("kubernetes/reports.yaml"));
         let probe = manifest.lines().find_map(|line| line.trim().strip_prefix("# readinessProbe: ")).unwrap();
         let container = &mut object["spec"]["template"]["spec"]["containers"][0];
         container["readinessProbe"] = parse(probe).remove(0);
+        for option in manifest.lines().filter_map(|line| line.trim().strip_prefix("# - ")) {
+            container["args"].as_array_mut().unwrap().insert(0, parse(option).remove(0));
+        }
         container["env"].as_array_mut().unwrap().push(json!({"name": "REPORTS_IGNORES_TERM", "value": "1"}));
     }
 }

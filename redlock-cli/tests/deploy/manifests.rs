@@ -1,13 +1,13 @@
 //! Reads the Kubernetes manifests, and checks the settings that only a scheduler would carry out.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::time::Duration;
 
 use saphyr::{LoadableYamlNode as _, YamlOwned};
 use serde_json::{Value, json};
 
-use crate::support::{deploy, files_in, finish, read, seconds, shell, stop_timeout};
+use crate::support::{deploy, files_in, finish, instructions, read, seconds, shell, stop_timeout};
 
 fn to_json(node: &YamlOwned) -> Value {
     if let Some(map) = node.as_mapping() {
@@ -78,14 +78,31 @@ pub(crate) fn user(name: &str) -> (Option<String>, String) {
     }
 }
 
-/// Runs the script `kubectl-redlock` with a kubectl that prints its arguments. Returns the pod that those describe.
+/// The block of commands at the top of `redis.yaml` that begins with this text.
+pub(crate) fn recipe(start: &str) -> String {
+    let manifest = read(&deploy("kubernetes/redis.yaml"));
+    let mut blocks = manifest.split("\n#\n").map(|paragraph| instructions(paragraph).join("\n"));
+    blocks.find(|block| block.starts_with(start)).unwrap()
+}
+
+/// Writes an executable script. A child does that: the file would be busy if another test forked while it was open here.
+pub(crate) fn install(folder: &Path, name: &str, script: &str) {
+    finish(shell(r#"printf '#!/bin/sh\n%s\n' "$1" >"$0"; chmod +x "$0""#, folder).args([name, script]))
+        .exits(0);
+}
+
+/// Runs the script `kubectl-redlock` with a kubectl that records its arguments. Returns the pod that those describe.
 pub(crate) fn one_off_pod(arguments: &[String]) -> Value {
     let folder = tempfile::tempdir().unwrap();
-    // A child writes the file. It would be busy if another test forked while this process had it open.
-    finish(shell(r#"printf '%s\n' '#!/bin/sh' 'printf "%s\\0" "$@"' >kubectl"#, folder.path())).exits(0);
-    fs::set_permissions(folder.path().join("kubectl"), fs::Permissions::from_mode(0o755)).unwrap();
+    let kubectl = r#"case $1 in get) echo 75 ;; logs) echo output ;; *) printf '%s\0' "$@" >"$1" ;; esac"#;
+    install(folder.path(), "kubectl", kubectl);
     let mut script = shell(r#""$0" "$@""#, folder.path());
-    let printed = finish(script.arg(deploy("kubernetes/kubectl-redlock")).args(arguments)).exits(0).stdout;
+    assert_eq!(
+        finish(script.arg(deploy("kubernetes/kubectl-redlock")).args(arguments)).exits(75).stdout,
+        "output\n"
+    );
+    assert!(folder.path().join("delete").exists());
+    let printed = read(&folder.path().join("run"));
     let words: Vec<&str> = printed.split_terminator('\0').collect();
     let (options, command) = words.split_at(words.iter().position(|word| *word == "--").unwrap());
     let option = |name: &str| options.iter().find_map(|word| word.strip_prefix(name)).unwrap();
@@ -108,10 +125,32 @@ fn nodes_stand_apart_and_stop_one_at_a_time() {
     let apart = &affinity["requiredDuringSchedulingIgnoredDuringExecution"][0];
     let budget = &object("PodDisruptionBudget", "redlock-redis")["spec"];
     assert_eq!(redis["replicas"], 5);
+    assert_eq!(redis["updateStrategy"]["type"], "OnDelete");
     assert_eq!(apart["topologyKey"], "kubernetes.io/hostname");
     assert_eq!(budget["maxUnavailable"], 1);
     assert_eq!([&budget["selector"], &apart["labelSelector"]], [&redis["selector"]; 2]);
     assert!(crate::policy::has_labels(&redis["template"], &redis["selector"]["matchLabels"]));
+}
+
+#[test]
+fn small_cluster_loses_only_the_placement() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::copy(deploy("kubernetes/redis.yaml"), folder.path().join("redis.yaml")).unwrap();
+    finish(shell(&recipe("sed"), folder.path())).exits(0);
+    let mut expected = objects_in("redis.yaml");
+    let pod = expected.iter_mut().find_map(|object| object.pointer_mut("/spec/template/spec")).unwrap();
+    for rule in ["affinity", "topologySpreadConstraints"] {
+        pod.as_object_mut().unwrap().remove(rule).unwrap();
+    }
+    assert_eq!(parse(&read(&folder.path().join("redis.yaml"))), expected);
+}
+
+#[test]
+fn acl_file_suits_redis_6_0() {
+    for name in ["default", "locker", "admin"] {
+        let (_, rule) = user(name);
+        assert!(!rule.contains(['&', '%', '(']) && !rule.contains("channels"), "{rule}");
+    }
 }
 
 #[test]

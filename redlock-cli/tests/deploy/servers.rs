@@ -1,15 +1,17 @@
 //! Redis processes with the settings and permissions of the manifest, and the clients' configuration of the manual.
 
 use std::fs;
+use std::io::{self, Write as _};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use tempfile::TempDir;
 
-use crate::manifests::{object, text, user};
+use crate::manifests::{install, object, recipe, text, user};
 use crate::page;
-use crate::support::{PATIENCE, REDLOCK, command, finish, words};
+use crate::support::{PATIENCE, Process, REDLOCK, command, finish, shell, words};
 
 /// Three servers after `redlock init`.
 pub(crate) struct Nodes {
@@ -20,7 +22,9 @@ pub(crate) struct Nodes {
 impl Nodes {
     pub(crate) fn start() -> Self {
         let (_, permissions) = user("locker");
-        let mut options = RedisServer::options().rights(&permissions);
+        let mut options =
+            RedisServer::options().args(words(&format!("--user client on >secret {permissions}")));
+        options = options.args(words(&format!("--user admin on >admin {}", user("admin").1)));
         options = options.args(["--user", "default"]).args(words(&user("default").1));
         let configuration = object("ConfigMap", "redlock-redis-config");
         let lines = text(&configuration["data"]["redis.conf"]).lines().filter(|line| !line.starts_with('#'));
@@ -39,7 +43,10 @@ impl Nodes {
         // The limits are wide, so that a busy machine is no finding.
         let limits = "expiration = '30s'\nnodeTimeout = '20s'\nconnectTimeout = '20s'\ndriftFactor = 0.1";
         let nodes = Self { folder: tempfile::tempdir().unwrap(), fleet };
-        let text = format!("{}\nnodes = {:?}\n{limits}\n", sample.join("\n"), nodes.fleet.urls());
+        fs::write(nodes.folder().join("password"), "secret").unwrap();
+        let addresses: Vec<String> = nodes.fleet.iter().map(RedisServer::address).collect();
+        let login = "username = 'client'\npasswordFile = 'password'";
+        let text = format!("{}\nnodes = {addresses:?}\n{login}\n{limits}\n", sample.join("\n"));
         fs::write(nodes.configuration(), text).unwrap();
         finish(nodes.redlock("init --yes")).exits(0);
         nodes
@@ -78,6 +85,27 @@ fn locks_survive_a_crash_of_all_nodes() {
     nodes.restart_all();
     finish(nodes.redlock(&format!("run -w {PATIENCE} free true"))).exits(0);
     finish(nodes.redlock("run -n held true")).exits(1);
+}
+
+#[test]
+fn restart_loop_stops_at_a_wrong_acl() {
+    let nodes = Nodes::start();
+    // The test restarts a server for each pod, and chooses the timeout of the next wait.
+    install(nodes.folder(), "kubectl", r#"echo "$3"; read limit; echo "$limit" >limit"#);
+    install(nodes.folder(), "kubectl-redlock", r#"exec redlock "$1" --timeout "$(cat limit)" >&2"#);
+    fs::write(nodes.folder().join("limit"), "2m").unwrap();
+    let mut script = shell(&format!("set +e\n{}", recipe("./kubectl-redlock wait")), nodes.folder());
+    let mut script = Process::start(script.env("REDLOCK_CONFIG", nodes.configuration()));
+    assert_eq!(script.line(), "redlock-redis-4");
+    nodes.fleet.server(2).kill();
+    nodes.fleet.server(2).restart().unwrap();
+    script.say("2m");
+    assert_eq!(script.line(), "redlock-redis-3");
+    let mut admin = TcpStream::connect(nodes.fleet.server(1).address()).unwrap();
+    admin.write_all(b"AUTH admin admin\r\nACL SETUSER client resetpass >wrong\r\nQUIT\r\n").unwrap();
+    assert_eq!(io::read_to_string(admin).unwrap(), "+OK\r\n".repeat(3));
+    script.say("0");
+    assert_eq!(script.finish().exits(69).reports(&nodes.fleet.server(1).address()).stdout, "");
 }
 
 #[test]

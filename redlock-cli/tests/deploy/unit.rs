@@ -26,8 +26,9 @@ fn unit() -> String {
     read(&deploy("reports.service"))
 }
 
+/// The settings, with the optional credential.
 fn settings() -> Vec<(String, String)> {
-    let unit = unit().replace("\\\n", " ");
+    let unit = unit().replace("#LoadCredential", "LoadCredential").replace("\\\n", " ");
     let lines = unit.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once('='));
     lines.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
