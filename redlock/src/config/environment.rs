@@ -28,12 +28,13 @@ pub(super) fn load(
     reader: &Reader,
 ) -> Result<Option<Config>, ConfigError> {
     let Some(config) = load_nodes(&lookup, reader)? else { return Ok(None) };
-    let config = match lookup(TRUST_AOF).as_ref().map(|text| text.to_str()) {
-        None => config,
-        Some(Some("true" | "1")) => config.with_trust_aof(true, TRUST_AOF)?,
-        Some(Some("false" | "0")) => config.with_trust_aof(false, TRUST_AOF)?,
-        Some(_) => return Err(error(TRUST_AOF, "expected true, false, 1 or 0")),
-    };
+    let config =
+        match lookup(TRUST_AOF).map(|text| text.to_ascii_lowercase()).as_ref().map(|text| text.to_str()) {
+            None => config,
+            Some(Some("true" | "1")) => config.with_trust_aof(true, TRUST_AOF)?,
+            Some(Some("false" | "0")) => config.with_trust_aof(false, TRUST_AOF)?,
+            Some(_) => return Err(error(TRUST_AOF, "expected true, false, 1 or 0")),
+        };
     let Some(text) = lookup(MAX_EXPIRATION) else { return Ok(Some(config)) };
     let text = text.to_string_lossy();
     // A plain number is seconds, as on the command line.
