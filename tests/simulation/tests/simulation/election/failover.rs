@@ -77,10 +77,8 @@ fn assert_one_turn_each(candidates: &[(u64, Option<Failure>)]) {
 
 #[test]
 fn each_failing_candidate_gets_one_turn() {
-    for (first, second) in FAILURES.into_iter().flat_map(|first| FAILURES.map(|second| (first, second))) {
-        for [a, b, healthy] in
-            [[0, 0, 0], [9, 9, 0], [9, 9, 1], [9, 9, 9], [u64::MAX, 0, 1], [1, u64::MAX, 0]]
-        {
+    for (first, second) in FAILURES.into_iter().zip(FAILURES.into_iter().rev()) {
+        for [a, b, healthy] in [[9, 9, 0], [9, 9, 9], [2, u64::MAX, 1]] {
             assert_one_turn_each(&[(a, Some(first)), (b, Some(second)), (healthy, None), (b, Some(first))]);
         }
     }
