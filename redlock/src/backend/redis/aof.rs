@@ -7,19 +7,21 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fred::bytes_utils::Str;
 use futures::future::{join4, pending};
 
 use super::connection::Connection;
 use super::failure::not_redis;
 use super::identity::{Server, field, is_at_least};
 use super::link::Core;
-use super::loading::load;
+use super::loading::{hash_of, load};
 use super::marker::Marker;
 use super::{keys, reply, roster};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::Text;
 use crate::backend::common::task::sleep;
 use crate::id::Roster;
+use crate::node::NodeErrorKind;
 use crate::protocol::safety::aof::{AofEvidence, AofMode, AofSignature, AofVerdict, judge_aof};
 
 const MIN_SIGN_INTERVAL: Duration = Duration::from_millis(250);
@@ -66,12 +68,18 @@ pub(super) async fn sign(connection: &Arc<Connection>, server: &Server, marker: 
     if mode != AofMode::Durable || marker.marker().is_none() {
         return;
     }
-    let script = format!("-- redlock {}\n{}", server.run_id, include_str!("sign.lua"));
-    if let Ok(hash) = load(connection, server.bind(script)).await {
+    let script = server.bind(format!("-- redlock {}\n{}", server.run_id, include_str!("sign.lua")));
+    let run = |hash: Str| {
         let keys = [keys::LOG.into(), keys::SIGNATURE.into()];
         let arguments =
             [hash.into(), 2.into()].into_iter().chain(keys).chain([server.run_id.as_str().into()]);
-        let _ = connection.command("EVALSHA", arguments.collect()).await;
+        connection.command("EVALSHA", arguments.collect())
+    };
+    // Redis 6 appends each SCRIPT LOAD to its AOF, so the script is loaded only if it is missing.
+    if run(hash_of(&script)).await.is_err_and(|failure| failure.kind == NodeErrorKind::NotReady)
+        && let Ok(hash) = load(connection, script).await
+    {
+        let _ = run(hash).await;
     }
 }
 

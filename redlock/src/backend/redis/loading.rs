@@ -101,6 +101,11 @@ async fn load_all(
     Ok(Hashes::new(hashes, core.config.restart_guard))
 }
 
+/// The hash under which a server stores this script.
+pub(super) fn hash_of(text: &str) -> Str {
+    sha1_smol::Sha1::from(text).digest().to_string().into()
+}
+
 /// Loads a script and returns its hash. A full server may refuse it (Valkey after 9.1), but still runs
 /// scripts that it knows. So locks can be renewed and released over a new connection.
 pub(super) async fn load(connection: &Arc<Connection>, text: String) -> Result<Str, Failure> {
@@ -109,7 +114,7 @@ pub(super) async fn load(connection: &Arc<Connection>, text: String) -> Result<S
     let refusal = reply.as_ref().err().filter(|failure| failure.kind == NodeErrorKind::ReadOnly);
     connection.note_script(refusal.cloned());
     if refusal.is_some() {
-        return Ok(sha1_smol::Sha1::from(&*text).digest().to_string().into());
+        return Ok(hash_of(&text));
     }
     let frame = reply?;
     let hash = reply::text(&frame).filter(|hash| hash.len() == 40);

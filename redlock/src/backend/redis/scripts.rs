@@ -384,7 +384,8 @@ mod tests {
             let outside_strings = text.split('\'').step_by(2);
             for word in outside_strings.flat_map(|code| code.split(assemble::is_separator)) {
                 let is_constant = word.starts_with(|first: char| first.is_ascii_uppercase());
-                assert!(!is_constant || ["KEYS", "ARGV"].contains(&word), "{script:?}: {word}");
+                let is_built_in = ["KEYS", "ARGV", "REPL_ALL", "REPL_NONE"].contains(&word);
+                assert!(!is_constant || is_built_in, "{script:?}: {word}");
             }
         }
     }

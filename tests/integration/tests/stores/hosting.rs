@@ -15,7 +15,7 @@ use redlock::node::{Node, QueuePlace, RefusalReason, Ticket};
 use redlock::preflight::Severity;
 use redlock::testing::servers::{RedisCluster, RedisSentinels};
 use redlock::{Locks, LocksBuilder};
-use redlock_testkit::asking::{acquisition, is_granted, name, refusal};
+use redlock_testkit::asking::{acquire, acquisition, is_granted, look, name, refusal};
 use redlock_testkit::support::{LIMIT, eventually, patient, steady_cluster, steady_sentinels, with_timeouts};
 
 use Expected::{Refused, Works};
@@ -37,7 +37,7 @@ const AZURE_CACHE: Service = Service {
     is_6_0: true,
     ..ELASTICACHE
 };
-const UPSTASH: Service = Service { info: &[("run_id", "")], ..REDIS };
+const UPSTASH: Service = Service { info: &[("run_id", "")], set_repl: "nil", ..REDIS };
 const DRAGONFLY: Service = Service { has_numeric_time: true, ..UPSTASH };
 
 const GUARD: &str = "restartGuard = true";
@@ -130,6 +130,24 @@ fn permit_ignores_the_queue_only_behind_a_sharding_proxy() {
             refusal(ask(2), RefusalReason::Held);
             block_on(Arc::clone(&node).inspect(queue.clone())).unwrap().waiters == waiters
         });
+    }
+}
+
+#[test]
+fn waiters_queue_without_set_repl() {
+    for set_repl in ["nil", "function() error('not supported') end"] {
+        let imitation = Service { set_repl, ..REDIS }.start();
+        let node = connect(imitation.config().restart_guard(false));
+        let place = QueuePlace::new(name("a"), Ticket::new(1, 0));
+        assert!(is_granted(&acquire(&node, "a", 1, 600_000)));
+        eventually("the waiter queues", || {
+            let mut request = acquisition("a", 2, 60_000);
+            request.place = Some(place.clone());
+            refusal(block_on(Arc::clone(&node).acquire(request)), RefusalReason::Held);
+            look(&node, "a").waiters == 1
+        });
+        block_on(Arc::clone(&node).leave_queue(place)).unwrap();
+        assert_eq!(look(&node, "a").waiters, 0);
     }
 }
 

@@ -6,6 +6,7 @@ mod access;
 mod described;
 mod faults;
 mod full;
+mod persistence;
 mod refusals;
 mod rights;
 mod strangers;

@@ -39,6 +39,7 @@ end
 
 if ticket_of(listed, cut + TICKET_LENGTH, TICKET_LENGTH) ~= ticket and cut - passed < MAX_OVERFLOW * TICKET_LENGTH then
     listed = string.sub(listed, passed + 1, cut) .. ticket .. string.sub(listed, cut + 1)
-    redis.pcall('SET', overflow_key, string.sub(listed, 1, MAX_OVERFLOW * TICKET_LENGTH), 'PX', OVERFLOW_MILLIS)
+    listed = string.sub(listed, 1, MAX_OVERFLOW * TICKET_LENGTH)
+    set_in_memory(redis.pcall, overflow_key, listed, 'PX', OVERFLOW_MILLIS)
 end
 return {QUEUED, now, 0, ahead}

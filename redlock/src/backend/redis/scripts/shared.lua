@@ -61,9 +61,10 @@ if is_new then
     if ticket then before, later, has_entry = split_queue(before, ticket) end
     local earlier = last_live_entry(before)
     local ahead, millis = last_live_writer(earlier)
-    local state = (ahead or is_refused) and ENTRY_WAITING or has_entry and ENTRY_GRANTED
+    local refusal = ahead and queued(earlier, ahead, millis) or is_refused and held(key, value)
+    local state = refusal and ENTRY_WAITING or has_entry and ENTRY_GRANTED
     if ticket and state then write_entry(queue_key, earlier, ticket, later, ttl, state) end
-    if ahead then return queued(earlier, ahead, millis) end
+    if refusal then return refusal end
 end
 if is_refused then return held(key, value) end
 if own == tombstone and action ~= REVOKE then return held(key, tombstone) end

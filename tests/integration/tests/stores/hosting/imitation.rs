@@ -25,6 +25,8 @@ pub(super) struct Service {
     pub(super) info: &'static [(&'static str, &'static str)],
     /// A command, or the library `cmsgpack`.
     pub(super) forbidden_in_scripts: &'static str,
+    /// The Lua expression that scripts get as `redis.set_repl`.
+    pub(super) set_repl: &'static str,
     pub(super) has_numeric_time: bool,
     /// SET lacks PXAT and GET, and HELLO needs a permission.
     pub(super) is_6_0: bool,
@@ -39,6 +41,7 @@ pub(super) const REDIS: Service = Service {
     unknown_commands: &[],
     info: &[],
     forbidden_in_scripts: "",
+    set_repl: "redis.set_repl",
     has_numeric_time: false,
     is_6_0: false,
     is_recorded: false,
@@ -152,7 +155,8 @@ impl Service {
         let Self { forbidden_in_scripts, is_sharded, is_6_0, .. } = self;
         let settings =
             format!("local FORBIDDEN, IS_SHARDED, IS_6_0 = '{forbidden_in_scripts}', {is_sharded}, {is_6_0}");
-        [&settings, include_str!("restricted.lua"), script].join("\n")
+        let set_repl = format!("local SET_REPL = {}", self.set_repl);
+        [&settings, &set_repl, include_str!("restricted.lua"), script].join("\n")
     }
 
     fn edit_info(&self, info: &str) -> String {

@@ -31,7 +31,7 @@ local function recorded(library, names)
     return copy
 end
 
-local names = {'call', 'pcall', 'error_reply', 'acl_check_cmd', 'set_repl', 'REPL_AOF', 'REPL_NONE'}
+local names = {'call', 'pcall', 'error_reply', 'acl_check_cmd', 'set_repl', 'REPL_ALL', 'REPL_AOF', 'REPL_NONE'}
 local outcome = pack(pcall(script, recorded(redis, names), recorded(cmsgpack, {'pack', 'unpack'})))
 
 local run = {hash = redis.sha1hex(SOURCE), keys = KEYS, argv = ARGV, calls = calls, outcome = outcome}

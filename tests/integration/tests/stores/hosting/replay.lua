@@ -39,7 +39,7 @@ local function replayed(library)
     end})
 end
 
-local globals = {redis = replayed({REPL_NONE = 0, REPL_AOF = 1}), cmsgpack = replayed({})}
+local globals = {redis = replayed({REPL_NONE = 0, REPL_AOF = 1, REPL_ALL = 3}), cmsgpack = replayed({})}
 setmetatable(globals, {__index = function(_, name) return _G[name] or error('no global ' .. name, 2) end})
 
 local function on_line(_, number)

@@ -21,5 +21,8 @@ local function restrict(call)
         return call(command, ...)
     end
 end
-local redis = {call = restrict(redis.call), pcall = restrict(redis.pcall), error_reply = redis.error_reply}
+local redis = {
+    call = restrict(redis.call), pcall = restrict(redis.pcall), error_reply = redis.error_reply,
+    set_repl = SET_REPL, REPL_ALL = SET_REPL and redis.REPL_ALL, REPL_NONE = SET_REPL and redis.REPL_NONE,
+}
 local cmsgpack = FORBIDDEN ~= 'cmsgpack' and cmsgpack

@@ -47,12 +47,24 @@ local function queued(earlier, ahead, millis)
     return {QUEUED, now, millis, #earlier < MAX_ENTRIES * ENTRY_LENGTH and ahead or nil}
 end
 
+-- Runs SET through `run`, and keeps it from the AOF and the replicas if the server can switch both off and on.
+-- Use it only for keys that expire and grant nothing. Delete them as usual: a replica may have a copy from a snapshot,
+-- and never expires a key by itself.
+local function set_in_memory(run, ...)
+    local is_off = pcall(redis.set_repl, redis.REPL_ALL) and pcall(redis.set_repl, redis.REPL_NONE)
+    local is_done, failure = pcall(run, 'SET', ...)
+    -- A batch goes on after an error, and its locks must reach the AOF and the replicas.
+    if is_off then redis.set_repl(redis.REPL_ALL) end
+    if not is_done then error(failure, 0) end
+end
+
 -- Stores the entry of `ticket` between `earlier` and `later`. A server that is full still sends its refusal.
+-- Build a refusal first: after this write, even a read makes Redis 6 append an empty transaction to its AOF.
 local function write_entry(queue_key, earlier, ticket, later, ttl, state)
     if #earlier >= MAX_ENTRIES * ENTRY_LENGTH then return end
     local ends = math.floor(now / MICROS_PER_MILLI) + math.min(MAX_ENTRY_MILLIS, ttl + 0)
     local queue = earlier .. string.format(ENTRY_FORMAT, ticket, ends, state) .. later
-    redis.pcall('SET', queue_key, string.sub(queue, 1, MAX_ENTRIES * ENTRY_LENGTH), 'PX', MAX_ENTRY_MILLIS)
+    set_in_memory(redis.pcall, queue_key, string.sub(queue, 1, MAX_ENTRIES * ENTRY_LENGTH), 'PX', MAX_ENTRY_MILLIS)
 end
 
 -- Finds the last live entry of a writer. Returns its ticket and its remaining milliseconds.
