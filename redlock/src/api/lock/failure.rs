@@ -25,6 +25,8 @@ pub(super) async fn explain(acquisition: &mut Acquisition<'_>, reason: NotAcquir
     acquisition.span.end(match error {
         AcquireError::Busy { .. } | AcquireError::NoPermit { .. } => Outcome::Busy,
         _ if error.is_overloaded() => Outcome::Overloaded,
+        // A wait limit that is too short for a reply must not raise the alert of an outage.
+        AcquireError::Unavailable { .. } if error.readiness().is_none() => Outcome::Busy,
         AcquireError::Unavailable { .. } => Outcome::Unavailable,
         _ => Outcome::Failed,
     });

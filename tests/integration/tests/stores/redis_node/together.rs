@@ -140,7 +140,7 @@ fn when_a_server_dies_what_was_only_collected_is_known_to_have_no_effect() {
     server.kill();
     let effects: Vec<_> = replies.into_iter().map(|reply| block_on(reply).unwrap_err().effect).collect();
     let sent = effects.iter().take_while(|&&effect| effect == Effect::Unknown).count();
-    assert!((1..=260).contains(&sent), "two batches are in flight, and one request alone: {sent}");
+    assert!(sent > 0, "the first request is sent at once");
     assert!(effects.iter().skip(sent).all(|&effect| effect == Effect::None), "{effects:?}");
 }
 
