@@ -94,12 +94,12 @@ pub(crate) fn install(folder: &Path, name: &str, script: &str) {
 /// Runs the script `kubectl-redlock` with a kubectl that records its arguments. Returns the pod that those describe.
 pub(crate) fn one_off_pod(arguments: &[String]) -> Value {
     let folder = tempfile::tempdir().unwrap();
-    let kubectl = r#"case $1 in get) echo 75 ;; logs) echo output ;; *) printf '%s\0' "$@" >"$1" ;; esac"#;
+    let kubectl = r#"case $1 in get) echo 75 ;; logs) echo {} ;; *) printf '%s\0' "$@" >"$1" ;; esac"#;
     install(folder.path(), "kubectl", kubectl);
     let mut script = shell(r#""$0" "$@""#, folder.path());
     assert_eq!(
         finish(script.arg(deploy("kubernetes/kubectl-redlock")).args(arguments)).exits(75).stdout,
-        "output\n"
+        "{}\n"
     );
     assert!(folder.path().join("delete").exists());
     let printed = read(&folder.path().join("run"));
@@ -130,6 +130,22 @@ fn nodes_stand_apart_and_stop_one_at_a_time() {
     assert_eq!(budget["maxUnavailable"], 1);
     assert_eq!([&budget["selector"], &apart["labelSelector"]], [&redis["selector"]; 2]);
     assert!(crate::policy::has_labels(&redis["template"], &redis["selector"]["matchLabels"]));
+}
+
+#[test]
+fn plugin_keeps_messages_out_of_json() {
+    let folder = tempfile::tempdir().unwrap();
+    let document = format!("{:#}\n", json!({"locks": [{"name": "a\\b"}, [], [-1.5, null, "text"]]}));
+    let messages = "redlock: too few nodes reply\n  [::1]:6379: refused\n";
+    let log = document.replacen('\n', &format!("\n{messages}"), 1);
+    fs::write(folder.path().join("log"), log).unwrap();
+    for (end, code) in [("true", 0), ("false", 69)] {
+        install(folder.path(), "kubectl", &format!("case $1 in get) echo 0 ;; logs) cat log; {end} ;; esac"));
+        let mut script = shell(r#""$0" list --json"#, folder.path());
+        let output = finish(script.arg(deploy("kubernetes/kubectl-redlock"))).exits(code);
+        assert_eq!(output.stdout, document);
+        assert_eq!(output.stderr, messages);
+    }
 }
 
 #[test]
