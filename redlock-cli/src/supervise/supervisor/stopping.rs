@@ -45,8 +45,9 @@ impl<L: Lease> Supervisor<'_, L> {
         }
     }
 
-    /// Records a request to stop, and the processes to wait for. Call it before the signal is sent.
-    pub(super) fn begin_stop(&mut self, cause: Cause, signal: Signal) {
+    /// Records a request to stop, and the processes to wait for. Call it before the signal is sent. Returns all processes,
+    /// because a second search would use up time of the clean-up.
+    pub(super) fn begin_stop(&mut self, cause: Cause, signal: Signal) -> Vec<Process> {
         let is_first = self.stop.stage() == Stage::Running;
         self.stop.request(cause, Instant::now());
         self.stop_signal = Some(signal);
@@ -58,14 +59,14 @@ impl<L: Lease> Supervisor<'_, L> {
         }
         self.service
             .extend(service.into_iter().filter(|process| process.local_pid() != Some(self.group)).cloned());
+        tree
     }
 
     /// Stops the command although no signal has asked for that. As under timeout(1), a script's step is interrupted.
     pub(super) fn stop_with(&mut self, cause: Cause, warning: impl Into<String>) {
         self.keeper.warn(warning);
         self.leaves_services = false;
-        self.begin_stop(cause, Signal::TERM);
-        let tree = descendants::all();
+        let tree = self.begin_stop(cause, Signal::TERM);
         let Recipients { wrappers, service } = self.recipients(&tree, Signal::TERM, Meaning::Stop);
         if service.is_empty() {
             self.signal_command(Signal::TERM);

@@ -59,6 +59,16 @@ fn failed_check_runs_the_trap() {
 }
 
 #[test]
+fn trap_runs_if_the_caller_ignores_sigint() {
+    let (sandbox, script) = (Sandbox::new(), format!("{TRAP}; {STEP}"));
+    let jobs = ["bash", "dash"].map(|shell| {
+        let run = sandbox.run(&["--max-time", "5", "--stop-timeout", "12", shell, shell, "-c", &script]);
+        start(&wrapped(&["env", "--ignore-signal=INT,QUIT"], &run))
+    });
+    assert_eq!(jobs.map(|job| job.finish().exits(124).stdout), ["cleaned\n"; 2]);
+}
+
+#[test]
 fn stop_timeout_runs_the_trap() {
     let (sandbox, script) = (Sandbox::new(), format!("{TRAP}; {STEP}"));
     let jobs = ["bash", "dash"]
