@@ -180,6 +180,8 @@ impl Args {
             if self.verbose {
                 keeper.say(format!("candidate {} waits to lead", election.candidate()));
             }
+            let demoted = reporter.has_used_priority().then(|| election.clone().priority(0));
+            let election = demoted.as_ref().unwrap_or(election);
             let next = match keeper.unless_interrupted(|| campaign_unless_refused(election)).await?? {
                 Ok(leadership) => self.lead(leadership, reporter, margins, keeper).await?,
                 Err(error) if is_temporary(&error) => ControlFlow::Continue(()),
@@ -240,20 +242,19 @@ impl Args {
         Ok(self.after(&outcome, &resigned, reporter.is_stalled()))
     }
 
-    /// Decides whether the next process gets the priority. Within this process, the library does that.
+    /// Decides whether the next campaign gets the priority, in this process or in the next one.
     fn settle_priority(&self, outcome: &Outcome, reporter: &Reporter, keeper: &mut Keeper) {
+        if outcome.reason != EndReason::Normal {
+            return;
+        }
         let is_forgotten = self.priority.get().is_some() && self.health_file.is_none() && !self.restart;
-        match (outcome.reason, outcome.was_told_to_end, reporter.is_stalled()) {
-            (EndReason::Normal, true, false) => reporter.set_used_priority(None),
-            (EndReason::Normal, false, is_stalled)
-                if is_forgotten && (is_stalled || outcome.exit_code != 0) =>
-            {
-                keeper.warn(
-                    "after a restart, --priority puts this failed candidate before healthy ones again; \
-                     give --health-file or --restart",
-                );
-            }
-            _ => {}
+        if !reporter.is_stalled() && (outcome.was_told_to_end || outcome.exit_code == 0) {
+            reporter.set_used_priority(None);
+        } else if is_forgotten && !outcome.was_told_to_end {
+            keeper.warn(
+                "after a restart, --priority puts this failed candidate before healthy ones again; \
+                 give --health-file or --restart",
+            );
         }
     }
 

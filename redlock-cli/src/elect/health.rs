@@ -4,7 +4,7 @@
 //! no longer writes the file, so its state expires. The state of a leader never outlasts its leadership.
 //!
 //! The line may end with ` used-priority=N`. It tells the next process that a term with this priority has begun, and
-//! was not ended by a request to stop.
+//! has ended neither with exit code 0 nor by a request to stop.
 
 use std::fmt;
 use std::fs::File;

@@ -16,7 +16,7 @@ pub(super) struct PriorityArgs {
     /// the priority, a rollout changes the leader once. It needs the wait queue: with nodes other than Redis or Valkey,
     /// with waitQueue = false or with acquireMaxRetries, it has no effect and redlock warns.
     ///
-    /// If a term ends without a request to stop, the candidate waits with priority 0 from then on, so that a healthy one
+    /// If the command or its check fails, or the leadership is lost, the candidate waits with priority 0, so that a healthy one
     /// gets its turn. If a supervisor restarts redlock, give --health-file, in which it remembers that.
     #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = parse, allow_negative_numbers = true)]
     priority: u64,
@@ -35,11 +35,10 @@ impl PriorityArgs {
         })
     }
 
-    /// Sets the priority unless it was used before, and warns if it has no effect.
+    /// Sets the priority, and warns if it was used before or has no effect.
     pub(super) fn apply(&self, election: Election, was_used: bool, keeper: &mut Keeper) -> Election {
         if was_used {
             keeper.warn("the last term with this --priority has failed; waiting with priority 0");
-            return election;
         }
         let election = election.priority(self.priority);
         // A log has the library's warning already.

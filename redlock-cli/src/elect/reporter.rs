@@ -62,6 +62,10 @@ impl Reporter {
         self.wanted.send_modify(|status| status.state = state);
     }
 
+    pub(super) fn has_used_priority(&self) -> bool {
+        self.wanted.borrow().used_priority.is_some()
+    }
+
     pub(super) fn set_used_priority(&self, priority: Option<u64>) {
         self.wanted.send_modify(|status| status.used_priority = priority);
     }

@@ -110,6 +110,20 @@ fn crashed_leader_goes_behind_the_waiting() {
 }
 
 #[test]
+fn successful_leader_keeps_its_priority() {
+    let replicas = Replicas::new();
+    let mut first = replicas.start_with("first", &["--priority", "9", "--restart"], "read go", 0);
+    let second = replicas.start("second", "9", SERVE, 1);
+    let _low = replicas.start("low", "1", SERVE, 2);
+    first.say("go");
+    eventually("the second one leads", || replicas.leaders().len() == 2);
+    replicas.settle(2);
+    stop(second);
+    eventually("the third one leads", || replicas.leaders().len() == 3);
+    assert_eq!(replicas.leaders(), ["first", "second", "first"]);
+}
+
+#[test]
 fn health_file_remembers_a_failure() {
     for (signal, priority, expected) in [
         (None, "9", "healthy"),

@@ -46,7 +46,12 @@ impl Leadership {
     /// [`ReleaseError::NotHeld`]: the leadership was lost earlier, so the leader's latest actions may have
     /// overlapped with the next leader. [`ReleaseError::Unconfirmed`]: too few nodes replied.
     pub async fn resign(&mut self) -> Result<(), ReleaseError> {
-        self.term.end_work();
+        self.end(true).await
+    }
+
+    /// Resigns. Without a handover, the work counts as failed.
+    pub(super) async fn end(&mut self, is_handover: bool) -> Result<(), ReleaseError> {
+        self.term.end_work(is_handover);
         self.guard.try_release().await
     }
 }
@@ -65,7 +70,7 @@ impl Drop for Leadership {
             events::work_panicked(self.term.name(), self.term.epoch);
             self.term.office.activity.interrupt(Interruption::Panicked(None));
         }
-        self.term.end_work();
+        self.term.end_work(false);
         self.term.office.ended(&self.term);
     }
 }

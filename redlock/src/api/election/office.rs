@@ -50,7 +50,7 @@ pub(crate) struct ElectionState {
     current: Mutex<Option<Held>>,
     /// The error of the latest campaign, if it lasts until somebody changes a setting.
     refusal: Mutex<Option<String>>,
-    /// Whether the candidate has led, and has not stepped down on request. Its priority does not apply then.
+    /// Whether the candidate has begun a term, and has not ended it in good order. Its priority does not apply then.
     is_demoted: AtomicBool,
 }
 

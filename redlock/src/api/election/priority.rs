@@ -20,12 +20,14 @@ impl Election {
     /// ```
     ///
     /// A priority only orders the [wait queue](crate::LocksBuilder::wait_queue). It never deposes a leader, and
-    /// [`try_campaign`](Election::try_campaign) ignores it.
+    /// [`try_campaign`](Election::try_campaign) ignores it. A leader that resigns and campaigns again at once may win
+    /// again. [`run`](Election::run) pauses first, so that the next candidate gets its turn.
     ///
     /// **A leader that has failed goes behind the candidates that wait,** so that a healthy one gets its turn. It
-    /// campaigns with priority 0 after a term that was lost, revoked or stalled. The library cannot see whether work
-    /// has succeeded, so the same holds if the work returns, panics or resigns by itself. Only a leader that steps
-    /// down by [`set_eligible(false)`](Election::set_eligible) keeps or regains its priority. Clones share this state.
+    /// campaigns with priority 0 after a term that was lost, at risk, revoked or stalled. The same holds if the work
+    /// panics, returns `Break`, or drops its leadership, so end failed work in one of these ways. A leader keeps or
+    /// regains its priority if it calls [`resign`](super::Leadership::resign), returns `Continue`, or steps down by
+    /// [`set_eligible(false)`](Election::set_eligible). Clones share this state.
     /// A new `Election` does not have it, so campaign again with the same one instead of exiting.
     ///
     /// It has no effect without that queue: on nodes other than Redis and memory, with `waitQueue = false`, and with a

@@ -120,7 +120,11 @@ impl Election {
     }
 
     /// Runs the work until it returns or must be dropped, then resigns.
-    async fn lead<W: Future + Unpin>(&self, mut leadership: Leadership, mut work: W) -> Option<W::Output> {
+    async fn lead<T, W: Future<Output = ControlFlow<T>> + Unpin>(
+        &self,
+        mut leadership: Leadership,
+        mut work: W,
+    ) -> Option<W::Output> {
         let term = leadership.term();
         let stopped = tokio::select! {
             // Checked first, so that work that must stop is not polled again.
@@ -128,6 +132,7 @@ impl Election {
             reason = term.stop_requested() => Either::Left(reason),
             value = &mut work => Either::Right(value),
         };
+        let is_handover = matches!(stopped, Either::Right(ControlFlow::Continue(())));
         let value = match stopped {
             Either::Right(value) => Some(value),
             Either::Left(reason) => {
@@ -140,7 +145,7 @@ impl Election {
         // Drop the work before the leadership ends, in every case.
         drop(work);
         // An unconfirmed resignation goes on in the background.
-        let _ = leadership.resign().await;
+        let _ = leadership.end(is_handover).await;
         value
     }
 

@@ -212,14 +212,15 @@ impl Term {
     }
 
     /// Expects no more heartbeats. This value no longer counts as work that may be stuck. A healthy leader that
-    /// steps down on request keeps its priority.
-    pub(super) fn end_work(&mut self) {
+    /// hands over, or steps down on request, keeps its priority.
+    pub(super) fn end_work(&mut self, is_handover: bool) {
         self.in_use = None;
         if let Some(heartbeat) = &self.heartbeat {
             heartbeat.end();
         }
         let has_failed = !self.is_valid() || self.has_stalled() || std::thread::panicking();
-        if !has_failed && self.eligibility.get() != Candidacy::Eligible {
+        let is_voluntary = is_handover && self.remaining() > self.stop_margin;
+        if !has_failed && (is_voluntary || self.eligibility.get() != Candidacy::Eligible) {
             self.office.restore_priority();
         }
     }

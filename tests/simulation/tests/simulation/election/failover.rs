@@ -14,7 +14,6 @@ use crate::world::{HOUR, MS, SECOND, World};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Failure {
-    Returns,
     Breaks,
     Panics,
     Stalls,
@@ -22,16 +21,15 @@ enum Failure {
     IsCutOff,
 }
 
-const FAILURES: [Failure; 6] = {
-    use Failure::{Breaks, IsCutOff, IsRevoked, Panics, Returns, Stalls};
-    [Returns, Breaks, Panics, Stalls, IsRevoked, IsCutOff]
+const FAILURES: [Failure; 5] = {
+    use Failure::{Breaks, IsCutOff, IsRevoked, Panics, Stalls};
+    [Breaks, Panics, Stalls, IsRevoked, IsCutOff]
 };
 
 async fn fail(world: &World, process: &Process, failure: Failure, term: Term) -> ControlFlow<()> {
     // The previous leader has time to enter the queue again.
     world.sim.sleep(TTL).await;
     match failure {
-        Failure::Returns => return ControlFlow::Continue(()),
         Failure::Breaks => return ControlFlow::Break(()),
         Failure::Panics => resume_unwind(Box::new("broken")),
         Failure::Stalls => {}

@@ -1,6 +1,7 @@
 //! The order among candidates with priorities.
 
 use std::cell::RefCell;
+use std::ops::ControlFlow;
 
 use futures::future::{join, join_all};
 use redlock::node::QueuePlace;
@@ -69,17 +70,44 @@ fn priority_enters_a_full_queue() {
 }
 
 #[test]
+fn resigned_leader_lets_the_next_one_lead_and_keeps_its_priority() {
+    let world = &World::new(3);
+    let order = &RefCell::new(Vec::new());
+    let candidates = [9, 0, 0].map(|priority| candidate(&world.client(), priority));
+    let stand = async |(index, election): (u32, &Election)| {
+        world.sim.sleep(index * 10 * MS).await;
+        let work = |_| async move {
+            order.borrow_mut().push(index);
+            world.sim.sleep(SECOND).await;
+            if order.borrow().len() < 4 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        };
+        election.run(work).await.unwrap()
+    };
+    world.within(HOUR, join_all((0..).zip(&candidates).map(stand)));
+    assert_eq!(order.borrow()[..4], [0, 1, 0, 2]);
+}
+
+#[test]
 fn leader_that_steps_down_on_request_keeps_its_priority() {
+    assert_keeps_priority(async |election, _| election.set_eligible(false));
+}
+
+#[test]
+fn explicit_resignation_keeps_the_priority() {
+    assert_keeps_priority(async |_, leadership| leadership.resign().await.unwrap());
+}
+
+fn assert_keeps_priority(end: impl AsyncFn(&Election, &mut redlock::Leadership)) {
     let world = &World::new(3);
     let order = &RefCell::new(Vec::new());
     let candidates = [9, 0, 0].map(|priority| candidate(&world.client(), priority));
     let stand = async |(index, election): (u32, &Election)| {
         world.sim.sleep(index * 10 * MS).await;
         while order.borrow().len() < 4 {
-            let leadership = election.campaign().await.unwrap();
+            let mut leadership = election.campaign().await.unwrap();
             order.borrow_mut().push(index);
             world.sim.sleep(SECOND).await;
-            election.set_eligible(false);
+            end(election, &mut leadership).await;
             drop(leadership);
             world.sim.sleep(100 * MS).await;
             election.set_eligible(true);
