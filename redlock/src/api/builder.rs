@@ -204,7 +204,8 @@ impl LocksBuilder {
 
     /// Lets [`build`](LocksBuilder::build) succeed even if too few nodes reply. It then waits for at most
     /// two seconds, and the missing nodes are tried again in the background. Until a quorum is there,
-    /// acquiring waits as long as its limits allow.
+    /// acquiring waits as long as its limits allow. An address that the other nodes do not know as a member is
+    /// still waited for.
     pub fn start_without_quorum(mut self) -> Self {
         self.start_without_quorum = true;
         self

@@ -8,6 +8,7 @@ use super::{BuildError, LocksBuilder, Source};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
 use crate::engine::driver::{Driver, Probed};
+use crate::engine::fleet::health::NodeHealth;
 use crate::engine::fleet::monitor::NodeMonitor;
 use crate::engine::fleet::preflight::{self, Criteria};
 use crate::engine::fleet::{start, vetting};
@@ -31,6 +32,7 @@ impl LocksBuilder {
     /// Checks all settings, starts the library's threads, and connects to all nodes at once.
     ///
     /// Returns when every node has replied or failed once, or soon after a quorum that can grant has replied.
+    /// An address that this quorum does not know as a member gets up to 15 s, because it may lead to another fleet.
     /// Nodes that are replicas, or refuse the login or the TLS handshake, are logged and do not vote. They are an
     /// error only if the others are too few, or in [strict](LocksBuilder::strict) mode. A server of the wrong
     /// kind is always an error, and so is a list that mixes two fleets. It is also an error if
@@ -62,6 +64,18 @@ impl LocksBuilder {
         let examines = self.protections.preflight() && !settings.only_looks;
         vetting::start(&driver, examines.then(|| Criteria::new(driver.quorum, &settings)), self.strict);
         Locks::start(driver, settings)
+    }
+
+    pub(super) fn driver(
+        &self,
+        env: Arc<dyn Env>,
+        nodes: Vec<Arc<dyn Node>>,
+        quorum: Quorum,
+        settings: &Settings,
+        health: Option<NodeHealth>,
+    ) -> Arc<Driver> {
+        let (drift, timeout) = (settings.drift_factor, settings.max_node_timeout());
+        Driver::new(env, nodes, quorum, drift, timeout, self.protections, health)
     }
 
     pub(super) fn quorum_of(&self, nodes: usize) -> Result<Quorum, BuildError> {
@@ -119,15 +133,7 @@ impl LocksBuilder {
             }
             examined = Some(report);
         }
-        let driver = Driver::new(
-            env,
-            nodes,
-            quorum,
-            settings.drift_factor,
-            settings.max_node_timeout(),
-            self.protections,
-            health,
-        );
+        let driver = self.driver(env, nodes, quorum, &settings, health);
         for (node, server) in
             servers.into_iter().enumerate().filter_map(|(node, server)| Some((node, server?)))
         {

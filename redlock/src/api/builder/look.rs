@@ -135,15 +135,7 @@ impl LocksBuilder {
         let identities = start::probe_all(&nodes).await;
         let settings = self.agreed_settings(settings, &nodes)?;
         let health = self.guard(quorum, &settings, &env, &nodes, &identities);
-        let driver = Driver::new(
-            env,
-            nodes,
-            quorum,
-            settings.drift_factor,
-            settings.max_node_timeout(),
-            self.protections,
-            health,
-        );
+        let driver = self.driver(env, nodes, quorum, &settings, health);
         let timeout = settings.node_timeout(settings.ttl).max(VIEW_TIMEOUT);
         let locks =
             futures::stream::iter(names.to_vec()).map(|name| look::look_at_all(&driver, name, timeout));

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::{BuildError, LocksBuilder, NodeConfig, Source, refuse_duplicates};
 use crate::api::node_set::{NodeChange, NodeSetChange, NodeSetError};
-use crate::engine::driver::Driver;
 use crate::engine::fleet::node_set::Change;
 use crate::engine::fleet::start;
 use crate::protocol::Quorum;
@@ -76,15 +75,7 @@ impl LocksBuilder {
         let new =
             RestartGuard::new(0, number, quorum, settings.max_ttl, settings.drift_factor, self.protections);
         let plan = Plan { changed: (changing, role), before, new };
-        let driver = Driver::new(
-            env,
-            nodes,
-            all,
-            settings.drift_factor,
-            settings.max_node_timeout(),
-            self.protections,
-            None,
-        );
+        let driver = self.driver(env, nodes, all, &settings, None);
         Ok(NodeSetChange { change: Change { driver, plan, has_old_list, gone: Vec::new() }, after })
     }
 

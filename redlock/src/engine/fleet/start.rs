@@ -10,8 +10,9 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt, join_all, pending};
 use futures::stream::{FuturesUnordered, StreamExt};
 
+use crate::engine::deadline::before;
 use crate::env::Env;
-use crate::id::MemoryStatus;
+use crate::id::{MemoryStatus, Roster};
 use crate::node::{Identity, Node, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 use crate::protocol::safety::membership;
@@ -22,8 +23,8 @@ pub(crate) use held::{held_locks, warn_of_held_locks};
 const MIN_GRACE: Duration = Duration::from_millis(5);
 /// How long a start waits for nodes if it needs no quorum, or if they cannot complete one.
 const WITHOUT_QUORUM: Duration = Duration::from_secs(2);
-/// How long a start waits for nodes that could complete a quorum of admitted ones. Their own connect timeouts
-/// usually end the wait before.
+/// How long a start waits for nodes that could complete a quorum of admitted ones, or show a mixed list.
+/// Their own connect timeouts usually end the wait before.
 const FOR_QUORUM: Duration = Duration::from_secs(15);
 
 /// Probes every node, and waits for all of them.
@@ -32,7 +33,8 @@ pub(crate) async fn probe_all(nodes: &[Arc<dyn Node>]) -> Vec<Result<Identity, N
 }
 
 /// Probes every node. Returns when all have replied or failed once, or soon after a quorum of
-/// admitted nodes has replied. If no quorum is needed, returns after two seconds at the latest.
+/// admitted nodes has replied. If no quorum is needed, returns after two seconds.
+/// In each case it also waits for [suspect](membership::is_suspect) addresses.
 pub(crate) async fn probe_quorum(
     env: &dyn Env,
     nodes: &[Arc<dyn Node>],
@@ -55,7 +57,7 @@ pub(crate) async fn probe_quorum(
             next = asked.next() => next,
             () = &mut limit => None,
         };
-        let Some((index, reply)) = next else { return replies };
+        let Some((index, reply)) = next else { break };
         if reply.is_ok() && admitted_together(&replied) < quorum.size() {
             replied.push(nodes[index].standing());
             let now = env.now();
@@ -69,10 +71,25 @@ pub(crate) async fn probe_quorum(
                 limit = env.sleep_until(now.saturating_add(as_long_again.max(wait)));
             }
         }
-        if let Some(known) = replies.get_mut(index) {
-            *known = reply;
-        }
+        replies[index] = reply;
     }
+    while awaits_suspect(nodes, &replies)
+        && let Some(Some((index, reply))) =
+            before(env, Some(started.saturating_add(FOR_QUORUM)), asked.next()).await
+    {
+        replies[index] = reply;
+    }
+    replies
+}
+
+/// Whether a suspect address has neither replied nor failed.
+fn awaits_suspect(nodes: &[Arc<dyn Node>], replies: &[Result<Identity, NodeError>]) -> bool {
+    let list: Vec<_> = nodes.iter().map(|node| node.address()).collect();
+    let rosters = || replies.iter().flatten().filter_map(|identity| Roster::parse(identity.roster.as_ref()?));
+    nodes.iter().zip(replies).any(|(node, reply)| {
+        *reply == Err(not_yet(&**node))
+            && rosters().any(|roster| membership::is_suspect(node.address(), &list, &roster))
+    })
 }
 
 /// The largest number of these nodes that would grant to one client, by their markers.

@@ -23,6 +23,7 @@ use crate::id::{Marker, Members, MemoryStatus, NodeSetConfig, Roster};
 use crate::protections::Protections;
 pub(crate) use servers::{ServerHistory, same_server};
 use strays::Stray;
+pub(crate) use strays::is_suspect;
 
 /// A node's copy of the roster, as it was last read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -53,6 +53,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
 
 const BLUE: &[usize] = &[0, 1, 2];
 const GREEN: &[usize] = &[3, 4, 5];
+/// A server that refuses connections. A start would wait for an unknown address that is only silent.
+const STOPPED: usize = 5;
 
 fn init(scene: &Scene, list: &[usize]) -> Result<Locks> {
     let builder = scene.builder_of(OPERATOR, list, 0)?;
@@ -82,12 +84,13 @@ fn late_stranger(scene: &Scene) -> Result {
     let held = scene.hold(&blue_client(scene, 0)?)?;
     scene.eventually("the fleet has the lock", || Ok(scene.with_lock()? == BLUE.len()))?;
     scene.command(1, &["DEL", KEY])?;
+    scene.act(STOPPED, Action::Kill)?;
     let mut second = None;
     // Without the safeguard, the monitor may still judge the stranger first. Another client then starts.
     scene.eventually("a client has met the stranger", || {
-        scene.way(OPERATOR, 3).cut(Direction::Both);
+        scene.lead(OPERATOR, 3, STOPPED);
         let edited = built(scene.builder_of(OPERATOR, &[0, 1, 3], 0)?)?;
-        scene.way(OPERATOR, 3).mend();
+        scene.lead(OPERATOR, 3, 3);
         let attempt = || block_on(edited.lock(NAME).try_acquire());
         let last = poll(LIMIT, attempt, |tried| match tried {
             Ok(guard) => guard.is_some(),
@@ -106,11 +109,12 @@ fn late_stranger(scene: &Scene) -> Result {
 fn mixed_list(scene: &Scene) -> Result {
     begun(scene, BLUE)?;
     init(scene, GREEN)?;
+    scene.act(STOPPED, Action::Kill)?;
     let held = scene.acquire(&blue_client(scene, 0)?)?;
-    scene.way(OPERATOR, 0).cut(Direction::Both);
+    scene.lead(OPERATOR, 0, STOPPED);
     let mixed = built(scene.builder_of(OPERATOR, &[0, 3, 4], 0)?)?;
     let second = scene.acquire(&mixed)?;
-    scene.way(OPERATOR, 0).mend();
+    scene.lead(OPERATOR, 0, 0);
     if poll(time_for_safeguard(scene), || second.is_valid(), |is_valid| !is_valid) {
         return both_hold(&held, &second);
     }

@@ -2,6 +2,7 @@
 
 #![cfg(all(feature = "testing", feature = "memory"))]
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::env::Env;
 use crate::node::{Effect, Node, NodeErrorKind};
 use crate::testing::faulty::{Fault, FaultyNode, Op};
 use crate::testing::virtual_env::VirtualEnv;
-use crate::{BuildError, Locks, LocksBuilder};
+use crate::{BuildError, Locks, LocksBuilder, Protections};
 
 struct World {
     sim: VirtualEnv,
@@ -19,9 +20,22 @@ struct World {
 
 impl World {
     fn new(nodes: usize) -> Self {
+        Self::of(nodes, MemoryNode::new)
+    }
+
+    /// Two fleets of three nodes.
+    fn with_fleets() -> Self {
+        let world = Self::of(6, |address, env| MemoryNode::guarded(address, env, Protections::default()));
+        for list in [0..3, 3..6] {
+            world.sim.block_on(world.builder_of(list).init()).unwrap();
+        }
+        world
+    }
+
+    fn of(nodes: usize, server: fn(String, Arc<dyn Env>) -> Arc<MemoryNode>) -> Self {
         let sim = VirtualEnv::new(1);
         let link = |node| {
-            let node = MemoryNode::new(format!("node-{node}"), sim.env());
+            let node = server(format!("node-{node}"), sim.env());
             let link = FaultyNode::new(node, sim.env());
             link.set(Fault::delay(Duration::from_millis(1), Duration::from_millis(1)));
             link
@@ -31,8 +45,12 @@ impl World {
     }
 
     fn builder(&self) -> LocksBuilder {
+        self.builder_of(0..self.links.len())
+    }
+
+    fn builder_of(&self, list: Range<usize>) -> LocksBuilder {
         let env: Arc<dyn Env> = self.sim.env();
-        let nodes = self.links.iter().map(|link| Arc::clone(link) as Arc<dyn Node>);
+        let nodes = self.links[list].iter().map(|link| Arc::clone(link) as Arc<dyn Node>);
         nodes.fold(Locks::builder().env(env), LocksBuilder::node)
     }
 
@@ -143,4 +161,30 @@ fn unfit_latecomer_ends_the_wait() {
         world.sim.block_on(locks.lock("a").wait_at_most(Duration::from_secs(60)).acquire()).unwrap_err();
     assert!(error.readiness().unwrap().needs_people(), "{error}");
     assert!(error.to_string().contains("a fault was asked for"), "{error}");
+}
+
+#[test]
+fn mixed_list_with_a_slow_server_never_starts() {
+    let world = World::with_fleets();
+    world.links[2].set(Fault::delay(Duration::ZERO, Duration::from_millis(2_500)));
+    for builder in [world.builder_of(2..5), world.builder_of(2..5).start_without_quorum()] {
+        let error = world.sim.block_on(builder.build()).unwrap_err();
+        assert!(error.to_string().contains("another set of nodes"), "{error}");
+    }
+}
+
+#[test]
+fn silent_member_does_not_delay_the_start() {
+    let world = World::with_fleets();
+    world.links[2].hang();
+    let started = world.sim.now();
+    assert!(world.can_lock(&world.sim.block_on(world.builder_of(0..3).build()).unwrap()));
+    assert!(world.sim.now().saturating_since(started) < Duration::from_millis(50));
+}
+
+#[test]
+fn silent_unknown_address_does_not_prevent_the_start() {
+    let world = World::with_fleets();
+    world.links[3].hang();
+    assert!(world.can_lock(&world.sim.block_on(world.builder_of(1..4).build()).unwrap()));
 }

@@ -8,7 +8,7 @@
 //! | is not, or there is no roster | mixed |
 
 use super::{Entry, is_duplicate, merged};
-use crate::id::{Members, NodeSetConfig};
+use crate::id::{Members, NodeSetConfig, Roster};
 use crate::protections::Protections;
 use crate::protocol::safety::restart::{self, Agreed, ConfigMismatch, ObservedNode, Step};
 
@@ -68,6 +68,13 @@ pub(super) fn find(
         }
     }
     strays
+}
+
+/// Whether a start must wait for this address of its `list`, because only its server can show that the list is mixed.
+///
+/// A client behind proxies shares no address with the roster, which then says nothing about its list.
+pub(crate) fn is_suspect(address: &str, list: &[&str], roster: &Roster) -> bool {
+    roster.excludes(address) && !list.iter().all(|other| roster.excludes(other))
 }
 
 /// The fleet whose roster decides. It has an admitted node with the client's settings. Of several such fleets it is
