@@ -186,6 +186,12 @@ async fn probe(shard: &Shard) -> Result<Identity, NodeError> {
     shard.look(&session).await
 }
 
+async fn examine(shard: &Shard) -> Result<Examination, NodeError> {
+    let session = shard.session()?;
+    let examination = shard.examine(&session).await.map_err(|failure| failure.to_error(&shard.node))?;
+    Ok(Examination { processes: vec![session.process_at_address], ..examination })
+}
+
 impl Node for MemcachedNode {
     fn address(&self) -> &str {
         &self.address
@@ -208,7 +214,9 @@ impl Node for MemcachedNode {
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
-            let identities = try_join_all(self.shards.iter().map(|shard| probe(shard))).await?;
+            let identities = try_join_all(self.shards.iter().map(|shard| probe(shard)))
+                .await
+                .map_err(|error| NodeError { is_of_member: self.shards.len() > 1, ..error })?;
             // The oldest version decides what the node can do. No single server's id stands for all of them.
             let version = identities.iter().filter_map(|identity| identity.version.clone()).min();
             let processes = identities.iter().flat_map(|identity| identity.processes.clone()).collect();
@@ -265,21 +273,21 @@ impl Node for MemcachedNode {
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
-            let mut whole: Option<Examination> = None;
+            let (mut whole, mut absent) = (None::<Examination>, Vec::new());
             for shard in &self.shards {
-                let session = shard.session()?;
-                let one = shard.examine(&session).await.map_err(|failure| failure.to_error(&self.address))?;
-                match &mut whole {
-                    None => whole = Some(one),
-                    Some(whole) => {
+                match (examine(shard).await, &mut whole) {
+                    (Err(error), _) => absent.push(error),
+                    (Ok(one), None) => whole = Some(one),
+                    (Ok(one), Some(whole)) => {
                         whole.findings.extend(one.findings);
                         whole.round_trips.extend(one.round_trips);
+                        whole.processes.extend(one.processes);
                         // The servers may be on several machines.
                         whole.host = None;
                     }
                 }
             }
-            whole.ok_or_else(|| self.no_server())
+            whole.unwrap_or_default().without(absent)
         })
     }
 

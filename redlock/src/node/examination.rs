@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::{ClockReading, FindingKind};
+use super::{ClockReading, FindingKind, NodeError};
+use crate::id::Incarnation;
 
 /// A node's report of its configuration. Contains findings about this node alone, and values that are
 /// compared with those of other nodes.
@@ -23,8 +24,10 @@ pub struct Examination {
     pub round_trips: Vec<Duration>,
     /// The state of its append only file. `None` for a store that `trustAof` does not apply to.
     pub(crate) aof: Option<AofSetup>,
-    /// For each configured member of an ensemble that does not serve, a sentence with its address and the reason.
+    /// For each configured member that does not serve, a sentence with its address and the reason.
     pub(crate) absent_members: Vec<String>,
+    /// The examined processes, as their grants name them. Empty if the store names none.
+    pub(crate) processes: Vec<Incarnation>,
 }
 
 /// The differences between a Redis and one that `trustAof` can trust.
@@ -62,6 +65,17 @@ impl Examination {
     /// An examination with these findings and no readings.
     pub fn new(findings: Vec<FindingKind>) -> Self {
         Self { findings, ..Self::default() }
+    }
+
+    /// Records the failed members of a node of several servers. Fails if none was examined, or if an error is lasting.
+    #[cfg_attr(not(any(feature = "redis", feature = "memcached")), allow(dead_code))]
+    pub(crate) fn without(self, failed: Vec<NodeError>) -> Result<Self, NodeError> {
+        match failed.iter().find(|error| self.processes.is_empty() || !error.kind.is_transient()) {
+            Some(error) => Err(error.clone()),
+            None => {
+                Ok(Self { absent_members: failed.into_iter().map(|error| error.detail).collect(), ..self })
+            }
+        }
     }
 }
 

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join;
+
 use super::connection::Connection;
 use super::identity::{Server, field};
 use super::link::Core;
@@ -36,9 +38,9 @@ pub(super) async fn carry_over(
     };
     if let Some(text) = kept {
         let update = update(core, connection, server, &marker, text, is_synced(text));
-        core.dialer.step("the update of the marker", update).await?;
+        return core.dialer.step("the update of the marker", update).await;
     }
-    // Also after a failed check: another client may have passed it, and then removed the signature.
+    // Another client may have passed the check, and then removed the signature.
     core.dialer.step("the read of the marker", marker::read(connection, server)).await
 }
 
@@ -56,7 +58,7 @@ async fn has_kept_data(
         && aof::judge_restart(core, connection, server, earlier, mode).await? == AofVerdict::Trusted)
 }
 
-/// Stores `text` with the server's ids, unless the marker has changed since it was read.
+/// Stores `text` with the server's ids, unless the marker has changed since it was read. Returns the stored one.
 async fn update(
     core: &Core,
     connection: &Arc<Connection>,
@@ -64,7 +66,7 @@ async fn update(
     marker: &Marker,
     text: &Text,
     is_synced: bool,
-) -> Result<(), Failure> {
+) -> Result<Marker, Failure> {
     let mark = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &core.protections));
     let hash = loading::load(connection, mark).await?;
     let texts = [
@@ -77,7 +79,9 @@ async fn update(
         marker_text::tail(is_synced, &server.run_id, &server.history),
         String::new(),
     ];
-    connection.command("EVALSHA", arguments(hash, texts)).await.map(drop)
+    let (updated, stored) =
+        join(connection.command("EVALSHA", arguments(hash, texts)), marker::read(connection, server)).await;
+    updated.and(stored)
 }
 
 /// Whether this process may have been a replica within the last `max_ttl`, and so may have replaced its data.

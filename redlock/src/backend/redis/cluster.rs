@@ -325,7 +325,7 @@ impl Node for RedisClusterNode {
         })
     }
 
-    /// The findings of all masters, each once. Membership in a Cluster is only a note here.
+    /// The findings of all masters that reply, each once. Membership in a Cluster is only a note here.
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
             let map = self.map()?;
@@ -337,17 +337,24 @@ impl Node for RedisClusterNode {
                     .to_owned(),
                 advice: Some("use independent masters if two holders would do harm".to_owned()),
             }]);
-            let mut of_masters = Vec::new();
+            let (mut of_masters, mut absent) = (Vec::new(), Vec::new());
             for (master, reply) in map.masters().iter().zip(join_all(replies).await) {
-                let Examination { findings, eviction_policy, clock, round_trips, .. } =
-                    reply.map_err(|error| self.failed(error))?;
+                let Examination { findings, eviction_policy, clock, round_trips, processes, .. } = match reply
+                {
+                    Ok(examination) => examination,
+                    Err(error) => {
+                        absent.push(self.failed(error));
+                        continue;
+                    }
+                };
+                all.processes.extend(processes);
                 of_masters.push((master.address(), findings));
                 all.eviction_policy = all.eviction_policy.or(eviction_policy);
                 all.clock = all.clock.or(clock);
                 all.round_trips.extend(round_trips);
             }
             all.findings.extend(findings::merge(&of_masters));
-            Ok(all)
+            all.without(absent)
         })
     }
 

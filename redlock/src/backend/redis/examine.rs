@@ -1,4 +1,4 @@
-//! Reads how a server is set up, for preflight, in four round trips. It needs only the rights that every node
+//! Reads how a server is set up, for preflight, in three round trips. It needs only the rights that every node
 //! needs, and tries nothing that the user may not do.
 
 mod aof;
@@ -52,10 +52,10 @@ struct Readings {
 
 pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examination, Failure> {
     let connection = &session.connection;
-    let mut times = vec![time(core, connection).await?, time(core, connection).await?];
-    let (last, readings) = join(time(core, connection), read(core, session)).await;
-    times.push(last?);
-    let readings = readings?;
+    let time = || time(core, connection);
+    let times = async { Ok::<_, Failure>([time().await?, time().await?, time().await?]) };
+    let (times, readings) = join(times, read(core, session)).await;
+    let (times, readings) = (times?, readings?);
 
     let client = Client {
         user: core.config.access.login.username.as_deref().unwrap_or("default"),
@@ -73,6 +73,7 @@ pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examinatio
         examination.findings.extend(pending_quarantine(core, session).await?);
     }
     examination.aof = Some(aof::setup(&readings, client.user));
+    examination.processes.extend(session.server.process());
     examination.host = Some(session.config.host.clone());
     examination.eviction_policy = judge::eviction_policy(&readings.info).map(str::to_owned);
     examination.clock = times.iter().map(Time::clock).min_by_key(ClockReading::error);

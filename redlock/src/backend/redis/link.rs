@@ -181,7 +181,10 @@ async fn set_up(core: &Core, config: &RedisConfig, connection: &Arc<Connection>)
     core.note_judged();
     let (marker, aof) = set_up_marker(core, connection, &server).await?;
     connection.allow_batches(server.accepts_batches());
-    let hashes = core.loader.hashes(core, connection, &server, &marker).await?;
+    let signature = aof::sign(connection, &server, &marker, aof).map(Ok::<_, Failure>);
+    let signature = core.dialer.step("the signature of the AOF", signature);
+    // The signature may time out behind the scripts, which get more time. `keep_signed` repeats it.
+    let hashes = join(signature, core.loader.hashes(core, connection, &server, &marker)).await.1?;
     if server.missing_id().is_some() {
         let detection = detect_shards(connection, &hashes).map(Ok::<_, Failure>);
         core.dialer.step("the test for shards", detection).await?;
@@ -205,7 +208,7 @@ pub(super) async fn read_clock(core: &Core, connection: &Connection) {
     }
 }
 
-/// Reads the marker, carries it over a harmless change of the server's ids, and signs the AOF.
+/// Reads the marker, and carries it over a harmless change of the server's ids.
 async fn set_up_marker(
     core: &Core,
     connection: &Arc<Connection>,
@@ -215,14 +218,16 @@ async fn set_up_marker(
         return Ok((Marker::Unguarded, AofMode::Unsynced));
     }
     server.require_ids()?;
-    let mode = match core.config.trust_aof {
-        true => core.dialer.step("CONFIG GET", aof::read_mode(connection, server)).await?,
-        false => AofMode::Unsynced,
+    let mode = async {
+        match core.config.trust_aof {
+            true => core.dialer.step("CONFIG GET", aof::read_mode(connection, server)).await,
+            false => Ok(AofMode::Unsynced),
+        }
     };
-    let found = core.dialer.step("the read of the marker", marker::read(connection, server)).await?;
+    let (mode, found) =
+        join(mode, core.dialer.step("the read of the marker", marker::read(connection, server))).await;
+    let (mode, found) = (mode?, found?);
     let marker = carry_over(core, connection, server, found, mode).await?;
-    let signature = aof::sign(connection, server, &marker, mode).map(Ok::<_, Failure>);
-    core.dialer.step("the signature of the AOF", signature).await?;
     Ok((marker, mode))
 }
 

@@ -113,6 +113,11 @@ impl Checks {
         matches!(lock(&self.records)[node].state, CheckState::Unfit(_))
     }
 
+    /// The latest server that has passed.
+    pub(crate) fn passed(&self, node: usize) -> Option<Probed> {
+        lock(&self.records)[node].passed.clone()
+    }
+
     /// Whether any process at this address has ever passed.
     pub(crate) fn has_ever_passed(&self, node: usize) -> bool {
         lock(&self.records)[node].passed.is_some()

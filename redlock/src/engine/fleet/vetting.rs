@@ -77,6 +77,16 @@ async fn vet(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: b
     let server = match driver.survey([node], driver.node_timeout.max(RETRY_INTERVAL)).await.pop() {
         Some((_, Ok(identity))) => Probed { identity, memory: driver.nodes()[node].incarnation() },
         Some((_, Err(error))) => {
+            if error.kind.is_transient()
+                && error.is_of_member
+                && let Some((criteria, server)) = criteria.zip(driver.checks.passed(node))
+            {
+                // The other servers of this node serve their own names, so they must not wait for that member.
+                let report =
+                    preflight::run_on_one(&driver.env, driver.nodes(), node, &server.identity, criteria)
+                        .await;
+                return conclude(driver, node, server, Some(&report), strict);
+            }
             let is_unfit = !error.kind.is_transient() || only_costs_a_vote(&error);
             // A grant from this node is newer than the failed probe, so it must not end a wait.
             let error = NodeError { kind: NodeErrorKind::NotReady, ..error };
@@ -105,7 +115,7 @@ async fn vet(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: b
 pub(crate) fn conclude(
     driver: &Driver,
     node: usize,
-    server: Probed,
+    mut server: Probed,
     report: Option<&Report>,
     strict: bool,
 ) -> CheckState {
@@ -120,6 +130,9 @@ pub(crate) fn conclude(
             if let FindingKind::Unreachable { error: cause } = &finding.kind {
                 return CheckState::Away(error(NodeErrorKind::NotReady, cause.detail.clone()));
             }
+        }
+        if let Some(examined) = report.processes(nodes[node].address()) {
+            server.identity.processes = examined.to_vec();
         }
     }
     let is_connected: Vec<_> = nodes.iter().map(|node| node.standing() != MemoryStatus::Unknown).collect();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{Finding, FindingKind, NodeReply, RestartCost, Severity};
 use crate::engine::fleet::readiness::{Obstacle, Outlook, Readiness};
+use crate::id::Incarnation;
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 use crate::telemetry::events;
@@ -25,6 +26,8 @@ pub struct Report {
     start_error: Option<String>,
     restart_costs: Vec<RestartCost>,
     absent_members: Vec<NodeError>,
+    /// The examined processes of each node.
+    processes: Vec<Vec<Incarnation>>,
 }
 
 impl Report {
@@ -37,6 +40,9 @@ impl Report {
                 reasons.map(|why| NodeError::without_effect(address, NodeErrorKind::NotReady, why.clone())),
             );
         }
+        let processes = |node: &NodeReply| {
+            node.reply.as_ref().map(|(_, seen)| seen.processes.clone()).unwrap_or_default()
+        };
         Self {
             quorum,
             nodes,
@@ -46,6 +52,7 @@ impl Report {
             start_error: None,
             restart_costs: Vec::new(),
             absent_members,
+            processes: looked.iter().map(processes).collect(),
         }
     }
 
@@ -63,6 +70,12 @@ impl Report {
     /// [`LocksBuilder::look`](crate::LocksBuilder::look).
     pub fn absent_members(&self) -> &[NodeError] {
         &self.absent_members
+    }
+
+    /// The examined processes of this node. `None` if it has named none.
+    pub(crate) fn processes(&self, address: &str) -> Option<&[Incarnation]> {
+        let node = self.nodes.iter().position(|node| **node == *address)?;
+        Some(&self.processes[node][..]).filter(|ids| !ids.is_empty())
     }
 
     /// Adds a finding from elsewhere, about one of these nodes or all of them together.

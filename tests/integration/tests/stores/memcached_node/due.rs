@@ -1,6 +1,7 @@
 //! Services that use due's package share locks with this node: the same keys, values, commands and servers.
 
 use redlock::node::MemoryStatus;
+use redlock_testkit::support::patient;
 
 use super::*;
 
@@ -100,4 +101,20 @@ fn one_address_is_one_server_with_a_guard() {
     let config = MemcachedConfig::sharded([server.address()]).unwrap();
     assert_eq!(config, MemcachedConfig::from_url(&server.url()).unwrap());
     assert!(!config.is_sharded());
+}
+
+#[test]
+fn restarted_server_votes_while_another_is_down() {
+    let servers = [(); 2].map(|()| MemcachedServer::start().unwrap());
+    let config = MemcachedConfig::sharded(servers.iter().map(MemcachedServer::address)).unwrap();
+    let node = probe(config.prefix("due:lock").connect_timeout(CONNECT_TIMEOUT)).unwrap();
+    let locks = block_on(patient().node(node).restart_guard(false).build()).unwrap();
+    servers[0].kill();
+    servers[1].restart().unwrap();
+    let mut names = (0..)
+        .map(|n| format!("lock-{n}"))
+        .filter(|lock| crc32(format!("due:lock:{lock}").as_bytes()) % 2 == 1);
+    eventually("it votes", || {
+        matches!(block_on(locks.lock(names.next().unwrap()).try_acquire()), Ok(Some(_)))
+    });
 }

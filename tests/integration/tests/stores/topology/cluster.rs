@@ -139,3 +139,24 @@ fn a_request_to_a_master_that_is_gone_is_not_settled_by_its_successor() {
     let soon = from_now(50);
     eventually("the deadline has passed", || is_settled(soon) == Some(true));
 }
+
+#[test]
+fn restarted_master_is_checked_while_another_is_down() {
+    let options = RedisServer::options().arg("--cluster-require-full-coverage", "no");
+    let cluster = steady_cluster(RedisCluster::start_with(3, &options).unwrap());
+    let (locks, names) = (locks(of_cluster(&cluster)), names(&cluster));
+    let attempt = |master: usize| block_on(locks.lock(&names[master]).try_acquire());
+    cluster.master(2).kill();
+    cluster.master(0).restart().unwrap();
+    eventually("the restarted master votes", || matches!(attempt(0), Ok(Some(_))));
+
+    cluster.master(2).restart().unwrap();
+    cluster
+        .master(2)
+        .command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "1gb"])
+        .unwrap();
+    cluster.master(1).kill();
+    eventually("the evicting master is refused", || {
+        format!("{:#}", attempt(2).unwrap_err()).contains("noeviction")
+    });
+}
