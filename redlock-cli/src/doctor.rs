@@ -149,6 +149,9 @@ fn lost_vote(obstacle: &Obstacle, report: &Report) -> Option<Finding> {
     let is_cause = |found: &Finding| match &found.kind {
         FindingKind::Unusable { error: known } | FindingKind::Unreachable { error: known } => known == error,
         FindingKind::SameServer { second, .. } => *second == obstacle.node,
+        FindingKind::ClockOff { .. } => {
+            error.kind == NodeErrorKind::Clock && found.node.as_ref() == Some(&obstacle.node)
+        }
         _ => false,
     };
     if !matches!(error.kind, NodeErrorKind::Foreign | NodeErrorKind::Clock)

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use redlock::LocksBuilder;
-use redlock::testing::servers::{RedisCluster, RedisFleet, RedisServer};
+use redlock::testing::servers::{ClockStep, RedisCluster, RedisFleet, RedisServer};
+use redlock_testkit::clock_shim;
 
 use crate::support::{Finished, Sandbox, at, client, finish, redlock};
 use crate::terminal::Terminal;
@@ -192,4 +193,16 @@ fn an_evicting_cluster_needs_both_options() {
         .exits(0)
         .prints("second holder")
         .prints("no restart guard");
+}
+
+#[test]
+fn far_clock_gets_one_warning_and_no_promise() {
+    let fleet = RedisFleet::start_with(3, &RedisServer::options().clock_shim(clock_shim())).unwrap();
+    finish(at(&fleet.urls(), &["init", "--yes"])).exits(0);
+    fleet.server(2).step_clock(ClockStep::Back(Duration::from_secs(600))).unwrap();
+    let result = finish(at(&fleet.urls(), &["doctor", "--json"])).exits(1).json();
+    let findings = result["findings"].as_array().unwrap().iter();
+    let own = findings.filter(|one| one["node"] == fleet.server(2).address());
+    assert_eq!(own.filter(|one| one["found"].to_string().contains("its clock is")).count(), 1, "{result}");
+    assert!(result["readiness"].to_string().contains("more than maxExpiration"), "{result}");
 }

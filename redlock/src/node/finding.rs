@@ -410,7 +410,9 @@ impl FindingKind {
             Self::UnusedPassword => "set requirepass there, or leave the password out here",
             Self::ClockOff { .. } => {
                 "let NTP slew the clocks of all nodes. Before you step a clock, stop its server, and with \
-                 trustAof delete its data. Otherwise a lock can get two holders"
+                 trustAof delete its data. Otherwise a lock can get two holders. With the restart guard, this node has no \
+                 vote during a client's first maxExpiration. An offset above maxExpiration allows no vote with a \
+                 fencing token"
             }
             Self::Slow { .. } => "raise the node timeout with the TTL, or use nodes that are nearer",
             Self::SameServer { .. } => "every node must be a separate server",

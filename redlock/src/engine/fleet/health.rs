@@ -32,6 +32,7 @@ pub(crate) struct NodeHealth {
     pub(crate) guard: RestartGuard,
     /// For each node, whether its clock can be set, and so must be watched.
     pub(crate) watched: Vec<bool>,
+    has_fencing: bool,
     pub(crate) state: Mutex<State>,
     /// A vote has shown a problem, or the monitor must end.
     pub(crate) wake: Notify,
@@ -95,6 +96,7 @@ impl NodeHealth {
         Self {
             guard,
             watched: nodes.iter().map(|node| node.abilities().settable_clock).collect(),
+            has_fencing: settings.fencing.is_some(),
             state: Mutex::new(state),
             wake: Notify::new(),
             closed: AtomicBool::new(false),

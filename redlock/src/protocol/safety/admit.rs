@@ -186,8 +186,8 @@ fn admit_grant(grant: &GrantFacts, on: &Protections) -> Result<(), Objection> {
     }
     match (grant.clock, grant.clock_too_far) {
         (Trust::Moved(moved), _) => Err(Objection::ClockMoved(moved.by)),
-        (Trust::Unwatched(distance), _) => Err(Objection::ClockUnwatched(distance)),
-        (Trust::Trusted, Some(distance)) => Err(Objection::ClockTooFar(distance)),
+        (_, Some(distance)) => Err(Objection::ClockTooFar(distance)),
+        (Trust::Unwatched(distance), None) => Err(Objection::ClockUnwatched(distance)),
         (Trust::Trusted, None) if grant.is_checked => Ok(()),
         (Trust::Trusted, None) => Err(Objection::Unchecked),
     }

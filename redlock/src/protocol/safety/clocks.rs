@@ -174,9 +174,20 @@ impl Clocks {
             return Trust::Trusted;
         }
         let distance = self.distance_from_median(node, now);
-        let near = distance.is_some_and(|distance| distance.abs() <= self.budget.least / 2);
+        let near = distance
+            .is_some_and(|distance| distance.abs() <= self.budget.least / 2 || self.agrees_with_all(watch));
         let counts = watch.agreement_counts_from.is_none_or(|from| now >= from);
         if near && counts { Trust::Trusted } else { Trust::Unwatched(distance) }
+    }
+
+    /// Whether no reading of any clock certainly differs from the latest one of this clock.
+    ///
+    /// The median takes the middle of each round trip. Late replies of the other nodes shift it away from a correct clock.
+    fn agrees_with_all(&self, watch: &Watch) -> bool {
+        let Some(own) = watch.latest.filter(|_| !watch.is_in_doubt) else { return false };
+        let gap =
+            |other: &Slot| own.least.saturating_sub(other.most).max(other.least.saturating_sub(own.most));
+        self.watches.iter().flat_map(|watch| &watch.slots).all(|other| gap(other) <= self.budget.least / 2)
     }
 
     /// The distance of a node's clock from the median, if it is more than `limit` in either direction.

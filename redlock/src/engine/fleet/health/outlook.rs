@@ -69,8 +69,8 @@ impl NodeHealth {
                 None if status == MemoryStatus::Unknown => return None,
                 // Check whether a grant of this node would count.
                 None => {
-                    let (membership, clock, clock_too_far) =
-                        self.examine_grant(index, &**node, &Grant::default(), now);
+                    let grant = Grant { counter: self.has_fencing.then_some(u64::MAX), ..Grant::default() };
+                    let (membership, clock, clock_too_far) = self.examine_grant(index, &**node, &grant, now);
                     // The caller reports the preflight checks itself.
                     let grant = GrantFacts {
                         membership,

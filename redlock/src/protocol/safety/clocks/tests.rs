@@ -151,3 +151,25 @@ fn single_node_is_its_own_median() {
     clocks.observe(0, 5, 10, now);
     assert_eq!(clocks.trust(0, now), Trust::Trusted);
 }
+
+/// Whether a prompt clock that is `ahead` is trusted, after readings of all others with these bounds.
+fn is_trusted_beside(ahead: i64, readings: &[(i64, i64)]) -> bool {
+    let mut world = World::new();
+    for &(least, most) in readings {
+        (1..5).for_each(|node| world.clocks.observe(node, least, most, world.now));
+    }
+    world.offsets[0] = ahead;
+    world.read(0);
+    world.trusted().contains(&0)
+}
+
+#[test]
+fn late_replies_do_not_blame_a_prompt_clock() {
+    assert!(is_trusted_beside(0, &[(-200_000, 200)]));
+    assert!(!is_trusted_beside(60_000, &[(-200_000, 200)]));
+}
+
+#[test]
+fn one_slow_reading_hides_no_step() {
+    assert!(!is_trusted_beside(300_000, &[(-200, 200), (-900_000, 900_000)]));
+}
