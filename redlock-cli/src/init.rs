@@ -67,10 +67,15 @@ impl Args {
         check_reached(&nodes).await?;
         output::line("To be admitted at once, as one fleet:");
         listing::print(&nodes);
-        Traces::find(&builder, &nodes).await?.report(&nodes).await;
+        let mut traces = Traces::find(&builder, &nodes).await?;
+        traces.report(&nodes).await;
         let refused = "give --yes if no client holds a lock on these nodes";
         confirm(self.yes, "No client holds a lock on these nodes?", refused)?;
-        if !self.force && await_holders(&builder, &nodes).await? == Fleet::InUse {
+        if !self.yes {
+            // A client may have acquired a lock while the question was open.
+            traces = Traces::find(&builder, &nodes).await?;
+        }
+        if !self.force && await_holders(&builder, &nodes, traces).await? == Fleet::InUse {
             output::line("Admitted already, so nothing was changed.");
             return Ok(ExitCode::SUCCESS);
         }
@@ -92,7 +97,11 @@ enum Fleet {
 }
 
 /// Waits while the nodes need a change and show a lock. Fails if the lock outlasts the longest TTL.
-async fn await_holders(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> Result<Fleet, CliError> {
+async fn await_holders<'a>(
+    builder: &LocksBuilder,
+    nodes: &'a [Arc<dyn Node>],
+    mut traces: Traces<'a>,
+) -> Result<Fleet, CliError> {
     let stored = nodes.iter().filter_map(|node| match node.standing() {
         MemoryStatus::Marked(marker) => Some(marker.charter.max_ttl),
         MemoryStatus::Unmarked(earlier) => Some(earlier?.max_ttl),
@@ -100,9 +109,8 @@ async fn await_holders(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> Resul
     });
     let max_ttl = stored.max().unwrap_or(DEFAULT_MAX_TTL);
     let mut waiting_since: Option<Instant> = None;
+    let mut is_last_search = false;
     loop {
-        let is_last_search = waiting_since.is_some_and(|since| since.elapsed() > max_ttl);
-        let traces = Traces::find(builder, nodes).await?;
         let (obstacle, error): (_, fn(String) -> CliError) = match (traces.held(), traces.missing_reply()) {
             (Some(held), _) => (held, CliError::Other),
             (None, Some(error)) => (format!("locks may be held: {error}"), CliError::Unavailable),
@@ -122,6 +130,8 @@ async fn await_holders(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> Resul
             waiting_since = Some(Instant::now());
         }
         tokio::time::sleep(PAUSE).await;
+        is_last_search = waiting_since.is_some_and(|since| since.elapsed() > max_ttl);
+        traces = Traces::find(builder, nodes).await?;
     }
 }
 

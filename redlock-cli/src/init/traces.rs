@@ -30,7 +30,9 @@ impl<'a> Traces<'a> {
         for (node, list) in nodes.iter().zip(builder.held_locks(nodes).await?) {
             match list {
                 Ok(names) => traces.held.extend(names.into_iter().map(|name| (name, node))),
-                Err(_) if node.standing() == MemoryStatus::Unmarked(None) => {}
+                // A new node may lack the means to list. A missing reply can hide a restored lock.
+                Err(error)
+                    if !error.kind.is_transient() && node.standing() == MemoryStatus::Unmarked(None) => {}
                 Err(error) => traces.unlisted.push(error),
             }
         }

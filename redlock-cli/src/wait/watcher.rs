@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use redlock::node::MemoryStatus;
-use redlock::{Locks, LocksBuilder};
+use redlock::node::{MemoryStatus, NodeErrorKind};
+use redlock::{Locks, LocksBuilder, Obstacle, ObstacleKind, Readiness};
 
 use super::state::{self, FleetState};
 use crate::exit::CliError;
@@ -60,9 +60,25 @@ impl Watcher {
         } else if client.nodes().iter().any(|node| state::wrong_setting(&report, node.address()).is_some()) {
             // A server has come back with other settings. Only a new client shows whether they prevent a start.
             fleet.refusal = self.check_anew().await?.refusal;
+        } else if fleet.refusal.is_none() {
+            fleet.refusal = self.refusal_of_list(&report.readiness()).await;
         }
         fleet.warnings.extend(warnings);
         Ok(fleet)
+    }
+
+    /// The reason why clients refuse this list, if a node that has replied late shows one.
+    async fn refusal_of_list(&self, readiness: &Readiness) -> Option<String> {
+        let is_foreign = |one: &&Obstacle| matches!(&one.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign);
+        match readiness.obstacles.iter().filter(is_foreign).count() {
+            0 => None,
+            // A new client might start before the slow node replies.
+            foreign if foreign == readiness.quorum.nodes() => Some(readiness.to_string()),
+            _ => match self.builder.inspector().await.map_err(CliError::from) {
+                Err(CliError::Misconfigured(refusal)) => Some(refusal),
+                _ => None,
+            },
+        }
     }
 
     /// Checks the nodes as a new client would, and changes nothing.

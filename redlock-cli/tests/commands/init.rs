@@ -4,7 +4,9 @@ use std::process::Command;
 
 use redlock::testing::servers::RedisFleet;
 
-use crate::support::{Finished, Process, Sandbox, at, client, config, finish, listed, on, redlock};
+use crate::support::{
+    Finished, Process, Sandbox, at, client, config, eventually, finish, listed, on, redlock,
+};
 use crate::terminal::Terminal;
 
 /// Whether a client gets a lock at once.
@@ -237,4 +239,28 @@ fn change_follows_the_end_of_the_last_lock() {
     running.wait_for_stderr("waiting up to 300 s");
     fleet.server(2).command(&["DEL", "redlock:nightly"]).unwrap();
     running.finish().exits(0).prints("maxExpiration 30s");
+}
+
+#[test]
+fn leader_is_shown_in_words() {
+    let fleet = RedisFleet::start(1).unwrap();
+    init(&fleet).exits(0);
+    let _leader = Process::start(on(&fleet, &["elect", "--value", "web", "chief", "sleep", "600"]));
+    eventually("init names the leader", || {
+        finish(listing_init(&fleet, &[])).stdout.contains("(sleep, leader with epoch ")
+    });
+}
+
+#[test]
+fn lock_from_the_time_of_the_question_is_seen() {
+    let (fleet, mut terminal) = (RedisFleet::start(1).unwrap(), Terminal::new(80));
+    let mut command = at(&fleet.admin_urls(), &["init"]);
+    let _asking =
+        Process::spawn(command.stdin(terminal.stdio()).stdout(terminal.stdio()).stderr(terminal.stdio()));
+    terminal.shows("[y/N]");
+    // A client marks the empty node, which interrupts the next list.
+    drop(client(&fleet.urls()).build_blocking().unwrap());
+    fleet.server(0).command(&["SET", "redlock:nightly", "somebody", "PX", "600000"]).unwrap();
+    terminal.type_in("y\n");
+    terminal.shows("waiting up to 30 s: the lock nightly is held");
 }

@@ -153,6 +153,20 @@ fn edited_address_never_becomes_ready() {
 }
 
 #[test]
+fn list_that_turns_out_wrong_ends_it() {
+    let (ours, theirs) = (fleet(3), fleet(3));
+    let (stranger, twin) = (theirs.server(0), ours.server(0));
+    for (late, reason) in [(stranger, "another set of nodes"), (twin, "same server")] {
+        let mut nodes = ours.admin_urls();
+        nodes[2] = format!("redis://late:pw@localhost:{}", late.port());
+        let waiting = Process::start(at(&nodes, &["wait", "--timeout", "1h"]));
+        waiting.wait_for_stderr("WRONGPASS");
+        late.command(&["ACL", "SETUSER", "late", "on", ">pw", "~*", "&*", "+@all"]).unwrap();
+        waiting.finish().exits(78).reports(reason);
+    }
+}
+
+#[test]
 fn restart_during_a_change_of_nodes_ends() {
     let (fleet, new) = (quick_fleet(3), RedisServer::start().unwrap());
     let admins = fleet.admin_urls();

@@ -6,15 +6,34 @@ use std::time::Duration;
 use crate::api::election::describe_candidate;
 use crate::engine::hold::holder::Holder;
 use crate::engine::query::look::Holding;
+use crate::id::Readable;
 use crate::node::ReaderEntry;
+
+impl fmt::Display for Holder {
+    /// For example `web-3 pid 812 (nightly run)`. A leader is shown with its epoch and value.
+    /// Control characters are escaped.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let candidate = describe_candidate(&self.text);
+        let text = Readable(candidate.as_ref().unwrap_or(&self.text));
+        match (self.host.as_str(), self.pid) {
+            ("", _) if self.text.is_empty() => f.write_str("an unidentified client"),
+            ("", _) => write!(f, "\"{text}\""),
+            (host, pid) => {
+                Readable(host).fmt(f)?;
+                if let Some(pid) = pid {
+                    write!(f, " pid {pid}")?;
+                }
+                if self.text.is_empty() { Ok(()) } else { write!(f, " ({text})") }
+            }
+        }
+    }
+}
 
 impl Holding {
     /// The holder in words, such as `web-3 pid 812 (nightly run)`. A leader is shown with its epoch and value.
     /// `None` if the holder has left no description.
     pub fn who(&self) -> Option<String> {
-        let holder = self.holder.as_ref()?;
-        let text = describe_candidate(&holder.text).unwrap_or_else(|| holder.text.clone());
-        Some(Holder { text, ..holder.clone() }.to_string())
+        self.holder.as_ref().map(Holder::to_string)
     }
 }
 

@@ -1,10 +1,9 @@
 //! How a holder describes itself on the nodes, and how others read it.
 
-use std::fmt;
 use std::sync::Arc;
 
 use crate::env::{Env, host_name};
-use crate::id::{Readable, shortened};
+use crate::id::shortened;
 use crate::node::Description;
 
 /// The holder of a lock, as it describes itself. Use it for information only, never for decisions: clocks
@@ -42,24 +41,6 @@ impl From<&Description> for Holder {
                 Self { host: host.to_owned(), pid: Some(pid), since: Some(since), text: text.to_owned() }
             }
             _ => Self { text: all.to_owned(), ..Self::default() },
-        }
-    }
-}
-
-impl fmt::Display for Holder {
-    /// For example `web-3 pid 812 (nightly run)`. Control characters are escaped.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = Readable(&self.text);
-        match (self.host.as_str(), self.pid) {
-            ("", _) if self.text.is_empty() => f.write_str("an unidentified client"),
-            ("", _) => write!(f, "\"{text}\""),
-            (host, pid) => {
-                Readable(host).fmt(f)?;
-                if let Some(pid) = pid {
-                    write!(f, " pid {pid}")?;
-                }
-                if self.text.is_empty() { Ok(()) } else { write!(f, " ({text})") }
-            }
         }
     }
 }

@@ -10,7 +10,7 @@ use super::admit::Membership;
 use super::fleet::{Candidate, Home, Leases, Sighting};
 use super::membership::{self, Entry, Judgement, RosterCopy, ServerHistory};
 use super::restart::{ConfigMismatch, ObservedNode, RestartGuard, mismatch_except_fleet};
-use crate::id::{Incarnation, Instant, MemoryStatus, NodeSetConfig};
+use crate::id::{Incarnation, Instant, Members, MemoryStatus, NodeSetConfig, Roster};
 
 /// The incarnation and the configuration in the marker under which a node has replied.
 pub(crate) type Signature = (Incarnation, NodeSetConfig);
@@ -83,6 +83,8 @@ pub(crate) struct Verdicts {
     keeps_history: bool,
     nodes: Vec<Record>,
     home: Home,
+    /// The fleet whose roster has decided the latest judgement.
+    judged_by: Option<u64>,
     /// The node that shows that the list is mixed.
     mixed: Option<usize>,
 }
@@ -95,7 +97,7 @@ impl Verdicts {
     ) -> Self {
         let nodes =
             addresses.map(|address| Record { address: address.to_owned(), ..Record::default() }).collect();
-        Self { guard, keeps_history, nodes, home: Home::default(), mixed: None }
+        Self { guard, keeps_history, nodes, home: Home::default(), judged_by: None, mixed: None }
     }
 
     /// The verdict on a reply with this signature. It needs no request.
@@ -145,6 +147,7 @@ impl Verdicts {
     /// Judges all nodes. An unreachable one keeps its verdict.
     pub(crate) fn judge(&mut self, seen: &[ObservedNode], now: Instant) -> (Judgement, Effects) {
         let judgement = self.judgement(seen);
+        self.judged_by = Some(judgement.agreed.ours.fleet);
         let leases = self.home.follow(self.candidate(seen, &judgement), &self.guard, now);
         let was_mixed = std::mem::replace(&mut self.mixed, judgement.mixed).is_some();
         let ends_leases = leases == Leases::Lost || (self.mixed.is_some() && !was_mixed);
@@ -227,6 +230,19 @@ impl Verdicts {
     /// The reason why the latest server at this address was excluded.
     pub(crate) fn exclusion(&self, node: usize) -> Option<ConfigMismatch> {
         if let Verdict::Excluded(_, mismatch) = self.nodes[node].verdict { Some(mismatch) } else { None }
+    }
+
+    /// The number and the members of the set that a client needs in order to resolve this node's mismatch.
+    pub(crate) fn expected_set(&self, node: usize, mismatch: ConfigMismatch) -> Option<(u64, Members)> {
+        let (fleet, number) = match mismatch {
+            ConfigMismatch::Replaced { theirs, .. } => {
+                (self.roster(node).roster().map(|own| own.fleet).or(self.judged_by), theirs)
+            }
+            ConfigMismatch::Behind { ours, .. } | ConfigMismatch::Stranger { ours } => (self.judged_by, ours),
+            _ => return None,
+        };
+        let roster = Roster::merged(fleet?, self.nodes.iter().filter_map(|node| node.roster.roster()));
+        Some((number, roster.set(number)?.clone()))
     }
 
     /// Whether locks of an earlier fleet may still be valid.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::{NodeHealth, known_states};
 use crate::engine::driver::objection;
 use crate::engine::report::NodeVote;
-use crate::id::Members;
 use crate::node::{Node, NodeError, NodeErrorKind, RefusalReason};
 use crate::protocol::safety::restart::ConfigMismatch;
 
@@ -18,7 +17,7 @@ impl NodeHealth {
             NodeVote::Granted | NodeVote::Pending => false,
         };
         let mismatch = is_waiting.then(|| self.state().verdicts.exclusion(node)).flatten();
-        mismatch.map_or(vote, |mismatch| NodeVote::Failed(self.error(address, mismatch)))
+        mismatch.map_or(vote, |mismatch| NodeVote::Failed(self.error(node, address, mismatch)))
     }
 
     /// The nodes that this client cannot use in their current state, with the reasons. Asks and changes
@@ -62,25 +61,14 @@ impl NodeHealth {
         nodes: &[Arc<dyn Node>],
         mismatches: &[Option<ConfigMismatch>],
     ) -> Vec<NodeError> {
-        let error = |(node, mismatch): (&Arc<dyn Node>, &Option<ConfigMismatch>)| {
-            Some(self.error(&node.address().into(), (*mismatch)?))
-        };
-        nodes.iter().zip(mismatches).filter_map(error).collect()
+        let error = |node: usize| Some(self.error(node, &nodes[node].address().into(), mismatches[node]?));
+        (0..nodes.len()).filter_map(error).collect()
     }
 
     /// Words a mismatch, with the addresses of the set that the client should have.
-    fn error(&self, address: &Arc<str>, mismatch: ConfigMismatch) -> NodeError {
-        let number = match mismatch {
-            ConfigMismatch::Replaced { theirs, .. } => Some(theirs),
-            ConfigMismatch::Behind { ours, .. } | ConfigMismatch::Stranger { ours } => Some(ours),
-            _ => None,
-        };
-        let known = number.and_then(|number| {
-            let state = self.state();
-            let members =
-                (0..state.nodes.len()).filter_map(|node| state.verdicts.roster(node).roster()?.set(number));
-            let addresses = members.map(Members::addresses).max_by_key(Vec::len)?;
-            Some(format!(" (addresses of node set {number}: {})", addresses.join(", ")))
+    fn error(&self, node: usize, address: &Arc<str>, mismatch: ConfigMismatch) -> NodeError {
+        let known = self.state().verdicts.expected_set(node, mismatch).map(|(number, members)| {
+            format!(" (addresses of node set {number}: {})", members.addresses().join(", "))
         });
         NodeError::without_effect(
             address,

@@ -14,6 +14,7 @@ use crate::telemetry::events;
 
 /// The minimum time that a node gets to list its locks.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The number of names that are inspected on a node.
 const MAX_INSPECTED: usize = 1_000;
 /// The number of names in a warning.
@@ -45,7 +46,15 @@ pub(crate) async fn held_locks(
 
 async fn held_on(env: &dyn Env, node: &Arc<dyn Node>, timeout: Duration) -> Result<Vec<LockName>, NodeError> {
     let held = Box::pin(async {
-        let mut names = Arc::clone(node).list().await?;
+        let mut names = loop {
+            match Arc::clone(node).list().await {
+                // Another client has changed the marker, which the node now reads again.
+                Err(error) if error.kind == NodeErrorKind::NotReady => {
+                    env.sleep_until(env.now().saturating_add(RETRY_PAUSE)).await
+                }
+                names => break names?,
+            }
+        };
         names.truncate(MAX_INSPECTED);
         let replies = join_all(names.iter().map(|name| Arc::clone(node).inspect(name.clone()))).await;
         let mut held = Vec::new();

@@ -150,3 +150,14 @@ fn no_node_joins_a_fleet_before_its_roster_is_read() {
     client.see(0, MemoryStatus::Marked(admitted(0, 1, 0)));
     assert_eq!(client.verdicts.judgement(&client.seen).agreed.marks, None);
 }
+
+#[test]
+fn edited_list_is_not_named_as_the_right_one() {
+    let mut client = Client::after_probes(0, OURS);
+    for node in 1..3 {
+        client.connect(node, Marker { floor: None, ..admitted(node as u64, 2, 130) }, OURS);
+    }
+    client.connect(0, admitted(0, 1, 0), "set 0 3 a y z");
+    let mismatch = client.verdicts.exclusion(2).unwrap();
+    assert_eq!(client.verdicts.expected_set(2, mismatch), Some((0, Members::of(["a", "y", "z"]))));
+}
