@@ -234,15 +234,18 @@ impl Verdicts {
 
     /// The number and the members of the set that a client needs in order to resolve this node's mismatch.
     pub(crate) fn expected_set(&self, node: usize, mismatch: ConfigMismatch) -> Option<(u64, Members)> {
-        let (fleet, number) = match mismatch {
-            ConfigMismatch::Replaced { theirs, .. } => {
-                (self.roster(node).roster().map(|own| own.fleet).or(self.judged_by), theirs)
+        let own = self.roster(node).roster().map(|own| own.fleet);
+        let (fleets, number) = match mismatch {
+            ConfigMismatch::Replaced { theirs, .. } => ([own, self.judged_by], theirs),
+            // A list without any member has no fleet. Only the node's own roster knows the set then.
+            ConfigMismatch::Behind { ours, .. } | ConfigMismatch::Stranger { ours } => {
+                ([self.judged_by, own], ours)
             }
-            ConfigMismatch::Behind { ours, .. } | ConfigMismatch::Stranger { ours } => (self.judged_by, ours),
             _ => return None,
         };
-        let roster = Roster::merged(fleet?, self.nodes.iter().filter_map(|node| node.roster.roster()));
-        Some((number, roster.set(number)?.clone()))
+        let copies = || self.nodes.iter().filter_map(|node| node.roster.roster());
+        let members = |fleet: u64| Roster::merged(fleet, copies()).set(number).cloned();
+        Some((number, fleets.into_iter().flatten().find_map(members)?))
     }
 
     /// Whether locks of an earlier fleet may still be valid.

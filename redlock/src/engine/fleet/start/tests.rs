@@ -15,6 +15,7 @@ use crate::{BuildError, Locks, LocksBuilder, Protections};
 
 struct World {
     sim: VirtualEnv,
+    servers: Vec<Arc<dyn Node>>,
     links: Vec<Arc<FaultyNode>>,
 }
 
@@ -23,25 +24,27 @@ impl World {
         Self::of(nodes, MemoryNode::new)
     }
 
-    /// Two fleets of three nodes.
+    /// Two fleets of three nodes. The links have not seen their markers.
     fn with_fleets() -> Self {
         let world = Self::of(6, |address, env| MemoryNode::guarded(address, env, Protections::default()));
-        for list in [0..3, 3..6] {
-            world.sim.block_on(world.builder_of(list).init()).unwrap();
+        for fleet in world.servers.chunks(3) {
+            let builder = fleet.iter().cloned().fold(world.builder_of(0..0), LocksBuilder::node);
+            world.sim.block_on(builder.init()).unwrap();
         }
         world
     }
 
     fn of(nodes: usize, server: fn(String, Arc<dyn Env>) -> Arc<MemoryNode>) -> Self {
         let sim = VirtualEnv::new(1);
-        let link = |node| {
-            let node = server(format!("node-{node}"), sim.env());
+        let servers: Vec<_> =
+            (0..nodes).map(|node| server(format!("node-{node}"), sim.env()) as Arc<dyn Node>).collect();
+        let link = |node: Arc<dyn Node>| {
             let link = FaultyNode::new(node, sim.env());
             link.set(Fault::delay(Duration::from_millis(1), Duration::from_millis(1)));
             link
         };
-        let links = (0..nodes).map(link).collect();
-        Self { sim, links }
+        let links = servers.iter().cloned().map(link).collect();
+        Self { sim, servers, links }
     }
 
     fn builder(&self) -> LocksBuilder {
