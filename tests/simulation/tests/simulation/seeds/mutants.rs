@@ -57,7 +57,7 @@ missed! {
     absences []: late_admission 40 @ 64 provisional_floor 40 @ 739 near_clocks 40 @ 139;
     heirlooms []: fence_top 100 @ 349;
     swaps []: node_set_epoch 100 @ 354 node_set_wait 100 @ 804 node_set_floor 100 @ 1104;
-    identity ["MixList"]: judged_votes 100 @ 2099 mixed_list 40 @ 524;
+    identity ["MixList"]: judged_votes 100 @ 3224 mixed_list 40 @ 1424;
     identity ["BlueGreen"]: fleet_wait 100 @ 9824 fleet_floor 40 @ 1274;
     identity ["InitCommand"]: lease_fleet 100 @ 2174;
     identity ["WaitCommand"]: stray_member 40 @ 74;
