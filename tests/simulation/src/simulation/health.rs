@@ -33,6 +33,8 @@ pub(crate) struct Health {
     links: Vec<Vec<(Link, Instant)>>,
     /// By client and node: the time until which a late request holds up the connection.
     held_up: Vec<Vec<Instant>>,
+    /// By node: the time until which requests may wait in a queue.
+    pub(crate) congested: Vec<Instant>,
     /// By node: whether it may grant, and since when that is so.
     admitted: Vec<(bool, Instant)>,
     /// By node: the latest time at which it lost its memory or its admission.
@@ -51,6 +53,7 @@ impl Health {
         Self {
             links: vec![vec![(Link::Good, now); nodes]; clients],
             held_up: vec![vec![now; nodes]; clients],
+            congested: vec![now; nodes],
             admitted: vec![(false, now); nodes],
             lost: vec![now; nodes],
             stages: vec![(0, Stage::Settled); nodes],
@@ -87,6 +90,11 @@ impl Health {
 
     /// Whether the connection has been in this state from `since` until now.
     pub(crate) fn link_was(&self, client: usize, node: usize, link: Link, since: Instant) -> bool {
+        self.network_was(client, node, link, since) && (link != Link::Good || self.congested[node] <= since)
+    }
+
+    /// The same, whatever the load.
+    fn network_was(&self, client: usize, node: usize, link: Link, since: Instant) -> bool {
         let (state, began) = self.links[client][node];
         state == link && began <= since && (link != Link::Good || self.held_up[client][node] <= since)
     }
@@ -121,6 +129,11 @@ impl Scene {
 
     /// Whether nothing has kept the process from using the node from `since` until now.
     pub(crate) fn is_healthy(&self, id: usize, node: usize, since: Instant) -> bool {
+        self.is_faultless(id, node, since) && self.health.congested[node] <= self.with_recovery(id, since)
+    }
+
+    /// The same, but the node may have been saturated.
+    pub(crate) fn is_faultless(&self, id: usize, node: usize, since: Instant) -> bool {
         let (process, since) = (&self.processes[id], self.with_recovery(id, since));
         let (is_admitted, changed) = self.health.admitted[node];
         self.setting.tracks_health
@@ -128,7 +141,7 @@ impl Scene {
             && is_admitted
             && changed <= since
             && self.had_cpu(process.client, since)
-            && self.health.link_was(process.client, node, Link::Good, since)
+            && self.health.network_was(process.client, node, Link::Good, since)
             && self.has_right_clock(node)
             && !self.has_evicted(node, since)
             && (self.setting.chores.is_empty()

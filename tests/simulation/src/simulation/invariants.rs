@@ -9,6 +9,10 @@
 //! | order, local order | Waiting processes are served by priority and then in order, while no fault hits them. The tasks of one process are always served in order |
 //! | no idle waiter | Nobody waits for a free lock for more than 200 ms, or 700 ms without the queue. A waiter with a fault may add 2 s |
 //! | no loss, available | On healthy nodes no lock is lost, and no call blames the nodes |
+//! | renewals first | Under any load, no lock is lost while a quorum needs at most a quarter of its capacity for all renewals, and can answer the first windows in time |
+//! | true busy | A lock that is reported as busy has a holder or another waiter |
+//! | wait limit | No call outlasts its wait limit by more than one node timeout |
+//! | backlog drains | The requests of a burst stop soon after its end |
 //! | true results | "Not held" and "ended" are never said of a lock that was valid during the whole call. "Held" needs an owner that a quorum stored during the call |
 //! | nothing left | Each key on a reachable node belongs to a holder or to a call in progress |
 //! | once per period, no false skip | No job starts within the period of another start, unless that holder gave it back. Each skip has a start that was not reset, rolled back or given back |
@@ -21,12 +25,13 @@
 //!
 //! A node is healthy for a process if it is admitted, and no fault has hit the two since the process started,
 //! or for 2.1 s. A moved address and each step of a change count as faults here, and a switch of fleets adds
-//! `max_ttl`.
+//! `max_ttl`. A saturated node is not healthy either; `load.rs` has the promises that still hold there.
 
 mod effects;
 mod fleets;
 mod holds;
 mod leaders;
+mod load;
 mod members;
 mod nodes;
 mod order;
@@ -78,6 +83,10 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("one wins", progress::one_wins()),
         ("no idle waiter", progress::no_idle_waiter()),
         ("no loss", Box::new(progress::no_loss)),
+        ("renewals first", Box::new(load::renewals_first)),
+        ("true busy", load::true_busy()),
+        ("wait limit", Box::new(load::wait_limit)),
+        ("backlog drains", Box::new(load::backlog_drains)),
         ("available", Box::new(progress::available)),
         ("one fleet", Box::new(progress::one_fleet)),
         ("true results", queries::true_results()),

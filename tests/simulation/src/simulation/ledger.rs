@@ -85,6 +85,7 @@ impl State {
         self.scene.now.hash(&mut self.trace);
         event.trace(&mut self.trace);
         self.acquired += u64::from(matches!(event, Event::Acquired { .. }));
+        self.scene.measure_load(event);
         self.record.see(&self.scene, event);
         let mut wrong = judge(&mut self.before, &self.scene, event);
         self.scene.take_in(event);

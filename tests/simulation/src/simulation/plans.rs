@@ -1,6 +1,7 @@
 //! The plans of runs, and the seeds that have each plan.
 
 mod absences;
+mod bursts;
 mod clocks;
 mod deletions;
 mod erosion;
@@ -137,6 +138,7 @@ fn quiet(dice: &Dice<'_>, nodes: usize, longest_ttl: Duration, clients: Vec<Prof
         nodes_keep: false,
         tells: dice.coin(),
         node_rates: Vec::new(),
+        capacities: Vec::new(),
         clients,
         late: 1,
         network: Network::Bad,

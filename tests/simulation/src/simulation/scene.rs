@@ -4,6 +4,7 @@ mod calls;
 mod fleets;
 mod holds;
 mod keys;
+mod load;
 mod members;
 
 use std::collections::{BTreeMap, HashMap};
@@ -20,6 +21,7 @@ use redlock::{Instant, LockName, OwnerToken};
 pub(crate) use calls::{Phase, ProcessState, Role};
 pub(crate) use holds::{Hold, Lease};
 pub(crate) use keys::Promise;
+pub(crate) use load::Load;
 
 use super::call::Call;
 use super::event::Event;
@@ -43,6 +45,7 @@ pub(crate) struct Scene {
     /// The latest time at which an address moved.
     pub(crate) moved: Option<Instant>,
     pub(crate) health: Health,
+    pub(crate) load: Load,
     pub(crate) processes: Vec<ProcessState>,
     pub(crate) calls: Vec<Call>,
     open_calls: Vec<usize>,
@@ -99,6 +102,7 @@ impl Scene {
             writes: 0,
             moved: None,
             health: Health::new(clients, nodes.len(), now),
+            load: Load::default(),
             processes: Vec::new(),
             calls: Vec::new(),
             open_calls: Vec::new(),

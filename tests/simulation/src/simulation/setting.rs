@@ -37,6 +37,8 @@ pub(crate) struct Setting {
     pub(crate) tells: bool,
     /// By how much the clocks of nodes run fast, in parts per million; empty: by nothing.
     pub(crate) node_rates: Vec<i32>,
+    /// The requests a second that each node can run; empty: any number.
+    pub(crate) capacities: Vec<u32>,
     pub(crate) clients: Vec<Profile>,
     /// So many clients, the last ones, join late.
     pub(crate) late: usize,
@@ -105,6 +107,7 @@ impl fmt::Display for Setting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { nodes, dead_node, longest_ttl, tells, .. } = self;
         writeln!(f, "{nodes} nodes, down: {dead_node:?}, max_ttl: {longest_ttl:?}, notifications: {tells}")?;
+        writeln!(f, "capacities: {:?}", self.capacities)?;
         writeln!(f, "switches: {}", self.switches().join(" "))?;
         self.clients
             .iter()
@@ -168,6 +171,11 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
+    /// The node timeout of a lock with this TTL.
+    pub(crate) fn node_timeout_for(&self, ttl: Duration) -> Duration {
+        self.node_timeout.unwrap_or((ttl / 20).clamp(Duration::from_millis(50), Duration::from_millis(500)))
+    }
+
     pub(crate) fn new(ttl: Range<u64>) -> Self {
         Self {
             lifetime: Lifetime::Service,

@@ -55,6 +55,9 @@ const ALL: &[&str] = &[
     "an acquire cancelled",
     "an acquire ended by shutdown",
     "a round waits for room",
+    "a call overloaded",
+    "a node dies in a burst",
+    "renewed under load",
     "a job skipped",
     "a period reset",
     "a period given back",
@@ -216,6 +219,7 @@ fn of_result(scene: &Scene, call: usize, result: &CallResult) -> Option<&'static
             LockState::Lost(_) => Some("a period given back after a loss"),
             _ => Some("a period given back"),
         },
+        (Action::Acquire(_), CallResult::Overloaded) => Some("a call overloaded"),
         (Action::Acquire(_), CallResult::Cancelled) => Some("an acquire cancelled"),
         (Action::Acquire(_), CallResult::Closed) => Some("an acquire ended by shutdown"),
         (Action::List | Action::Look(_), CallResult::Unavailable(_)) => Some("a query without a result"),
@@ -251,6 +255,7 @@ fn of_request(scene: &Scene, ran: &Ran) -> Option<&'static str> {
         (_, Op::Extend) if ran.after.readers.len() > ran.before.readers.len() => {
             Some("a reader restored beside others")
         }
+        (_, Op::Extend) if scene.health.congested[ran.node] > scene.now => Some("renewed under load"),
         (_, Op::Acquire) => is_split(scene, ran).then_some("split vote"),
         _ => None,
     }

@@ -80,13 +80,7 @@ impl World {
             Trouble::Break if self.dice().coin() => self.reset(client, node),
             Trouble::Break => (0..self.nodes.len()).for_each(|node| self.reset(client, node)),
             Trouble::Partition => self.part(),
-            Trouble::Outage => {
-                self.nodes[node].restart();
-                for client in 0..self.clients.len() {
-                    self.reset(client, node);
-                    self.cut(client, node, Cut::Refused);
-                }
-            }
+            Trouble::Outage => self.take_down(node),
             Trouble::Mend => self.mend(),
             Trouble::Forget => self.forget(node),
             Trouble::ForgetOne if self.may_lose(node) => self.forget(node),
@@ -130,6 +124,15 @@ impl World {
                 self.sim.sleep(Duration::from_millis(1_500)).await;
             }
             Trouble::Crash => self.crash(client),
+        }
+    }
+
+    /// Stops a server until [`World::mend`]. It keeps its data.
+    pub(crate) fn take_down(&self, node: usize) {
+        self.nodes[node].restart();
+        for client in 0..self.clients.len() {
+            self.reset(client, node);
+            self.cut(client, node, Cut::Refused);
         }
     }
 

@@ -1,5 +1,6 @@
 //! The workload: clients draw operations from the whole public API, on the same few names.
 
+mod bursts;
 mod caller;
 mod elections;
 mod features;
@@ -95,7 +96,8 @@ impl Process {
             Operation::Observe => self.observe().await,
             Operation::Reset => self.reset_period().await,
             Operation::Period => self.look_at_period().await,
-            Operation::Look => self.look().await,
+            Operation::Look => self.look_at(self.draw_key()).await,
+            Operation::Burst => Box::pin(self.burst()).await,
             Operation::List => self.list().await,
             Operation::Readiness => drop(self.readiness().await),
             Operation::View => self.view().await,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use redlock::backend::memory::MemoryNode;
 use redlock::env::Env;
+use redlock::node::Node;
 use redlock::testing::faulty::FaultyNode;
 use redlock::testing::virtual_env::{ClientClock, ClientEnv, VirtualEnv};
 use redlock::{Instant, LockName, Protections};
@@ -22,6 +23,7 @@ use super::setting::Setting;
 use super::spy::Spy;
 use super::watched::Watched;
 use super::workload::{Feature, Process};
+use crate::capacity::LimitedNode;
 
 pub(crate) struct World {
     pub(crate) sim: VirtualEnv,
@@ -76,11 +78,17 @@ impl World {
         let ledger = Ledger::new(&sim, scene);
         let watched = |(index, node)| Watched::new(node, index, &ledger, setting.tells);
         let nodes: Vec<_> = nodes.into_iter().enumerate().map(watched).collect();
+        let mut servers: Vec<_> = nodes.iter().map(|node| Arc::clone(node) as Arc<dyn Node>).collect();
+        for (server, &capacity) in servers.iter_mut().zip(&setting.capacities) {
+            let limited = LimitedNode::new(Arc::clone(server), sim.env(), capacity);
+            ledger.now().scene.load.servers.push(Arc::clone(&limited));
+            *server = limited;
+        }
         let clients = envs.into_iter().zip(&setting.clients).map(|(env, profile)| {
             let is_eager = profile.distances.is_empty() && Dice(&sim).below(EAGER_ONE_IN) == 0;
             let network = if is_eager { Arc::new(EagerEnv(sim.env())) } else { sim.env() };
-            let way = |node: &Arc<Watched>| FaultyNode::new(Arc::clone(node) as _, Arc::clone(&network));
-            Client { env, ways: nodes.iter().map(way).collect(), is_eager }
+            let way = |server| FaultyNode::new(Arc::clone(server), Arc::clone(&network));
+            Client { env, ways: servers.iter().map(way).collect(), is_eager }
         });
         let clients: Vec<_> = clients.collect();
         let names =
@@ -233,6 +241,7 @@ impl World {
     /// Drops all that refers to the world, also if the run has stopped half-way.
     pub(crate) fn abort(&self) {
         self.clients.iter().for_each(|client| client.env.crash());
+        self.ledger.now().scene.load.servers.clear();
         self.drop_holds();
     }
 

@@ -33,6 +33,15 @@ fn fixed_seeds_keep_all_invariants() {
     assert!(summary.bad.is_empty(), "{}", summary.complaint().unwrap_or_default());
 }
 
+#[test]
+fn bursts_keep_all_invariants() {
+    let seeds =
+        simulation::seeds_with("mixed", &["Burst"]).take(number("REDLOCK_SEEDS").unwrap_or(10) as usize);
+    let bad: Vec<_> =
+        seeds.filter_map(|seed| simulation::violation_of(seed, Protections::default())).collect();
+    assert!(bad.is_empty(), "{bad:#?}");
+}
+
 /// In 6203, a quarantine hid a refused setting. In 8190, grants that did not count hid the leader of an old fleet.
 #[test]
 fn seeds_of_past_faults_pass() {

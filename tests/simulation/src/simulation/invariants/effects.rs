@@ -14,7 +14,7 @@ use crate::simulation::scene::{Lease, Phase, Role, Scene};
 /// The time for a release in the background, which may wait for the reply to an acquire first.
 const RELEASE_TIME: Duration = MAX_ROUND_TRIP.saturating_mul(3);
 /// The time for a release that has failed before: a timeout, a pause, and another attempt.
-const RETRY_TIME: Duration = Duration::from_millis(1_500);
+pub(super) const RETRY_TIME: Duration = Duration::from_millis(1_500);
 /// Three writes of a period record with the longest timeout.
 const ROLLBACK_TIME: Duration = Duration::from_millis(3_200);
 
@@ -62,6 +62,8 @@ fn is_kept(scene: &Scene, lease: &Lease) -> bool {
 /// with a fleet that they can reach, change no marker either.
 pub(super) fn no_stray_write(scene: &Scene, event: &Event<'_>) -> Verdict {
     match event {
+        // The request for a slow node can wait in its outbox until the call has ended.
+        Event::Asked(asked) if asked.op == Op::Acquire && scene.leases.contains_key(&asked.owner) => Ok(()),
         Event::Asked(asked) if matches!(asked.op, Op::Acquire | Op::Mark) => {
             let explains = |call: &Call| match &call.action {
                 _ if call.process != asked.process || !call.lasted_until(scene.now) => false,

@@ -7,7 +7,7 @@ use redlock::testing::faulty::Op;
 
 use super::{Verdict, forbid};
 use crate::simulation::event::{Event, Ran};
-use crate::simulation::scene::{Promise, Scene};
+use crate::simulation::scene::{Hold, Promise, Scene};
 
 /// A node that has lost its memory grants nothing new until everything that it may have forgotten has ended.
 pub(super) fn quarantine(scene: &Scene, event: &Event<'_>) -> Verdict {
@@ -78,7 +78,13 @@ pub(super) fn stored(scene: &Scene, event: &Event<'_>) -> Verdict {
     if !scene.setting.nodes_keep || !changes {
         return Ok(());
     }
-    let mut held = scene.open_holds().map(|(_, hold)| hold).filter(|hold| hold.held.is_valid());
+    let is_affected = |hold: &Hold| match event {
+        Event::Released { name, .. } => hold.name == **name,
+        Event::Acquired { hold: new } => hold.name == scene.holds[*new].name,
+        _ => true,
+    };
+    let mut held =
+        scene.open_holds().map(|(_, hold)| hold).filter(|hold| is_affected(hold) && hold.held.is_valid());
     let is_lost = |hold: &&_| {
         !scene.is_excused(hold) && scene.nodes_of(&hold.name, hold.owner) < scene.quorum_of(hold.process)
     };

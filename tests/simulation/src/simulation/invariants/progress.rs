@@ -10,7 +10,7 @@ use super::{Rule, Verdict, forbid};
 use crate::simulation::call::{Action, Call, CallResult, Method, Target};
 use crate::simulation::event::Event;
 use crate::simulation::health::{Link, MAX_ROUND_TRIP};
-use crate::simulation::scene::{Phase, Role, Scene};
+use crate::simulation::scene::{Hold, Phase, Role, Scene};
 
 /// Longer than any pause between two attempts of a waiter.
 const MAX_IDLE: Duration = Duration::from_millis(700);
@@ -157,24 +157,29 @@ pub(super) fn no_idle_waiter() -> Rule {
     })
 }
 
-/// A lock is not lost while a quorum of the nodes that granted it is healthy.
-pub(super) fn no_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let Event::LetGo { hold } = event else { return Ok(()) };
+/// The hold that ends with this event, if it was lost and no caller asked for that.
+pub(super) fn unintended_loss<'a>(scene: &'a Scene, event: &Event<'_>) -> Option<(&'a Hold, LostReason)> {
+    let Event::LetGo { hold } = event else { return None };
     let hold = &scene.holds[*hold];
-    let LockState::Lost(reason) = hold.held.state() else { return Ok(()) };
-    let leases = || hold.owners.iter().map(|owner| &scene.leases[owner]);
+    let LockState::Lost(reason) = hold.held.state() else { return None };
     let is_intended = (reason == LostReason::RenewLimit && scene.request_of(hold).renew_limit.is_some())
         || (reason == LostReason::Stalled && hold.is_stalled())
-        || leases().any(|lease| !lease.revoked_by.is_empty())
+        || hold.owners.iter().any(|owner| !scene.leases[owner].revoked_by.is_empty())
         || scene.processes[hold.process].phase == Phase::Closed;
+    (!is_intended).then_some((hold, reason))
+}
+
+/// A lock is not lost while a quorum of the nodes that granted it is healthy.
+pub(super) fn no_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Some((hold, reason)) = unintended_loss(scene, event) else { return Ok(()) };
     // A caller that stalled until the very end of the validity has left no time for a renewal.
     let had_no_time = hold.validity < MAX_ROUND_TRIP + Duration::from_millis(2);
-    let is_healthy = leases().all(|lease| {
+    let is_healthy = hold.owners.iter().map(|owner| &scene.leases[owner]).all(|lease| {
         let healthy =
             lease.granted_by.iter().filter(|&&node| scene.is_healthy(hold.process, node, lease.sent));
         healthy.count() >= scene.quorum_of(hold.process)
     });
-    forbid(is_healthy && !is_intended && !had_no_time, || {
+    forbid(is_healthy && !had_no_time, || {
         format!("call {} lost {:?} on healthy nodes: {reason}", hold.call, hold.name)
     })
 }
@@ -212,6 +217,8 @@ pub(super) fn available(scene: &Scene, event: &Event<'_>) -> Verdict {
         {
             false
         }
+        // This message blames the wait limit.
+        _ if message.contains("too little time") => false,
         // A lock on a bare quorum is lost before delivery if one of those nodes forgets it.
         _ if message.contains("the key is gone") && has_loss => false,
         _ => scene.has_healthy_quorum(call.process, call.began),

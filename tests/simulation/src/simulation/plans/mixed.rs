@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Dice, Plan, identity, quiet, troubles};
+use super::{Dice, Plan, bursts, identity, quiet, troubles};
 use crate::simulation::operators::Chore;
 use crate::simulation::setting::{Lifetime, Network, Profile, Setting};
 use crate::simulation::troubles::Trouble;
@@ -36,8 +36,10 @@ const FAULTS: [(u64, Trouble); 9] = [
 ];
 
 fn setting(dice: &Dice<'_>) -> Setting {
-    if dice.below(5) == 0 {
-        return identity::setting(dice);
+    match dice.below(10) {
+        0 | 5 => return identity::setting(dice),
+        1 => return bursts::setting(dice),
+        _ => {}
     }
     let chores = &draw_chores(dice);
     let has_wrong_clocks = dice.below(8) == 0;

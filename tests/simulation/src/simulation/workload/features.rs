@@ -30,10 +30,12 @@ pub(crate) enum Operation {
     Misconfigure,
     /// `shutdown` while other tasks are busy. The client then starts a new process.
     Shutdown,
+    /// Many calls at once. It needs nodes with a capacity.
+    Burst,
 }
 
 impl Operation {
-    /// All operations, with their weights.
+    /// The operations that any seed may have, with their weights.
     pub(crate) const ALL: [(u64, Self); 17] = [
         (3, Self::Reset),
         (3, Self::Period),

@@ -93,8 +93,8 @@ impl Process {
     /// Makes the call, works under the locks, and releases them.
     pub(super) async fn lock(&self, request: Request) {
         let request = self.with_period(request);
-        let caller = self.begin(Action::Acquire(request.clone()));
         if request.method == Method::Run {
+            let caller = self.begin(Action::Acquire(request.clone()));
             if let Some(Err(RunError::Acquire(error))) =
                 caller.drive(Box::pin(self.run(&caller, &request))).await
             {
@@ -102,16 +102,31 @@ impl Process {
             }
             return;
         }
-        let guards = match caller.drive(Box::pin(self.acquire(&request))).await {
-            Some(Ok(Some(guards))) => guards,
-            Some(Ok(None)) => return caller.end(&CallResult::Busy),
-            Some(Err(error)) => {
+        let Some((holders, guards)) = self.obtain(&request).await else { return };
+        self.hold(&holders).await;
+        if self.world.sometimes(Feature::Cancel, 8) {
+            self.world.ledger.now().scene.cancel_next_waiter(self.id, &request.targets[0]);
+        }
+        drop(holders);
+        join_all(guards.into_iter().map(|guard| self.release(guard))).await;
+    }
+
+    /// Makes a call that returns guards, and reports its result.
+    pub(super) async fn obtain(&self, request: &Request) -> Option<(Vec<Holder>, Vec<LockGuard>)> {
+        let caller = self.begin(Action::Acquire(request.clone()));
+        let guards = match caller.drive(Box::pin(self.acquire(request))).await? {
+            Ok(Some(guards)) => guards,
+            Ok(None) => {
+                caller.end(&CallResult::Busy);
+                return None;
+            }
+            Err(error) => {
                 // A node that had not replied may have lost its memory unnoticed.
                 let has_all_replies = error.readiness().is_some_and(|readiness| readiness.pending.is_empty());
                 caller.promise(error.retry_after().filter(|_| error.is_unavailable() && has_all_replies));
-                return caller.end(&self.result_of(&error));
+                caller.end(&self.result_of(&error));
+                return None;
             }
-            None => return,
         };
         assert_eq!(guards.len(), request.targets.len(), "one guard for each lock");
         let mut targets: Vec<_> = request.targets.iter().collect();
@@ -122,12 +137,7 @@ impl Process {
         let holders: Vec<_> =
             got.map(|(target, (slot, guard))| caller.got(target, *slot, guard.held(), None)).collect();
         caller.end(&CallResult::Ok);
-        self.hold(&holders).await;
-        if self.world.sometimes(Feature::Cancel, 8) {
-            self.world.ledger.now().scene.cancel_next_waiter(self.id, targets[0]);
-        }
-        drop(holders);
-        join_all(guards.into_iter().map(|(_, guard)| self.release(guard))).await;
+        Some((holders, guards.into_iter().map(|(_, guard)| guard).collect()))
     }
 
     /// Returns the guards with their slots, or `None` if a try finds the lock taken.
@@ -244,7 +254,9 @@ impl Process {
         };
         match error {
             _ if error.is_overloaded() => {
-                assert!(self.profile().max_rounds.is_some(), "a client with room is overloaded: {error}");
+                let is_limited =
+                    self.profile().max_rounds.is_some() || !self.world.setting.capacities.is_empty();
+                assert!(is_limited, "a client with room is overloaded: {error}");
                 CallResult::Overloaded
             }
             AcquireError::Busy { nodes, .. } | AcquireError::Unavailable { nodes, .. }

@@ -29,7 +29,7 @@ impl Process {
     }
 
     /// The name of a lock, or of one permit.
-    fn draw_key(&self) -> LockName {
+    pub(super) fn draw_key(&self) -> LockName {
         let name = self.draw_name();
         match self.world.sometimes(Feature::Semaphores, 3) {
             true => name.with_slot(self.world.below(2) as u32).expect("a short name"),
@@ -37,8 +37,7 @@ impl Process {
         }
     }
 
-    pub(super) async fn look(&self) {
-        let key = self.draw_key();
+    pub(super) async fn look_at(&self, key: LockName) {
         self.query(Action::Look(key.clone()), self.locks.look(key), |view| {
             result_of_look(&view.expect("a valid name"))
         })
