@@ -73,7 +73,9 @@ pub(crate) struct Acquisition<'a> {
     /// The latest failed round in which the nodes had time to reply. `None` if no node was asked.
     pub(crate) failure: Option<RoundError>,
     /// The owner token of the latest round.
-    pub(crate) last_owner: Option<OwnerToken>,
+    last_owner: Option<OwnerToken>,
+    /// Those of the rounds before it that met nobody, the latest first.
+    earlier_owners: Vec<OwnerToken>,
     /// Whether a holder or another caller of the same lock was in the way, here or on a node.
     pub(crate) has_met_others: bool,
     waiter: Waiter<OwnerId>,
@@ -115,6 +117,7 @@ impl<'a> Acquisition<'a> {
             reader: None,
             throttled: Duration::ZERO,
             throttled_since: None,
+            earlier_owners: Vec::new(),
             has_met_others: false,
             enqueued: None,
             watching: Vec::new(),
@@ -203,8 +206,10 @@ impl<'a> Acquisition<'a> {
         }
         let step = self.waiter.on_failure(&round, self.env().jitter());
         let step = if step == Step::GiveUp { step } else { self.requeue_reader(&failure).unwrap_or(step) };
-        self.has_met_others |=
-            round.ballots.iter().any(|ballot| matches!(ballot, Ballot::Held { .. } | Ballot::Queued));
+        self.has_met_others |= round.ballots.iter().any(|ballot| match ballot {
+            Ballot::Held { owner, .. } => !self.own_owners().any(|own| Some(own) == *owner),
+            ballot => matches!(ballot, Ballot::Queued),
+        });
         self.throttled_since = None;
         // A round that ran out of time says less about the nodes than the one before it.
         let had_no_time = failure.cut_short && failure.cause == RoundFailure::Unreachable;
@@ -256,6 +261,11 @@ impl<'a> Acquisition<'a> {
         let (now, timeout) = (self.env().now(), self.request.options.terms.node_timeout);
         let start = now.saturating_add(timeout);
         self.request.deadline.map_or(start, |deadline| deadline.clamp(now, start)).saturating_add(timeout)
+    }
+
+    /// The owners of the recent rounds. A node may still have their keys, which are no holders.
+    pub(crate) fn own_owners(&self) -> impl Iterator<Item = OwnerId> {
+        self.last_owner.iter().chain(&self.earlier_owners).map(OwnerId::from)
     }
 
     /// The slot that was asked for last.

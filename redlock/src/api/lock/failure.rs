@@ -10,7 +10,6 @@ use crate::engine::query::SlotView;
 use crate::engine::query::look::Holding;
 use crate::engine::report::{NodeReport, NodeVote, had_no_time, readiness_of};
 use crate::id::Instant;
-use crate::node::OwnerId;
 use crate::protocol::RoundFailure;
 use crate::telemetry::Outcome;
 
@@ -66,10 +65,9 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let own = acquisition.core.lines.holder(&name).filter(|lease| lease.hold().acquired_at <= started);
     let views = acquisition.diagnose().await;
     let view = views.get(acquisition.slot());
-    // Late grants to our own last round may not be released yet.
-    let ours = acquisition.last_owner.as_ref().map(OwnerId::from);
-    let other_holder =
-        |slot: &SlotView| slot.holder().filter(|_| !ours.is_some_and(|ours| slot.view.is_held_by(ours)));
+    let other_holder = |slot: &SlotView| {
+        slot.holder().filter(|_| !acquisition.own_owners().any(|ours| slot.view.is_held_by(ours)))
+    };
 
     // A wait limit that left the nodes no time is no outage. The inspection has given them their full timeout.
     let is_unproven = is_outage || (nodes.is_empty() && own.is_none());

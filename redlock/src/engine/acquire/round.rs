@@ -11,6 +11,9 @@ use crate::engine::hold::open_leases::OpenLease;
 use crate::env::fresh_owner;
 use crate::protocol::{RoundFailure, Step};
 
+/// The number of its own failed rounds that an acquisition recognises.
+const MAX_EARLIER_OWNERS: usize = 64;
+
 impl<'a> Acquisition<'a> {
     /// Carries out [`Step::Round`]: waits for earlier tries and for room, and then asks the nodes.
     pub(super) async fn ask(&mut self) -> Result<Progress, NotAcquired> {
@@ -44,7 +47,10 @@ impl<'a> Acquisition<'a> {
             Some(owner) if !core.driver.protections.fresh_owner() => owner,
             _ => fresh_owner(self.env()).map_err(NotAcquired::Random)?,
         };
-        self.last_owner = Some(owner);
+        if let Some(earlier) = self.last_owner.replace(owner).filter(|_| !self.has_met_others) {
+            self.earlier_owners.truncate(MAX_EARLIER_OWNERS - 1);
+            self.earlier_owners.insert(0, earlier);
+        }
         self.span.round();
         let hint = core.driver.hint();
         let queue = self.ticket_for_round(hint);

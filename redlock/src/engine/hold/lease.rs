@@ -40,7 +40,7 @@ pub(crate) struct Lease {
     pub(crate) name: LockName,
     pub(crate) owner: OwnerToken,
     pub(crate) mode: LockMode,
-    node_timeout: Duration,
+    pub(super) node_timeout: Duration,
     /// The time that nodes keep the fencing counter beyond the lease.
     retention: Duration,
     /// The TTL of the first request.

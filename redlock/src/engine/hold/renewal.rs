@@ -66,8 +66,8 @@ struct DueWork {
 enum RenewalResult {
     /// Renew again after about a third of the TTL.
     Renewed,
-    /// Try again soon, until the lock is lost.
-    Failed,
+    /// Try again soon, until the lock is lost. The pause begins by this time.
+    Failed(Instant),
     /// Not renewed. Check again at this time.
     At(Instant),
     /// The lease has ended.
@@ -247,7 +247,7 @@ impl Renewal {
         for ((ticket, after, _), left) in ended.iter().zip(left) {
             let due = match after {
                 RenewalResult::Renewed => schedule.after_success(left),
-                RenewalResult::Failed => schedule.after_failure(left),
+                RenewalResult::Failed(since) => schedule.after_failure(*since, left),
                 RenewalResult::At(at) => *at,
                 RenewalResult::Ended => {
                     schedule.plan.remove(*ticket);
@@ -273,9 +273,8 @@ impl Schedule {
         self.grid.before(now.saturating_add(jittered(pause, random)), ttl)
     }
 
-    fn after_failure(&self, TimeLeft { now, end, ttl, random }: TimeLeft) -> Instant {
-        let pause = jittered((ttl / 12).max(SHORTEST_RETRY), random);
-        now.saturating_add(pause.min(end.saturating_since(now)))
+    fn after_failure(&self, since: Instant, TimeLeft { now, end, ttl, random }: TimeLeft) -> Instant {
+        since.min(now).saturating_add(jittered(retry_pause(ttl), random)).min(end).max(now)
     }
 }
 
@@ -300,6 +299,11 @@ impl TimeLeft {
     }
 }
 
+/// The time between a failed renewal and the next one.
+pub(super) fn retry_pause(ttl: Duration) -> Duration {
+    (ttl / 12).max(SHORTEST_RETRY)
+}
+
 /// `pause`, minus up to a sixth of it.
 fn jittered(pause: Duration, random: u64) -> Duration {
     let sixth = u64::try_from((pause / 6).as_nanos()).unwrap_or(u64::MAX);
@@ -313,9 +317,10 @@ async fn renew(lease: &Arc<Lease>, frozen: bool) -> RenewalResult {
     if (frozen || !may_renew) && lease.state().held().is_ok() {
         return RenewalResult::At(lost_at);
     }
+    let timeout_at = lease.env().now().saturating_add(lease.node_timeout);
     match lease.extend(Length::FullTtl, RequestKind::Renewal).await {
         Ok(_) => RenewalResult::Renewed,
-        Err(ExtendError::Failed { .. }) => RenewalResult::Failed,
+        Err(ExtendError::Failed { .. }) => RenewalResult::Failed(timeout_at),
         Err(_) => {
             // The validity may have ended during the round.
             lease.step(Event::Tick);

@@ -1,11 +1,13 @@
 //! Sends one round of extensions, and reports its result.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Lease;
 use super::requests::VoteRequest;
 use super::subscription::{Subscriber, Subscription, Topic};
 use crate::engine::hold::error::{ExtendError, renewal_end};
+use crate::engine::hold::renewal::retry_pause;
 use crate::engine::report::{NodeReport, Nodes};
 use crate::id::Instant;
 use crate::node::{ExtendRequest, NodeRequest, Raise};
@@ -91,6 +93,14 @@ impl Lease {
                 Err(ExtendError::Failed { name: self.name.clone(), nodes })
             }
         }
+    }
+
+    /// After a failure, a renewal also waits during the pause before the next one. Clients with longer timeouts
+    /// may keep a queue on the nodes that this lease's timeout does not cover.
+    pub(super) fn renewal_timeout(&self) -> Duration {
+        let inner = self.inner();
+        let pause = inner.failed_renewal.as_ref().map(|_| retry_pause(inner.machine.ttl().get()));
+        self.node_timeout.saturating_add(pause.unwrap_or_default())
     }
 
     /// Waits for new servers, for one node timeout at most. Returns whether another round is worthwhile.

@@ -41,12 +41,14 @@ impl Lease {
         on_reply: impl FnOnce(&Arc<Self>, Result<T, NodeError>) + Send + 'static,
     ) {
         let lease = Arc::clone(self);
+        let timeout =
+            if envelope.kind == RequestKind::Renewal { self.renewal_timeout() } else { self.node_timeout };
         self.driver.dispatcher.dispatch(node, &self.name, envelope, now, move |sent| {
             let sent = match sent {
                 Ok(sent) => sent,
                 Err(error) => return on_reply(&lease, Err(error)),
             };
-            let timeout_at = sent.at.saturating_add(lease.node_timeout);
+            let timeout_at = sent.at.saturating_add(timeout);
             let kept = Arc::clone(&lease);
             let request = request(Box::new(move |reply| {
                 kept.driver.dispatcher.finish(node, sent, reply.as_ref().err());

@@ -355,3 +355,24 @@ fn many_observers_share_their_looks() {
     world.within(HOUR, world.sim.sleep(10 * SECOND));
     assert_eq!(client.requests(), before, "the shared looks end with the last observer");
 }
+
+#[test]
+fn renewals_outlast_the_queues_of_other_clients() {
+    let world = World::new(3);
+    let client = client(&world, MS, None);
+    // Its node timeout is 100 ms. A client with the default TTL may queue for a third of 500 ms.
+    let guard = world.acquire(&client, "a", 2 * SECOND);
+    client.meets(&delay(170 * MS));
+    world.sim.advance(10 * SECOND);
+    assert!(guard.is_valid());
+}
+
+#[test]
+fn own_leftover_key_is_no_holder() {
+    let world = World::new(1);
+    let client = client(&world, MS, None);
+    client.links[0].next(Op::Acquire, Fault::drop_reply());
+    client.meets_for(Op::Release, &Fault::refuse());
+    let error = world.within(HOUR, client.locks.lock("a").wait_at_most(SECOND).acquire()).unwrap_err();
+    assert!(error.is_unavailable(), "{error}");
+}
