@@ -1,11 +1,14 @@
 //! Runs every Rust block of `docs/guide.md` and `README.md`.
 
+#[path = "../../../tests/outside/tests/faults.rs"]
+mod faults;
 mod on_redis;
 mod paused_time;
 mod readme;
 mod without_server;
 
 const SOURCES: &str = concat!(
+    include_str!("../../../tests/outside/tests/faults.rs"),
     include_str!("guide/on_redis.rs"),
     include_str!("guide/paused_time.rs"),
     include_str!("guide/without_server.rs"),

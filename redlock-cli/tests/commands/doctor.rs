@@ -109,7 +109,9 @@ fn one_server_that_is_down_is_a_warning_and_a_majority_of_them_is_69() {
 #[test]
 fn what_may_not_be_read_is_unknown_and_only_a_failure_if_asked_for() {
     let fleet = Fleet::new(3);
-    // These users have the documented rights, without CONFIG and ACL.
+    for server in &fleet.servers {
+        server.command(&["ACL", "SETUSER", "locker", "-config"]).unwrap();
+    }
     fleet.configure(&fleet.servers.urls());
     assert_eq!(fleet.examine(&["--json"]).exits(0).json()["worst"], "unknown");
     let ran = fleet.examine(&["--fail-on", "unknown"]).exits(1);

@@ -8,13 +8,18 @@ pub(super) const NAME: &str = "locker";
 
 /// The default rights of this user.
 #[cfg(feature = "redis")]
-pub(super) fn documented_rights() -> Option<String> {
-    Some(crate::backend::redis::RedisConfig::new("localhost").restart_guard(true).acl_rule())
+pub(super) fn documented_rights(trust_aof: bool) -> Option<String> {
+    Some(
+        crate::backend::redis::RedisConfig::new("localhost")
+            .restart_guard(true)
+            .trust_aof(trust_aof)
+            .acl_rule(),
+    )
 }
 
 /// Without the Redis backend there is no such user.
 #[cfg(not(feature = "redis"))]
-pub(super) fn documented_rights() -> Option<String> {
+pub(super) fn documented_rights(_trust_aof: bool) -> Option<String> {
     None
 }
 

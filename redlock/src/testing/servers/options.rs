@@ -28,6 +28,7 @@ pub struct RedisOptions {
     pub(super) sentinel: Option<String>,
     pub(super) clock_shim: Option<PathBuf>,
     pub(super) rights: Option<String>,
+    has_custom_rights: bool,
     /// The password of the user with these rights. A random one by default.
     pub(super) lock_password: Option<String>,
     args: Vec<String>,
@@ -55,10 +56,14 @@ impl RedisOptions {
         self
     }
 
-    /// Writes every change to disk before it replies (`appendonly yes`, `appendfsync always`).
+    /// Writes every change to disk before it replies (`appendonly yes`, `appendfsync always`). The default
+    /// [`rights`](Self::rights) then include those that `trust_aof` needs.
     #[must_use]
     pub fn persistent(mut self) -> Self {
         self.persistent = true;
+        if !self.has_custom_rights {
+            self.rights = lock_user::documented_rights(true);
+        }
         self
     }
 
@@ -102,6 +107,7 @@ impl RedisOptions {
     #[must_use]
     pub fn rights(mut self, rule: impl Into<String>) -> Self {
         self.rights = Some(rule.into());
+        self.has_custom_rights = true;
         self
     }
 
@@ -124,7 +130,8 @@ impl RedisOptions {
             tls: None,
             sentinel: None,
             clock_shim: None,
-            rights: lock_user::documented_rights(),
+            rights: lock_user::documented_rights(false),
+            has_custom_rights: false,
             lock_password: None,
             args: Vec::new(),
         }

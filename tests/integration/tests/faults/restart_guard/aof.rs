@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use futures::executor::block_on;
 use redlock::BuildError;
-use redlock::backend::redis::RedisConfig;
 use redlock::node::{Incarnation, NodeErrorKind};
 use redlock::testing::servers::{RedisOptions, RedisServer};
 use redlock_testkit::hostile::{Deed, HostileServer, is};
@@ -18,8 +17,7 @@ use super::{MARKER, eventually_forgotten, incarnation, judged, locks_on};
 
 /// A server that writes through to disk, and may be asked whether it does.
 pub(super) fn durable(redis: RedisKind) -> RedisOptions {
-    let rights = RedisConfig::new("localhost").restart_guard(true).trust_aof(true).acl_rule();
-    redis.options().persistent().rights(rights)
+    redis.options().persistent()
 }
 
 /// Admits the server, and returns once the client that signed its log has disconnected.
