@@ -11,6 +11,7 @@ mod log;
 mod operation;
 mod ownership;
 mod redact;
+mod replay;
 mod script;
 mod timeline;
 mod trace;
@@ -27,9 +28,10 @@ use redlock_testkit::network::{Message, Network};
 use crate::history::{History, HoldId};
 use crate::oracle::{Rule, Verdict, Violation};
 use log::Log;
+use operation::Effect;
 use redact::Redactor;
 use timeline::Timeline;
-use trace::Trace;
+use trace::{Status, Trace};
 
 /// The number of violations of each rule that get an explanation.
 const MAX_EXPLAINED: usize = 10;
@@ -99,6 +101,24 @@ impl Diagnosis {
         let snapshot = locked(&self.log).snapshot();
         let trace = Trace::new(&snapshot, Timeline::new(history));
         saved.extend(new.into_iter().map(|(_, one)| (id(one), self.explain_one(&trace, one, urls))));
+    }
+
+    /// The exclusive holds that extended or overwrote the key of another client, each with the time of that write.
+    pub fn foreign_renewals(&self, history: &History) -> Vec<(HoldId, u64)> {
+        let snapshot = locked(&self.log).snapshot();
+        let trace = Trace::new(&snapshot, Timeline::new(history));
+        let find = |hold: &timeline::Hold<'_>| {
+            let write = trace.between(hold.entered, hold.ended).iter().find(|one| {
+                (one.client, one.status) == (hold.client, Status::Applied)
+                    && one.owner.is_some_and(|owner| owner != hold.client)
+                    && matches!(one.operation.effect, Effect::Expire(_) | Effect::Overwrite(_))
+                    && trace.lock_key(hold) == Some(one.key())
+            })?;
+            // Holders may overwrite each other's data in a key that only looks like the lock.
+            let grants = attempt::Acquisition::find(&trace, *hold, write.key()).grants;
+            matches!(grants.first()?.operation.effect, Effect::Create(_)).then(|| (hold.id, write.executed()))
+        };
+        trace.timeline.holds.iter().filter(|hold| !hold.is_shared).filter_map(find).collect()
     }
 
     /// Explains the first violations of each rule. The blocking keys are read from the nodes at `urls`.

@@ -4,6 +4,7 @@ mod aim;
 mod classify;
 mod draw;
 mod effects;
+mod grants;
 mod injection;
 mod limits;
 mod play;
@@ -14,6 +15,7 @@ mod span;
 mod steps;
 
 pub use aim::Holder;
+pub(crate) use grants::Grants;
 pub use injection::{
     ClientControl, Figures, HoldChange, HoldWatcher, Injection, Injector, LineWatcher, Prolongation,
     ReportLine,

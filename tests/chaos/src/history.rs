@@ -110,6 +110,8 @@ pub struct ProgramRun {
     pub connected: usize,
     /// The number of times that a copy exited with an error, apart from injected kills.
     pub failed_exits: usize,
+    /// The code of one of those exits.
+    pub failed_exit_code: Option<u8>,
     pub successful_exits: usize,
     /// Whether the run must show a majority that loses its data during a hold.
     pub wipes_majority: bool,

@@ -7,6 +7,7 @@
 //!   validity has no gaps.
 //! * A paused or killed client records nothing. Its last recorded validity still applies.
 
+mod caveats;
 mod check;
 mod evidence;
 mod exclusion;
@@ -59,5 +60,7 @@ pub fn evaluate(history: &History) -> Verdict {
         .map(starvation::reason)
         .or_else(|| inconclusive::reason(&history.run, &indexed, &figures));
     let interrupted_after = history.run.interrupted_after_millis.map(Duration::from_millis);
-    Verdict { violations, rules, missing_evidence, interrupted_after, figures }
+    let untested = caveats::untested(&history.run, &indexed);
+    let warnings = caveats::idle_clients(history, &indexed);
+    Verdict { violations, rules, missing_evidence, untested, warnings, interrupted_after, figures }
 }

@@ -6,11 +6,14 @@
 mod explanation;
 mod model;
 mod page;
+mod remedy;
 mod summary;
 mod tables;
 mod timeline;
 mod units;
 mod violations;
+
+pub(crate) use remedy::remedy;
 
 use std::io;
 

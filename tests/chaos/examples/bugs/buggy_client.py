@@ -1,13 +1,13 @@
 """A correct Redlock client with bugs that can be switched on, one at a time. It needs only Python.
 
-redlock-chaos -- python3 buggy_client.py NAME
+redlock-chaos -- python3 buggy_client.py NAME [--no-valid]
 """
 
+import argparse
 import itertools
 import os
 import random
 import socket
-import sys
 import time
 
 # The workload and the description of each variant. A job holds the lock briefly, a fenced job also has a
@@ -15,6 +15,7 @@ import time
 CORRECT = {
     "correct-job": ("job", "no bug: short holds"),
     "correct-fenced": ("fenced", "no bug: short holds with tokens"),
+    "correct-late": ("job", "no bug: sometimes enters late in its TTL"),
     "correct-leader": ("leader", "no bug: long holds with renewal"),
 }
 BUGS = {
@@ -105,8 +106,9 @@ class Node:
 
 
 class Client:
-    def __init__(self, variant: str) -> None:
+    def __init__(self, variant: str, sends_valid: bool) -> None:
         self.bug = variant
+        self.sends_valid = sends_valid
         self.workload = (CORRECT | BUGS)[variant][0]
         self.nodes = [Node(address) for address in os.environ["CHAOS_NODES"].split(",")]
         self.ttl_ms = int(os.environ["CHAOS_TTL_MS"])
@@ -115,6 +117,7 @@ class Client:
         self.chaos = socket.create_connection((host, int(port))).makefile("rw")
         self.owner = ""
         self.valid_until = 0.0
+        self.last_hold = time.monotonic()
         self.grants = 0
         self.ticks = 0
         self.counters: list[int] = []
@@ -260,7 +263,7 @@ class Client:
             while self.bug != "work-outlasts-ttl" and self.remaining() < self.ttl * 2 / 3 and self.renew():
                 pass
             remaining_ms = int(self.remaining() * 1000)
-            self.report(f"valid {remaining_ms}")
+            self.report(f"valid {remaining_ms}" if self.sends_valid else "alive")
             works_on = self.bug in ("never-steps-down", "work-outlasts-ttl", "reacquires-silently")
             # The next check comes after one step of work and a renewal that may time out.
             if remaining_ms < (2 * TICK + self.ttl / 10) * 1000 and not works_on:
@@ -275,6 +278,9 @@ class Client:
         token = self.next_token() if self.bug == "token-before-lock" else None
         if not self.acquire():
             return
+        if self.bug == "correct-late" and self.now() - self.last_hold > self.ttl and random.random() < 1 / 2:
+            time.sleep(max(self.remaining() - self.ttl / 4, 0))
+        self.last_hold = self.now()
         if self.workload == "fenced" and self.bug != "token-before-lock":
             token = self.next_token()
         if self.remaining() and (token or self.workload != "fenced"):
@@ -287,9 +293,11 @@ def having(replies: dict[Node, Reply], value: Reply) -> list[Node]:
 
 
 def main() -> None:
-    if len(sys.argv) != 2 or sys.argv[1] not in CORRECT | BUGS:
-        raise SystemExit(f"expected one of {', '.join(CORRECT | BUGS)}")
-    client = Client(sys.argv[1])
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("name", choices=CORRECT | BUGS, metavar="NAME", help="one of %(choices)s")
+    parser.add_argument("--no-valid", action="store_true", help="send `alive` in place of `valid`")
+    options = parser.parse_args()
+    client = Client(options.name, sends_valid=not options.no_valid)
     while True:
         client.turn()
         time.sleep(random.uniform(TICK, 3 * TICK))

@@ -1,14 +1,15 @@
 """Runs redlock-chaos with its default options against each variant of the client, and prints a table.
 
-The exit code is 1 if a bug passes, if fewer than 90 % of the runs with a bug fail, or after a false alarm.
+Each variant runs with and without `valid`. The exit code is 1 after a false alarm or an error, if a bug
+passes with `valid` or without a word on what went untested, or if fewer than 90 % fail with `valid`.
 """
 
 import argparse
 import json
-import statistics
 import subprocess
 import sys
 import tempfile
+from collections import Counter
 from collections.abc import Container
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -19,54 +20,60 @@ from buggy_client import BUGS, CORRECT
 CLIENT = Path(__file__).with_name("buggy_client.py")
 BEGIN, END = "<!-- bugs: made by `measure.py --write` -->\n", "<!-- end of bugs -->\n"
 VARIANTS = CORRECT | BUGS
+WITH, WITHOUT = MODES = ("with", "without")
 
 
 @dataclass
 class Result:
+    name: str
+    mode: str
     outcome: str
-    # The rule and the time of the first violation.
-    violation: tuple[str, float] | None
+    cause: str | None
+    untested: str | None
 
 
-def run(tool: str, folder: Path, name: str, seed: int) -> Result:
-    report = folder / f"{name}-{seed}.html"
+def run(tool: str, folder: Path, name: str, mode: str, seed: int) -> Result:
+    report = folder / f"{name}-{mode}-{seed}.html"
     options = ["--json", "--fail-fast", "--seed", str(seed), "--report", str(report)]
+    client = [sys.executable, str(CLIENT), name, *(["--no-valid"] if mode == WITHOUT else [])]
     with report.with_suffix(".log").open("w") as log:
-        command = [tool, *options, "--", sys.executable, str(CLIENT), name]
+        command = [tool, *options, "--", *client]
         result = json.loads(subprocess.run(command, stdout=subprocess.PIPE, stderr=log, check=False).stdout)
-    print(f"{name}, seed {seed}: {result['outcome']}: {result['reason']}", file=sys.stderr)
-    violations = [(one["rule"], one["at_seconds"]) for one in result.get("violations", [])]
-    return Result(result["outcome"], min(violations, key=lambda one: one[1], default=None))
+    cause = result.get("cause") or {}
+    text = cause.get("text", result["reason"])
+    print(f"{name} {mode} valid, seed {seed}: {result['outcome']}: {text}", file=sys.stderr)
+    return Result(name, mode, result["outcome"], cause.get("kind"), result.get("untested"))
 
 
-def row(name: str, results: list[Result]) -> str:
-    outcomes = [result.outcome for result in results]
-    counts = ", ".join(f"{outcomes.count(outcome)} {outcome}" for outcome in sorted(set(outcomes)))
-    violations = [result.violation for result in results if result.violation]
-    rules = ", ".join(sorted({rule.replace("_", " ") for rule, _ in violations}))
-    median = f"{statistics.median(seconds for _, seconds in violations):.0f} s" if violations else ""
-    return f"| `{name}` | {VARIANTS[name][1]} | {counts} | {rules} | {median} |\n"
+def outcomes(results: list[Result], names: Container[str], mode: str) -> Counter[str]:
+    return Counter(result.outcome for result in results if result.name in names and result.mode == mode)
 
 
-def outcomes_of(names: Container[str], results: dict[str, list[Result]]) -> list[str]:
-    return [result.outcome for name, runs in results.items() if name in names for result in runs]
+def row(title: str, results: list[Result], names: Container[str]) -> str:
+    counts = (sorted(outcomes(results, names, mode).items()) for mode in MODES)
+    cells = (", ".join(f"{count} {outcome}" for outcome, count in cell) for cell in counts)
+    return f"| {title} | {' | '.join(cells)} |"
 
 
-def table(results: dict[str, list[Result]]) -> str:
-    buggy = outcomes_of(BUGS, results)
-    failed, passed = buggy.count("failed"), buggy.count("passed")
-    return (
-        "| variant | behaviour | runs | violated rule | median time |\n|---|---|---|---|---|\n"
-        + "".join(row(name, runs) for name, runs in results.items())
-        + f"\nOf {len(buggy)} runs with a bug, {failed} failed and {passed} passed.\n"
-    )
+def table(results: list[Result]) -> str:
+    lines = ["| variant | behaviour | with `valid` | without | named causes |", "|---|---|---|---|---|"]
+    for name in dict.fromkeys(result.name for result in results):
+        causes = sorted({f"`{result.cause}`" for result in results if result.name == name and result.cause})
+        lines.append(row(f"`{name}` | {VARIANTS[name][1]}", results, [name]) + f" {', '.join(causes)} |")
+    return "\n".join([*lines, row("**all bugs** |", results, BUGS) + " |\n"])
+
+
+def is_wrong(result: Result) -> bool:
+    if result.name in BUGS and result.outcome == "passed":
+        return result.mode == WITH or not result.untested
+    return result.outcome == "error" or result.name in CORRECT and result.outcome == "failed"
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help="the variants to run (default: all)")
     parser.add_argument("--tool", default="redlock-chaos", help="the path of redlock-chaos")
-    parser.add_argument("--seeds", type=int, default=5, help="the runs of each variant (default: 5)")
+    parser.add_argument("--seeds", type=int, default=5, help="the runs in each mode (default: 5)")
     parser.add_argument("--jobs", type=int, default=5, help="the runs at a time (default: 5)")
     parser.add_argument("--write", type=Path, metavar="FILE", help="replace the table in this document")
     options = parser.parse_args()
@@ -77,23 +84,22 @@ def main() -> int:
 
     folder = Path(tempfile.mkdtemp(prefix="redlock-bugs-"))
     print(f"The reports are in {folder}", file=sys.stderr)
-    results: dict[str, list[Result]] = {name: [] for name in options.names or VARIANTS}
+    cases = [(name, mode) for name in options.names or VARIANTS for mode in MODES]
+    results: list[Result] = []
     with ThreadPoolExecutor(options.jobs) as pool:
         rounds = [
-            {name: pool.submit(run, options.tool, folder, name, seed + 1) for name in results}
+            [pool.submit(run, options.tool, folder, name, mode, seed + 1) for name, mode in cases]
             for seed in range(options.seeds)
         ]
         # The document is written after each seed, so an interrupted measurement keeps its results.
         for runs in rounds:
-            for name, future in runs.items():
-                results[name].append(future.result())
+            results.extend(future.result() for future in runs)
             if options.write:
                 before, rest = options.write.read_text().split(BEGIN)
                 options.write.write_text(before + BEGIN + table(results) + END + rest.split(END)[1])
     print(table(results), end="")
-    buggy, correct = outcomes_of(BUGS, results), outcomes_of(CORRECT, results)
-    has_missed = "passed" in buggy or buggy.count("failed") < 0.9 * len(buggy)
-    return int(has_missed or "failed" in correct or "error" in correct)
+    buggy = outcomes(results, BUGS, WITH)
+    return int(any(map(is_wrong, results)) or buggy["failed"] < 0.9 * buggy.total())
 
 
 if __name__ == "__main__":

@@ -22,13 +22,9 @@ const locks = new Redlock(nodes, { retryCount: 0 });
 for (;;) {
   const lock = await locks.acquire(["job"], Number(env.CHAOS_TTL_MS)).catch(() => null);
   if (lock) {
-    // node-redlock also returns a lock that has expired during the acquire.
-    if (lock.expiration > Date.now()) {
-      await report("enter job");
-      await report(`valid ${lock.expiration - Date.now()}`);
-      await sleep(50);
-      await report("leave");
-    }
+    await report("enter job");
+    await sleep(50);
+    await report("leave");
     await lock.release().catch(console.error);
   }
   await sleep(50);

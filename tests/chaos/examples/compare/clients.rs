@@ -1,7 +1,7 @@
-//! The clients in Rust. They do the same work as `client.py` and `client.mjs`.
+//! The clients in Rust. They do the same work as `clients.py` and `client.mjs`: each trusts the lock that it gets.
 
 use std::env;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use redlock::config::Config;
 use redlock_chaos::program::Reporter;
@@ -20,7 +20,6 @@ pub(crate) async fn redlock() -> Result<()> {
     loop {
         if let Ok(guard) = locks.lock("job").acquire().await {
             chaos.report(&format!("enter job {}", guard.fencing_token().ok_or("fencing is off")?))?;
-            chaos.report(&format!("valid {}", guard.remaining().as_millis()))?;
             sleep(STEP).await;
             chaos.report("leave")?;
             guard.finish().await;
@@ -35,12 +34,8 @@ pub(crate) async fn rslock() -> Result<()> {
     let mut locks = rslock::LockManager::new(env::var("REDLOCK_NODES")?.split(',').collect());
     locks.set_retry(1, STEP);
     loop {
-        let started = Instant::now();
         if let Ok(lock) = locks.lock("job", ttl()?).await {
             chaos.report("enter job")?;
-            let remaining =
-                Duration::from_millis(lock.validity_time as u64).saturating_sub(started.elapsed());
-            chaos.report(&format!("valid {}", remaining.as_millis()))?;
             sleep(STEP).await;
             chaos.report("leave")?;
             locks.unlock(&lock).await;

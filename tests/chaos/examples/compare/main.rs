@@ -1,4 +1,4 @@
-//! Runs four lock libraries against each kind of fault, and prints the table of `docs/chaos.md`.
+//! Runs six lock libraries against several kinds of faults, and prints the table of `docs/chaos.md`.
 //!
 //! ```sh
 //! cargo run -p redlock-chaos --example compare -- table --write docs/chaos.md

@@ -10,24 +10,13 @@ use serde_json::Value;
 
 use crate::Result;
 
-/// The faults, their scope, and whether the Redlock algorithm promises mutual exclusion under them.
-const ROWS: [(&str, &str, &str); 10] = [
-    ("kill", "minority", "yes"),
-    ("pause", "minority", "yes"),
-    ("partition", "minority", "yes"),
-    ("delay,reset,reply-lost", "minority", "yes"),
-    ("client-kill,client-pause", "minority", "yes"),
-    ("kill", "majority", "yes"),
-    ("clock,slew", "minority", "no"),
-    ("amnesia", "majority", "no"),
-    ("power", "majority", "no"),
-    ("flush", "majority", "no"),
-];
+/// The value of `--faults` in each column. The first column has the default faults.
+const FAULTS: [Option<&str>; 4] = [None, Some("late-grant"), Some("delay,reset,reply-lost"), Some("amnesia")];
 
 #[derive(clap::Parser)]
 pub(crate) struct Options {
     /// The length of each run
-    #[arg(long = "for", default_value = "30s", value_name = "DURATION")]
+    #[arg(long = "for", default_value = "60s", value_name = "DURATION")]
     length: String,
     /// Replace the table in this document
     #[arg(long, value_name = "FILE")]
@@ -38,40 +27,37 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let tool = env::current_exe()?;
     let folder = tool.with_file_name("compare-runs");
     let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let libraries: [(&str, [PathBuf; 2]); 4] = [
-        ("redlock", [tool.clone(), "redlock".into()]),
-        ("rslock", [tool.clone(), "rslock".into()]),
-        ("redlock-py", [python::interpreter(&folder)?, sources.join("examples/client.py")]),
-        ("node-redlock", ["node".into(), install_node_client(sources, &folder)?]),
+    let interpreter = python::interpreter(&folder)?;
+    let python = || [interpreter.clone(), sources.join("examples/compare/clients.py")].to_vec();
+    // Each program gets the name of its library as the last argument.
+    let libraries = [
+        ("redlock", "5", vec![tool.clone()]),
+        ("rslock", "5", vec![tool.clone()]),
+        ("redlock-py", "5", python()),
+        ("pottery", "5", python()),
+        ("node-redlock", "5", vec!["node".into(), install_node_client(sources, &folder)?]),
+        ("redis-py", "1", python()),
     ];
-    let names = libraries.each_ref().map(|(name, _)| *name).join(" | ");
-    let mut table =
-        format!("| `--faults` | `--scope` | promised by Redlock | {names} |\n{}|\n", "|---".repeat(7));
+    let titles =
+        FAULTS.map(|faults| faults.map_or("default faults".to_owned(), |faults| format!("`{faults}`")));
+    let mut table = format!("| library | {} |\n{}|\n", titles.join(" | "), "|---".repeat(1 + FAULTS.len()));
     print!("{table}");
-    for (faults, scope, promised) in ROWS {
-        let runs = libraries.each_ref().map(|(name, program)| {
+    for (name, nodes, program) in libraries {
+        let runs = FAULTS.map(|faults| {
             Command::new(&tool)
-                .args([
-                    "--json",
-                    "--seed",
-                    "1",
-                    "--for",
-                    &options.length,
-                    "--faults",
-                    faults,
-                    "--scope",
-                    scope,
-                ])
+                .args(["--json", "--seed", "1", "--for", &options.length, "--nodes", nodes])
+                .args(faults.map(|faults| format!("--faults={faults}")))
                 .arg("--report")
-                .arg(folder.join(format!("{name}-{faults}-{scope}.html")))
+                .arg(folder.join(format!("{name}-{}.html", faults.unwrap_or("default"))))
                 .arg("--")
-                .args(program)
+                .args(&program)
+                .arg(name)
                 .stdout(Stdio::piped())
                 .stderr(Stdio::null())
                 .spawn()
         });
         let cells = runs.map(|run| cell(run?)).into_iter().collect::<Result<Vec<_>>>()?;
-        let row = format!("| `{faults}` | {scope} | {promised} | {} |\n", cells.join(" | "));
+        let row = format!("| {name} | {} |\n", cells.join(" | "));
         print!("{row}");
         table += &row;
     }
@@ -88,8 +74,10 @@ fn cell(run: Child) -> Result<String> {
     let handovers = &result["handovers"];
     match (result["outcome"].as_str(), result["violations"][0]["rule"].as_str()) {
         (Some(outcome @ ("passed" | "inconclusive")), _) => Ok(format!("{outcome} ({handovers})")),
-        (_, Some("mutual_exclusion")) => Ok(format!("**two holders** ({handovers})")),
-        (_, Some(rule)) => Ok(format!("**{} failed** ({handovers})", rule.replace('_', " "))),
+        _ if result["cause"]["kind"] == "late_grant" => Ok("**expired lock**".to_owned()),
+        _ if result["cause"]["kind"] == "node_lost_key" => Ok("**lost key**".to_owned()),
+        (_, Some("mutual_exclusion")) => Ok("**two holders**".to_owned()),
+        (_, Some(rule)) => Ok(format!("**{} failed**", rule.replace('_', " "))),
         _ => Err(format!("a run did not finish: {}", result["reason"]).into()),
     }
 }

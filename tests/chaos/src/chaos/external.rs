@@ -43,6 +43,7 @@ pub(super) fn run(session: &Session<'_>) -> Result<History> {
         launcher(session, &format!("client-{client}"), &addresses, command)
     });
     let copies = Copies::start(launchers.collect::<Result<_>>()?, session.plan.ttl, session.options.listen)?;
+    copies.observe(&session.network);
     let program = Program { session, copies, commands: CommandCounter::default(), refusals: OnceLock::new() };
     thread::scope(|scope| {
         let (_running, finished) = mpsc::channel();
@@ -226,6 +227,7 @@ impl Program<'_> {
         ProgramRun {
             connected: self.connected(),
             failed_exits: exits.iter().map(|exits| exits.failed).sum(),
+            failed_exit_code: exits.iter().find_map(|exits| exits.last_failure),
             successful_exits: exits.iter().map(|exits| exits.successful).sum(),
             wipes_majority: plan.scope == Scope::Majority && plan.kinds.iter().any(|kind| kind.loses_data()),
             commands: self.commands.count(),
@@ -256,6 +258,13 @@ impl Clients for Program<'_> {
         if options.check.is_some() && fleet.protocol() == Some(Protocol::Resp) {
             self.commands.start(network);
         }
+    }
+
+    fn inspect_traffic(&self) -> Result<()> {
+        for (hold, at) in self.session.diagnosis.foreign_renewals(&self.history()?) {
+            self.copies.record_foreign_renewal(hold, at);
+        }
+        Ok(())
     }
 
     fn history(&self) -> Result<History> {

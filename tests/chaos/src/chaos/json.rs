@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::summary::Summary;
 use crate::diagnosis::main_causes;
 use crate::oracle::Violation;
+use crate::report::remedy;
 
 pub(super) fn result(summary: &Summary<'_>) -> Value {
     let (run, verdict, figures) = (&summary.history.run, summary.verdict, &summary.verdict.figures);
@@ -19,10 +20,14 @@ pub(super) fn result(summary: &Summary<'_>) -> Value {
             "explanation": summary.explanations.get(&index),
         })
     };
+    let cause = main_causes(summary.explanations).first().map(|&(_, cause)| cause);
     json!({
         "outcome": verdict.outcome(),
         "reason": verdict.reason(),
-        "cause": main_causes(summary.explanations).first().map(|(_, cause)| cause),
+        "cause": cause,
+        "remedy": cause.map(|cause| remedy(cause.kind)),
+        "untested": verdict.untested,
+        "warnings": verdict.warnings,
         "duration_seconds": summary.seconds(summary.history.span().1),
         "rules": verdict.rules,
         "violations": verdict.violations.iter().enumerate().map(violation).collect::<Vec<_>>(),

@@ -32,6 +32,11 @@ pub(super) trait Clients {
     /// Runs just before each fault is injected.
     fn before_fault(&self) {}
 
+    /// Adds the events to the history that only the recorded traffic shows. That takes a while.
+    fn inspect_traffic(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// The history so far.
     fn history(&self) -> Result<History>;
 }
@@ -119,6 +124,7 @@ impl<'a> Session<'a> {
         let injector = Injector { fleet: &*self.fleet, network: &self.network, clients: clients.control() };
         let injections = fault::schedule(&self.plan);
         let (stop, failure, due) = (AtomicBool::new(false), OnceCell::new(), Cell::new(Instant::now()));
+        let late_overlaps = Cell::new(0);
         let record = |event| {
             if matches!(event, RunEvent::Fault { .. }) {
                 clients.before_fault();
@@ -128,7 +134,7 @@ impl<'a> Session<'a> {
         };
         let on_tick = |progress: fault::Progress| {
             self.progress.advance(progress.elapsed);
-            let is_done = clients.check_health().and_then(|()| self.evaluate(clients, &due));
+            let is_done = clients.check_health().and_then(|()| self.evaluate(clients, &due, &late_overlaps));
             let is_done = is_done.unwrap_or_else(|error| {
                 failure.get_or_init(|| error);
                 true
@@ -141,7 +147,12 @@ impl<'a> Session<'a> {
     }
 
     /// Shows the evidence so far, if that is due. Returns whether the faults can end early.
-    fn evaluate(&self, clients: &dyn Clients, due: &Cell<Instant>) -> Result<bool> {
+    fn evaluate(
+        &self,
+        clients: &dyn Clients,
+        due: &Cell<Instant>,
+        late_overlaps: &Cell<usize>,
+    ) -> Result<bool> {
         let Options { fail_fast, until_handovers, .. } = *self.options;
         let started = Instant::now();
         let needs_saving = self.diagnosis.needs_saving();
@@ -149,12 +160,14 @@ impl<'a> Session<'a> {
         if started < due.get() || !is_needed {
             return Ok(false);
         }
-        let history = clients.history()?;
-        let verdict = oracle::evaluate(&history);
+        let verdict = oracle::evaluate(&clients.history()?);
         // A long history takes long to check, and the next fault must wait for that.
         due.set(Instant::now() + EVALUATION_INTERVAL.max(started.elapsed() * 30));
+        let has_new_overlap = late_overlaps.replace(verdict.figures.late_overlaps) < late_overlaps.get();
         if needs_saving {
-            self.diagnosis.save(&history, &verdict, &direct_urls(&*self.fleet));
+            self.save_explanations(clients)?;
+        } else if fail_fast && has_new_overlap && !clients.control().reports_validity() {
+            clients.inspect_traffic()?;
         }
         // Events that are not written yet may still excuse a violation of the other rules.
         let is_final = |rule| matches!(rule, Rule::MutualExclusion | Rule::TokenOrder | Rule::OncePerPeriod);
@@ -167,6 +180,7 @@ impl<'a> Session<'a> {
 
     /// Explains the violations so far, before their traffic is dropped or their keys are released.
     pub(super) fn save_explanations(&self, clients: &dyn Clients) -> Result<()> {
+        clients.inspect_traffic()?;
         let history = clients.history()?;
         self.diagnosis.save(&history, &oracle::evaluate(&history), &direct_urls(&*self.fleet));
         Ok(())

@@ -11,6 +11,7 @@ use console::style;
 use crate::diagnosis::{Explanations, main_causes};
 use crate::history::{Event, History, ProgramRun, Workload};
 use crate::oracle::{Outcome, Percentiles, Status, Terms, Updates, Verdict};
+use crate::report::remedy;
 use crate::text::{count, grouped, readable};
 
 /// The number of violations that are printed for each rule.
@@ -37,7 +38,11 @@ impl fmt::Display for Summary<'_> {
         };
         writeln!(f, "{title}: {}", self.verdict.reason())?;
         if let Some((_, cause)) = main_causes(self.explanations).first() {
-            writeln!(f, "{} {}", style("Cause:").bold(), explanation::wrap(&cause.text, "Cause: ".len()))?;
+            headline(f, "Cause:", &cause.text)?;
+            headline(f, "Remedy:", remedy(cause.kind))?;
+        }
+        for warning in &self.verdict.warnings {
+            headline(f, "Warning:", warning)?;
         }
         writeln!(f)?;
         self.rules(f)?;
@@ -130,6 +135,7 @@ impl Summary<'_> {
         if figures.late_overlaps > 0 {
             let overlaps = count(figures.late_overlaps, "overlap", "overlaps");
             let cause = match figures.unexplained_overlaps {
+                0 if !self.verdict.is_good() => " after a pause or expiry".to_owned(),
                 0 => " after a pause or expiry; only fencing stops these".to_owned(),
                 unexplained => format!(", {unexplained} of them without a pause"),
             };
@@ -137,10 +143,19 @@ impl Summary<'_> {
         }
         match run.workload {
             Workload::BuiltIn => self.built_in_statistics(f),
-            Workload::Program(ProgramRun { failed_exits: 0, .. }) => Ok(()),
-            Workload::Program(ProgramRun { failed_exits, .. }) => {
-                line(f, "failed exits", format!("{failed_exits}; see --show-output"))
+            Workload::Program(ProgramRun { failed_exits, failed_exit_code: Some(code), .. }) => {
+                line(
+                    f,
+                    "restarts",
+                    format!("{failed_exits} after the program exited with an error, such as code {code}"),
+                )?;
+                line(
+                    f,
+                    "",
+                    "That is no violation, and faults can cause it. --show-output shows the messages.",
+                )
             }
+            Workload::Program(_) => Ok(()),
         }
     }
 
@@ -157,6 +172,10 @@ impl Summary<'_> {
             .recovery
             .map_or(Ok(()), |time| line(f, "recovery", format!("{} after the last fault", readable(time))))
     }
+}
+
+fn headline(f: &mut fmt::Formatter<'_>, label: &str, text: &str) -> fmt::Result {
+    writeln!(f, "{} {}", style(label).bold(), explanation::wrap(text, label.len() + 1))
 }
 
 fn line(f: &mut fmt::Formatter<'_>, label: &str, text: impl fmt::Display) -> fmt::Result {

@@ -28,7 +28,7 @@ pub(super) fn applied<'t>(round: &[&'t Access<'t>]) -> Round<'t> {
 }
 
 /// The replies that a client had when it decided on an attempt.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Votes {
     pub(super) granted: usize,
     pub(super) refused: usize,

@@ -38,6 +38,7 @@ pub enum CauseKind {
     TooFewGrants,
     StaleReply,
     DifferentKeys,
+    /// No longer reported, because only the reply of a script could show it.
     GrantedTwice,
     LateGrant,
     SetWithoutNx,

@@ -28,7 +28,7 @@ pub(super) struct Loss<'t> {
     pub(super) last_write: &'t Access<'t>,
     /// Whether all writes up to the end have a known effect.
     pub(super) is_certain: bool,
-    /// A release with another owner's value that reported success. The key was not seen after it.
+    /// A release with another owner's value that was not seen to be refused. The key was not seen after it.
     pub(super) foreign_release: Option<&'t Access<'t>>,
 }
 
@@ -125,7 +125,9 @@ impl<'t> OwnedKey<'t> {
 
     fn apply(&mut self, access: &'t Access<'t>) -> Option<End<'t>> {
         let (operation, is_own) = (access.operation, self.is_own(access));
-        let is_other_owner = operation.checks_owner && operation.value != self.grant.operation.value;
+        let is_other_owner = operation.checks_owner
+            && access.client != self.grant.client
+            && operation.value != self.grant.operation.value;
         let is_refusal = matches!(operation.effect, Effect::Create(_)) && access.status == Status::Refused;
         if is_refusal || self.is_renewed_by(access) {
             self.foreign_release = None;
@@ -137,16 +139,12 @@ impl<'t> OwnedKey<'t> {
                 return is_gone.then_some(End::FoundFree(access));
             }
             (_, Status::Refused | Status::Error) => {}
-            (Effect::Delete | Effect::Expire(_), Status::NoReply | Status::Unknown) if is_other_owner => {}
-            (Effect::Create(_), Status::NoReply) if !is_own => {}
-            // A script may report success without a deletion.
-            (Effect::Delete, Status::Applied) if is_other_owner => {
-                self.is_certain = false;
+            (Effect::Delete, Status::Applied | Status::Unknown) if is_other_owner => {
                 self.foreign_release.get_or_insert(access);
             }
+            (Effect::Delete | Effect::Expire(_), _) if is_other_owner => {}
+            (Effect::Create(_), Status::NoReply) if !is_own => {}
             (Effect::Delete, Status::Applied) => return Some(End::Deleted(access)),
-            (Effect::Delete, Status::Unknown) if self.is_certain => return Some(End::Deleted(access)),
-            (Effect::Expire(_), Status::Applied) if is_other_owner => self.is_certain = false,
             (Effect::Expire(_), Status::Applied) => {
                 self.last_expiry = access;
                 self.last_write = if is_own { access } else { self.last_write };
@@ -155,9 +153,7 @@ impl<'t> OwnedKey<'t> {
                 (self.last_write, self.last_expiry) = (access, access);
             }
             (Effect::Overwrite(_), Status::Applied) => return Some(End::Overwritten(access)),
-            (Effect::Create(_) | Effect::Unknown, Status::Applied) if !is_own => {
-                return Some(End::FoundFree(access));
-            }
+            (Effect::Create(_), Status::Applied) => return Some(End::FoundFree(access)),
             _ => {
                 self.is_certain = false;
                 if is_own && access.reply.is_some() {

@@ -95,7 +95,9 @@ impl LuaScript {
             // A lock in a hash has its owner as the field.
             let field = words.get(1).copied().filter(|&word| word != UNKNOWN);
             match call.name.as_str() {
-                "HEXISTS" => owner = field,
+                "HEXISTS" => owner = field.or(Some(UNKNOWN)),
+                // The script may check the owner in a way that is not understood.
+                "GET" | "HGET" | "MGET" | "HGETALL" => owner = owner.or(Some(UNKNOWN)),
                 "HSET" | "HINCRBY" if words.get(2).is_some_and(|amount| amount.starts_with('-')) => continue,
                 "HSET" | "HINCRBY" => {
                     (operation.effect, operation.value) = (Effect::Overwrite(Ttl::None), field)
@@ -261,7 +263,7 @@ mod tests {
         let (ttl, me) = (Ttl::Nanos(5_000_000), || Some("me".to_owned()));
         let cases = [
             ("if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end", Effect::Delete, me(), true),
-            ("if redis.call('get', KEYS[1]) then return redis.call('del', KEYS[1]) end", Effect::Delete, None, false),
+            ("if redis.call('get', KEYS[1]) then return redis.call('del', KEYS[1]) end", Effect::Delete, Some(UNKNOWN.to_owned()), true),
             ("-- redis.call('del', KEYS[1])\nreturn redis.call('pexpire', KEYS[1], ARGV[2])", Effect::Expire(ttl), None, false),
             ("local k, v = KEYS[1], ARGV[1] return redis.call(\"SET\", k, v, 'PX', tonumber(ARGV[2]))", Effect::Overwrite(ttl), me(), false),
             (

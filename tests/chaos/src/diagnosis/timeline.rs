@@ -13,7 +13,7 @@ const MAX_FAULTS: usize = 12;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Hold<'a> {
     pub(super) client: usize,
-    id: HoldId,
+    pub(super) id: HoldId,
     pub(super) name: &'a str,
     pub(super) is_shared: bool,
     pub(super) token: Option<u64>,
@@ -159,6 +159,16 @@ impl<'a> Timeline<'a> {
         };
         let pauses = self.faults.iter().filter(is_pause).map(|fault| (fault.from, fault.to().min(self.end)));
         pauses.max_by_key(|(from, to)| to.saturating_sub(*from))
+    }
+
+    /// The last fault in an interval in which a node may have lost a key.
+    pub(super) fn data_loss(&self, node: usize, from: u64, to: u64) -> Option<FaultKind> {
+        let is_cause = |fault: &&Fault<'_>| {
+            // A replica misses the writes before its promotion, and a promotion takes a while.
+            let from = from.saturating_sub(if fault.kind.lasts() { 0 } else { self.ttl / 2 });
+            fault.overlaps(from, to) && (fault.kind.may_lose_data() || fault.kind.moves_clock())
+        };
+        self.faults.iter().filter(|one| one.target == Target::Node(node)).rfind(is_cause).map(|one| one.kind)
     }
 
     /// Whether a fault may have kept a client's commands from the proxy of a node.

@@ -7,6 +7,7 @@ use redlock_testkit::network::Value;
 
 use super::log::{Exchange, Snapshot};
 use super::operation::{Effect, Operation, Ttl, UNKNOWN};
+use super::replay::replay;
 use super::timeline::{Hold, Timeline};
 
 /// The result of an operation.
@@ -30,6 +31,8 @@ pub(super) struct Access<'a> {
     pub(super) status: Status,
     /// The reply, or its first value. For a command in a transaction it comes from `EXEC`.
     pub(super) result: Option<&'a Value>,
+    /// The client whose key a write found, if that is known.
+    pub(super) owner: Option<usize>,
 }
 
 impl Deref for Access<'_> {
@@ -48,7 +51,6 @@ impl Access<'_> {
     /// Whether the access can acquire a lock.
     pub(super) fn is_acquire(&self) -> bool {
         self.operation.sets_key()
-            || self.operation.effect == Effect::Unknown && self.status == Status::Applied
     }
 
     pub(super) fn is_grant(&self) -> bool {
@@ -97,11 +99,12 @@ impl<'a> Trace<'a> {
                 operation,
                 status: status(exchange, &operation, result),
                 result,
+                owner: None,
             }));
         }
-        let mut trace = Self { timeline, exchanges, accesses, dropped_until };
-        trace.interpret_scripts();
-        trace
+        let starts_empty = timeline.run.fleet != "urls" && dropped_until.iter().all(|&time| time == 0);
+        replay(&mut accesses, &timeline, starts_empty);
+        Self { timeline, exchanges, accesses, dropped_until }
     }
 
     pub(super) fn is_complete_since(&self, time: u64) -> bool {
@@ -136,108 +139,17 @@ impl<'a> Trace<'a> {
             // Two long keys can have the same excerpt.
             let is_whole = !access.operation.key.ends_with(UNKNOWN);
             let brevity = if has_name { usize::MAX - access.operation.key.len() } else { 0 };
-            (is_plausible && is_whole).then_some((brevity, is_conditional, expires))
+            (is_plausible && is_whole).then_some((has_name, is_conditional, brevity, expires))
         };
         let previous = self.timeline.hold_before(hold.client, hold.entered).map_or(0, |hold| hold.entered);
         [previous, 0].into_iter().find_map(|from| {
             let own = self.between(from, hold.entered).iter().filter(|access| access.client == hold.client);
-            let ranked =
-                own.filter(|access| access.is_acquire()).filter_map(|access| Some((rank(access)?, access)));
+            let own = own
+                .filter(|one| one.is_acquire() || one.is_script() && one.operation.effect == Effect::Unknown);
+            let ranked = own.filter_map(|access| Some((rank(access)?, access)));
             ranked.max_by_key(|(rank, _)| *rank).map(|(_, access)| access.key())
         })
     }
-
-    /// Scripts have no common reply for success, so their replies in the whole trace must show it.
-    fn interpret_scripts(&mut self) {
-        let (mut has_positive, mut has_status) = (HashMap::new(), HashMap::new());
-        for access in self.accesses.iter().filter(|access| access.is_script()) {
-            *has_positive.entry(script_id(access)).or_insert(false) |= shape(access) == Some(Shape::Positive);
-            *has_status.entry(script_id(access)).or_insert(false) |=
-                matches!(access.result, Some(Value::Status(_)));
-        }
-        let grants = self.replies_before_entries();
-        for access in self.accesses.iter_mut().filter(|access| access.is_script()) {
-            let Some(shape) = shape(access) else { continue };
-            let (id, effect) = (script_id(access), access.operation.effect);
-            let by_reply = |success| if shape == success { Status::Applied } else { Status::Refused };
-            access.status = match (effect, grants.get(&id).copied()) {
-                (Effect::Overwrite(_) | Effect::Increment | Effect::Read, _) => Status::Applied,
-                (Effect::Unknown, grant) if grant == Some(shape) => Status::Applied,
-                (Effect::Unknown, _) => Status::Unknown,
-                (Effect::Create(_), Some(grant)) if !has_status[&id] => by_reply(grant),
-                _ if has_positive[&id] => by_reply(Shape::Positive),
-                (Effect::Delete | Effect::Expire(_), _) if !access.operation.checks_owner => Status::Applied,
-                _ => Status::Unknown,
-            };
-        }
-    }
-
-    /// The reply of each script that most often was the last one before an entry.
-    fn replies_before_entries(&self) -> HashMap<ScriptId, Shape> {
-        let mut counts = HashMap::<ScriptId, HashMap<Shape, usize>>::new();
-        let (mut last, mut accesses) = (HashMap::new(), self.accesses.iter().peekable());
-        for hold in &self.timeline.holds {
-            while let Some(access) = accesses.next_if(|access| access.sent <= hold.entered) {
-                match access.operation.effect {
-                    Effect::Create(_) | Effect::Unknown if access.is_script() => {
-                        last.insert((access.client, access.node, access.operation.key), access);
-                    }
-                    _ => {}
-                }
-            }
-            let has_name = |key: &str| key.contains(hold.name);
-            let is_named = last.keys().any(|(client, _, key)| *client == hold.client && has_name(key));
-            let is_of_hold = |(client, _, key): &(usize, usize, &str), _: &mut &Access<'_>| {
-                *client == hold.client && (!is_named || has_name(key))
-            };
-            for (_, access) in last.extract_if(is_of_hold) {
-                if let Some(shape) =
-                    shape(access).filter(|_| access.delivered.is_some_and(|at| at <= hold.entered))
-                {
-                    *counts.entry(script_id(access)).or_default().entry(shape).or_default() += 1;
-                }
-            }
-        }
-        let usual = |(id, counts): (ScriptId, HashMap<Shape, usize>)| {
-            let total: usize = counts.values().sum();
-            counts.into_iter().find(|(_, count)| 2 * count > total).map(|(shape, _)| (id, shape))
-        };
-        counts.into_iter().filter_map(usual).collect()
-    }
-}
-
-/// Identifies a script, whether a command carries its source or its SHA-1.
-type ScriptId = Option<u64>;
-
-fn script_id(access: &Access<'_>) -> ScriptId {
-    access.script.as_ref().map(|script| script.id).or(access.command.script)
-}
-
-/// A reply without the details that differ from one acquire to the next.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Shape {
-    Nil,
-    Zero,
-    Positive,
-    Negative,
-    Text,
-    /// An array that starts with a small number, which is usually a code.
-    Coded(i64),
-}
-
-fn shape(access: &Access<'_>) -> Option<Shape> {
-    let is_array = access.reply.as_ref()?.is_aggregate && access.is_script();
-    Some(match access.result? {
-        Value::Error(_) => return None,
-        Value::Integer(code @ -16..=16) if is_array && access.operation.effect == Effect::Unknown => {
-            Shape::Coded(*code)
-        }
-        Value::Nil => Shape::Nil,
-        Value::Integer(0) => Shape::Zero,
-        Value::Integer(..0) => Shape::Negative,
-        Value::Integer(_) | Value::Status(_) => Shape::Positive,
-        Value::Text(_) => Shape::Text,
-    })
 }
 
 fn operations(exchange: &Exchange) -> Vec<Operation<'_>> {
@@ -289,6 +201,7 @@ fn status(exchange: &Exchange, operation: &Operation<'_>, result: Option<&Value>
     match (operation.effect, result) {
         (_, Some(Value::Error(_))) => Status::Error,
         (_, None) | (Effect::Unknown, _) => Status::Unknown,
+        (Effect::Overwrite(_), _) if exchange.script.is_some() => Status::Applied,
         (Effect::Create(_), Some(Value::Nil)) if returns_old_value => Status::Applied,
         (Effect::Create(_), _) if returns_old_value => Status::Refused,
         (Effect::Overwrite(_), _) if returns_old_value => Status::Applied,

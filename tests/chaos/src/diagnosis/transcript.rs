@@ -53,7 +53,7 @@ pub(super) fn build<'t>(
     }
     clients.extend(evidence.iter().map(|&index| trace.exchanges[index].client));
     let interim = interim(trace, holds, at);
-    let others = other_clients(trace, &interim, &clients);
+    let others = if evidence.is_empty() { other_clients(trace, &interim, &clients) } else { Vec::new() };
     let mut transcript = Transcript { trace, evidence, interim, steps: Vec::new(), scripts: Vec::new() };
     // The record of a period can have any key.
     let relevant = relevant(trace, holds).filter(|_| violation.rule != Rule::OncePerPeriod);
@@ -144,24 +144,25 @@ impl Transcript<'_> {
         let before = |time: u64| rows.partition_point(|row| exchanges[row[0]].sent <= time);
         let is_evidence = |row: &usize| rows[*row].iter().any(|index| self.evidence.contains(index));
         let mut shown: BTreeSet<_> = (0..rows.len()).filter(is_evidence).collect();
-        // The command after the evidence often shows the client's reaction.
-        let reactions: Vec<_> = shown.iter().map(|row| row + 1).filter(|&row| row < before(at)).collect();
-        shown.extend(reactions);
-        shown.extend(before(at).saturating_sub(BEFORE_VIOLATION)..before(at));
-        let is_write = |row: &usize| rows[*row].iter().any(|index| self.interim.get(index) == Some(&true));
-        shown.extend((0..before(at)).rev().filter(is_write).take(MAX_WRITES));
         for hold in holds {
-            shown.extend(before(hold.entered).saturating_sub(BEFORE_ENTRY)..before(hold.entered));
-            shown.extend((before(at)..rows.len().min(before(hold.ended) + 1)).take(AFTER_VIOLATION));
+            shown.extend(before(hold.entered).checked_sub(1));
+        }
+        // Without a cause, the reader needs the context.
+        if self.evidence.is_empty() {
+            shown.extend(before(at).saturating_sub(BEFORE_VIOLATION)..before(at));
+            let is_write =
+                |row: &usize| rows[*row].iter().any(|index| self.interim.get(index) == Some(&true));
+            shown.extend((0..before(at)).rev().filter(is_write).take(MAX_WRITES));
+            for hold in holds {
+                shown.extend(before(hold.entered).saturating_sub(BEFORE_ENTRY)..before(hold.entered));
+                shown.extend((before(at)..rows.len().min(before(hold.ended) + 1)).take(AFTER_VIOLATION));
+            }
         }
         let mut previous = None;
         for &row in &shown {
             if let Some(first) = previous.map(|previous| previous + 1).filter(|&first| first < row) {
-                self.add_event(
-                    sent(first),
-                    client,
-                    format!("({} omitted)", count(row - first, "command", "commands")),
-                );
+                let omitted = count(row - first, "command", "commands");
+                self.add_event(sent(first), client, format!("({omitted} omitted)"));
             }
             self.add_command(&rows[row]);
             previous = Some(row);
@@ -197,11 +198,9 @@ impl Transcript<'_> {
         let token = hold.token.map_or_else(String::new, |token| format!(" with token {token}"));
         let mode = if hold.is_shared { " as a reader" } else { "" };
         self.add_event(hold.entered, hold.client, format!("enters {}{mode}{token}", hold.name));
-        let validity = if hold.valid_until == hold.ended || hold.valid_until == hold.entered {
-            String::new()
-        } else {
-            format!(" (valid until {})", self.trace.timeline.time(hold.valid_until))
-        };
+        // An earlier end can be the tool's own estimate.
+        let claim = (hold.valid_until > hold.ended).then(|| self.trace.timeline.time(hold.valid_until));
+        let validity = claim.map_or_else(String::new, |time| format!(" (valid until {time})"));
         self.add_event(hold.ended, hold.client, format!("ends its hold{validity}"));
     }
 

@@ -55,9 +55,9 @@ impl<'a> Aim<'a> {
 
     /// Extends a hold on one side of a split, so that a hold on the other side would overlap it.
     ///
-    /// The split has slowed the acquire, so only a reported validity makes that safe.
+    /// The split has slowed the acquire, so only a reported validity or the Redis traffic makes that safe.
     pub(super) fn extend_hold_in_split(&self) {
-        if self.injector.clients.reports_validity() {
+        if self.injector.clients.reports_validity() || self.plan.store.protocol == Protocol::Resp {
             let request = Prolongation { name: None, at_most: self.plan.ttl / 2 };
             self.injector.clients.prolong_next_hold(&request, self.plan.ttl / 4);
         }

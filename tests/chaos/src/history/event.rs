@@ -118,6 +118,10 @@ pub enum ClientEvent {
     },
     /// The process exits normally, and holds nothing.
     Ended,
+    /// A program extended or overwrote the key of another client during its hold.
+    ForeignRenewal {
+        hold: HoldId,
+    },
 }
 
 impl ClientEvent {
@@ -134,6 +138,7 @@ impl ClientEvent {
             | Self::LateWork { hold, .. }
             | Self::StillHolds { hold, .. }
             | Self::Delayed { hold, .. }
+            | Self::ForeignRenewal { hold }
             | Self::Releases { hold }
             | Self::Released { hold, .. }
             | Self::Added { hold, .. } => Some(*hold),

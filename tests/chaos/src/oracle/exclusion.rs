@@ -25,7 +25,7 @@ pub(super) fn violations(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
         for hold in holds.into_iter().map(|hold| Lasting { hold, end: end(indexed, hold) }) {
             let conflicting = if hold.hold.shared { latest_writer } else { latest };
             if let Some(earlier) = conflicting.filter(|earlier| hold.hold.acquired_at < earlier.end) {
-                violations.push(violation(name, earlier, hold));
+                violations.push(violation(indexed, name, earlier, hold));
             }
             latest = latest.filter(|latest| latest.end >= hold.end).or(Some(hold));
             if !hold.hold.shared {
@@ -54,7 +54,12 @@ fn end(indexed: &IndexedHistory<'_>, hold: &Hold<'_>) -> u64 {
     hold.certain_until.max(promised.saturating_sub(lead))
 }
 
-fn violation(name: &str, earlier: Lasting<'_, '_>, later: Lasting<'_, '_>) -> Violation {
+fn violation(
+    indexed: &IndexedHistory<'_>,
+    name: &str,
+    earlier: Lasting<'_, '_>,
+    later: Lasting<'_, '_>,
+) -> Violation {
     let (first, second) = (earlier.hold, later.hold);
     let from = second.acquired_at;
     let detail = if from < first.certain_until {
@@ -62,7 +67,11 @@ fn violation(name: &str, earlier: Lasting<'_, '_>, later: Lasting<'_, '_>) -> Vi
             until if until > from => format!(", and both held it for at least {}", between(from, until)),
             _ => String::new(),
         };
+        let renewed = |hold: &Hold<'_>| indexed.foreign_renewals.get(&(hold.client, hold.id));
         let still_held = |hold: &Hold<'_>| match hold.is_expired {
+            _ if renewed(hold).is_some_and(|&at| at <= hold.acquired_at) => {
+                "renewed another client's key and worked on"
+            }
             true => "still worked long after its validity",
             false => "still held it long after a pause",
         };

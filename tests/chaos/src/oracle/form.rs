@@ -164,7 +164,10 @@ impl Process {
             }
             (ClientEvent::Added { .. } | ClientEvent::Works { .. }, Some(Held)) => (Held, None),
             (
-                ClientEvent::LateWork { .. } | ClientEvent::StillHolds { .. } | ClientEvent::Delayed { .. },
+                ClientEvent::LateWork { .. }
+                | ClientEvent::StillHolds { .. }
+                | ClientEvent::Delayed { .. }
+                | ClientEvent::ForeignRenewal { .. },
                 Some(state @ (Wanted | Held)),
             ) => (state, None),
             (ClientEvent::Releases { .. }, Some(Held)) => (Releasing, None),

@@ -82,7 +82,12 @@ fn without_reports(run: &Run, program: &ProgramRun, faults: usize) -> Option<Str
 }
 
 fn with_reports(run: &Run, program: &ProgramRun, indexed: &IndexedHistory<'_>) -> Option<String> {
-    if let Some(reason) = late_work::reason(run, indexed) {
+    if let Some((client, _)) = indexed.foreign_renewals.keys().next() {
+        Some(format!(
+            "client {client} renewed another client's key; renew with a script that first compares the key with a \
+             value that is unique to the hold"
+        ))
+    } else if let Some(reason) = late_work::reason(run, indexed) {
         Some(reason)
     } else if liveness::idle_since(indexed).is_some() {
         Some(

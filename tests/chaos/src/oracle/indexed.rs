@@ -28,6 +28,8 @@ pub(super) struct IndexedHistory<'h> {
     pub(super) sets: Option<Sets<'h>>,
     pub(super) names: BTreeSet<&'h str>,
     pub(super) late_work: Vec<LateWork<'h>>,
+    /// The client and the id of each hold that extended the key of another client, with the time.
+    pub(super) foreign_renewals: BTreeMap<(usize, HoldId), u64>,
     pub(super) checks: usize,
 }
 

@@ -13,6 +13,10 @@ pub struct Verdict {
     pub rules: Vec<RuleResult>,
     /// The reason why the run tested too little to pass.
     pub missing_evidence: Option<String>,
+    /// The behaviour that a pass says nothing about, with the reason.
+    pub untested: Option<&'static str>,
+    /// Suspicious observations that break no rule.
+    pub warnings: Vec<String>,
     /// The time from the start to the signal that ended the run early.
     pub interrupted_after: Option<Duration>,
     pub figures: Figures,
@@ -44,7 +48,10 @@ impl Verdict {
                 "the data check succeeded; the program reported no holds, so nothing else was tested"
                     .to_owned()
             }
-            None => format!("no violation in {handovers} under faults"),
+            None => match self.untested {
+                Some(untested) => format!("no violation in {handovers} under faults; {untested}"),
+                None => format!("no violation in {handovers} under faults"),
+            },
         };
         match self.interrupted_after {
             Some(time) => format!("{reason} (interrupted after {:.0} s)", time.as_secs_f64()),

@@ -1,16 +1,18 @@
 //! Supervises the copies of a program. A copy that exits is started again, as a service manager would do.
 
 use std::net::Ipv4Addr;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{io, mem, thread};
+
+use redlock_testkit::network::Network;
 
 use super::process::{Launcher, Process};
 use super::reports::Prolong;
 use super::server::Server;
 use super::{REPORT_VARIABLE, Sampler, holds, locked, now, tree};
 use crate::fault::{ClientControl, HoldWatcher, Holder, LineWatcher, Prolongation};
-use crate::history::{ClientEvent, Event};
+use crate::history::{ClientEvent, Event, HoldId};
 
 /// The least time between two starts of a copy that fails.
 const RESTART_INTERVAL: Duration = Duration::from_millis(200);
@@ -29,6 +31,7 @@ pub(crate) struct Copies {
 pub(crate) struct Exits {
     pub(crate) successful: usize,
     pub(crate) failed: usize,
+    pub(crate) last_failure: Option<u8>,
     /// The code and the output of the last exit.
     pub(crate) last: Option<(u8, String)>,
 }
@@ -65,6 +68,19 @@ impl Copies {
             }));
         }
         Ok(Self { members, server, starvation: Mutex::default(), ttl })
+    }
+
+    /// Follows the Redis traffic, so that no reply is delayed beyond the TTL of its lock.
+    pub(crate) fn observe(&self, network: &Network) {
+        let reports = Arc::clone(&self.server.reports);
+        network.observe(move |message| {
+            locked(&reports).grants.record(message);
+            None
+        });
+    }
+
+    pub(crate) fn record_foreign_renewal(&self, hold: HoldId, at: u64) {
+        locked(&self.server.reports).holds[hold as usize].renewed_foreign_key(at);
     }
 
     pub(crate) fn restart_exited(&self) {
@@ -222,7 +238,7 @@ impl Member {
         }
         match code {
             0 => self.exits.successful += 1,
-            _ => self.exits.failed += 1,
+            _ => (self.exits.failed, self.exits.last_failure) = (self.exits.failed + 1, Some(code)),
         }
         self.exits.last = Some((code, self.process.output()));
         self.restart()

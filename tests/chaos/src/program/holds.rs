@@ -10,17 +10,18 @@ use crate::history::{ClientEvent, Event, HoldId, nanos};
 #[derive(Debug, Clone)]
 pub struct ReportedHold {
     client: usize,
-    name: String,
+    pub(super) name: String,
     token: Option<u64>,
     pub(super) is_shared: bool,
     entered: u64,
-    last_line: u64,
+    pub(super) last_line: u64,
     /// The time of the first `valid 0`.
     loss_reported: Option<u64>,
     has_left: bool,
     validity: Validity,
     /// The start and end of a delay by the tool. The delay may have pushed the rest of the work beyond the validity.
     delay: Option<(u64, u64)>,
+    foreign_renewal: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +50,7 @@ impl ReportedHold {
             has_left: false,
             validity: Validity::Unreported,
             delay: None,
+            foreign_renewal: None,
         }
     }
 
@@ -80,6 +82,11 @@ impl ReportedHold {
         let is_same_delay = |&(_, end): &(u64, u64)| end == until;
         self.delay = self.delay.filter(is_same_delay).or(Some((self.last_line, until)));
         self.last_line = at;
+    }
+
+    /// Records that the holder extended or overwrote the key of another client. Only the first time counts.
+    pub fn renewed_foreign_key(&mut self, at: u64) {
+        self.foreign_renewal.get_or_insert(at);
     }
 
     pub const fn alive(&mut self, at: u64) {
@@ -152,6 +159,18 @@ impl ReportedHold {
         gaps.filter(|(from, to)| from < to).collect()
     }
 
+    /// A renewal tells a correct client of its loss. So nothing excuses the work after that of another's key.
+    fn unexcused(&self, pauses: &[Pause], ttl: Duration, covered_until: Option<u64>) -> Vec<(u64, u64)> {
+        let mut intervals = self.after_excuses(pauses, ttl);
+        if let (Some(renewed), Validity::Unreported) = (self.foreign_renewal, self.validity) {
+            let start = renewed.max(covered_until.unwrap_or(0));
+            intervals.iter_mut().for_each(|(_, to)| *to = start.min(*to));
+            intervals.push((start, self.last_line));
+            intervals.retain(|(from, to)| from < to);
+        }
+        intervals
+    }
+
     fn add_events(
         &self,
         hold: HoldId,
@@ -163,6 +182,9 @@ impl ReportedHold {
         add(self.entered, ClientEvent::Wants { hold, name: self.name.clone(), shared: self.is_shared });
         if let Some((from, until)) = self.delay {
             add(until.min(self.last_line), ClientEvent::Delayed { hold, from });
+        }
+        if let Some(at) = self.foreign_renewal {
+            add(at.min(self.last_line), ClientEvent::ForeignRenewal { hold });
         }
         for &(from, to) in unexcused {
             add(
@@ -193,6 +215,6 @@ pub fn add_events(holds: &[ReportedHold], ttl: Duration, events: &mut Vec<Event>
     let with_validity: BTreeSet<_> = with_validity.map(|hold| &hold.name).collect();
     for (id, hold) in (0..).zip(holds) {
         let covered_until = hold.covered_until(&pauses, ttl, with_validity.contains(&hold.name));
-        hold.add_events(id, covered_until, &hold.after_excuses(&pauses, ttl), events);
+        hold.add_events(id, covered_until, &hold.unexcused(&pauses, ttl, covered_until), events);
     }
 }

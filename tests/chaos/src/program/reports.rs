@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::holds::ReportedHold;
 use super::protocol::{Line, ProtocolError};
-use crate::fault::{HoldChange, HoldWatcher, Holder, LineWatcher, Prolongation, ReportLine};
+use crate::fault::{Grants, HoldChange, HoldWatcher, Holder, LineWatcher, Prolongation, ReportLine};
 
 /// Bounds the memory of a run.
 const MAX_HOLDS: usize = 500_000;
@@ -16,6 +16,7 @@ pub(super) struct Reports {
     /// The open holds, by their index in `holds`.
     pub(super) holders: BTreeMap<usize, Holder>,
     pub(super) prolong: Prolong,
+    pub(super) grants: Grants,
     pub(super) watcher: Option<HoldWatcher>,
     pub(super) line_watcher: Option<LineWatcher>,
     pub(super) has_validities: bool,
@@ -89,6 +90,7 @@ impl Reports {
         if let Some(index) = task.hold.take() {
             self.notify(index, change);
             self.holders.remove(&index);
+            self.grants.forget(task.client, &self.holds[index].name, change == HoldChange::Left);
         }
     }
 
@@ -111,18 +113,80 @@ impl Reports {
         self.error.get_or_insert(error);
     }
 
+    /// A lower bound of the TTL that a new hold has left.
+    fn least_remaining(&self, index: usize, ttl: Duration) -> Option<Duration> {
+        let Holder { client, name, since } = &self.holders[&index];
+        let granted = if self.grants.has_traffic() {
+            self.grants.earliest(*client, name, *since, ttl)?
+        } else {
+            // The commands of other stores are not parsed. Their grant follows the previous exclusive hold.
+            self.holds[..index].iter().rfind(|hold| hold.name == *name && !hold.is_shared)?.last_line
+        };
+        ttl.checked_sub(Duration::from_nanos(since.saturating_sub(granted)))
+    }
+
     fn delay(&mut self, index: usize, remaining: Option<Duration>) -> Duration {
         let Prolong::Requested { ttl, ref request } = self.prolong else { return Duration::ZERO };
         if request.name.as_ref().is_some_and(|name| *name != self.holders[&index].name) {
             return Duration::ZERO;
         }
-        let delay = match remaining {
-            Some(remaining) if remaining >= ttl * 2 / 3 => remaining.min(ttl) * 7 / 8,
-            None if !self.has_validities => ttl * 2 / 3,
-            _ => return Duration::ZERO,
+        let remaining =
+            remaining.or_else(|| self.least_remaining(index, ttl).filter(|_| !self.has_validities));
+        let Some(remaining) = remaining.filter(|&remaining| remaining >= ttl * 2 / 3) else {
+            return Duration::ZERO;
         };
-        let delay = delay.min(request.at_most);
+        // A program without `valid` also needs time for its work, because it cannot notice the delay.
+        let limit = if self.has_validities { ttl * 7 / 8 } else { ttl * 2 / 3 };
+        let delay = (remaining.min(ttl) * 7 / 8).min(limit).min(request.at_most);
         self.prolong = Prolong::Granted(self.holders[&index].clone());
         delay
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use redlock_testkit::network::{Command, Message, Reply, Stage, Value};
+
+    use super::*;
+    use crate::history::from_millis;
+
+    /// The delay of an `enter` at 2,000 ms, with a TTL of 1,200 ms. Each write has its time and its reply.
+    fn delay_after(writes: &[(u64, &str, i64)]) -> u128 {
+        let ttl = Duration::from_millis(1_200);
+        let prolong = Prolong::Requested { ttl, request: Prolongation { name: None, at_most: ttl } };
+        let mut reports = Reports { prolong, ..Reports::default() };
+        for &(at, command, reply) in writes {
+            let mut arguments: Vec<_> = command.split(' ').map(str::to_owned).collect();
+            let (name, script) = (arguments.remove(0), arguments[0].parse().ok());
+            reports.grants.record(&Message {
+                client: 0,
+                node: 0,
+                connection: 0,
+                at: redlock::Instant::from_nanos(from_millis(at)),
+                stage: Stage::Received,
+                command: Arc::new(Command { name, arguments, script }),
+                reply: Some(Arc::new(Reply { is_aggregate: false, values: vec![Value::Integer(reply)] })),
+                source: None,
+            });
+        }
+        let mut task = Task { client: 0, hold: None, connected_at: 0, last_ok: 0 };
+        let enter = Line::Enter { name: "job".to_owned(), token: None, is_shared: false };
+        reports.record(&mut task, from_millis(2_000), enter).unwrap().as_millis()
+    }
+
+    #[test]
+    fn a_fresh_hold_is_extended_within_its_ttl() {
+        assert_eq!(delay_after(&[(1_000, "INCR statistics", 1), (1_990, "SETNX job a", 1)]), 800);
+        assert_eq!(delay_after(&[(1_000, "EVALSHA 1 1 job a", 1), (1_600, "EVALSHA 1 1 job b", 1)]), 700);
+    }
+
+    #[test]
+    fn a_late_entry_is_not_extended() {
+        assert_eq!(delay_after(&[(1_000, "SETNX job a", 1), (1_990, "SETNX job b", 0)]), 0);
+        assert_eq!(delay_after(&[(1_000, "EVALSHA 1 1 job", 0), (1_990, "EVALSHA 2 1 job", 1)]), 0);
+        assert_eq!(delay_after(&[(1_000, "EVALSHA 1 1 job a", 1), (1_990, "EVALSHA 1 1 job b", 0)]), 0);
+        assert_eq!(delay_after(&[]), 0);
     }
 }

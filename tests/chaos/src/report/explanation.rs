@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 
+use super::remedy;
 use crate::diagnosis::{Explanation, Step};
 use crate::text::abbreviate;
 
@@ -9,7 +10,7 @@ use crate::text::abbreviate;
 const COLOURS: usize = 3;
 
 /// Renders the parts of a sentence between backticks as code.
-fn sentence(text: &str) -> Markup {
+pub(super) fn sentence(text: &str) -> Markup {
     html! {
         @for (index, part) in text.split('`').enumerate() {
             @if index % 2 == 1 { code { (part) } } @else { (part) }
@@ -17,15 +18,24 @@ fn sentence(text: &str) -> Markup {
     }
 }
 
-pub(super) fn explanation(explanation: &Explanation, is_open: bool) -> Markup {
-    let Explanation { cause, notes, faults, blocking_keys, steps, scripts } = explanation;
+/// The cause and its remedy.
+pub(super) fn cause(explanation: &Explanation) -> Markup {
     html! {
         dl.explanation {
-            @if let Some(cause) = cause {
+            @if let Some(cause) = &explanation.cause {
                 dt { "cause" } dd.cause { (sentence(&cause.text)) }
-            } @else if !steps.is_empty() {
+                dt { "remedy" } dd.remedy { (sentence(remedy(cause.kind))) }
+            } @else if !explanation.steps.is_empty() {
                 dt { "cause" } dd { "The traffic does not show it." }
             }
+        }
+    }
+}
+
+pub(super) fn evidence(explanation: &Explanation, is_open: bool) -> Markup {
+    let Explanation { notes, faults, blocking_keys, steps, scripts, .. } = explanation;
+    html! {
+        dl.explanation {
             @if !notes.is_empty() { dt { "notes" } dd { @for note in notes { div { (note) } } } }
             dt { "faults" }
             dd { @for fault in faults { div { (fault.describe()) } } @if faults.is_empty() { "none" } }

@@ -25,8 +25,9 @@ pub(super) fn page(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Ex
             body {
                 (shapes())
                 (summary::headline(timeline, verdict))
-                section #rules { (violations::rules(verdict)) }
                 (violations::main(timeline, verdict, explanations))
+                section #rules { (violations::rules(verdict)) }
+                (summary::notices(verdict))
                 (timeline::timeline(timeline, verdict))
                 @if !verdict.is_good() { (violations::list(timeline, verdict, explanations)) }
                 div.cards {

@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 
+use super::explanation::sentence;
 use super::model::Timeline;
 use crate::history::ELECTION;
 use crate::oracle::{Figures, Outcome, Percentiles, Updates, Verdict};
@@ -22,19 +23,9 @@ pub(super) fn headline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
             div {
                 h1 { (verdict.outcome().title()) }
                 p {
-                    (verdict.reason()) ". The run took " (between(timeline.scale.from, timeline.scale.to)) ", with "
+                    (sentence(&verdict.reason())) ". The run took " (between(timeline.scale.from, timeline.scale.to)) ", with "
                     (count(run.clients, "client", "clients")) ", " (count(run.nodes.len(), "node", "nodes"))
                     " and " (count(faults, "fault", "faults")) "."
-                }
-            }
-        }
-        @if figures.late_overlaps > 0 {
-            p.notice {
-                "Late work overlapped the next holder " (count(figures.late_overlaps, "time", "times"))
-                @if figures.unexplained_overlaps > 0 {
-                    ", " (figures.unexplained_overlaps) " of them without a pause. The program must stop before its validity ends."
-                } @else {
-                    ". No lock can stop a holder that was paused. Protect the data with fencing tokens."
                 }
             }
         }
@@ -43,6 +34,25 @@ pub(super) fn headline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
                 "Disabled safeguard: "
                 @for (place, name) in run.without.iter().enumerate() { @if place > 0 { ", " } code { (name) } }
                 ". This run is expected to fail."
+            }
+        }
+    }
+}
+
+/// The observations that are no violations.
+pub(super) fn notices(verdict: &Verdict) -> Markup {
+    let figures = &verdict.figures;
+    html! {
+        @for warning in &verdict.warnings { p.notice { "Warning: " (warning) "." } }
+        // In a failed run, this advice would compete with the remedy.
+        @if figures.late_overlaps > 0 && verdict.is_good() {
+            p.notice {
+                "Late work overlapped the next holder " (count(figures.late_overlaps, "time", "times"))
+                @if figures.unexplained_overlaps > 0 {
+                    ", " (figures.unexplained_overlaps) " of them without a pause. The program must stop before its validity ends."
+                } @else {
+                    ". No lock can stop a holder that was paused. Protect the data with fencing tokens."
+                }
             }
         }
     }

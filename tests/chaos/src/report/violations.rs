@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::explanation::explanation;
+use super::explanation::{cause, evidence};
 use super::model::Timeline;
 use crate::diagnosis::{Explanations, main_causes};
 use crate::oracle::{Status, Verdict, Violation};
@@ -49,8 +49,9 @@ pub(super) fn main(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Ex
     html! {
         section #explanation {
             h2 { "Why it failed" }
+            (cause(&explanations[&index]))
             (heading(timeline, index, violation))
-            (explanation(&explanations[&index], true))
+            (evidence(&explanations[&index], true))
         }
     }
 }
@@ -66,7 +67,7 @@ pub(super) fn list(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Ex
                 @for (index, one) in verdict.violations.iter().enumerate().filter(listed) {
                     li id={ "violation-" (index + 1) } value=(index + 1) {
                         (heading(timeline, index, one))
-                        @if let Some(one) = explanations.get(&index) { (explanation(one, false)) }
+                        @if let Some(one) = explanations.get(&index) { (cause(one)) (evidence(one, false)) }
                     }
                 }
             }

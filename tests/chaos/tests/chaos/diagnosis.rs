@@ -2,11 +2,13 @@
 
 mod fixture;
 mod lookalikes;
+mod scripts;
 
 use fixture::{ALL, Fixture};
 use redlock_chaos::diagnosis::CauseKind;
 use redlock_chaos::fault::FaultKind;
 use redlock_chaos::history::{ProgramRun, Target, Workload};
+use redlock_chaos::report;
 
 const SET_A: &str = "SET a one NX PX 1000";
 const SET_B: &str = "SET a two NX PX 1000";
@@ -171,4 +173,28 @@ fn a_flood_evicts_traffic_but_no_saved_explanation() {
         let explanation = &diagnosis.explain(&fixture.history(), &fixture.forge.verdict(), &[])[&0];
         assert_eq!(explanation.cause.is_some(), saves, "{explanation:?}");
     }
+}
+
+#[test]
+fn a_cause_hides_unrelated_commands() {
+    let mut fixture = overlap(510);
+    for (at, client) in [(200, 1), (300, 2), (400, 1), (520, 2)] {
+        fixture.send(at, client, &format!("SET a {at} NX PX 1000"), "nil nil nil");
+    }
+    fixture.send(500, 1, "SET a two PX 1000", ALL);
+    let steps = fixture.explain().steps;
+    assert_eq!(steps.iter().filter_map(|step| step.command.get(2)).collect::<Vec<_>>(), ["one", "two"]);
+}
+
+#[test]
+fn the_page_leads_with_cause_and_remedy() {
+    let mut fixture = overlap(510);
+    fixture.send(500, 1, "SET a two PX 1000", ALL);
+    let (mut verdict, mut page) = (fixture.forge.verdict(), Vec::new());
+    verdict.figures.late_overlaps = 1;
+    report::write(&fixture.history(), &verdict, &[(0, fixture.explain())].into(), &mut page).unwrap();
+    let page = String::from_utf8(page).unwrap();
+    let parts = ["without NX", "acquire with one command", "two holders of a", "id=\"rules\""];
+    assert!(parts.map(|part| page.find(part).expect(part)).is_sorted());
+    assert!(!page.contains("Protect the data") && !page.contains("valid until"));
 }

@@ -65,8 +65,8 @@ pub(super) fn find<'t>(
     let expiry = Expiry { trace, holder, last_write, ttl, at: loss.at, claim, renewals };
     let mut finding = expiry
         .long_validity()
-        .or_else(|| expiry.late_grant())
         .or_else(|| expiry.write_after_expiry())
+        .or_else(|| expiry.late_grant())
         .or_else(|| expiry.second_acquire())
         .or_else(|| expiry.late_renewal())
         .or_else(|| expiry.failed_renewal())
@@ -148,14 +148,9 @@ impl<'t> Expiry<'_, 't> {
         let round = self.renewals.iter().find(succeeds)?;
         let write = applied(round).into_iter().find(|access| access.executed() > self.at)?;
         let (means, late) = (write.means(), between(self.at, write.executed()));
-        let owner =
-            |access: &&Access<'_>| access.node == write.node && access.key() == key && access.is_grant();
-        let owner = self
-            .trace
-            .between(self.last_write.sent, write.executed())
-            .iter()
-            .filter(|one| one.index != write.index)
-            .rfind(owner);
+        let is_grant =
+            |one: &&Access<'_>| Some(one.client) == write.owner && one.key() == key && one.is_grant();
+        let owner = self.trace.between(0, write.executed()).iter().rfind(is_grant);
         let owner = owner.filter(|owner| owner.client != client);
         let place = nodes(applied(round).iter().map(|access| access.node));
         let (kind, text) = match (write.operation.effect, owner) {
@@ -170,13 +165,6 @@ impl<'t> Expiry<'_, 't> {
                 CauseKind::SameValue,
                 format!(
                     "clients {client} and {0} use the same value, so client {client} renewed client {0}'s key {key} on {place}",
-                    owner.client
-                ),
-            ),
-            (Effect::Expire(_), Some(owner)) => (
-                CauseKind::IneffectiveOwnerCheck,
-                format!(
-                    "client {client}'s renewal script reported success on {place}, although {key} belonged to client {}: the script's owner check has no effect",
                     owner.client
                 ),
             ),

@@ -6,10 +6,8 @@ use crate::diagnosis::CauseKind;
 use crate::diagnosis::attempt::{Acquisition, rounds};
 use crate::diagnosis::operation::Effect;
 use crate::diagnosis::ownership::Loss;
-use crate::diagnosis::timeline::Fault;
 use crate::diagnosis::trace::{Access, Status, Trace};
 use crate::fault::FaultKind;
-use crate::history::Target;
 use crate::text::{between, count};
 
 /// `access` found the key free. The first loss is the one that left the holder without a majority.
@@ -20,27 +18,28 @@ pub(super) fn find<'t>(
     losses: &[&Loss<'t>],
 ) -> Option<Finding> {
     // A fault on one node does not explain the same loss on the others.
-    let spared: Vec<_> = losses.iter().copied().filter(|loss| fault(trace, loss).is_none()).collect();
+    let mut spared: Vec<_> = losses.iter().copied().filter(|loss| fault(trace, loss).is_none()).collect();
+    // Only a plain command shows for certain that the key was gone.
+    spared.retain(|loss| loss.is_certain && !access.is_script());
     ineffective_owner_check(holder, &spared)
         .or_else(|| ineffective_renewal(trace, holder, &spared))
         .or_else(|| lost_by_node(trace, holder, access, losses))
-        .or_else(|| granted_twice(holder, access, losses))
+        .or_else(|| {
+            let effect = format!("the script took client {} for the owner of {}", access.client, holder.key);
+            let is_same = access.operation.checks_owner && has_same_value(holder, access);
+            is_same.then(|| same_value(holder, access.client, &effect))
+        })
 }
 
 /// The fault in which the node may have lost the key.
 fn fault(trace: &Trace<'_>, loss: &Loss<'_>) -> Option<FaultKind> {
-    let is_cause = |fault: &&Fault<'_>| {
-        // A replica misses the writes before its promotion, and a promotion takes a while.
-        let lag = if fault.kind.lasts() { 0 } else { trace.timeline.ttl / 2 };
-        let from = loss.last_write.executed().saturating_sub(lag);
-        let can_lose = fault.kind.may_lose_data() || fault.kind.moves_clock();
-        can_lose && fault.target == Target::Node(loss.last_write.node) && fault.overlaps(from, loss.at)
-    };
-    trace.timeline.faults.iter().rfind(is_cause).map(|fault| fault.kind)
+    trace.timeline.data_loss(loss.last_write.node, loss.last_write.executed(), loss.at)
 }
 
 fn ineffective_owner_check<'t>(holder: &Acquisition<'t>, losses: &[&Loss<'t>]) -> Option<Finding> {
-    let mut releases: Vec<_> = losses.iter().filter_map(|loss| loss.foreign_release).collect();
+    // A renewal without effect could explain the loss too.
+    let unrenewed = losses.iter().filter(|loss| loss.last_write.index == loss.grant.index);
+    let mut releases: Vec<_> = unrenewed.filter_map(|loss| loss.foreign_release).collect();
     let (client, victim, key) = (releases.first()?.client, holder.hold.client, holder.key);
     releases.retain(|release| release.client == client);
     let place = nodes(releases.iter().map(|release| release.node));
@@ -67,12 +66,10 @@ fn ineffective_renewal<'t>(
     };
     let original_expiry = |loss: &Loss<'t>| {
         let expiry = loss.grant.executed().saturating_add(expiry::ttl(loss.grant)?);
-        let saw_key = |access: &Access<'_>| {
-            is_renewal(access) || access.operation.sets_key() && access.status == Status::Refused
-        };
+        let saw_key = |access: &Access<'_>| access.is_acquire() && access.status == Status::Refused;
         let outlived =
             on_node(loss).any(|one| saw_key(one) && one.order() > expiry.saturating_add(tolerance));
-        let was_renewed = loss.is_certain && loss.last_write.index != loss.grant.index;
+        let was_renewed = loss.foreign_release.is_none() && loss.last_write.index != loss.grant.index;
         (was_renewed && !outlived && expiry <= loss.at.saturating_add(tolerance))
             .then_some(expiry.min(loss.at))
     };
@@ -80,7 +77,7 @@ fn ineffective_renewal<'t>(
     let first = *expired.first()?;
     let renewals = rounds(on_node(first).filter(|one| is_renewal(one) && one.index != first.grant.index));
     let text = format!(
-        "client {client}'s key {key} expired at {} with its original TTL of {}, although {} had confirmed {}: the renewal does not extend the TTL",
+        "client {client}'s key {key} expired at {} with its original TTL of {}, although {} had run {}: the renewal does not extend the TTL",
         trace.timeline.time(original_expiry(first)?),
         between(0, expiry::ttl(first.grant)?),
         nodes(expired.iter().map(|loss| loss.grant.node)),
@@ -111,20 +108,4 @@ fn lost_by_node(
         "{place} lost client {victim}'s key {key} in {event}, and client {client} found it free before its TTL had ended"
     );
     Some(Finding::new(CauseKind::NodeLostKey, text, []))
-}
-
-fn granted_twice(holder: &Acquisition<'_>, access: &Access<'_>, losses: &[&Loss<'_>]) -> Option<Finding> {
-    let (client, victim, key) = (access.client, holder.hold.client, holder.key);
-    if !access.is_script() || losses.iter().any(|loss| !loss.is_certain) {
-        return None;
-    }
-    if access.operation.checks_owner && has_same_value(holder, access) {
-        let consequence = format!("the script took client {client} for the owner of {key}");
-        return Some(same_value(holder, client, &consequence));
-    }
-    let place = nodes(losses.iter().map(|loss| loss.grant.node));
-    let text = format!(
-        "the script gave client {client} its usual reply for a grant on {place}, although client {victim}'s key {key} had neither expired nor been deleted"
-    );
-    Some(Finding::new(CauseKind::GrantedTwice, text, []))
 }

@@ -46,7 +46,8 @@ fn too_few_grants<'t>(trace: &'t Trace<'t>, acquisition: &Acquisition<'t>) -> Op
     }
     let previous = timeline.hold_before(client, hold.entered).map_or(0, |hold| hold.entered);
     let own = || trace.between(previous, hold.entered).iter().filter(|access| access.client == client);
-    if own().any(|access| access.operation.effect == Effect::Unknown && access.status != Status::Applied) {
+    let earlier = trace.between(if attempt.is_empty() { 0 } else { previous }, hold.entered);
+    if earlier.iter().any(|access| access.client == client && access.operation.effect == Effect::Unknown) {
         return None;
     }
     if let Some(finding) = stale_reply::find(trace, acquisition) {
@@ -68,23 +69,15 @@ fn too_few_grants<'t>(trace: &'t Trace<'t>, acquisition: &Acquisition<'t>) -> Op
     }
     let text =
         format!("client {client} entered with {} of {voters} grants ({})", votes.granted, votes.others());
-    let decisions = Decisions::new(trace, acquisition);
-    let mut notes = decisions.notes();
-    let text = match &decisions.rules()[..] {
-        _ if votes.not_asked > 0 => text,
-        [] => text,
-        [rule] => format!("{text}; the clients decide as if {rule}"),
-        rules => {
-            notes.push(format!("these rules fit the decisions equally: {}", rules.join("; ")));
-            text
-        }
+    let text = match &Decisions::new(trace, acquisition).rules()[..] {
+        [rule] if votes.not_asked == 0 => format!("{text}; the clients decide as if {rule}"),
+        _ => text,
     };
-    Some(Finding { notes, ..Finding::new(CauseKind::TooFewGrants, text, attempt.iter().copied()) })
+    Some(Finding::new(CauseKind::TooFewGrants, text, attempt.iter().copied()))
 }
 
 fn different_keys<'t>(first: &Acquisition<'t>, second: &Acquisition<'t>) -> Option<Finding> {
-    let is_known = |one: &Acquisition<'_>| one.grants.first().is_some_and(|grant| grant.operation.sets_key());
-    (first.key != second.key && is_known(first) && is_known(second)).then(|| {
+    (first.key != second.key && !first.grants.is_empty() && !second.grants.is_empty()).then(|| {
         let text = format!(
             "the clients locked different keys: client {} set {}, and client {} set {}",
             first.hold.client, first.key, second.hold.client, second.key
@@ -209,7 +202,7 @@ fn deleted<'t>(
     }
     let last_hold = trace.timeline.hold_before(client, delete.sent);
     if let Some(attempt) = attempt
-        .filter(|one| one.status != Status::Applied && last_hold.is_none_or(|hold| hold.ended < one.sent))
+        .filter(|one| one.status == Status::Refused && last_hold.is_none_or(|hold| hold.ended < one.sent))
     {
         let text = format!(
             "client {client} cleaned up a failed attempt with {means} and no owner check, which {deletion}"

@@ -1,14 +1,8 @@
 //! Compares the clients' decisions on attempts without a majority. They show how the clients count.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
-
 use crate::diagnosis::attempt::{Acquisition, Votes, rounds};
 use crate::diagnosis::trace::{Access, Trace};
 use crate::text::count;
-
-/// The most kinds of attempts that are listed for each decision.
-const MAX_KINDS: usize = 4;
 
 /// An attempt without a majority.
 struct Decision {
@@ -85,33 +79,6 @@ impl Decisions {
             .iter()
             .filter(|(deviations, _)| fits && *deviations == best)
             .map(|(_, rule)| (*rule).to_owned())
-            .collect()
-    }
-
-    /// Describes the most telling kinds of attempts, with and without an entry.
-    pub(super) fn notes(&self) -> Vec<String> {
-        let mut tally = BTreeMap::<Votes, (usize, usize)>::new();
-        for decision in &self.all {
-            let (entered, all) = tally.entry(decision.votes).or_default();
-            (*entered, *all) = (*entered + usize::from(decision.has_entered), *all + 1);
-        }
-        let mut kinds: Vec<_> = tally.into_iter().collect();
-        kinds.sort_by_key(|(votes, _)| Reverse((votes.granted + votes.silent, votes.granted)));
-        let (entered, gave_up): (Vec<_>, Vec<_>) =
-            kinds.into_iter().partition(|(_, (entered, _))| *entered > 0);
-        let describe = |(votes, (entered, all)): (Votes, (usize, usize))| {
-            let (grants, attempts) =
-                (count(votes.granted, "grant", "grants"), count(all, "attempt", "attempts"));
-            format!(
-                "{attempts} with {grants} ({}) led to {}",
-                votes.others(),
-                count(entered, "entry", "entries")
-            )
-        };
-        [entered, gave_up]
-            .into_iter()
-            .flat_map(|kinds| kinds.into_iter().take(MAX_KINDS))
-            .map(describe)
             .collect()
     }
 }

@@ -294,7 +294,7 @@ impl State {
             (_, Access::Write, Some(reply)) if self.is_grant(message, reply) => {
                 (step != Step::Renewal).then_some(Role::Grant)
             }
-            (_, Access::Write, Some(reply)) if is_holder && outcome(reply) == Outcome::Positive => {
+            (_, Access::Write, Some(reply)) if is_holder && self.is_renewal(message, reply) => {
                 Some(Role::Renewal)
             }
             (Step::GrantOrCheck, Access::Read, Some(reply)) if outcome(reply) == Outcome::Nothing => {
@@ -302,6 +302,14 @@ impl State {
             }
             _ => None,
         }
+    }
+
+    /// A script may confirm with any reply, so each one counts while no other client has entered.
+    fn is_renewal(&self, message: &Message, reply: &Reply) -> bool {
+        let is_script_of_holder = message.command.script.is_some()
+            && self.last_holder == Some(message.client)
+            && self.clients[message.client].nodes[message.node].is_asked_by_holder;
+        outcome(reply) == Outcome::Positive || is_script_of_holder && outcome(reply) != Outcome::Error
     }
 
     /// A holder may renew with the command or script that it has acquired with.

@@ -79,6 +79,9 @@ impl<'h> Reader<'h> {
             ClientEvent::Delayed { hold, from } => {
                 self.delays.insert((process, *hold), (*from, at));
             }
+            ClientEvent::ForeignRenewal { hold } => {
+                self.indexed.foreign_renewals.insert((client, *hold), at);
+            }
             ClientEvent::Holds { hold, valid_until } => self.with(process, *hold, |hold| {
                 hold.certain_until = hold.certain_until.max(at);
                 hold.valid_until = hold.valid_until.max(*valid_until);

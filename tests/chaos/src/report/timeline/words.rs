@@ -51,7 +51,10 @@ pub(super) fn describe(timeline: &Timeline<'_>, one: &Acquisition<'_>) -> String
         let (to, until) = (scale.time(one.certain_to), scale.time(one.valid_until));
         line(format!("held from {} to {to} ({})", scale.time(from), between(from, one.certain_to)));
         let beyond = if one.valid_until > scale.to { ", beyond the run's end" } else { "" };
-        line(format!("valid until {until}{beyond}"));
+        // An earlier end can be the tool's own estimate.
+        if one.valid_until > one.certain_to {
+            line(format!("valid until {until}{beyond}"));
+        }
     }
     if let Some((from, to)) = one.late_work {
         line(format!("late work for {} from {}", between(from, to), scale.time(from)));

@@ -50,8 +50,7 @@ fn a_confirmed_renewal_extends_nothing() {
         fixture.send(found_free, 1, SET_B, ALL);
         fixture
     };
-    let text =
-        "at 1.100 s with its original TTL of 1.00 s, although nodes 0, 1 and 2 had confirmed 2 renewals";
+    let text = "at 1.100 s with its original TTL of 1.00 s, although nodes 0, 1 and 2 had run 2 renewals";
     renewed(1_300).expect(CauseKind::IneffectiveRenewal, text);
     assert_eq!(renewed(900).explain().cause, None);
     let mut outlived = renewed(1_300);

@@ -6,8 +6,9 @@ use super::run::{Run, status};
 
 fn start(options: &str, variant: &str) -> Run {
     let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
+    let program: Vec<_> = ["python3", client].into_iter().chain(variant.split(' ')).collect();
     // Each run ends as soon as it has its evidence, so only a very busy machine needs the whole time.
-    Run::start(&format!("--for 3m --fail-fast {options}"), &["python3", client, variant], &[])
+    Run::start(&format!("--for 3m --fail-fast {options}"), &program, &[])
 }
 
 #[track_caller]
@@ -107,4 +108,19 @@ fn the_correct_client_passes_each_fault_at_a_step() {
     run.wait_for_faults("stall", 2);
     run.signal(Signal::INT);
     assert_eq!(status(&run.expect(0, "passed"), "token_order"), "passed");
+}
+
+#[test]
+#[ignore = "second tier: depends on chance"]
+fn an_unchecked_renewal_fails_without_valid() {
+    let result = start("--nodes 1 --ttl 1s --faults stall", "renew-any-owner --no-valid").expect(1, "failed");
+    assert_eq!(result["cause"]["kind"], "renewal_without_check");
+    assert!(result["remedy"].as_str().unwrap().contains("still has your value"));
+}
+
+#[test]
+#[ignore = "second tier: depends on chance"]
+fn a_late_entry_passes_without_valid() {
+    let options = "--nodes 1 --faults late-release,late-grant --until-handovers 6";
+    start(options, "correct-late --no-valid").expect(0, "passed");
 }

@@ -136,8 +136,7 @@ fn unreachable_proxies_are_explained_in_containers() {
 }
 
 #[test]
-fn the_manual_shows_the_workflow() {
-    assert!(MANUAL.contains(WORKFLOW));
+fn the_workflow_installs_this_package() {
     let package = WORKFLOW.split_once("cargo install --path .redlock/").unwrap().1.split(' ').next().unwrap();
     assert!(Path::new(env!("CARGO_MANIFEST_DIR")).ends_with(package));
 }

@@ -2,10 +2,10 @@
 
 use redlock_chaos::fault::FaultKind;
 use redlock_chaos::history::{ProgramRun, RunEvent, Target, Workload};
-use redlock_chaos::oracle::Outcome;
+use redlock_chaos::oracle::{Outcome, Rule};
 
 use super::rules::{hold, pause, program, reported};
-use crate::oracle::forge::Forge;
+use crate::oracle::forge::{Forge, MILLI};
 
 #[track_caller]
 fn assert_outcome(forge: &Forge, outcome: Outcome, text: &str) {
@@ -168,4 +168,42 @@ fn too_few_handovers_give_an_estimate_of_the_duration() {
             format!("10 handovers under faults, expected at least 20; at this rate, use --for {advice}");
         assert_outcome(&forge, Outcome::Inconclusive, &reason);
     }
+}
+
+#[test]
+fn renewing_a_foreign_key_prevents_a_pass() {
+    let renewed = |at: Option<u64>| {
+        let mut holds = [hold(0, 100, &[], Some(700)), hold(1, 400, &[], Some(600))];
+        at.into_iter().for_each(|at| holds[0].renewed_foreign_key(at * MILLI));
+        reported(&holds, |forge| pause(forge, 0, &[(150, 500)]))
+    };
+    assert_outcome(&renewed(None), Outcome::Passed, "untested without `valid`: renewal");
+    assert!(renewed(Some(510)).assert_breaks(Rule::MutualExclusion).contains("renewed another client's key"));
+    assert_outcome(&renewed(Some(610)), Outcome::Inconclusive, "client 0 renewed another client's key");
+}
+
+#[test]
+fn short_holds_leave_renewal_untested() {
+    let untested = |leave| {
+        let mut forge = reported(&[hold(0, 100, &[(150, 90), (151, 90)], Some(leave))], |_| {});
+        program(&mut forge).reports_validity = true;
+        forge.verdict().untested.is_some()
+    };
+    assert_eq!([190, 210].map(untested), [true, false]);
+}
+
+#[test]
+fn a_hanging_client_is_named() {
+    // Client 1 holds at the start, and then only at this time.
+    let warnings = |again: Option<u64>, add_faults: fn(&mut Forge)| {
+        let starts = (1..=20).map(|turn| (0, 100 * turn)).chain([(1, 10)]).chain(again.map(|at| (1, at)));
+        let holds: Vec<_> = starts.map(|(client, at)| hold(client, at, &[], Some(at + 10))).collect();
+        reported(&holds, add_faults).verdict().warnings.concat()
+    };
+    assert!(warnings(None, |_| {}).starts_with("client 1 reported no hold for 1.99 s before the end"));
+    assert_eq!(warnings(Some(1_850), |_| {}), "");
+    assert_eq!(warnings(None, |forge| pause(forge, 1, &[(50, 1_900)])), "");
+    let killed =
+        warnings(Some(1_850), |forge| forge.fault(1_800, FaultKind::ClientKill, Target::Client(1), None));
+    assert!(killed.contains("before the tool killed it"), "{killed}");
 }

@@ -38,10 +38,10 @@ fn traffic_stays_text_without_passwords() {
         redis() { printf '%s\r\n' "$*" >&4; read -r _ <&4; }
         while :; do
             redis AUTH app "$PASSWORD"; redis AUHT "$OTHER"; redis MIGRATE job "$OTHER"
-            redis SET job:note "$PASSWORD,redis://app:$OTHER@host"
             value="$MARKUP$$"
             printf '*5\r\n$3\r\nSET\r\n$3\r\njob\r\n$%d\r\n%s\r\n$2\r\nPX\r\n$5\r\n60000\r\n' \
                 $(( ${#value} + 6 )) "$value"$'\e[2J\xff\a' >&4; read -r _ <&4
+            redis SET job:note "$PASSWORD,redis://app:$OTHER@host"
             report enter job; sleep 0.2; report leave
         done"#;
     let options = format!(

@@ -96,5 +96,8 @@ fn the_manual_shows_the_clients_that_are_tested() {
     let manual = include_str!("../../../../../docs/chaos.md");
     assert!(manual.contains(include_str!("../../../examples/client.sh")));
     let python = include_str!("../../../examples/client.py");
-    assert!(manual.contains(&python[python.find("host, port").unwrap()..]));
+    assert!(
+        manual
+            .contains(&python[python.find("host, port").unwrap()..python.find("\n\n# redlock-py").unwrap()])
+    );
 }

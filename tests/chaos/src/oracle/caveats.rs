@@ -1,0 +1,54 @@
+//! Names the things that a run of a program did not test, and the clients that stopped taking part.
+
+use super::indexed::IndexedHistory;
+use crate::fault::FaultKind;
+use crate::history::{History, Run, Target, Workload, from_millis};
+use crate::text::between;
+
+/// A client is idle if it holds nothing for so many TTLs, while the others enter so often for each client.
+const IDLE_TTLS: u64 = 5;
+const IDLE_TURNS: usize = 5;
+
+pub(super) fn untested(run: &Run, indexed: &IndexedHistory<'_>) -> Option<&'static str> {
+    let Workload::Program(program) = run.workload else { return None };
+    let longest = indexed.holds.iter().map(|hold| hold.certain_until - hold.acquired_at).max()?;
+    if program.reports_validity {
+        (longest <= from_millis(run.ttl_millis))
+            .then_some("untested: renewal, because no valid hold outlasted the TTL")
+    } else if indexed.holds.iter().any(|hold| hold.token.is_some()) {
+        Some("untested without `valid`: renewal, and validity and tokens after a pause")
+    } else {
+        Some("untested without `valid`: renewal, and validity after a pause")
+    }
+}
+
+pub(super) fn idle_clients(history: &History, indexed: &IndexedHistory<'_>) -> Vec<String> {
+    if history.run.workload == Workload::BuiltIn {
+        return Vec::new();
+    }
+    (0..history.run.clients).filter_map(|client| idle_client(history, indexed, client)).collect()
+}
+
+fn idle_client(history: &History, indexed: &IndexedHistory<'_>, client: usize) -> Option<String> {
+    let (run, (start, end)) = (&history.run, history.span());
+    let faults = || indexed.faults.iter().filter(|fault| fault.target == Target::Client(client));
+    let held = indexed.holds.iter().map(|hold| (hold.client, hold.acquired_at, hold.certain_until));
+    let late = indexed.late_work.iter().map(|work| (work.client, work.from, work.to));
+    let own: Vec<_> = held.chain(late).filter(|&(holder, ..)| holder == client).collect();
+    // A kill ends a hang, and would hide it.
+    let kills = faults().filter(|fault| fault.kind == FaultKind::ClientKill.name());
+    let mut ends = [(end, "the end")].into_iter().chain(kills.map(|kill| (kill.at, "the tool killed it")));
+    ends.find_map(|(to, event)| {
+        let from = own.iter().filter(|&&(_, from, _)| from <= to).map(|&(.., to)| to).fold(start, u64::max);
+        let is_hindered = |at| faults().any(|fault| (fault.at..fault.healed_at.unwrap_or(0)).contains(&at));
+        let missed = indexed.entries().filter(|&(_, at)| from < at && at <= to && !is_hindered(at)).count();
+        let is_long = to.saturating_sub(from) / IDLE_TTLS >= from_millis(run.ttl_millis);
+        (is_long && missed >= IDLE_TURNS * run.clients).then(|| {
+            format!(
+                "client {client} reported no hold for {} before {event}, while the others had at least {missed}; \
+                 it may hang, or lose every race",
+                between(from, to)
+            )
+        })
+    })
+}
