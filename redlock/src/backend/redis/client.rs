@@ -187,12 +187,10 @@ fn server(config: &RedisConfig, peer: &Peer) -> ServerConfig {
     };
     // fred parses "host:port" as one text, so an IPv6 address keeps its brackets.
     let text = address.to_string();
-    let server = Address {
-        host: text.rsplit_once(':').map_or("", |(host, _)| host).into(),
-        port: address.port(),
-        #[cfg(feature = "_tls")]
-        tls_server_name: Some(config.host.as_str().into()),
-    };
+    // The fields depend on fred's features, which another crate may switch on.
+    let server = Address::new(text.rsplit_once(':').map_or("", |(host, _)| host), address.port());
+    #[cfg(feature = "_tls")]
+    let server = Address { tls_server_name: Some(config.host.as_str().into()), ..server };
     ServerConfig::Centralized { server }
 }
 
