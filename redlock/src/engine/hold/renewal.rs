@@ -3,7 +3,8 @@
 //! The scheduler runs on the library's own I/O thread, so locks are renewed even if the caller's runtime is starved.
 //!
 //! Renewals that are due at about the same time are sent together, so that a node can process them together.
-//! If more are due than a quorum of nodes has room for, the lock that ends first is renewed first.
+//! If more are due than a quorum of nodes has room for, the lock that ends first is renewed first. While no renewal is
+//! urgent, only a few run at once, so that other requests do not wait behind a whole window of them.
 
 mod plan;
 
@@ -28,6 +29,8 @@ use plan::{Grid, Plan, Times};
 
 /// The shortest pause before a failed renewal is repeated.
 const SHORTEST_RETRY: Duration = Duration::from_millis(5);
+/// How many renewals may run at once while every waiting one has at least half of its TTL left.
+const MAX_EARLY: usize = 256;
 /// How many renewals are started or finished before other tasks on the I/O thread get their turn.
 const BATCH: usize = 128;
 
@@ -164,15 +167,16 @@ impl Renewal {
         self.wake.notify_one();
     }
 
-    /// Takes the renewals to start now. The nodes have room for so many.
-    fn take_due(&self, now: Instant, room: usize) -> DueWork {
+    /// Takes the renewals to start now. `under_way` are running, and the nodes have `room` for more.
+    fn take_due(&self, now: Instant, under_way: usize, room: usize) -> DueWork {
         let mut schedule = self.schedule();
         let schedule = &mut *schedule;
         let plan = &mut schedule.plan;
         plan.fall_due(now);
         let mut begin = Vec::new();
         while begin.len() < BATCH.min(room)
-            && let Some((ticket, lease)) = plan.take_due()
+            && let Some((ticket, lease)) =
+                plan.take_due(now, |is_urgent| !is_urgent && under_way + begin.len() >= MAX_EARLY)
         {
             begin.push((ticket, Arc::clone(lease)));
         }
@@ -190,7 +194,7 @@ impl Renewal {
         loop {
             let now = driver.env.now();
             let DueWork { begin, more, next, frozen, closed } =
-                self.take_due(now, driver.dispatcher.room_for_renewals(now));
+                self.take_due(now, rounds.len(), driver.dispatcher.room_for_renewals(now));
             if closed {
                 return;
             }
@@ -293,9 +297,9 @@ impl TimeLeft {
         lease.inspect(|machine, now| Self { now, end: machine.lost_at(), ttl: machine.ttl().get(), random })
     }
 
-    /// The times for a renewal at `due`.
+    /// The times for a renewal at `due`. It becomes urgent when half of the TTL is left.
     fn until(self, due: Instant) -> Times {
-        Times { due, end: self.end }
+        Times { due, urgent: self.end.saturating_sub(self.ttl / 2), end: self.end }
     }
 }
 

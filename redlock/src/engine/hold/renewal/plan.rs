@@ -25,6 +25,8 @@ pub(crate) struct RenewalTicket {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Times {
     pub(super) due: Instant,
+    /// After this time the renewal takes precedence.
+    pub(super) urgent: Instant,
     /// When the lock is lost, unless it is renewed before.
     pub(super) end: Instant,
 }
@@ -129,14 +131,25 @@ impl<T> Plan<T> {
         }
     }
 
-    /// Takes the entry that ends first out of the backlog.
-    pub(super) fn take_due(&mut self) -> Option<(RenewalTicket, &T)> {
-        let ticket = loop {
-            let Reverse((_, ticket)) = self.backlog.pop()?;
+    /// Takes the entry that ends first out of the backlog. `waits` is told whether the entry is urgent, and
+    /// can leave it there.
+    pub(super) fn take_due(
+        &mut self,
+        now: Instant,
+        waits: impl FnOnce(bool) -> bool,
+    ) -> Option<(RenewalTicket, &T)> {
+        while let Some(&Reverse((_, ticket))) = self.backlog.peek() {
             if self.get(ticket).is_some() {
-                break ticket;
+                break;
             }
-        };
+            self.backlog.pop();
+        }
+        let &Reverse((_, ticket)) = self.backlog.peek()?;
+        let urgent = now > self.slots.get(ticket.index)?.times.urgent;
+        if waits(urgent) {
+            return None;
+        }
+        self.backlog.pop();
         self.slots.get_mut(ticket.index)?.hastened = None;
         Some((ticket, self.get(ticket)?))
     }
@@ -196,11 +209,11 @@ mod tests {
     }
 
     fn times(due: u64, end: u64) -> Times {
-        Times { due: at(due), end: at(end) }
+        Times { due: at(due), urgent: at(end), end: at(end) }
     }
 
     fn taken(plan: &mut Plan<u64>, most: usize) -> Vec<u64> {
-        (0..most).map_while(|_| plan.take_due().map(|(_, &end)| end)).collect()
+        (0..most).map_while(|_| plan.take_due(at(0), |_| false).map(|(_, &end)| end)).collect()
     }
 
     #[test]
