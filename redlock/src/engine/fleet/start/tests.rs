@@ -179,6 +179,8 @@ fn mixed_list_with_a_slow_server_never_starts() {
 #[test]
 fn silent_member_does_not_delay_the_start() {
     let world = World::with_fleets();
+    // Otherwise the link would show an empty node, which the start tries to mark.
+    world.sim.block_on(Arc::clone(&world.links[2]).probe()).unwrap();
     world.links[2].hang();
     let started = world.sim.now();
     assert!(world.can_lock(&world.sim.block_on(world.builder_of(0..3).build()).unwrap()));
