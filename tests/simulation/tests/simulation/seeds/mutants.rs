@@ -27,7 +27,7 @@ macro_rules! missed {
 
 missed! {
     mixed []: release_owner_check 100 @ 1 fence_quorum 100 @ 0;
-    mixed ["Forget"]: marker_check 100 @ 11 quarantine 100 @ 11 quarantine_from_marker 100 @ 15;
+    mixed ["Forget"]: marker_check 100 @ 15 quarantine 100 @ 15 quarantine_from_marker 100 @ 15;
     mixed ["BadNetwork"]: stale_deadline 100 @ 3 fence_once 100 @ 5;
     mixed ["BadNetwork", "LongTtl", "Break"]:
         fresh_owner 200 @ 125 release_unknown 100 @ 665 adopt_stragglers 100 @ 17;
