@@ -183,8 +183,7 @@ pub enum AcquireError {
         /// The requested value.
         permits: u32,
     },
-    /// The lock did not become free before the wait limit or the last retry. This is also returned if the
-    /// nodes do reply, but the wait limit left them too little time.
+    /// The lock did not become free before the wait limit or the last retry.
     #[error(
         "{name} was not acquired in {waited:.1?} and {}: {} ({})",
         Attempts(*attempts),
@@ -223,7 +222,8 @@ pub enum AcquireError {
     /// Too few nodes replied or may grant, so it is not known whether the lock is free.
     /// [`AcquireError::readiness`] says which nodes are the problem, and until when.
     ///
-    /// This is also returned if the client is [overloaded](AcquireError::is_overloaded).
+    /// This is also returned if the client is [overloaded](AcquireError::is_overloaded), or if the wait limit left
+    /// the nodes too little time to grant a free lock.
     #[error("{name} was not acquired in {waited:.1?} and {}: {}", Attempts(*attempts), Why(nodes))]
     Unavailable {
         /// The lock.

@@ -131,6 +131,10 @@ impl Dispatcher {
         self.run_jobs(node, dropped, now);
     }
 
+    pub(crate) fn note_probe(&self, node: usize, round_trip: Duration) {
+        self.state().flow.on_probe(node, round_trip, self.env.now());
+    }
+
     /// As [`Flow::on_abstention`].
     pub(crate) fn note_abstention(&self, node: usize) {
         self.state().flow.on_abstention(node, self.env.now());

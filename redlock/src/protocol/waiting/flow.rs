@@ -157,6 +157,10 @@ impl<T> Flow<T> {
         dropped
     }
 
+    pub(crate) fn on_probe(&mut self, node: usize, round_trip: Duration, now: Instant) {
+        self.nodes[node].outbox.window.on_probe(round_trip, now);
+    }
+
     /// Records a reply whose vote does not count, such as that of a node in quarantine.
     pub(crate) fn on_abstention(&mut self, node: usize, now: Instant) {
         self.nodes[node].abstains_until = now.saturating_add(ABSTENTION);

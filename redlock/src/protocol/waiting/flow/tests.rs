@@ -71,7 +71,7 @@ fn distance_does_not_shrink_the_window() {
     let mut fixture = Fixture::new(1);
     fixture.saturate(MS, MS / 5);
     assert_eq!(fixture.saturate(100 * MS, Duration::ZERO), 4_096);
-    assert!(Fixture::new(1).saturate(400 * MS, Duration::ZERO) > 400);
+    assert!(Fixture::new(1).saturate(400 * MS, Duration::ZERO) > 100);
 }
 
 #[test]
@@ -80,6 +80,14 @@ fn shortest_timeout_bounds_the_queue() {
     let _short =
         fixture.flow.try_send(0, &Envelope::new(RequestKind::Renewal, 50 * MS, fixture.now), fixture.now);
     assert!(fixture.saturate(MS, MS / 5) * (MS / 5) < 25 * MS);
+}
+
+#[test]
+fn only_a_distant_node_starts_with_a_large_window() {
+    let mut fixture = Fixture::new(3);
+    fixture.flow.on_probe(0, 2 * MS, fixture.now);
+    fixture.flow.on_probe(1, 100 * MS, fixture.now);
+    assert_eq!([0, 1, 2].map(|node| fixture.fill(node, RequestKind::Query).len()), [32, 200, 32]);
 }
 
 #[test]
@@ -145,7 +153,7 @@ fn only_voters_make_room() {
     fixture.flow.on_abstention(0, fixture.now);
     assert_eq!(fixture.flow.room_for_calls(fixture.now), 0);
     fixture.pass(ABSTENTION);
-    assert_eq!(fixture.flow.room_for_calls(fixture.now), 200);
+    assert_eq!(fixture.flow.room_for_calls(fixture.now), 32);
     let all = fixture.fill(0, RequestKind::Query);
     fixture.end(0, all, RequestEnd::Failed);
     assert_eq!(fixture.flow.room_for_calls(fixture.now), 0);

@@ -40,10 +40,14 @@ pub(super) struct Window {
     timeout_until: Instant,
 }
 
+fn first_size(distance: Duration) -> usize {
+    (distance.div_duration_f32(PRESUMED_COST) as usize).clamp(FIRST_SIZES.0, FIRST_SIZES.1)
+}
+
 impl Default for Window {
     fn default() -> Self {
         Self {
-            size: FIRST_SIZES.1,
+            size: FIRST_SIZES.0,
             measured_at: Instant::default(),
             distance: None,
             typical: Duration::ZERO,
@@ -62,6 +66,13 @@ impl Window {
         self.typical
     }
 
+    /// Takes the round trip of a probe, which gives the first size.
+    pub(super) fn on_probe(&mut self, round_trip: Duration, now: Instant) {
+        if self.measured_at == Instant::default() {
+            (self.size, self.measured_at) = (first_size(round_trip), now);
+        }
+    }
+
     pub(super) fn on_send(&mut self, node_timeout: Duration, wait_limit: Option<Duration>, now: Instant) {
         let distance = self.distance.unwrap_or_default();
         let timeout = wait_limit.map_or(node_timeout, |limit| {
@@ -73,8 +84,7 @@ impl Window {
                 (timeout, now.saturating_add(timeout.saturating_mul(MEMORY)));
         }
         if self.distance.is_some() && now.saturating_since(self.measured_at) / 2 > self.timeout {
-            let presumed = distance.div_duration_f32(PRESUMED_COST) as usize;
-            self.size = self.size.min(presumed.clamp(FIRST_SIZES.0, FIRST_SIZES.1));
+            self.size = self.size.min(first_size(distance));
         }
     }
 

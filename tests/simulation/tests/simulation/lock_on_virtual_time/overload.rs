@@ -228,7 +228,8 @@ fn distant_nodes_get_more_rounds_at_a_time() {
         });
         world.since(began)
     };
-    assert!(burst(0) <= 400 * MS);
+    // The node was near at the start, so its window begins small.
+    assert!(burst(0) <= 500 * MS);
     assert!(throttled_rounds(&client.locks) > 0);
     assert!(burst(1_000) <= 200 * MS);
 }
@@ -271,7 +272,7 @@ fn a_burst_of_queries_is_sent_in_portions() {
     let (results, sent) =
         world.within(2 * SECOND, join(join_all(looks.chain(periods).chain(lists)), first_portion));
     assert!(results.iter().all(|&is_ok| is_ok));
-    assert!(sent <= 220, "{sent}");
+    assert!(sent <= 56, "{sent}");
 }
 
 #[test]
