@@ -279,8 +279,8 @@ impl Election {
     }
 
     /// Acquires the lock. A refused campaign fails at once, so one that waits shows that an earlier refusal is over.
-    async fn acquire(&self) -> Result<LockGuard, AcquireError> {
-        let lock = self.ranked_lock();
+    async fn acquire(&self, waited: Duration) -> Result<LockGuard, AcquireError> {
+        let lock = self.ranked_lock().having_waited(waited);
         let mut acquiring = std::pin::pin!(lock.acquire());
         if self.office.refusal().is_some() {
             let env = self.locks.env();
@@ -312,6 +312,8 @@ impl Election {
     /// As [`campaign`](Election::campaign), with a choice of when the win is announced.
     async fn win(&self, announcement: Announcement) -> Result<Leadership, CampaignError> {
         let _campaigning = self.office.activity.begin(None);
+        // A win that is lost before it is returned does not restart the wait limit.
+        let mut waited = Duration::ZERO;
         loop {
             tokio::select! {
                 biased;
@@ -330,15 +332,17 @@ impl Election {
                     () = heartbeat.not_stuck() => {}
                 }
             }
+            let began = self.locks.env().now();
             let guard = tokio::select! {
                 biased;
                 _ = self.eligibility.until_not_eligible() => continue,
-                guard = self.acquire() => guard,
+                guard = self.acquire(waited) => guard,
             };
             let guard = guard.map_err(|error| self.failed(error))?;
             if let Some(leadership) = Box::pin(self.begin_leadership(guard, announcement)).await? {
                 return Ok(leadership);
             }
+            waited = waited.saturating_add(self.locks.env().now().saturating_since(began));
         }
     }
 

@@ -50,6 +50,9 @@ impl fmt::Display for Why<'_> {
             None if self.0.iter().any(NodeReport::is_silent) => {
 write!(f, "the nodes had too little time to reply; wait longer ({})", Nodes(self.0))
 }
+            None if self.0.iter().filter(|node| node.vote == NodeVote::Granted).count() >= self.0[0].quorum.size() => {
+                write!(f, "the grants had too little time left when this task read them ({})", Nodes(self.0))
+            }
             None => write!(f, "no quorum of nodes agrees ({})", Nodes(self.0)),
         }
     }

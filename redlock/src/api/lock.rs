@@ -124,6 +124,11 @@ impl Lock {
         self.with(|lock| lock.ttl = ttl)
     }
 
+    /// Subtracts the time of an earlier wait from the wait limit.
+    pub(crate) fn having_waited(self, waited: Duration) -> Self {
+        self.with(|lock| lock.wait_limit = lock.wait_limit.map(|limit| limit.saturating_sub(waited)))
+    }
+
     /// The longest time that [`acquire`](Lock::acquire) and [`run`](Lock::run) wait for the lock, including
     /// the time in the local queue. No limit by default.
     ///

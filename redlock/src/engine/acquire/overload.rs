@@ -26,7 +26,7 @@ impl<'a> Acquisition<'a> {
     /// Leaves the line, and lets the rest of the wait limit pass.
     pub(super) async fn make_way(&mut self) -> NotAcquired {
         self.leave_queues();
-        self.has_met_others = true;
+        self.has_met_others |= self.failure.is_none();
         let never = std::future::pending::<std::convert::Infallible>();
         let Err(reason) = interruptible(self.core, self.request.deadline, never).await;
         reason
@@ -86,6 +86,6 @@ impl<'a> Acquisition<'a> {
     }
 
     fn is_overload_the_cause(&self) -> bool {
-        !self.has_met_others || self.throttled > self.waited() / 2
+        (self.failure.is_none() && !self.has_met_others) || self.throttled > self.waited() / 2
     }
 }

@@ -9,7 +9,7 @@ use redlock::node::QueuePlace;
 use super::effects::RETRY_TIME;
 use super::progress::unintended_loss;
 use super::{Rule, Verdict, forbid};
-use crate::simulation::call::{Call, CallResult, Kind, Method, Request};
+use crate::simulation::call::{Action, Call, CallResult, Kind, Method, Request};
 use crate::simulation::event::Event;
 use crate::simulation::journal;
 use crate::simulation::scene::{Load, Scene};
@@ -50,7 +50,10 @@ pub(super) fn true_busy() -> Rule {
             let since = call.began.saturating_sub(QueuePlace::MAX_LIFETIME + RETRY_TIME);
             let has_rival = |key: &LockName| {
                 let mut others = scene.calls.iter().enumerate().filter(|(other, _)| other != number);
-                others.any(|(_, other)| other.lasted_until(since) && other.wants(key))
+                let is_rival = |other: &Call| {
+                    other.wants(key) || matches!(&other.action, Action::Revoke(name) if name == key)
+                };
+                others.any(|(_, other)| other.lasted_until(since) && is_rival(other))
                     || scene
                         .holds
                         .iter()
@@ -86,8 +89,10 @@ pub(super) fn wait_limit(scene: &Scene, event: &Event<'_>) -> Verdict {
         Method::Try | Method::AcquireAll | Method::Reset => false,
     };
     let node_timeout = scene.setting.clients[call.client].node_timeout_for(request.ttl);
+    // A campaign also announces its win, which it may lose meanwhile.
+    let rounds = if request.targets[0].kind == Kind::Election { 2 } else { 1 };
     // The client's clock may be slow.
-    let limit = (request.wait + node_timeout) * 101 / 100;
+    let limit = (request.wait + node_timeout * rounds) * 101 / 100;
     let took = scene.now.saturating_since(call.began);
     let was_polled = call.stalled_until.is_none() && scene.had_cpu(call.client, call.began);
     forbid(has_one_limit && was_polled && took > limit, || {

@@ -252,13 +252,10 @@ impl Process {
             NodeVote::Failed(error) => error.kind == NodeErrorKind::Foreign,
             _ => false,
         };
+        // Otherwise only requests without a reply can fill the windows, so the error needs a fault as its cause.
+        let is_limited = self.profile().max_rounds.is_some() || !self.world.setting.capacities.is_empty();
         match error {
-            _ if error.is_overloaded() => {
-                let is_limited =
-                    self.profile().max_rounds.is_some() || !self.world.setting.capacities.is_empty();
-                assert!(is_limited, "a client with room is overloaded: {error}");
-                CallResult::Overloaded
-            }
+            _ if error.is_overloaded() && is_limited => CallResult::Overloaded,
             AcquireError::Busy { nodes, .. } | AcquireError::Unavailable { nodes, .. }
                 if nodes.iter().any(is_foreign) =>
             {
