@@ -1,7 +1,7 @@
-//! Carries out the flow control of [`Flow`]. Every request about a lock passes it, whatever the store.
+//! Carries out the flow control of [`Flow`]. All stores use it.
 //!
 //! A request with room is sent in the caller's thread. The others are sent by one background task, which keeps their
-//! order. That task runs only while a request or a caller waits. Probes and markers do not wait.
+//! order. That task runs only while a request or a caller waits. Probes, markers, watches and lists of names do not pass it.
 
 mod gate;
 mod outage;
