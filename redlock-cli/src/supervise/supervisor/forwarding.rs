@@ -61,6 +61,7 @@ impl<L: Lease> Supervisor<'_, L> {
         let tree = descendants::all();
         let Recipients { mut wrappers, service } = self.recipients(&tree, signal, meaning);
         if service.is_empty() {
+            self.terminated.extend(self.command_in(&tree).filter(|_| signal == Signal::TERM).cloned());
             return self.signal_command(signal);
         }
         if meaning == Meaning::Reload {
@@ -80,12 +81,16 @@ impl<L: Lease> Supervisor<'_, L> {
         meaning: Meaning,
     ) -> Recipients<'a> {
         let search = Search { tree, signal, meaning, is_shell: Process::is_shell };
-        let mut tops = tree.iter().filter(|process| !tree.iter().any(|parent| parent.pid == process.parent));
         match self.exit_code {
             _ if self.leaves_services && meaning == Meaning::Stop => Recipients::default(),
-            None => search.under(tops.find(|process| process.local_pid() == Some(self.group))),
-            Some(_) => search.under(tops),
+            None => search.under(self.command_in(tree)),
+            Some(_) => search.under(tops(tree)),
         }
+    }
+
+    /// The running command. It may survive a signal without a handler, if it uses `sigwait` or `signalfd`.
+    pub(super) fn command_in<'a>(&self, tree: &'a [Process]) -> Option<&'a Process> {
+        tops(tree).find(|process| self.exit_code.is_none() && process.local_pid() == Some(self.group))
     }
 
     pub(super) fn signal_command(&self, signal: Signal) {
@@ -109,4 +114,8 @@ impl<L: Lease> Supervisor<'_, L> {
             descendants::signal_all(signal);
         }
     }
+}
+
+fn tops(tree: &[Process]) -> impl Iterator<Item = &Process> {
+    tree.iter().filter(|process| !tree.iter().any(|parent| parent.pid == process.parent))
 }

@@ -69,7 +69,10 @@ impl<L: Lease> Supervisor<'_, L> {
         let tree = self.begin_stop(cause, Signal::TERM);
         let Recipients { wrappers, service } = self.recipients(&tree, Signal::TERM, Meaning::Stop);
         if service.is_empty() {
-            self.signal_command(Signal::TERM);
+            match self.command_in(&tree) {
+                Some(command) => drop(self.terminate([command])),
+                None => self.signal_command(Signal::TERM),
+            }
         }
         let mut current = steps(&tree, &service, Reach::Foreground, Process::is_shell);
         // A script that was asked before may be cleaning up.

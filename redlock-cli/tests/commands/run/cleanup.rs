@@ -108,6 +108,22 @@ worker.wait(1000)";
 }
 
 #[test]
+fn service_with_sigwait_gets_one_sigterm() {
+    let service = "import signal
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+print('ready')
+while True: print(signal.sigwait([signal.SIGTERM]).name)";
+    let sandbox = Sandbox::new();
+    let [signalled, broken] = [("a", "true"), ("b", "test ! -e broken")].map(|(name, check)| {
+        let options = ["--check", check, "--check-interval", "50ms", "--stop-timeout", "5", name];
+        start(sandbox.redlock("elect", &options).args(["python3", "-uc", service]))
+    });
+    signalled.signal(Signal::TERM);
+    sandbox.write("broken", "");
+    assert_eq!([signalled, broken].map(|leader| leader.finish().stdout), ["SIGTERM\n"; 2]);
+}
+
+#[test]
 fn killed_worker_gives_the_period_back() {
     let sandbox = Sandbox::new();
     let script = "trap 'exit 0' TERM; (trap '' TERM; echo ready; exec sleep 1000) & wait";
