@@ -36,8 +36,13 @@ impl Position {
                 Progress::Opening => ", because too few of the new set's nodes reply and are open",
                 _ => "",
             };
+            let down = self.change.new_nodes().filter(|node| node.standing() == MemoryStatus::Unknown);
+            let repair = match down.map(|node| node.address()).collect::<Vec<_>>().join(", ") {
+                down if down.is_empty() => down,
+                down => format!("{down} cannot be reached: start each, and "),
+            };
             return Err(CliError::Usage(format!(
-                "nothing was changed: step {step} is too early{why}; run this command with --step {next}"
+                "nothing was changed: step {step} is too early{why}; {repair}run this command with --step {next}"
             )));
         }
         listing::print(self.change.nodes());

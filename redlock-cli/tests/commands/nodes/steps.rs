@@ -68,6 +68,19 @@ fn interrupted_step_is_named() {
 }
 
 #[test]
+fn refused_step_names_the_node_that_is_down() {
+    let fleet = start(3, 1);
+    let (old, new) = (fleet.server(2).address(), fleet.server(3).url());
+    let step = |step| run(&fleet, &[0, 1, 2], 0, &["replace", &old, &new, "--yes", "--step", step]);
+    step("1").exits(75);
+    fleet.server(1).kill();
+    step("2").exits(64).reports(&format!("; {} cannot be reached", fleet.server(1).address()));
+    fleet.server(1).restart().unwrap();
+    step("1").exits(75);
+    step("2").exits(75).prints("nodeSet = 2");
+}
+
+#[test]
 fn steps_keep_their_numbers_with_the_current_list() {
     let fleet = start(3, 1);
     let (old, new) = (fleet.server(2).address(), fleet.server(3).url());
