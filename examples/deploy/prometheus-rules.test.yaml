@@ -20,7 +20,7 @@ tests:
       - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="1"}', values: '0+9x80'}
       - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="+Inf"}', values: '0+9x80'}
       - {series: 'redlock_unsettled_releases{job="a", instance="1"}', values: '0x20 3x20 1x40'}
-      - {series: 'redlock_skipped_requests_total{job="a", instance="1", node="n1"}', values: '0x70 500x10'}
+      - {series: 'redlock_skipped_requests_total{job="a", instance="1", node="n1"}', values: '0x20 500x60'}
       - {series: 'redlock_quarantines_total{job="a", instance="1", node="n1"}', values: '2x80'}
       - {series: 'redlock_clock_jumps_total{job="a", instance="1", node="n1"}', values: '1x80'}
       - {series: 'redlock_own_clock_jumps_total{job="a", instance="1"}', values: '0x80'}
@@ -37,6 +37,7 @@ tests:
       - {series: 'redlock_election_failures_total{job="a", instance="1", election="e", reason="unavailable"}', values: '0x80'}
     promql_expr_test:
       - {expr: 'ALERTS', eval_time: 18m, exp_samples: []}
+      - {expr: 'max_over_time(ALERTS{alertstate="firing"}[18m])', eval_time: 18m, exp_samples: []}
 
   - name: everything goes wrong
     interval: 15s
