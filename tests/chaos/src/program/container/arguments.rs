@@ -28,7 +28,8 @@ const LONG_FLAGS: [&str; 19] = [
 ];
 const SHORT_FLAGS: [char; 6] = ['D', 'P', 'd', 'i', 'q', 't'];
 
-const GATEWAY_COMMAND: &str = "docker network inspect bridge --format '{{(index .IPAM.Config 0).Gateway}}'";
+/// `docker network inspect` can lack the gateway until the engine has been restarted once.
+const GATEWAY_COMMAND: &str = "ip -4 -brief address show docker0 | awk -F '[ /]+' '{print $3}'";
 
 #[derive(Debug, Clone)]
 pub(crate) struct DockerRun {

@@ -12,7 +12,7 @@ use super::run::{PRELUDE, Run, TOOL};
 const WORKFLOW: &str = include_str!("../../../examples/workflow.yml");
 const MANUAL: &str = include_str!("../../../../../docs/chaos.md");
 /// The command that the manual and the errors give for `--listen`.
-const GATEWAY: &str = "docker network inspect bridge --format '{{(index .IPAM.Config 0).Gateway}}'";
+const GATEWAY: &str = "ip -4 -brief address show docker0 | awk -F '[ /]+' '{print $3}'";
 
 /// A correct lock on one node.
 const SERVICE: &str = r#"
