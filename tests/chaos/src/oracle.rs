@@ -60,7 +60,7 @@ pub fn evaluate(history: &History) -> Verdict {
         .map(starvation::reason)
         .or_else(|| inconclusive::reason(&history.run, &indexed, &figures));
     let interrupted_after = history.run.interrupted_after_millis.map(Duration::from_millis);
-    let untested = caveats::untested(&history.run, &indexed);
+    let untested = caveats::untested(history, &indexed);
     let warnings = caveats::idle_clients(history, &indexed);
     Verdict { violations, rules, missing_evidence, untested, warnings, interrupted_after, figures }
 }

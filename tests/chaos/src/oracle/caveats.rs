@@ -2,24 +2,33 @@
 
 use super::indexed::IndexedHistory;
 use crate::fault::FaultKind;
-use crate::history::{History, Run, Target, Workload, from_millis};
+use crate::history::{ClientEvent, Event, History, Target, Workload, from_millis};
 use crate::text::between;
 
 /// A client is idle if it holds nothing for so many TTLs, while the others enter so often for each client.
 const IDLE_TTLS: u64 = 5;
 const IDLE_TURNS: usize = 5;
 
-pub(super) fn untested(run: &Run, indexed: &IndexedHistory<'_>) -> Option<&'static str> {
-    let Workload::Program(program) = run.workload else { return None };
+pub(super) fn untested(history: &History, indexed: &IndexedHistory<'_>) -> Option<String> {
+    let Workload::Program(program) = history.run.workload else { return None };
+    let ttl = from_millis(history.run.ttl_millis);
     let longest = indexed.holds.iter().map(|hold| hold.certain_until - hold.acquired_at).max()?;
-    if program.reports_validity {
-        (longest <= from_millis(run.ttl_millis))
-            .then_some("untested: renewal, because no valid hold outlasted the TTL")
+    let renewal = if program.reports_validity {
+        (longest <= ttl).then_some("untested: renewal, because no valid hold outlasted the TTL")?
     } else if indexed.holds.iter().any(|hold| hold.token.is_some()) {
-        Some("untested without `valid`: renewal, and validity and tokens after a pause")
+        "untested without `valid`: renewal, and validity and tokens after a pause"
     } else {
-        Some("untested without `valid`: renewal, and validity after a pause")
-    }
+        "untested without `valid`: renewal, and validity after a pause"
+    };
+    // A second holder shows only if it enters during a hold, and short holds rarely overlap.
+    let is_delay = |event: &Event| matches!(event, Event::Client { what: ClientEvent::Delayed { .. }, .. });
+    Some(if longest < ttl / 4 && !history.events.iter().any(is_delay) {
+        format!(
+            "{renewal}; also untested: quorum and release, because all holds were short and the tool extended none"
+        )
+    } else {
+        renewal.to_owned()
+    })
 }
 
 pub(super) fn idle_clients(history: &History, indexed: &IndexedHistory<'_>) -> Vec<String> {

@@ -14,7 +14,7 @@ pub struct Verdict {
     /// The reason why the run tested too little to pass.
     pub missing_evidence: Option<String>,
     /// The behaviour that a pass says nothing about, with the reason.
-    pub untested: Option<&'static str>,
+    pub untested: Option<String>,
     /// Suspicious observations that break no rule.
     pub warnings: Vec<String>,
     /// The time from the start to the signal that ended the run early.
@@ -48,7 +48,7 @@ impl Verdict {
                 "the data check succeeded; the program reported no holds, so nothing else was tested"
                     .to_owned()
             }
-            None => match self.untested {
+            None => match &self.untested {
                 Some(untested) => format!("no violation in {handovers} under faults; {untested}"),
                 None => format!("no violation in {handovers} under faults"),
             },

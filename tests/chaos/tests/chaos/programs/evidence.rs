@@ -193,6 +193,23 @@ fn short_holds_leave_renewal_untested() {
 }
 
 #[test]
+fn unextended_holds_leave_quorum_untested() {
+    for valid in [&[][..], &[(101, 40)]] {
+        let names_quorum = |(leave, is_extended): (u64, bool)| {
+            let mut hold = hold(0, 100, valid, None);
+            if is_extended {
+                hold.delayed(105 * MILLI, 110 * MILLI);
+            }
+            hold.leave(leave * MILLI);
+            let mut forge = reported(&[hold], |_| {});
+            program(&mut forge).reports_validity = !valid.is_empty();
+            forge.verdict().untested.unwrap().contains("quorum and release")
+        };
+        assert_eq!([(120, false), (120, true), (130, false)].map(names_quorum), [true, false, false]);
+    }
+}
+
+#[test]
 fn a_hanging_client_is_named() {
     // Client 1 holds at the start, and then only at this time.
     let warnings = |again: Option<u64>, add_faults: fn(&mut Forge)| {
