@@ -49,7 +49,7 @@ impl Call<'_> {
         is_enough: fn(&View<'_>) -> Result<bool, Refusal>,
     ) -> Result<(), Refusal> {
         let (env, new) = (&*self.change.driver.env, &self.change.plan.new);
-        let mut limit = None;
+        let (mut limit, mut was_late) = (None, false);
         loop {
             let view = self.look().await?;
             if is_enough(&view)? {
@@ -65,11 +65,12 @@ impl Call<'_> {
                 let request = |floor| (node, MarkRequest::new(marker.charter, Mark::Admit { floor }));
                 admissions.extend(floor(&view, node).map(request));
             }
-            // Wait at most twice the time, for a node with a slow clock.
+            // Wait at most twice the time, for a node with a slow clock. A caller that was paused still tries once.
             let is_late = now > *limit.get_or_insert(last.saturating_add(new.quarantine));
-            if is_late || (first <= now && admissions.is_empty()) {
+            if was_late || (admissions.is_empty() && (is_late || first <= now)) {
                 return too_few;
             }
+            was_late = is_late;
             for (node, request) in admissions {
                 self.mark(node, request).await;
             }

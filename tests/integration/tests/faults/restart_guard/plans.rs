@@ -1,5 +1,9 @@
 //! Each number of a node set has one list, whatever operators type.
 
+use std::pin::pin;
+use std::time::Instant;
+
+use futures::FutureExt;
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
 use redlock::{NodeChange, NodeSetChange, NodeSetError, Progress};
@@ -126,4 +130,20 @@ fn empty_server_stands_in_for_a_dead_one() {
     fleet.server(1).restart().unwrap();
     eventually("the change is opened again", || block_on(removal.open()).is_ok());
     block_on(removal.finish()).unwrap();
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn paused_operator_still_ends_a_quarantine() {
+    let fleet = fleet_of(3);
+    fleet.server(1).restart().unwrap();
+    let removal = change(&fleet, &[0, 1, 2], 0, remove(&fleet, 2));
+    block_on(removal.open()).unwrap();
+    let (mut finish, started) = (pin!(removal.finish()), Instant::now());
+    while started.elapsed() < MAX_TTL / 2 {
+        assert!(finish.as_mut().now_or_never().is_none());
+        std::thread::sleep(MAX_TTL / 1000);
+    }
+    std::thread::sleep(MAX_TTL * 2);
+    block_on(finish).unwrap();
 }
