@@ -24,5 +24,5 @@ pub use period::PeriodRecord;
 pub use readable::Readable;
 pub(crate) use readable::shortened;
 pub(crate) use roster::{Members, Roster};
-pub(crate) use time::millis_up;
 pub use time::{Instant, InvalidTtl, Ttl};
+pub(crate) use time::{millis_up, nanos};

@@ -87,24 +87,24 @@ impl Dispatcher {
         lock(&self.state)
     }
 
-    /// Runs `job` once: when the node has room, or with an error without effect. Pass its [`Sent`] to
-    /// [`finish`](Self::finish).
-    pub(crate) fn dispatch(
+    /// Takes the room for a request that is sent now. Pass the result to [`finish`](Self::finish). Without room,
+    /// [`enqueue`](Self::enqueue) the request.
+    pub(crate) fn try_send(&self, node: usize, envelope: &Envelope, now: Instant) -> Option<Sent> {
+        let mut state = self.state();
+        if state.sending.contains(node) { None } else { state.flow.try_send(node, envelope, now) }
+    }
+
+    /// Runs `job` once: when the node has room, or with an error without effect.
+    pub(crate) fn enqueue(
         self: &Arc<Self>,
         node: usize,
         name: &LockName,
         envelope: Envelope,
         now: Instant,
-        job: impl FnOnce(Result<Sent, NodeError>) + Send + 'static,
+        job: Job,
     ) {
         let mut state = self.state();
-        if !state.sending.contains(node)
-            && let Some(sent) = state.flow.try_send(node, &envelope, now)
-        {
-            drop(state);
-            return job(Ok(sent));
-        }
-        let cancelled = state.flow.push(node, name, envelope, Box::new(job));
+        let cancelled = state.flow.push(node, name, envelope, job);
         self.start_task(state);
         self.run_jobs(node, cancelled, now);
     }
@@ -128,7 +128,9 @@ impl Dispatcher {
         if is_outage {
             self.outage.notify_waiters();
         }
-        self.run_jobs(node, dropped, now);
+        if !dropped.is_empty() {
+            self.run_jobs(node, dropped, now);
+        }
     }
 
     pub(crate) fn note_probe(&self, node: usize, round_trip: Duration) {

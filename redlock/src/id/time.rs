@@ -88,7 +88,11 @@ impl Instant {
 
     /// The time from `earlier` until this point. Zero if `earlier` is later.
     pub fn saturating_since(self, earlier: Self) -> Duration {
-        Duration::from_nanos(self.0.saturating_sub(earlier.0))
+        Duration::from_nanos(self.nanos_since(earlier))
+    }
+
+    pub(crate) fn nanos_since(self, earlier: Self) -> u64 {
+        self.0.saturating_sub(earlier.0)
     }
 }
 
@@ -115,7 +119,7 @@ pub(crate) fn millis_up(duration: Duration) -> u64 {
         .saturating_add(duration.subsec_nanos().div_ceil(1_000_000).into())
 }
 
-fn nanos(duration: Duration) -> u64 {
+pub(crate) fn nanos(duration: Duration) -> u64 {
     duration.as_secs().saturating_mul(1_000_000_000).saturating_add(duration.subsec_nanos().into())
 }
 

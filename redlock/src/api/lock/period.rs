@@ -41,7 +41,7 @@ impl Lock {
     /// The caller takes the lock as usual, and stores the start on a quorum of nodes before it gets the guard.
     /// Until the period ends, [`try_acquire`](Lock::try_acquire) returns `None`. The other methods wait for the
     /// lock but not for the period: they fail with [`AcquireError::NotDue`]. Callers without `once_per` ignore
-    /// the period.
+    /// the period. The wait limit ends only the wait for the lock: a start that was cut short could use up the period.
     ///
     /// The period counts from the start, so choose it shorter than the schedule: 20 hours for a daily job. A job
     /// that fails or is killed has used its period, unless it [gives it back](crate::Held::give_back_period) or somebody

@@ -17,6 +17,7 @@ use crate::protocol::{Envelope, RequestKind};
 const MAX_RESTARTS: usize = 2;
 
 /// Sends a request of a lease now. Without a reply it times out at `give_up_at`.
+#[inline]
 pub(crate) fn submit(env: &dyn Env, node: &Arc<dyn Node>, request: NodeRequest, give_up_at: Instant) {
     let store = || Arc::clone(node);
     match store().submit(request, give_up_at) {
@@ -69,7 +70,7 @@ impl Dispatcher {
         callback: impl FnOnce(Result<T, NodeError>) + Send + 'static,
     ) {
         let (dispatcher, now) = (Arc::clone(self), self.env.now());
-        self.dispatch(node, name, Envelope::new(kind, timeout, now), now, move |sent| {
+        let job = move |sent| {
             let sent = match sent {
                 Ok(sent) => sent,
                 Err(error) => return callback(Err(error)),
@@ -85,7 +86,12 @@ impl Dispatcher {
                     finish(reply_within(&*env, &address, timeout, reply).await);
                 })),
             }
-        });
+        };
+        let envelope = Envelope::new(kind, timeout, now);
+        match self.try_send(node, &envelope, now) {
+            Some(sent) => job(Ok(sent)),
+            None => self.enqueue(node, name, envelope, now, Box::new(job)),
+        }
     }
 
     /// As [`request`](Self::request), for a caller that waits.

@@ -109,7 +109,9 @@ impl Lease {
         let wakers = inner.take_wakers(now);
         let reader = inner.reader.take_if(|_| matches!(actions.change, Some(Change::Ended { .. })));
         drop(inner);
-        self.carry_out(actions, now);
+        if actions.has_work() {
+            self.carry_out(actions, now);
+        }
         // The next reader asks behind the release.
         drop(reader);
         wakers.iter().for_each(Waker::wake_by_ref);

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
-use crate::id::{Instant, LockName};
+use crate::id::{Instant, LockName, nanos};
 use crate::protocol::Quorum;
 use outbox::Outbox;
 pub(crate) use outbox::{Departures, Envelope, RequestKind, Sent};
@@ -57,7 +57,7 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    pub(crate) fn for_each_lock(self) -> Duration {
+    fn for_each_lock(self) -> Duration {
         self.deadline.saturating_since(self.started) / self.locks.max(1)
     }
 }
@@ -67,6 +67,7 @@ impl Budget {
 struct Lag {
     first: Instant,
     latest: Instant,
+    is_reported: bool,
 }
 
 struct NodeFlow<T> {
@@ -137,15 +138,15 @@ impl<T> Flow<T> {
     /// Frees the room of a request. Returns the releases of a silent node, whose callers would wait for a TTL.
     pub(crate) fn on_end(&mut self, node: usize, sent: Sent, end: RequestEnd, now: Instant) -> Departures<T> {
         let (node, mut dropped) = (&mut self.nodes[node], Vec::new());
-        let (took, in_flight) = (now.saturating_since(sent.at), node.outbox.in_flight());
+        let (took, in_flight) = (now.nanos_since(sent.at), node.outbox.in_flight());
         node.outbox.on_end(&sent);
         match end {
             RequestEnd::Replied => {
                 (node.link, node.replied_at) = (Link::Replying, now);
-                node.outbox.window.on_reply(took, sent.position, in_flight, now);
+                node.outbox.window.on_reply(&sent, in_flight, now);
             }
             RequestEnd::TimedOut => {
-                node.outbox.window.on_timeout(took, sent.position, in_flight, now);
+                node.outbox.window.on_timeout(&sent, in_flight, now);
                 // A wait limit may have left the node no time.
                 if node.replied_at <= sent.at && took >= sent.node_timeout / 2 {
                     node.link = Link::Silent;
@@ -158,7 +159,7 @@ impl<T> Flow<T> {
     }
 
     pub(crate) fn on_probe(&mut self, node: usize, round_trip: Duration, now: Instant) {
-        self.nodes[node].outbox.window.on_probe(round_trip, now);
+        self.nodes[node].outbox.window.on_probe(nanos(round_trip), now);
     }
 
     /// Records a reply whose vote does not count, such as that of a node in quarantine.
@@ -170,9 +171,13 @@ impl<T> Flow<T> {
     pub(crate) fn on_skip(&mut self, node: usize, now: Instant) -> bool {
         let lag = &mut self.nodes[node].lag;
         let running = lag.filter(|lag| now.saturating_since(lag.latest) < LAG_ENDS);
-        let Lag { first, latest } = running.unwrap_or(Lag { first: now, latest: now });
-        *lag = Some(Lag { first, latest: now });
-        latest.saturating_since(first) < LAG_BEGINS && now.saturating_since(first) >= LAG_BEGINS
+        let was_reported = running.is_some_and(|lag| lag.is_reported);
+        // Separate short bursts do not add up.
+        let unbroken = running.filter(|lag| now.saturating_since(lag.latest) <= LAG_BEGINS);
+        let first = unbroken.map_or(now, |lag| lag.first);
+        let is_long = now.saturating_since(first) >= LAG_BEGINS;
+        *lag = Some(Lag { first, latest: now, is_reported: was_reported || is_long });
+        is_long && !was_reported
     }
 
     /// Whether all locks are to be renewed now, because this node has failed and another one has skipped some.
@@ -225,12 +230,12 @@ impl<T> Flow<T> {
     ///
     /// The first of a long line is always close to its deadline. If each asked the nodes, none would get a reply in time.
     pub(crate) fn is_too_late(&self, Budget { started, deadline, locks }: Budget, now: Instant) -> bool {
-        let speed = |outbox: &Outbox<T>| std::cmp::Reverse(outbox.window.typical());
+        let speed = |outbox: &Outbox<T>| std::cmp::Reverse(Duration::from_nanos(outbox.window.typical()));
         let round = self.of_quorum(|node| node.link == Link::Replying, speed).unwrap_or_default().0;
         let parts = locks.saturating_add(1);
         let needed = round.saturating_mul(2).saturating_add(Duration::from_millis(1)).saturating_mul(parts);
         let limit = deadline.saturating_since(started);
-        deadline.saturating_since(now) < needed.min(limit - limit / parts)
+        deadline.saturating_since(now) < needed.min(limit - limit / 2 / locks.max(1))
     }
 
     /// The highest value that a quorum of the eligible nodes reaches. `None` if they are too few.

@@ -159,13 +159,10 @@ impl Lease {
         let Some(open) = core.open_leases.register(&lease) else { return RoundOutcome::ShutDown };
         let subscription = Subscription::new(&lease, Topic::Acquire(round));
         let vote = VoteRequest { round, creates_until: Some(deadline), is_extension: false };
-        let envelope = Envelope {
-            kind: RequestKind::Acquire(owner),
-            node_timeout: terms.node_timeout,
-            wait_limit: budget.map(Budget::for_each_lock),
-            // The node needs the other half.
-            expires_at: started.saturating_add(deadline.saturating_since(started) / 2),
-        };
+        let mut envelope =
+            Envelope::new(RequestKind::Acquire(owner), terms.node_timeout, started).within(budget);
+        // The node needs the other half.
+        envelope.expires_at = started.saturating_add(deadline.saturating_since(started) / 2);
         for (node, request) in std::iter::repeat_n(request, driver.nodes().len()).enumerate() {
             let request = move |callback| NodeRequest::Acquire(request, callback);
             let on_reply = move |lease: &Arc<Self>, reply| lease.on_vote(node, vote, reply);

@@ -18,7 +18,7 @@ use crate::node::{
 use crate::protocol::safety::admit::{Evidence, Facts, Objection};
 use crate::protocol::safety::lease::Event;
 use crate::protocol::safety::session::{Leftover, NextRequest, ReleaseReply, RoundId, VoteReply};
-use crate::protocol::{Envelope, LostReason, RequestKind};
+use crate::protocol::{Envelope, LostReason, RequestKind, Sent};
 
 /// The context of an acquire or an extension.
 #[derive(Clone, Copy)]
@@ -40,23 +40,39 @@ impl Lease {
         request: impl FnOnce(ReplyTo<T>) -> NodeRequest + Send + 'static,
         on_reply: impl FnOnce(&Arc<Self>, Result<T, NodeError>) + Send + 'static,
     ) {
-        let lease = Arc::clone(self);
+        let dispatcher = &self.driver.dispatcher;
         let timeout =
             if envelope.kind == RequestKind::Renewal { self.renewal_timeout() } else { self.node_timeout };
-        self.driver.dispatcher.dispatch(node, &self.name, envelope, now, move |sent| {
-            let sent = match sent {
-                Ok(sent) => sent,
-                Err(error) => return on_reply(&lease, Err(error)),
-            };
+        let give_up_at = move |sent: &Sent| {
             let timeout_at = sent.at.saturating_add(timeout);
-            let kept = Arc::clone(&lease);
-            let request = request(Box::new(move |reply| {
-                kept.driver.dispatcher.finish(node, sent, reply.as_ref().err());
-                on_reply(&kept, reply);
-            }));
-            let give_up_at = deadline.map_or(timeout_at, |deadline| deadline.min(timeout_at));
-            submit(lease.env(), &lease.driver.nodes()[node], request, give_up_at);
+            deadline.map_or(timeout_at, |deadline| deadline.min(timeout_at))
+        };
+        if let Some(sent) = dispatcher.try_send(node, &envelope, now) {
+            return self.submit(node, give_up_at(&sent), sent, request, on_reply);
+        }
+        let lease = Arc::clone(self);
+        let job = move |sent| match sent {
+            Ok(sent) => lease.submit(node, give_up_at(&sent), sent, request, on_reply),
+            Err(error) => on_reply(&lease, Err(error)),
+        };
+        dispatcher.enqueue(node, &self.name, envelope, now, Box::new(job));
+    }
+
+    #[inline]
+    fn submit<T: 'static>(
+        self: &Arc<Self>,
+        node: usize,
+        give_up_at: Instant,
+        sent: Sent,
+        request: impl FnOnce(ReplyTo<T>) -> NodeRequest,
+        on_reply: impl FnOnce(&Arc<Self>, Result<T, NodeError>) + Send + 'static,
+    ) {
+        let lease = Arc::clone(self);
+        let callback: ReplyTo<T> = Box::new(move |reply| {
+            lease.driver.dispatcher.finish(node, sent, reply.as_ref().err());
+            on_reply(&lease, reply);
         });
+        submit(self.env(), &self.driver.nodes()[node], request(callback), give_up_at);
     }
 
     pub(super) fn on_vote(

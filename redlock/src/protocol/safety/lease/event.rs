@@ -91,3 +91,11 @@ pub(crate) struct Actions {
     pub(crate) begins_release: bool,
     pub(crate) release: Option<ReleaseEvent>,
 }
+
+impl Actions {
+    /// Most replies leave none.
+    pub(crate) fn has_work(&self) -> bool {
+        let Self { outcome: _, change, requests, begins_release, release } = self;
+        change.is_some() || !requests.is_empty() || *begins_release || release.is_some()
+    }
+}

@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::window::Window;
-use crate::id::{Instant, LockName, OwnerToken};
+use super::Budget;
+use super::window::{Nanos, Window};
+use crate::id::{Instant, LockName, OwnerToken, nanos};
 
 /// The reserve of a class is the window divided by this.
 const RESERVE: usize = 8;
@@ -46,9 +47,9 @@ impl RequestKind {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Envelope {
     pub(crate) kind: RequestKind,
-    pub(crate) node_timeout: Duration,
+    node_timeout: Nanos,
     /// The part of the caller's wait limit for this lock.
-    pub(crate) wait_limit: Option<Duration>,
+    wait_limit: Option<Nanos>,
     /// The request is dropped if it is still unsent at this time.
     pub(crate) expires_at: Instant,
 }
@@ -56,7 +57,12 @@ pub(crate) struct Envelope {
 impl Envelope {
     /// The envelope of a request that may wait for one node timeout.
     pub(crate) fn new(kind: RequestKind, node_timeout: Duration, now: Instant) -> Self {
-        Self { kind, node_timeout, wait_limit: None, expires_at: now.saturating_add(node_timeout) }
+        let expires_at = now.saturating_add(node_timeout);
+        Self { kind, node_timeout: nanos(node_timeout), wait_limit: None, expires_at }
+    }
+
+    pub(crate) fn within(self, budget: Option<Budget>) -> Self {
+        Self { wait_limit: budget.map(|budget| nanos(budget.for_each_lock())), ..self }
     }
 }
 
@@ -65,9 +71,11 @@ impl Envelope {
 #[must_use]
 pub(crate) struct Sent {
     pub(crate) at: Instant,
-    pub(super) node_timeout: Duration,
+    pub(super) node_timeout: Nanos,
     /// The requests in flight at that time, including this one.
     pub(super) position: usize,
+    /// Those of them that were releases or raises.
+    pub(super) follow_ups: usize,
     class: Class,
 }
 
@@ -136,7 +144,8 @@ impl<T> Outbox<T> {
         let (class, node_timeout) = (envelope.kind.class(), envelope.node_timeout);
         self.window.on_send(node_timeout, envelope.wait_limit, now);
         self.in_flight[class as usize] += 1;
-        Sent { at: now, node_timeout, position: self.in_flight(), class }
+        let follow_ups = self.in_flight[Class::FollowUps as usize];
+        Sent { at: now, node_timeout, position: self.in_flight(), follow_ups, class }
     }
 
     pub(super) fn on_end(&mut self, sent: &Sent) {

@@ -75,6 +75,19 @@ fn distance_does_not_shrink_the_window() {
 }
 
 #[test]
+fn releases_widen_the_window_half_as_much() {
+    let sizes = [RequestKind::Acquire(owner(1)), RequestKind::Release(owner(1))].map(|kind| {
+        let mut fixture = Fixture::new(1);
+        fixture.flow.on_probe(0, 80 * MS, fixture.now);
+        let all = fixture.fill(0, kind);
+        fixture.pass(80 * MS);
+        fixture.end(0, all, RequestEnd::Replied);
+        fixture.flow.room_for_calls(fixture.now)
+    });
+    assert_eq!(sizes, [508, 258]);
+}
+
+#[test]
 fn shortest_timeout_bounds_the_queue() {
     let mut fixture = Fixture::new(1);
     let _short =
@@ -162,11 +175,11 @@ fn only_voters_make_room() {
 #[test]
 fn lag_is_reported_once() {
     let mut fixture = Fixture::new(1);
-    let reports = [MS, TIMEOUT, TIMEOUT, TIMEOUT, LAG_ENDS, LAG_BEGINS].map(|pause| {
+    let reports = [MS, 2 * LAG_BEGINS, TIMEOUT, TIMEOUT, TIMEOUT, LAG_ENDS, LAG_BEGINS].map(|pause| {
         fixture.pass(pause);
         fixture.flow.on_skip(0, fixture.now)
     });
-    assert_eq!(reports, [false, false, true, false, false, true]);
+    assert_eq!(reports, [false, false, false, true, false, false, true]);
 }
 
 #[test]

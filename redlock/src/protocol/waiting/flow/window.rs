@@ -5,26 +5,30 @@
 //! if n requests took half of the target, 2n fit. So distance alone never shrinks the window, and the load of other
 //! processes does.
 
-use std::time::Duration;
-
+use super::Sent;
 use crate::id::Instant;
+
+/// A length of time. Every request passes here, and arithmetic on `Duration` would cost 5 % of a cycle.
+pub(super) type Nanos = u64;
+
+const MILLISECOND: Nanos = 1_000_000;
 
 /// Each measurement is raised by this much, which evens out the shares of several processes.
 const MIN_SIZE: usize = 8;
 /// Without a recent measurement, a node is expected to take this long for a request, within [`FIRST_SIZES`]. A near
 /// node is measured at once, so many processes can start together without saturating it.
-const PRESUMED_COST: Duration = Duration::from_micros(400);
+const PRESUMED_COST: Nanos = 400_000;
 const FIRST_SIZES: (usize, usize) = (32, 200);
 /// Half of the requests that a backend stores for one node.
 const MAX_SIZE: usize = 4_096;
 /// The largest factor for one round trip. Idle processes must not each count on the whole node.
-const MAX_GROWTH: f32 = 4.0;
+const MAX_GROWTH: u64 = 4;
 /// Shorter delays come from disks and schedulers.
-const NOISE: Duration = Duration::from_millis(20);
+const NOISE: Nanos = 20 * MILLISECOND;
 /// A wait limit counts as at least this long, so that one hasty caller does not slow down all others.
-const MIN_WAIT_LIMIT: Duration = Duration::from_millis(50);
+const MIN_WAIT_LIMIT: Nanos = 50 * MILLISECOND;
 /// A timeout is remembered for this multiple of itself. By default that is the TTL, so it lasts until the next renewal.
-const MEMORY: u32 = 20;
+const MEMORY: u64 = 20;
 
 #[derive(Debug)]
 pub(super) struct Window {
@@ -32,16 +36,16 @@ pub(super) struct Window {
     /// The time of the latest reply that has confirmed the size.
     measured_at: Instant,
     /// The round trip without a queue.
-    distance: Option<Duration>,
+    distance: Option<Nanos>,
     /// A moving average of all round trips.
-    typical: Duration,
+    typical: Nanos,
     /// The shortest timeout of the recent requests.
-    timeout: Duration,
+    timeout: Nanos,
     timeout_until: Instant,
 }
 
-fn first_size(distance: Duration) -> usize {
-    (distance.div_duration_f32(PRESUMED_COST) as usize).clamp(FIRST_SIZES.0, FIRST_SIZES.1)
+fn first_size(distance: Nanos) -> usize {
+    ((distance / PRESUMED_COST) as usize).clamp(FIRST_SIZES.0, FIRST_SIZES.1)
 }
 
 impl Default for Window {
@@ -50,8 +54,8 @@ impl Default for Window {
             size: FIRST_SIZES.0,
             measured_at: Instant::default(),
             distance: None,
-            typical: Duration::ZERO,
-            timeout: Duration::ZERO,
+            typical: 0,
+            timeout: 0,
             timeout_until: Instant::default(),
         }
     }
@@ -62,66 +66,71 @@ impl Window {
         self.size
     }
 
-    pub(super) fn typical(&self) -> Duration {
+    pub(super) fn typical(&self) -> Nanos {
         self.typical
     }
 
     /// Takes the round trip of a probe, which gives the first size.
-    pub(super) fn on_probe(&mut self, round_trip: Duration, now: Instant) {
+    pub(super) fn on_probe(&mut self, round_trip: Nanos, now: Instant) {
         if self.measured_at == Instant::default() {
             (self.size, self.measured_at) = (first_size(round_trip), now);
         }
     }
 
-    pub(super) fn on_send(&mut self, node_timeout: Duration, wait_limit: Option<Duration>, now: Instant) {
+    pub(super) fn on_send(&mut self, node_timeout: Nanos, wait_limit: Option<Nanos>, now: Instant) {
         let distance = self.distance.unwrap_or_default();
         let timeout = wait_limit.map_or(node_timeout, |limit| {
             limit.max(MIN_WAIT_LIMIT).max(distance.saturating_mul(3)).min(node_timeout)
         });
         // No window helps a request whose timeout is shorter than the distance.
         if now >= self.timeout_until || (distance < timeout && timeout <= self.timeout) {
-            (self.timeout, self.timeout_until) =
-                (timeout, now.saturating_add(timeout.saturating_mul(MEMORY)));
+            self.timeout = timeout;
+            self.timeout_until =
+                Instant::from_nanos(now.as_nanos().saturating_add(timeout.saturating_mul(MEMORY)));
         }
-        if self.distance.is_some() && now.saturating_since(self.measured_at) / 2 > self.timeout {
+        if self.distance.is_some() && now.nanos_since(self.measured_at) / 2 > self.timeout {
             self.size = self.size.min(first_size(distance));
         }
     }
 
-    /// A request that was sent as number `position` has its reply. `in_flight` requests have none yet.
-    pub(super) fn on_reply(&mut self, took: Duration, position: usize, in_flight: usize, now: Instant) {
+    /// A request has its reply. `in_flight` requests had none until now.
+    pub(super) fn on_reply(&mut self, sent: &Sent, in_flight: usize, now: Instant) {
+        let took = now.nanos_since(sent.at);
         self.typical =
             if self.distance.is_some() { self.typical - self.typical / 8 + took / 8 } else { took };
         let known = self.distance.unwrap_or(took);
         // The cap keeps busy processes from taking each other's queues for distance.
-        self.distance = Some(took.min(if position == 1 { known.max(self.timeout / 4) } else { known }));
+        self.distance = Some(took.min(if sent.position == 1 { known.max(self.timeout / 4) } else { known }));
         if took > self.target() {
-            return self.on_timeout(took, position, in_flight, now);
+            return self.on_timeout(sent, in_flight, now);
         }
-        let fits = self.fits(position, took);
+        // A release has less than half the bytes of an acquire. A window that releases have widened would let in
+        // more acquires than the link carries.
+        let fits = self.fits(sent.position - sent.follow_ups / 2, took);
         if fits >= self.size / 2 {
             (self.size, self.measured_at) = (self.size.max(fits), now);
         }
     }
 
     /// As [`on_reply`](Self::on_reply), for a request that takes at least this long.
-    pub(super) fn on_timeout(&mut self, took: Duration, position: usize, in_flight: usize, now: Instant) {
+    pub(super) fn on_timeout(&mut self, sent: &Sent, in_flight: usize, now: Instant) {
         // The first request of a batch has also waited for the later ones.
-        let load = position.max(in_flight);
+        let (took, load) = (now.nanos_since(sent.at), sent.position.max(in_flight));
         // A few requests are not the cause of a delay.
         if took > self.target() && load > MIN_SIZE {
             (self.size, self.measured_at) = (self.fits(load, took), now);
         }
     }
 
-    fn target(&self) -> Duration {
+    fn target(&self) -> Nanos {
         let distance = self.distance.unwrap_or_default();
         let queueing = (self.timeout / 8).max(NOISE).max(distance.saturating_add(distance / 2));
         distance.saturating_add(queueing.min(self.timeout.saturating_sub(distance) / 3))
     }
 
-    fn fits(&self, requests: usize, took: Duration) -> usize {
-        let factor = MAX_GROWTH.min(self.target().div_duration_f32(took));
-        MAX_SIZE.min((requests as f32 * factor) as usize + MIN_SIZE)
+    fn fits(&self, requests: usize, took: Nanos) -> usize {
+        let requests = requests as u64;
+        let fits = (requests.saturating_mul(self.target()) / took.max(1)).min(requests * MAX_GROWTH);
+        MAX_SIZE.min(fits as usize + MIN_SIZE)
     }
 }
