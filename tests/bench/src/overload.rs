@@ -61,14 +61,13 @@ const LAYOUTS: [Layout; 4] = [
 ];
 
 impl Layout {
-    fn start(&self) -> Result<SyncedFleet> {
+    /// Starts the servers and a client. The links narrow after that, so that the weak node is connected too.
+    async fn start(&self) -> Result<(SyncedFleet, Locks)> {
         let fleet = SyncedFleet::start(self.round_trips)?;
-        fleet
-            .network
-            .ways()
-            .zip([BANDWIDTH, BANDWIDTH, self.last])
-            .for_each(|(way, limit)| way.limit_bandwidth(limit));
-        Ok(fleet)
+        let locks = fleet.builder().node_timeout(NODE_TIMEOUT).init().await?;
+        let limits = fleet.network.ways().zip([BANDWIDTH, BANDWIDTH, self.last]);
+        limits.for_each(|(way, limit)| way.limit_bandwidth(limit));
+        Ok((fleet, locks))
     }
 }
 
@@ -115,8 +114,8 @@ pub fn run(effort: &Effort) -> Result<Section> {
         section = section.text(bench.readers()?).text(runtime.block_on(bursts::describe(burst))?);
     }
     for (index, layout) in LAYOUTS.iter().enumerate() {
-        let fleet = layout.start()?;
-        let clients = vec![runtime.block_on(fleet.builder().node_timeout(NODE_TIMEOUT).build())?];
+        let (fleet, locks) = runtime.block_on(layout.start())?;
+        let clients = vec![locks];
         let loads: &[_] = if index == 0 { &[Names, NamesTry, Pairs] } else { &[Names, Pairs] };
         Bench { effort, runtime, urls: fleet.urls.clone(), clients }.add_rows(
             layout.name,

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
+use redlock::Locks;
 use tokio::time::{sleep, timeout};
 
-use super::bystander::{LEADER_TTL, NODE_TIMEOUT};
+use super::bystander::LEADER_TTL;
 use super::{LAYOUTS, Layout};
 use crate::Result;
 use crate::layout::SyncedFleet;
@@ -33,7 +34,7 @@ pub(super) async fn describe(size: u32) -> Result<String> {
     let (mut held, mut lost, mut details) = (0, 0, String::new());
     let mut progress = Progress::start("bursts", 2 * kinds.len());
     for (burst, has_death) in kinds.into_iter().flat_map(|burst| [(burst, false), (burst, true)]) {
-        let fleets = LAYOUTS.iter().map(Layout::start).collect::<Result<Vec<_>>>()?;
+        let fleets = try_join_all(LAYOUTS.iter().map(Layout::start)).await?;
         let losses =
             try_join_all(fleets.iter().map(|fleet| count_losses(fleet, burst, size, has_death))).await?;
         for (layout, count) in LAYOUTS.iter().zip(losses) {
@@ -51,12 +52,17 @@ pub(super) async fn describe(size: u32) -> Result<String> {
     ))
 }
 
-async fn count_losses(fleet: &SyncedFleet, burst: Burst, size: u32, has_death: bool) -> Result<usize> {
-    let locks = fleet.builder().node_timeout(NODE_TIMEOUT).wait_at_most(TTL).build().await?;
+async fn count_losses(
+    (fleet, locks): &(SyncedFleet, Locks),
+    burst: Burst,
+    size: u32,
+    has_death: bool,
+) -> Result<usize> {
     let held = (0..HELD).map(|index| locks.lock(format!("held:{index}")).ttl(LEADER_TTL).acquire());
     let held = try_join_all(held).await?;
     let names = || (0..size).map(|index| format!("burst:{index}"));
-    let acquire_all = || try_join_all(names().map(|name| locks.lock(name).ttl(TTL).acquire()));
+    let acquire_all =
+        || try_join_all(names().map(|name| locks.lock(name).ttl(TTL).wait_at_most(TTL).acquire()));
     let guards = if let Burst::Releases = burst { acquire_all().await? } else { Vec::new() };
     let calls = async {
         match burst {
