@@ -17,6 +17,7 @@ use redlock::testing::servers::{RedisFleet, RedisServer, redis_program};
 use redlock_testkit::support::{LIMIT, poll};
 
 use super::contender::{Connecting, Contender, Reader};
+use super::layout::FLOOR_LEAD;
 use super::progress::Progress;
 use super::section::Section;
 use super::table::Table;
@@ -31,6 +32,9 @@ pub struct Effort {
     /// Count only the first rows of the table
     #[arg(long, default_value_t = CONTENDERS.len())]
     rows: usize,
+    /// Count only the client, and fail if a cycle takes 5 % more instructions than this
+    #[arg(long)]
+    baseline: Option<u32>,
 }
 
 const TOGETHER: u32 = 64;
@@ -73,6 +77,9 @@ fn connect<C: Contender>(urls: Vec<String>, fencing: bool, wrap: fn(Locks) -> C)
 
 pub fn run(effort: &Effort) -> Result<Section> {
     let section = Section::new("Instructions a cycle");
+    if let Some(baseline) = effort.baseline {
+        return Ok(section.text(compare(per_cycle(effort, 0, TOGETHER, count_client)?, baseline)?));
+    }
     if let Err(error) = Command::new("valgrind").arg("--version").output() {
         return Ok(section.text(format!(
             "Nothing was counted: `valgrind` cannot be started ({error}). `apt-get install valgrind` installs it."
@@ -87,10 +94,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
     for (contender, (name, _)) in contenders.enumerate() {
         let mut cells = vec![name.to_owned()];
         for &(together, count) in columns {
-            let rounds = effort.cycles / together;
-            let [fewer, more] = [rounds / 4, rounds + rounds / 4]
-                .map(|rounds| count(Load { contender, tasks: together, rounds, urls: Vec::new() }));
-            let instructions = more?.saturating_sub(fewer?) as f64 / f64::from(rounds * together);
+            let instructions = per_cycle(effort, contender, together, count)?;
             cells.push(format!("{:.1}", instructions / 1_000.0));
             progress.step();
         }
@@ -102,6 +106,24 @@ pub fn run(effort: &Effort) -> Result<Section> {
         redis_version()?,
         effort.cycles
     )))
+}
+
+/// Counts two runs. Their difference leaves out the start.
+fn per_cycle(effort: &Effort, contender: usize, tasks: u32, count: Count) -> Result<f64> {
+    let rounds = effort.cycles / tasks;
+    let [fewer, more] = [rounds / 4, rounds + rounds / 4]
+        .map(|rounds| count(Load { contender, tasks, rounds, urls: Vec::new() }));
+    Ok(more?.saturating_sub(fewer?) as f64 / f64::from(rounds * tasks))
+}
+
+fn compare(counted: f64, baseline: u32) -> Result<String, String> {
+    let text = format!("A cycle costs the client {counted:.0} instructions, and the baseline is {baseline}.");
+    if counted < f64::from(baseline) * 1.05 {
+        return Ok(text);
+    }
+    Err(format!(
+        "{text} Find the cause with callgrind. Raise the baseline only for a new compiler or processor."
+    ))
 }
 
 /// The cycles of one counted run.
@@ -120,6 +142,7 @@ impl Load {
         let (_, connect) = CONTENDERS.get(self.contender).ok_or("there is no such contender")?;
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
             let contender = connect(self.urls.clone()).await?;
+            tokio::time::sleep(FLOOR_LEAD).await;
             let names: Vec<String> = (0..self.tasks).map(|task| format!("bench:{task}")).collect();
             for _ in 0..self.rounds {
                 try_join_all(names.iter().map(|name| contender.cycle(name))).await?;
@@ -139,7 +162,8 @@ fn count_client(load: Load) -> Result<u64> {
         .arg("instructions-client")
         .args([load.contender.to_string(), load.tasks.to_string(), load.rounds.to_string()])
         .args(fleet.admin_urls())
-        .output()?;
+        .output()
+        .map_err(|error| format!("`valgrind` cannot be started: {error}"))?;
     let total = total(counted.path())?.filter(|_| output.status.success());
     total.ok_or_else(|| {
         format!("the counted client failed: {}", String::from_utf8_lossy(&output.stderr)).into()
@@ -180,4 +204,9 @@ fn redis_version() -> Result<String> {
     let text = String::from_utf8_lossy(&output.stdout);
     let version = text.split_whitespace().find_map(|word| word.strip_prefix("v="));
     Ok(format!("Redis {}", version.unwrap_or("of an unknown version")))
+}
+
+#[test]
+fn five_percent_more_fail() {
+    assert!(compare(1_049.0, 1_000).is_ok() && compare(1_051.0, 1_000).is_err());
 }

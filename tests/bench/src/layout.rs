@@ -9,6 +9,8 @@ use redlock_testkit::network::{Network, Protocol};
 use super::Result;
 
 pub(super) const NODES: usize = 3;
+/// For this long after `init`, the floor of tokens is ahead of the clock, and an acquire costs more.
+pub(super) const FLOOR_LEAD: Duration = Duration::from_millis(1_200);
 
 pub(super) struct SyncedFleet {
     pub(super) urls: Vec<String>,

@@ -9,7 +9,7 @@ use super::Result;
 use super::contention::client::{Order, Way};
 use super::contention::{Crowd, HOLD, in_blocks};
 use super::figures::counted;
-use super::layout::{NODES, SyncedFleet, delayed};
+use super::layout::{FLOOR_LEAD, NODES, SyncedFleet, delayed};
 use super::section::Section;
 use super::stats::{self, Ratio};
 use super::table::Table;
@@ -60,6 +60,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
             CLIENTS.iter().zip(urls).map(|((way, _), urls)| Crowd::start(*way, count, urls)).collect()
         };
         let mut crowds = start(1)?;
+        std::thread::sleep(FLOOR_LEAD);
         for &tasks in &effort.tasks {
             let label = format!("{layout}, {}", counted(tasks as usize, "task"));
             table.row(row(label, blocks, &mut crowds, &Order::Free { tasks, lasts_millis })?);
