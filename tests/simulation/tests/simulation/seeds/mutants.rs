@@ -30,28 +30,28 @@ missed! {
     mixed ["Forget"]: marker_check 100 @ 15 quarantine 100 @ 15 quarantine_from_marker 100 @ 15;
     mixed ["BadNetwork"]: stale_deadline 100 @ 3 fence_once 100 @ 5;
     mixed ["BadNetwork", "LongTtl", "Break"]:
-        fresh_owner 200 @ 125 release_unknown 100 @ 665 adopt_stragglers 100 @ 17;
+        fresh_owner 200 @ 125 release_unknown 100 @ 665 adopt_stragglers 100 @ 171;
     mixed ["PauseRenewing", "Stall"]: validity_check 500 @ 71 extend_in_time 500 @ 140;
     mixed ["Tasks"]: handoff_hold 100 @ 21 handoff_validity 500 @ 42 handoff_token 100 @ 21 handoff_bound 100 @ 33;
     mixed ["Elect", "Stall"]: campaign_recheck 500 @ 65;
-    mixed ["Elect", "Partition"]: await_work 100 @ 7 stop_in_time 200 @ 7;
-    mixed ["TakeoverDelay", "Crash"]: takeover_delay 200 @ 8;
+    mixed ["Elect", "Partition"]: await_work 100 @ 7 stop_in_time 200 @ 163;
+    mixed ["TakeoverDelay", "Crash"]: takeover_delay 200 @ 10;
     mixed ["HoldAtLeast"]: at_least 100 @ 10;
     mixed ["Revoke"]: revoke_seen 500 @ 20;
-    mixed ["Revoke", "Partition"]: revoke_keeps_out 1_000 @ 2183;
+    mixed ["Revoke", "Partition"]: revoke_keeps_out 1_000 @ 4361;
     mixed ["Alias"]: distinct_servers 100 @ 180;
-    mixed ["ChangeSet", "ForgetOne"]: late_admission_in_change 200 @ 1;
-    mixed ["Shared"]: reader_exclusion 100 @ 1 reader_expiry 100 @ 1 reader_release 100 @ 1;
-    mixed ["OncePer", "Stall"]: period_recheck 300 @ 17;
+    mixed ["ChangeSet", "ForgetOne"]: late_admission_in_change 200 @ 217;
+    mixed ["Shared"]: reader_exclusion 100 @ 1 reader_expiry 100 @ 18 reader_release 100 @ 2;
+    mixed ["OncePer", "Stall"]: period_recheck 300 @ 557;
     jobs []: period_quorum 40 @ 69 period_read_all 40 @ 144 period_latest 40 @ 69 period_order 40 @ 69;
     jobs []: period_token 100 @ 1344 period_rollback 40 @ 144;
-    rivals []: node_set_plan 40 @ 154 copy_all_periods 100 @ 829 period_repair 100 @ 154;
+    rivals []: node_set_plan 40 @ 154 copy_all_periods 100 @ 1579 period_repair 100 @ 154;
     mistakes []: roster 40 @ 19;
     overlap []: query_sets 200 @ 314;
-    returns []: returned_server 40 @ 84;
+    returns []: returned_server 40 @ 309;
     rates []: drift_allowance 40 @ 29 lost_ahead 10 @ 29;
     deletions []: extend_owner_check 10 @ 114 lost_on_majority 10 @ 39 restore_new_only 100 @ 39;
-    clocks []: never_shorten 100 @ 164 fence_clamp 100 @ 24 clock_guard 100 @ 849 own_clock 300 @ 249;
+    clocks []: never_shorten 100 @ 164 fence_clamp 100 @ 24 clock_guard 100 @ 2049 own_clock 300 @ 249;
     erosion []: fence_extend 100 @ 34 restore 100 @ 34;
     setback []: fence_floor 100 @ 194;
     absences []: late_admission 40 @ 64 provisional_floor 40 @ 739 near_clocks 40 @ 139;
@@ -72,7 +72,7 @@ fn forced_init_gives_two_holders() {
     let overlaps = |&seed: &u64| {
         run_with_forced_init(seed).outcome.violations.iter().any(|found| found.invariant == "exclusion")
     };
-    let mut seeds = [18449].into_iter().chain(seeds_with("identity", &["InitCommand"]).take(200));
+    let mut seeds = [174749].into_iter().chain(seeds_with("identity", &["InitCommand"]).take(600));
     println!("forced init @ {}", seeds.find(overlaps).expect("init ignores locks, and nothing happens"));
 }
 
