@@ -164,7 +164,8 @@ fn reason(text: &str) -> Option<(&'static str, NodeErrorKind)> {
     let unquoted = text.split(['\'', '"', '`']).next().unwrap_or_default();
     unquoted.split(": ").find_map(|part| {
         let part = part.trim_start_matches(['-', ' ']);
-        let part = part.strip_prefix("ERR ").unwrap_or(part).trim_start_matches('-');
+        // An error that a script raises again gets a second "ERR ".
+        let part = part.trim_start_matches("ERR ").trim_start_matches('-');
         REASONS.iter().copied().find(|(lead, _)| {
             let rest = part.strip_prefix(lead);
             rest.is_some_and(|rest| !rest.starts_with(|next: char| next.is_ascii_alphanumeric()))
