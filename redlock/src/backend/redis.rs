@@ -30,6 +30,7 @@ mod marking;
 mod opened;
 mod operation;
 mod overflow;
+mod packed;
 mod period;
 mod readers;
 mod reply;
@@ -308,11 +309,11 @@ impl Node for RedisNode {
     }
 
     fn standing(&self) -> MemoryStatus {
-        self.session().map_or(MemoryStatus::Unknown, |session| session.marker.status())
+        self.core.state.now().session().map_or(MemoryStatus::Unknown, |session| session.marker.status())
     }
 
     fn incarnation(&self) -> Option<Incarnation> {
-        self.session().ok()?.incarnation()
+        self.core.state.now().session()?.incarnation()
     }
 
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {

@@ -104,12 +104,13 @@
 //! | `node.rs`, `node/request.rs`, `node/reply.rs`, `node/clock.rs`, `backend/redis.rs` | The contract. A deadline is never late in the node's time | |
 //! | `backend/redis/link.rs`, `backend/redis/identity.rs`, `backend/redis/loading.rs` | A session reads the ids, then the marker, and loads its scripts only into that process | |
 //! | `backend/redis/scripts.rs` | Each script contains its process and marker. `acquire.snapshot` shows one as it runs | |
-//! | `backend/redis/keys.rs`, `backend/common/main_key.rs`, `backend/redis/request.rs`, `backend/redis/operation.rs` | A name has one key, and a TTL is never rounded down | |
+//! | `backend/redis/keys.rs`, `backend/common/main_key.rs`, `backend/redis/request.rs`, `backend/redis/operation.rs`, `backend/redis/packed.rs` | A name has one key, and a TTL is never rounded down | |
 //! | `backend/common/marker_text.rs`, `backend/common/marker_change.rs`, `backend/redis/roster.rs`, `backend/redis/roster.lua` | Markers and rosters change by compare-and-set, and no quarantine ends early | |
 //! | `backend/redis/examine.rs`, `backend/redis/examine/judge.rs` | The preflight checks find eviction | |
 //! | `backend/redis/scripts` | Only the owner changes a key, in time, and never shortens it | `stale_deadline`, `release_owner_check`, `extend_owner_check`, `never_shorten`, `revoke_seen` |
 //! | `backend/redis/scripts` | A counter rises once for each owner, and stays near the clock | `fence_once`, `fence_clamp` |
 //! | `backend/redis/scripts` | Readers exclude writers, each until its own end | `reader_exclusion`, `reader_expiry`, `reader_release`, `reader_clock_shift` |
+//! | `backend/redis/scripts`, `backend/redis/connection` | A batch does what its single scripts would do. The tests `redis_node::batches` compare them | |
 //! | `backend/redis/marker.rs` | A marker is valid only with both ids of the server, which detects a restart | |
 //! | `backend/redis/aof.rs`, `backend/redis/sign.lua` | Only with `trustAof`: only a durable process gets a signature, and only in its AOF | |
 //! | `backend/redis/marking.rs`, `backend/redis/carry_over.rs` | A node grants only with the marker that the client has judged | `marker_check`, `quarantine_from_marker` |

@@ -52,7 +52,7 @@ impl Callback {
                 let decoder = if proposed.is_some() { Returned::fenced_vote } else { Returned::vote };
                 reply_to(origin.decode(outcome, decoder).map(|(reply, _)| match reply {
                     Reply::Granted(grant) => {
-                        let process = origin.session.server.process();
+                        let process = origin.session.process;
                         let grant = Grant { counter: grant.counter.or(proposed), process, ..grant };
                         Reply::Granted(origin.session.marker.sign(grant, origin.session.incarnation()))
                     }

@@ -6,6 +6,8 @@
 //!
 //! A connection is used once. When it breaks, every request on it fails, and nothing is repeated.
 
+mod batch;
+mod encoded;
 mod flush;
 #[cfg(fuzzing)]
 pub mod fuzz;
@@ -245,11 +247,10 @@ impl Connection {
             return;
         }
         let stream = output.stream.take();
-        let (sent, collected) = output.queue.take_all();
+        let queue = std::mem::take(&mut output.queue);
         drop(output);
         drop(stream);
-        sent.for_each(|sent| sent.lose(&why.detail));
-        collected.for_each(|waiting| waiting.end(Outcome::NotSent(why.clone())));
+        queue.fail_all(&why);
         self.closing.notify_waiters();
     }
 

@@ -53,6 +53,8 @@ pub(super) struct Session {
     /// How this one server was reached, whoever named it.
     pub(super) config: RedisConfig,
     pub(super) server: Server,
+    /// The result of [`Server::process`], which every grant needs.
+    pub(super) process: Option<Incarnation>,
     pub(super) hashes: Hashes,
     pub(super) marker: Marker,
     /// `Unsynced` without `trustAof`.
@@ -61,7 +63,7 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn incarnation(&self) -> Option<Incarnation> {
-        self.marker.incarnation(|| self.server.process())
+        self.marker.incarnation(|| self.process)
     }
 }
 
@@ -190,7 +192,7 @@ async fn set_up(core: &Core, config: &RedisConfig, connection: &Arc<Connection>)
         core.dialer.step("the test for shards", detection).await?;
     }
     let (connection, config) = (Arc::clone(connection), config.clone());
-    Ok(Session { connection, config, server, hashes, marker, aof })
+    Ok(Session { connection, config, process: server.process(), server, hashes, marker, aof })
 }
 
 /// Reads keys of several slots, so that the connection learns of a sharding proxy before a lock is refused.

@@ -5,6 +5,7 @@ use fred::types::Value;
 
 use super::auxiliary::Described;
 use super::keys::Siblings;
+use super::packed::Packed;
 use super::readers::{Action, stored_description};
 use super::scripts::Script;
 use crate::id::OwnerToken;
@@ -107,7 +108,7 @@ impl Operation {
         }
     }
 
-    /// The index into `operations` of `scripts/batch.lua`. A release is sent without one.
+    /// The index into `numbered` of `scripts/batch.lua`. A release is sent without one.
     fn number(&self) -> Option<u64> {
         match self {
             Self::Acquire { .. } => Some(1),
@@ -133,6 +134,28 @@ impl Operation {
             | Self::Inspect
             | Self::Leave { .. }
             | Self::ReleaseAndLeave { .. } => None,
+        }
+    }
+
+    /// The deadline of a vote. Nothing else differs between the nodes of a round.
+    pub(super) fn deadline(&self) -> Option<u64> {
+        match self {
+            Self::Acquire { terms, .. }
+            | Self::Extend { terms, .. }
+            | Self::Raise { terms, .. }
+            | Self::Shared { terms, .. } => Some(terms.deadline),
+            _ => None,
+        }
+    }
+
+    /// Replaces the deadline, if it has one.
+    pub(super) fn set_deadline(&mut self, deadline: u64) {
+        if let Self::Acquire { terms, .. }
+        | Self::Extend { terms, .. }
+        | Self::Raise { terms, .. }
+        | Self::Shared { terms, .. } = self
+        {
+            terms.deadline = deadline;
         }
     }
 
@@ -179,27 +202,42 @@ impl Operation {
         all
     }
 
-    /// Replaces the content of `entry` by its entry in a batch.
-    pub(super) fn write_entry(&self, key_count: usize, entry: &mut Vec<u8>) {
-        entry.clear();
-        let mut packed = Packed { bytes: entry };
+    /// Appends its entry in a batch.
+    pub(super) fn pack_entry(&self, key_count: usize, packed: &mut Packed) {
         if let Some(number) = self.number() {
             packed.number(number);
             packed.number(key_count as u64);
         }
-        self.pack(&mut packed);
+        self.pack(packed);
+    }
+
+    /// Encodes an acquire with a counter as a row of a batch. Passes each of its two values to `push`, in parts.
+    pub(super) fn pack_row(&self, details: &mut Packed, mut push: impl FnMut(&[&[u8]])) {
+        let Self::Acquire { terms, fence: Some(count), queue } = self else { return };
+        push(&[&terms.owner.hex()]);
+        let mut digits = itoa::Buffer::new();
+        let token = digits.format(count.last);
+        match &count.description {
+            Some(description) => push(&Described::new(token, &terms.owner, description).parts()),
+            None => push(&[token.as_bytes()]),
+        }
+        details.deadline(terms.deadline);
+        details.wide_number(count.last);
+        if let Some(queue) = queue {
+            details.short_text(queue.ticket.as_bytes());
+        }
     }
 
     /// Its argument when it is sent alone.
     pub(super) fn argument(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(USUAL);
-        self.pack(&mut Packed { bytes: &mut bytes });
-        bytes
+        let mut packed = Packed::default();
+        self.pack(&mut packed);
+        packed.bytes().to_vec()
     }
 
     /// Appends `owner, ttl, deadline, keep, token_text, token, span`, and `ticket` or `restore`,
     /// as far as it needs them. A release needs no more than the owner.
-    fn pack(&self, packed: &mut Packed<'_>) {
+    pub(super) fn pack(&self, packed: &mut Packed) {
         match self {
             Self::Acquire { terms, fence, queue } => {
                 packed.terms(terms);
@@ -234,10 +272,7 @@ impl Operation {
                     None => packed.nothing(3),
                 }
                 match description.as_ref().map(stored_description) {
-                    Some(text) => {
-                        packed.bytes.extend_from_slice(&[TEXT, text.len() as u8]);
-                        packed.bytes.extend(text);
-                    }
+                    Some(text) => packed.medium_text(text),
                     None => packed.nothing(1),
                 }
                 if let Some(ticket) = ticket {
@@ -250,91 +285,8 @@ impl Operation {
                 packed.owner(owner);
                 packed.short_text(ticket.as_bytes());
             }
-            Self::Release { owner, .. } => packed.bytes.extend_from_slice(&owner.hex()),
+            Self::Release { owner, .. } => packed.raw(&owner.hex()),
             Self::Inspect => packed.nothing(1),
         }
-    }
-}
-
-/// Values in MessagePack, one behind the other. It takes a script less time to unpack them than the server to read
-/// as many arguments. Numbers that a command needs are texts, which saves a conversion. Numbers that Lua calculates
-/// with are numbers.
-struct Packed<'a> {
-    bytes: &'a mut Vec<u8>,
-}
-
-/// How many bytes an operation has at most, unless its description is long.
-const USUAL: usize = 256;
-const FALSE: u8 = 0xc2;
-const TRUE: u8 = 0xc3;
-/// The leads of a number of eight bytes, and of a text of up to 255 bytes. A text shorter than 32 has its length in its lead.
-const NUMBER: u8 = 0xcf;
-const TEXT: u8 = 0xd9;
-const SHORT_TEXT: u8 = 0xa0;
-/// The lead of a text with its length in two bytes.
-const LONG_TEXT: u8 = 0xda;
-
-impl Packed<'_> {
-    /// Limits the value, so that adding a counter to it cannot overflow an integer of Lua 5.4.
-    fn number(&mut self, value: u64) {
-        let value = value.min(1 << 62);
-        match u8::try_from(value) {
-            Ok(small @ ..0x80) => self.bytes.push(small),
-            _ => {
-                self.bytes.push(NUMBER);
-                self.bytes.extend_from_slice(&value.to_be_bytes());
-            }
-        }
-    }
-
-    /// In decimal digits.
-    fn text(&mut self, value: u64) {
-        self.short_text(itoa::Buffer::new().format(value).as_bytes());
-    }
-
-    /// A text of fewer than 32 bytes.
-    fn short_text(&mut self, text: &[u8]) {
-        self.bytes.push(SHORT_TEXT | text.len() as u8);
-        self.bytes.extend_from_slice(text);
-    }
-
-    /// Writes the parts one after the other. Such a text may have 65,535 bytes, and this one is far shorter.
-    fn described(&mut self, described: Described<'_>) {
-        self.bytes.push(LONG_TEXT);
-        let length = described.parts().iter().map(|part| part.len()).sum::<usize>();
-        self.bytes.extend_from_slice(&(length as u16).to_be_bytes());
-        described.parts().iter().for_each(|part| self.bytes.extend_from_slice(part));
-    }
-
-    fn owner(&mut self, owner: &OwnerToken) {
-        const LENGTH: u8 = 2 * OwnerToken::BYTES as u8;
-        self.bytes.extend_from_slice(&[TEXT, LENGTH]);
-        self.bytes.extend_from_slice(&owner.hex());
-    }
-
-    fn boolean(&mut self, value: bool) {
-        self.bytes.push(if value { TRUE } else { FALSE });
-    }
-
-    fn nothing(&mut self, values: usize) {
-        self.bytes.extend(std::iter::repeat_n(FALSE, values));
-    }
-
-    fn terms(&mut self, terms: &Terms) {
-        self.owner(&terms.owner);
-        self.text(terms.ttl);
-        self.number(terms.deadline);
-    }
-
-    /// For how long the counter is kept, the text to be stored, and the number in it.
-    fn counter(&mut self, keep: u64, counter: u64, terms: &Terms, description: Option<&Description>) {
-        self.text(keep);
-        match description {
-            Some(said) => {
-                self.described(Described::new(itoa::Buffer::new().format(counter), &terms.owner, said))
-            }
-            None => self.text(counter),
-        }
-        self.number(counter);
     }
 }

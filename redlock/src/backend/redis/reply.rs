@@ -85,6 +85,15 @@ pub(super) fn of_batch(frame: &Resp3Frame, count: usize) -> Batch {
     }
     let read = || {
         let Resp3Frame::Array { data, .. } = frame else { return Err(ProtocolError("not an array")) };
+        if let [Resp3Frame::Number { data: code::ALL_DONE, .. }, time, done] = &data[..] {
+            let clock = clock(number(time)?)?.filter(|&clock| clock >= LEAST as u64);
+            if clock.is_none() || usize::try_from(number(done)?) != Ok(count) {
+                return Err(ProtocolError("a summary that does not fit the batch"));
+            }
+            let success =
+                |_| ScriptReply::Returned(Returned { code: code::DONE, clock, ..Returned::default() });
+            return Ok((0..count).map(success).collect());
+        }
         if data.len() != count {
             return Err(ProtocolError("an array of another length than the batch"));
         }
@@ -449,7 +458,12 @@ mod tests {
         let returned = |numbers: &[i64]| ScriptReply::Returned(Returned::read(&ints(numbers)).unwrap());
         let refused = ScriptReply::Refused("WRONGTYPE x".into());
         assert_eq!(told.each, [returned(&[0, NOW]), returned(&[0, NOW, 7]), returned(&[1, NOW, 5]), refused]);
+        assert_eq!(of_batch(&ints(&[8, NOW, 2]), 2), of_batch(&ints(&[NOW, NOW]), 2));
         for (odd, count) in [
+            (vec![int(8), int(NOW), int(2)], 3),
+            (vec![int(8), int(-1), int(2)], 2),
+            (vec![int(8), int(1), int(2)], 2),
+            (vec![int(0), int(NOW), int(2)], 2),
             (vec![], 1),
             (vec![int(NOW), int(NOW)], 1),
             (vec![int(0)], 1),

@@ -1,7 +1,8 @@
 //! The Lua that runs on the server: one script per operation, and one that runs many of them ([`Script::Batch`]).
 //!
 //! Each script is one file in `scripts/`. Shared constants and functions are in `scripts/lib/`; see [`assemble`].
-//! A batch calls the same files as functions. `scripts/acquire.snapshot` shows a script as the server gets it.
+//! A batch calls the same files as functions, which replace its line `-- include: operations`.
+//! `scripts/acquire.snapshot` shows a script as the server gets it.
 //!
 //! The scripts must behave alike in Lua 5.1 (Redis, Valkey) and 5.4 (Dragonfly). In 5.4, `math.min` and `math.max`
 //! convert no strings, `unpack` is `table.unpack`, and `/` gives a float, which no reply may contain. The test
@@ -85,6 +86,18 @@ pub(super) mod code {
     pub(in super::super) const QUARANTINED: i64 = 5;
     pub(in super::super) const UNMARKED: i64 = 6;
     pub(in super::super) const QUEUED: i64 = 7;
+    /// Every operation of a batch was a plain success. Their number follows the clock.
+    pub(in super::super) const ALL_DONE: i64 = 8;
+}
+
+/// The kind of consecutive operations in a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Run {
+    /// Acquires with the settings of the batch.
+    Rows,
+    Releases,
+    /// Any other operations.
+    Entries,
 }
 
 impl Script {
@@ -220,16 +233,18 @@ impl Script {
                 source.extend([CLOCK, MARKER]);
             }
         }
-        let functions: &[Self] = match self {
+        let operations: &[Self] = match self {
             Self::Batch => &Self::BATCHED,
             Self::ReleaseAndLeave => &[Self::Release, Self::Leave],
             _ => &[],
         };
-        for operation in functions {
+        let mut functions = String::new();
+        for operation in operations {
             let (parameters, body) = operation.parts();
-            source.extend(["local function ", operation.name(), "(", parameters, ")", body, "end\n"]);
+            functions.extend(["local function ", operation.name(), "(", parameters, ")", body, "end\n"]);
         }
-        source + &self.file().replacen(" = ...", &format!(" = {}", self.arguments()), 1)
+        let file = self.file().replacen(" = ...", &format!(" = {}", self.arguments()), 1);
+        source + &file.replacen("-- include: operations", &functions, 1)
     }
 
     /// Splits the file at its first statement, `local a, b = ...`, into the parameters and the body.
@@ -288,6 +303,9 @@ fn rust_constants() -> Constants {
         ("EXHAUSTED", code::EXHAUSTED.to_string()),
         ("QUARANTINED", code::QUARANTINED.to_string()),
         ("QUEUED", code::QUEUED.to_string()),
+        ("ALL_DONE", code::ALL_DONE.to_string()),
+        ("RUN_OF_ROWS", (Run::Rows as u8).to_string()),
+        ("RUN_OF_RELEASES", (Run::Releases as u8).to_string()),
         ("TICKET_LENGTH", Ticket::BYTES.to_string()),
         ("MAX_ENTRIES", QueuePlace::MAX_ENTRIES.to_string()),
         ("LEAD", QueuePlace::LEAD.to_string()),

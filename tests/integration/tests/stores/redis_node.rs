@@ -3,6 +3,7 @@
 //! Every future is polled by a plain executor outside any runtime.
 
 mod access;
+mod batches;
 mod described;
 mod faults;
 mod full;
@@ -71,11 +72,4 @@ fn connections(server: &RedisServer) -> Vec<String> {
     let list = say(server, &["CLIENT", "LIST"]);
     let lines = list.lines().filter(|line| !line.contains("cmd=client"));
     lines.filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
-}
-
-/// How many scripts the server was called for.
-fn calls(server: &RedisServer) -> u32 {
-    let stats = say(server, &["INFO", "commandstats"]);
-    let calls = stats.lines().find_map(|line| line.strip_prefix("cmdstat_evalsha:calls=")?.split(',').next());
-    calls.map_or(0, |calls| calls.parse().unwrap())
 }

@@ -6,22 +6,20 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use fred::bytes_utils::Str;
 use tokio::sync::oneshot;
 
-use super::resp::{self, Arguments};
+use super::batch::Batch;
+use super::encoded::{Encoded, Form};
+use super::resp::Call;
 use super::{Flush, Outcome, Request};
+use crate::backend::common::failure::Failure;
 use crate::backend::redis::callback::Callback;
-use crate::backend::redis::keys;
 use crate::backend::redis::reply::ScriptReply;
 use crate::backend::redis::scripts::Script;
 use crate::id::Instant;
 
 /// Bounds the memory of requests that have timed out on a silent server. The flow control stays below it.
 pub(in super::super) const MAX_PENDING: usize = 8_192;
-
-/// The most operations in one call. The server does nothing else meanwhile.
-const MAX_BATCH: usize = 128;
 
 /// After a batch of several operations, more are expected for so long.
 const BUSY_FOR: Duration = Duration::from_millis(20);
@@ -41,20 +39,23 @@ pub(super) struct SendQueue {
     sent: VecDeque<Sent>,
     /// In the order of their first operations; none is empty.
     collected: VecDeque<Batch>,
-    /// The number of requests in both, including those that have timed out.
-    waiting: usize,
+    /// The operations of `sent` and then those of `collected`, in order, including those that have timed out.
+    operations: VecDeque<Waiting>,
+    /// The number of commands in `sent`.
+    commands: usize,
     /// The number of single operations in `sent`.
     alone: usize,
     /// Whether the server accepts batches.
     has_batches: bool,
-    /// The size of the last batch. The next one gets as much room.
-    usual: usize,
+    /// The size of the last batch.
+    last_size: usize,
     /// When the last batch was sent.
     last_batch: Instant,
     /// The time at which the reader next checks for timeouts.
     timer_at: Option<Instant>,
-    /// Empty buffers for the next call.
-    spare: Call,
+    /// Empty buffers for the next single operation, and for the next batch.
+    single: Call,
+    spare: Batch,
 }
 
 /// A command without a reply so far.
@@ -65,8 +66,9 @@ pub(super) struct Sent {
 
 pub(super) enum Awaited {
     Command(oneshot::Sender<Outcome>),
-    Alone(Waiting),
-    Batch(Vec<Waiting>),
+    Alone,
+    /// A batch of so many operations.
+    Batch(usize),
 }
 
 /// The callback and the timeout of an operation.
@@ -95,30 +97,17 @@ impl Waiting {
     }
 }
 
-impl Sent {
-    /// Ends it without a reply.
-    pub(super) fn lose(self, why: &str) {
-        match self.awaited {
-            Awaited::Command(callback) => drop(callback.send(Outcome::Lost(why.to_owned()))),
-            Awaited::Alone(waiting) => waiting.end(Outcome::Lost(why.to_owned())),
-            Awaited::Batch(all) => {
-                all.into_iter().for_each(|waiting| waiting.end(Outcome::Lost(why.to_owned())))
-            }
-        }
-    }
-}
-
 impl SendQueue {
     pub(super) fn allow_batches(&mut self, allow: bool) {
         self.has_batches = allow;
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting == 0
+        self.operations.is_empty() && self.commands == 0
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.waiting >= MAX_PENDING
+        self.operations.len() + self.commands >= MAX_PENDING
     }
 
     /// Chooses the route of the next operation.
@@ -130,7 +119,7 @@ impl SendQueue {
         if !self.has_batches {
             return Route::Alone;
         }
-        if self.usual > 1 && now.saturating_since(self.last_batch) < BUSY_FOR {
+        if self.last_size > 1 && now.saturating_since(self.last_batch) < BUSY_FOR {
             // The caller's other tasks are likely to add operations.
             return Route::Batch(Flush::ByCaller);
         }
@@ -142,82 +131,76 @@ impl SendQueue {
     /// Records a call or command that is being sent.
     pub(super) fn sent(&mut self, at: Instant, awaited: Awaited) {
         match &awaited {
-            Awaited::Command(_) => self.waiting += 1,
-            Awaited::Alone(_) => {
-                self.waiting += 1;
-                self.alone += 1;
-            }
-            // They have been counted since they were collected.
+            Awaited::Command(_) => self.commands += 1,
+            Awaited::Alone => self.alone += 1,
             Awaited::Batch(_) => {}
         }
         self.sent.push_back(Sent { at, awaited });
     }
 
-    /// Takes the oldest call or command, to which the next reply belongs.
-    pub(super) fn take_oldest(&mut self) -> Option<Sent> {
+    /// Takes the oldest call or command, to which the next reply belongs. Moves its operations to `operations`.
+    pub(super) fn take_oldest(&mut self, operations: &mut Vec<Waiting>) -> Option<Sent> {
         let sent = self.sent.pop_front()?;
-        match &sent.awaited {
-            Awaited::Command(_) => self.waiting -= 1,
-            Awaited::Alone(_) => {
-                self.waiting -= 1;
+        match sent.awaited {
+            Awaited::Command(_) => self.commands -= 1,
+            Awaited::Alone => {
                 self.alone -= 1;
+                operations.extend(self.operations.pop_front());
             }
-            Awaited::Batch(all) => self.waiting -= all.len(),
+            Awaited::Batch(size) => operations.extend(self.operations.drain(..size)),
         }
         Some(sent)
     }
 
-    /// Appends the call of a single operation to `out`.
+    /// Appends the call of a single operation to `out`. No operation may be collected.
     pub(super) fn send_alone(&mut self, request: Request<'_>, waiting: Waiting, out: &mut Vec<u8>) {
-        let Request { hashes, operation, .. } = request;
-        self.spare.add_keys(request);
-        self.spare.arguments.push(&[&operation.argument()]);
-        self.spare.finish(hashes.of(operation.script()), hashes.guard_keys(operation.script()), out);
-        self.sent(waiting.since, Awaited::Alone(waiting));
+        debug_assert!(self.collected.is_empty(), "replies are assigned in the order of `operations`");
+        let (hashes, script) = (request.hashes, request.operation.script());
+        Encoded::with(request, Form::Alone, |encoded| {
+            self.single.keys.extend(&encoded.keys);
+            self.single.values.push(&[encoded.packed.bytes()]);
+        });
+        self.single.finish(hashes.of(script), hashes.guard_keys(script), out);
+        self.sent(waiting.since, Awaited::Alone);
+        self.operations.push_back(waiting);
     }
 
     /// Puts an operation behind all that have been collected.
     pub(super) fn collect(&mut self, request: Request<'_>, waiting: Waiting) {
-        let hashes = request.hashes;
-        let hash = hashes.of(Script::Batch);
-        self.waiting += 1;
-        // Another hash means another marker, which needs a batch of its own.
-        let fits = |batch: &Batch| batch.waiting.len() < MAX_BATCH && batch.hash == *hash;
-        if !self.collected.back().is_some_and(fits) {
-            self.collected.push_back(Batch {
-                hash: hash.clone(),
-                guard_keys: hashes.guard_keys(Script::Batch),
-                call: std::mem::take(&mut self.spare),
-                waiting: Vec::with_capacity(self.usual),
-            });
+        if !self.collected.back().is_some_and(|batch| batch.accepts(request.hashes)) {
+            self.collected.push_back(std::mem::take(&mut self.spare));
         }
         if let Some(batch) = self.collected.back_mut() {
-            batch.call.add_entry(request);
-            batch.waiting.push(waiting);
+            batch.add(request);
+            self.operations.push_back(waiting);
         }
     }
 
     /// Appends the collected batches to `out`.
     pub(super) fn send_batches(&mut self, now: Instant, out: &mut Vec<u8>) {
-        while let Some(Batch { hash, guard_keys, mut call, waiting }) = self.collected.pop_front() {
-            (self.usual, self.last_batch) = (waiting.len(), now);
-            self.sent(now, Awaited::Batch(waiting));
-            call.finish(&hash, guard_keys, out);
-            self.spare = call;
+        while let Some(mut batch) = self.collected.pop_front() {
+            (self.last_size, self.last_batch) = (batch.size(), now);
+            self.sent(now, Awaited::Batch(batch.size()));
+            batch.finish(out);
+            self.spare = batch;
         }
     }
 
-    /// Takes all requests: the sent ones, and the collected ones.
-    pub(super) fn take_all(
-        &mut self,
-    ) -> (impl Iterator<Item = Sent> + use<>, impl Iterator<Item = Waiting> + use<>) {
-        let Self { sent, collected, .. } = std::mem::take(self);
-        (sent.into_iter(), collected.into_iter().flat_map(|batch| batch.waiting))
+    /// Ends all requests without a reply. This runs their callbacks, so the output must be unlocked.
+    pub(super) fn fail_all(mut self, why: &Failure) {
+        let mut lost = Vec::new();
+        while let Some(sent) = self.take_oldest(&mut lost) {
+            if let Awaited::Command(sender) = sent.awaited {
+                drop(sender.send(Outcome::Lost(why.detail.clone())));
+            }
+        }
+        lost.into_iter().for_each(|waiting| waiting.end(Outcome::Lost(why.detail.clone())));
+        self.operations.into_iter().for_each(|waiting| waiting.end(Outcome::NotSent(why.clone())));
     }
 
     /// Takes the callbacks of the operations that have timed out.
     pub(super) fn take_late(&mut self, now: Instant) -> Vec<(Callback, Duration)> {
-        self.all_waiting().filter_map(|waiting| waiting.take_late(now)).collect()
+        self.operations.iter_mut().filter_map(|waiting| waiting.take_late(now)).collect()
     }
 
     /// Sets the timer to a new operation's timeout if that is earlier. Returns whether it is.
@@ -231,57 +214,8 @@ impl SendQueue {
 
     /// Sets the timer to the earliest timeout, and returns that.
     pub(super) fn reset_timer(&mut self) -> Option<Instant> {
-        let pending = self.all_waiting().filter(|waiting| waiting.callback.is_some());
+        let pending = self.operations.iter().filter(|waiting| waiting.callback.is_some());
         self.timer_at = pending.filter_map(|waiting| waiting.give_up_at).min();
         self.timer_at
-    }
-
-    fn all_waiting(&mut self) -> impl Iterator<Item = &mut Waiting> {
-        let sent = self.sent.iter_mut().flat_map(|sent| match &mut sent.awaited {
-            Awaited::Command(_) => &mut [],
-            Awaited::Alone(waiting) => std::slice::from_mut(waiting),
-            Awaited::Batch(all) => &mut all[..],
-        });
-        sent.chain(self.collected.iter_mut().flat_map(|batch| &mut batch.waiting))
-    }
-}
-
-/// Operations that are sent together, and their callbacks.
-struct Batch {
-    hash: Str,
-    guard_keys: &'static [&'static str],
-    call: Call,
-    waiting: Vec<Waiting>,
-}
-
-/// The keys and arguments of one script call.
-#[derive(Default)]
-struct Call {
-    keys: Arguments,
-    arguments: Arguments,
-    /// A buffer for one key or entry, which saves two allocations for each operation and node.
-    scratch: Vec<u8>,
-}
-
-impl Call {
-    /// Adds the keys of an operation, and returns their number.
-    fn add_keys(&mut self, request: Request<'_>) -> usize {
-        keys::write_main(request.prefix, request.name, &mut self.scratch);
-        request.operation.keys(&self.scratch, |key| self.keys.push(key))
-    }
-
-    /// Adds an operation to a batch.
-    fn add_entry(&mut self, request: Request<'_>) {
-        let key_count = self.add_keys(request);
-        request.operation.write_entry(key_count, &mut self.scratch);
-        self.arguments.push(&[&self.scratch]);
-    }
-
-    /// Appends the command to `out`, and empties the buffers.
-    fn finish(&mut self, hash: &str, guard_keys: &[&str], out: &mut Vec<u8>) {
-        guard_keys.iter().for_each(|key| self.keys.push(&[key.as_bytes()]));
-        resp::encode_script(out, hash, &self.keys, &self.arguments);
-        self.keys.clear();
-        self.arguments.clear();
     }
 }

@@ -5,12 +5,13 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::vec::Drain;
 
 use fred::interfaces::Resp3Frame;
 use futures::future::{Either, join3, select};
 use tokio::io::AsyncReadExt as _;
 
-use super::queue::{Awaited, Sent};
+use super::queue::{Awaited, Sent, Waiting};
 use super::{Connection, Outcome, resp};
 use crate::backend::common::dial::ReadHalf;
 use crate::backend::common::failure::Failure;
@@ -70,6 +71,7 @@ impl Reader {
 
     async fn deliver(&mut self, on_clock: impl Fn(u64, Instant)) -> Result<Infallible, End> {
         let mut input = Vec::with_capacity(READ_AT_ONCE);
+        let mut operations = Vec::new();
         loop {
             if self.input.read_buf(&mut input).await.map_err(End::Broken)? == 0 {
                 return Err(End::Closed);
@@ -82,9 +84,9 @@ impl Reader {
                 {
                     return Err(End::LoginExpired);
                 }
-                let sent = self.connection.take_oldest();
+                let sent = self.connection.take_oldest(&mut operations);
                 let sent = sent.ok_or(End::Nonsense("it sent an unsolicited reply"))?;
-                self.connection.dispatch(sent, frame, &on_clock);
+                self.connection.dispatch(sent, operations.drain(..), frame, &on_clock);
             }
             input.drain(..read);
             if input.len() >= READ_AT_ONCE {
@@ -96,31 +98,38 @@ impl Reader {
 }
 
 impl Connection {
-    /// Takes the call that a reply belongs to.
-    fn take_oldest(&self) -> Option<Sent> {
-        let oldest = lock(&self.output).queue.take_oldest();
+    /// Takes the call that a reply belongs to, and moves its operations to `operations`.
+    fn take_oldest(&self, operations: &mut Vec<Waiting>) -> Option<Sent> {
+        let oldest = lock(&self.output).queue.take_oldest(operations);
         self.replies.fetch_add(1, Ordering::AcqRel);
         oldest
     }
 
-    fn dispatch(&self, sent: Sent, frame: Resp3Frame, on_clock: impl Fn(u64, Instant)) {
+    fn dispatch(
+        &self,
+        sent: Sent,
+        mut operations: Drain<'_, Waiting>,
+        frame: Resp3Frame,
+        on_clock: impl Fn(u64, Instant),
+    ) {
         match sent.awaited {
             // The send fails if the caller has gone.
             Awaited::Command(sender) => drop(sender.send(Outcome::Replied(frame))),
-            Awaited::Alone(waiting) => {
+            Awaited::Alone => {
                 let reply = ScriptReply::of_one(&frame);
                 if let ScriptReply::Returned(returned) = &reply {
                     returned.clock.into_iter().for_each(|clock| on_clock(clock, sent.at));
                 }
                 self.handle(&reply);
-                waiting.end(Outcome::Replied(reply));
+                if let Some(waiting) = operations.next() {
+                    waiting.end(Outcome::Replied(reply));
+                }
             }
-            Awaited::Batch(all) => {
-                let batch = reply::of_batch(&frame, all.len());
+            Awaited::Batch(size) => {
+                let batch = reply::of_batch(&frame, size);
                 batch.clock.into_iter().for_each(|clock| on_clock(clock, sent.at));
                 batch.each.iter().for_each(|reply| self.handle(reply));
-                let each = all.into_iter().zip(batch.each);
-                each.for_each(|(waiting, reply)| waiting.end(Outcome::Replied(reply)));
+                operations.zip(batch.each).for_each(|(waiting, reply)| waiting.end(Outcome::Replied(reply)));
             }
         }
     }

@@ -25,6 +25,7 @@ pub(super) fn encode(out: &mut Vec<u8>, command: &str, arguments: &[Value]) {
 
 /// Arguments of a command, encoded as they come.
 #[derive(Default)]
+#[cfg_attr(test, derive(Debug, PartialEq))]
 pub(super) struct Arguments {
     encoded: Vec<u8>,
     count: usize,
@@ -34,6 +35,11 @@ impl Arguments {
     pub(super) fn clear(&mut self) {
         self.encoded.clear();
         self.count = 0;
+    }
+
+    pub(super) fn extend(&mut self, others: &Self) {
+        self.encoded.extend_from_slice(&others.encoded);
+        self.count += others.count;
     }
 
     /// Appends one argument that consists of these parts.
@@ -46,8 +52,24 @@ impl Arguments {
     }
 }
 
-/// Appends the call of a script.
-pub(super) fn encode_script(out: &mut Vec<u8>, hash: &str, keys: &Arguments, others: &Arguments) {
+/// The keys and the other arguments of one script call.
+#[derive(Default)]
+pub(super) struct Call {
+    pub(super) keys: Arguments,
+    pub(super) values: Arguments,
+}
+
+impl Call {
+    /// Appends the command to `out`, and empties the buffers.
+    pub(super) fn finish(&mut self, hash: &str, guard_keys: &[&str], out: &mut Vec<u8>) {
+        guard_keys.iter().for_each(|key| self.keys.push(&[key.as_bytes()]));
+        encode_script(out, hash, &self.keys, &self.values);
+        self.keys.clear();
+        self.values.clear();
+    }
+}
+
+fn encode_script(out: &mut Vec<u8>, hash: &str, keys: &Arguments, others: &Arguments) {
     length_line(out, b'*', 3 + keys.count + others.count);
     bulk(out, b"EVALSHA");
     bulk(out, hash.as_bytes());

@@ -152,6 +152,37 @@ fn route_follows_the_load() {
     assert_eq!(routes(&queue, 100), batch(), "behind collected operations");
     queue.send_batches(at(100), &mut out);
     assert_eq!(routes(&queue, 101), [Route::Batch(Flush::ByCaller), Route::Batch(Flush::ByCaller)]);
-    while queue.take_oldest().is_some() {}
+    while queue.take_oldest(&mut Vec::new()).is_some() {}
     assert_eq!(routes(&queue, 200), [Route::Alone, Route::Alone]);
+}
+
+#[test]
+fn each_call_ends_its_own_operations() {
+    let (tell, told) = mpsc::channel();
+    let now = Instant::from_nanos(0);
+    let numbered = |number: u8| {
+        let tell = tell.clone();
+        Waiting::new(now, None, Callback::other(move |outcome| tell.send((number, outcome)).unwrap()))
+    };
+    let (mut queue, mut out) = (SendQueue::default(), Vec::new());
+    inspect(|request| queue.send_alone(request, numbered(0), &mut out));
+    for batch in [1..3, 3..5] {
+        batch.for_each(|number| inspect(|request| queue.collect(request, numbered(number))));
+        // A command overtakes collected operations.
+        queue.sent(now, Awaited::Command(oneshot::channel().0));
+        queue.send_batches(now, &mut out);
+    }
+    inspect(|request| queue.collect(request, numbered(5)));
+    for expected in [&[0][..], &[], &[1, 2]] {
+        let mut operations = Vec::new();
+        queue.take_oldest(&mut operations).unwrap();
+        operations.into_iter().for_each(|waiting| waiting.end(Outcome::GivenUp(Duration::ZERO)));
+        assert_eq!(told.try_iter().map(|(number, _)| number).collect::<Vec<_>>(), expected);
+    }
+    queue.fail_all(&Failure::new(NodeErrorKind::Unreachable, "closed by the test"));
+    let rest: Vec<_> = told.try_iter().collect();
+    assert!(
+        matches!(rest[..], [(3, Outcome::Lost(_)), (4, Outcome::Lost(_)), (5, Outcome::NotSent(_))]),
+        "{rest:?}"
+    );
 }

@@ -46,6 +46,7 @@ fn included(line: &str) -> Option<&'static str> {
         "lib/holder.lua" => Some(include_str!("lib/holder.lua")),
         "lib/queue.lua" => Some(include_str!("lib/queue.lua")),
         "lib/readers.lua" => Some(include_str!("lib/readers.lua")),
+        "lib/token.lua" => Some(include_str!("lib/token.lua")),
         _ => None,
     }
 }

@@ -1,33 +1,87 @@
--- Runs several operations in order. The script of each operation is available as a function.
---
--- `keys` has the keys of all operations, and `entries` one entry for each. A bare owner token is a release.
--- Other entries are packed: an index into `operations`, the number of its keys, and the arguments.
--- Each operation gets the reply that it would get alone. An error becomes a string and fails no other one.
-local keys, entries = ...
+-- Runs several operations in order. Each gets the reply and leaves the keys that its own script would.
+-- An error becomes a string and fails no other operation. connection/batch.rs describes the arguments.
+local keys, values = ...
 
-local operations = {acquire, extend, raise, inspect, leave, shared, release_shared, release_and_leave}
-local pcall, decode, replies, next_key = pcall, cmsgpack.unpack, {}, 1
+local pcall, decode = pcall, cmsgpack.unpack
+local runs, ttl, keep, span, has_tickets, details_length, deadline, first, last = decode(values[#values])
 
-local function run(number, key_count, ...)
-    local operation, first = operations[number], next_key
-    next_key = first + key_count
-    if operation == acquire or operation == inspect or operation == shared or operation == leave then
-        return pcall(operation, keys[first], keys[first + 1], keys[first + 2], ...)
-    elseif operation == release_and_leave then
-        return pcall(operation, keys[first], keys[first + 1], keys[first + 2], keys[first + 3], ...)
-    end
-    return pcall(operation, keys[first], keys[first + 1], ...)
+-- The guards of acquire.lua, for the earliest deadline and the whole range of tokens. If these pass, every row would.
+local may_grant = ttl and now <= deadline and marker == MARKER and FLOOR and first > FLOOR
+may_grant = may_grant and first >= now - MAX_HINT_SKEW and last <= now + MAX_HINT_SKEW
+
+-- The fast path of acquire.lua. Returns nothing if that script has to decide.
+local function grant(key, counter_key, queue_key, owner, token_text)
+    if not may_grant or has_tickets and redis.pcall('GET', queue_key) then return end
+    if not call('SET', key, owner, 'NX', 'PX', ttl) then return end
+    -- include: lib/token.lua
 end
 
-for index = 1, #entries do
-    local entry, _, reply = entries[index]
-    if #entry == OWNER_LENGTH then
-        _, reply = pcall(release, keys[next_key], entry)
-        next_key = next_key + 1
+-- Frees `count` names with one command, if each has its owner. Returns true if it did.
+local function free_all(key_at, value_at, count)
+    for offset = 0, count - 1 do
+        if call('GET', keys[key_at + offset]) ~= values[value_at + offset] then return end
+    end
+    return call('DEL', (table.unpack or unpack)(keys, key_at, key_at + count - 1)) == count
+end
+
+-- Returns the scripts of the operations as functions. Most batches need none, so they are created at the first use.
+local scripts
+local function load_scripts()
+    if scripts then return scripts end
+    -- include: operations
+    local numbered = {acquire, extend, raise, inspect, leave, shared, release_shared, release_and_leave}
+
+    -- Runs a decoded entry. Returns the number of its keys, and the results of pcall.
+    local function run_entry(at, number, key_count, ...)
+        local operation = numbered[number]
+        if operation == acquire or operation == inspect or operation == shared or operation == leave then
+            return key_count, pcall(operation, keys[at], keys[at + 1], keys[at + 2], ...)
+        elseif operation == release_and_leave then
+            return key_count, pcall(operation, keys[at], keys[at + 1], keys[at + 2], keys[at + 3], ...)
+        end
+        return key_count, pcall(operation, keys[at], keys[at + 1], ...)
+    end
+    scripts = {acquire = acquire, release = release, run_entry = run_entry}
+    return scripts
+end
+
+-- `replies` gets only those that are not a plain success.
+local replies, done, rows, key_at, value_at = {}, 0, 0, 1, 1
+for run = 1, #runs, 2 do
+    local kind, count = runs[run], runs[run + 1]
+    if kind == RUN_OF_ROWS then
+        for index = done + 1, done + count do
+            local key, counter_key, queue_key = keys[key_at], keys[key_at + 1], keys[key_at + 2]
+            local owner, text = values[value_at], values[value_at + 1]
+            local _, reply = pcall(grant, key, counter_key, queue_key, owner, text)
+            if not reply then
+                local details = string.sub(values[#values - 1], rows * details_length + 1, (rows + 1) * details_length)
+                local acquire, ends, token, ticket = load_scripts().acquire, decode(details)
+                _, reply = pcall(acquire, key, counter_key, queue_key, owner, ttl, ends, keep, text, token, span, ticket)
+            end
+            if reply ~= now then replies[index] = reply.err or reply end
+            rows, key_at, value_at = rows + 1, key_at + (has_tickets and 3 or 2), value_at + 2
+        end
+    elseif kind == RUN_OF_RELEASES then
+        local _, are_freed = pcall(free_all, key_at, value_at, count)
+        if are_freed ~= true then
+            for offset = 0, count - 1 do
+                local _, reply = pcall(load_scripts().release, keys[key_at + offset], values[value_at + offset])
+                if reply ~= now then replies[done + 1 + offset] = reply.err or reply end
+            end
+        end
+        key_at, value_at = key_at + count, value_at + count
     else
-        _, reply = run(decode(entry))
+        local run_entry = load_scripts().run_entry
+        for index = done + 1, done + count do
+            local key_count, _, reply = run_entry(key_at, decode(values[value_at]))
+            if reply ~= now then replies[index] = reply.err or reply end
+            key_at, value_at = key_at + key_count, value_at + 1
+        end
     end
-    if reply ~= now then reply = reply.err or reply end
-    replies[index] = reply
+    done = done + count
 end
+
+if not next(replies) then return {ALL_DONE, now, done} end
+for index = 1, done do replies[index] = replies[index] or now end
 return replies

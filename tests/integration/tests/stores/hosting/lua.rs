@@ -212,8 +212,11 @@ fn release_and_leave(imitation: &Imitation) {
             waiter.join().unwrap().unwrap()
         });
         imitation.server().pause().unwrap();
-        for _ in 0..backlog {
-            Arc::clone(&node).acquire(request("busy", 1, LockMode::Exclusive)).now_or_never();
+        for number in 0..backlog {
+            // The later owners are never released, so that requests are refused too.
+            let mut fenced = request("busy", 1 + number / 40, LockMode::Exclusive);
+            fenced.fence = Some(Fence::new(now(), 1, RETENTION));
+            Arc::clone(&node).acquire(fenced).now_or_never();
             Arc::clone(&node).extend(extension("busy", 1, 60_000)).now_or_never();
             Arc::clone(&node).release(ReleaseRequest::new(name("busy"), owner(1), None)).now_or_never();
         }
