@@ -36,6 +36,7 @@ impl<'a> Acquisition<'a> {
     pub(super) async fn pass_gate(&mut self) -> Result<Permit<'a>, NotAcquired> {
         let (core, since) = (self.core, self.env().now());
         let (rank, budget) = match self.request.position.earlier {
+            _ if self.has_met_others && self.failure.is_some() => (Rank::Refused, self.request.budget()),
             0 => (Rank::New, self.request.budget()),
             _ => (Rank::Begun, None),
         };

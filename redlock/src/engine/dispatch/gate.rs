@@ -21,12 +21,19 @@ pub(crate) enum Rank {
     /// The call has cost requests already, which its failure would waste.
     Begun,
     New,
+    /// The call has been refused, and asks again. It takes turns with new calls, so neither kind starves the other.
+    Refused,
 }
+
+/// Dropping the sender sheds the caller.
+type Caller = (Option<Budget>, oneshot::Sender<()>);
 
 #[derive(Default)]
 pub(super) struct Gate {
-    /// Callers by rank and order of arrival. Dropping a sender sheds its caller.
-    waiting: BTreeMap<(Rank, u64), (Option<Budget>, oneshot::Sender<()>)>,
+    /// Callers by rank and order of arrival.
+    waiting: BTreeMap<(Rank, u64), Caller>,
+    /// Whether a new call was woken after the latest refused one.
+    is_turn_of_refused: bool,
     /// The callers that were woken and have not sent their requests yet, with the time of that.
     woken: BTreeMap<u64, Instant>,
     /// The number of callers that ever had to wait.
@@ -38,6 +45,13 @@ pub(super) struct Gate {
 impl Gate {
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.woken.is_empty()
+    }
+
+    fn take_next(&mut self) -> Option<((Rank, u64), Caller)> {
+        let first = *self.waiting.first_key_value()?.0;
+        let refused = self.waiting.range((Rank::Refused, 0)..).next().map(|(key, _)| *key);
+        let key = refused.filter(|_| first.0 == Rank::New && self.is_turn_of_refused).unwrap_or(first);
+        self.waiting.remove_entry(&key)
     }
 }
 
@@ -130,11 +144,14 @@ impl Dispatcher {
         }
         let room = state.flow.room_for_calls(now);
         while state.gate.woken.len() < room
-            && let Some(((_, id), (budget, sender))) = state.gate.waiting.pop_first()
+            && let Some(((rank, id), (budget, sender))) = state.gate.take_next()
         {
             if state.must_shed(budget, now) {
                 shed.push(sender);
             } else {
+                if rank != Rank::Begun {
+                    state.gate.is_turn_of_refused = rank == Rank::New;
+                }
                 state.gate.woken.insert(id, now);
                 admitted.push(sender);
             }

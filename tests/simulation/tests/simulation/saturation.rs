@@ -192,6 +192,22 @@ fn tenfold_load_keeps_the_throughput(layout: Layout, clients: usize, names: usiz
 }
 
 #[test]
+fn waiters_and_free_locks_take_turns() {
+    let fleet = Fleet::start([(2, 300); 3], 2);
+    let guards = fleet.burst(0..800, |_, index| hold(fleet.clients[0].locks.clone(), index));
+    let locks = || fleet.clients[1].locks.clone();
+    let waiters =
+        fleet.offer(0..800, 15 * MS, |_, index| named(&locks(), index).acquire().map(Result::unwrap));
+    fleet.world.sim.advance(14 * SECOND);
+    let free = fleet.offer(1_000..1_020, 100 * MS, |_, index| cycle(locks(), index));
+    fleet.world.within(HOUR, free).into_iter().for_each(Result::unwrap);
+    let flood = fleet.offer(2_000..10_000, 5 * MS / 2, |_, index| cycle(locks(), index));
+    drop(guards);
+    assert_eq!(fleet.world.within(18 * SECOND, waiters).len(), 800);
+    fleet.world.within(HOUR, flood);
+}
+
+#[test]
 fn far_node_serves_bursts_after_a_near_one_dies() {
     let fleet = Fleet::start([(1, FAST), (1, FAST), (80, FAST)], 1);
     let quiet = fleet.offer(0..60, 50 * MS, cycle);
