@@ -15,14 +15,16 @@ use crate::protocol::{Budget, CROWD};
 /// Room is kept this long for a woken caller. Its future may never be polled again.
 const RESERVATION: Duration = Duration::from_millis(20);
 
-/// In order of precedence.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// Calls that have begun go first. The other kinds take turns, so that none starves another.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     /// The call has cost requests already, which its failure would waste.
+    #[default]
     Begun,
     New,
-    /// The call has been refused, and asks again. It takes turns with new calls, so neither kind starves the other.
+    /// A waiter asks again.
     Refused,
+    Query,
 }
 
 /// Dropping the sender sheds the caller.
@@ -32,8 +34,7 @@ type Caller = (Option<Budget>, oneshot::Sender<()>);
 pub(super) struct Gate {
     /// Callers by rank and order of arrival.
     waiting: BTreeMap<(Rank, u64), Caller>,
-    /// Whether a new call was woken after the latest refused one.
-    is_turn_of_refused: bool,
+    last_turn: Rank,
     /// The callers that were woken and have not sent their requests yet, with the time of that.
     woken: BTreeMap<u64, Instant>,
     /// The number of callers that ever had to wait.
@@ -49,8 +50,8 @@ impl Gate {
 
     fn take_next(&mut self) -> Option<((Rank, u64), Caller)> {
         let first = *self.waiting.first_key_value()?.0;
-        let refused = self.waiting.range((Rank::Refused, 0)..).next().map(|(key, _)| *key);
-        let key = refused.filter(|_| first.0 == Rank::New && self.is_turn_of_refused).unwrap_or(first);
+        let next_in_turn = self.waiting.range((self.last_turn, u64::MAX)..).next().map(|(key, _)| *key);
+        let key = next_in_turn.filter(|_| first.0 != Rank::Begun).unwrap_or(first);
         self.waiting.remove_entry(&key)
     }
 }
@@ -150,7 +151,7 @@ impl Dispatcher {
                 shed.push(sender);
             } else {
                 if rank != Rank::Begun {
-                    state.gate.is_turn_of_refused = rank == Rank::New;
+                    state.gate.last_turn = rank;
                 }
                 state.gate.woken.insert(id, now);
                 admitted.push(sender);

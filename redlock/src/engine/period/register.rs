@@ -141,7 +141,7 @@ impl Register {
     async fn ask(&self, nodes: &[usize], record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
         let replies = self.ask_now(nodes, record, awaited);
         if self.kind == RequestKind::Query {
-            self.driver.with_room(Rank::New, replies).await
+            self.driver.with_room(Rank::Query, replies).await
         } else {
             replies.await
         }

@@ -258,12 +258,12 @@ pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Durati
         let replies = driver.inspect(&name, timeout, |_| false).await;
         view(driver, name, replies, &inquiry)
     };
-    driver.with_room(Rank::New, look).await
+    driver.with_room(Rank::Query, look).await
 }
 
 /// Looks at a name on every node, and returns as soon as the holder is certain.
 pub(crate) async fn look(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
-    look_as(Rank::New, driver, name, timeout).await
+    look_as(Rank::Query, driver, name, timeout).await
 }
 
 /// As [`look`]. A look that needed a node which has skipped it is repeated.

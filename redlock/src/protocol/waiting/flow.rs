@@ -149,8 +149,11 @@ impl<T> Flow<T> {
                 node.outbox.window.on_timeout(&sent, in_flight, now);
                 // A wait limit may have left the node no time.
                 if node.replied_at <= sent.at && took >= sent.node_timeout / 2 {
-                    node.link = Link::Silent;
-                    node.outbox.drop_releases(&mut dropped);
+                    node.outbox.window.on_silence(&sent, in_flight);
+                    if now.nanos_since(node.replied_at) >= node.outbox.window.timeout() / 2 {
+                        node.link = Link::Silent;
+                        node.outbox.drop_releases(&mut dropped);
+                    }
                 }
             }
             RequestEnd::Failed => node.link = Link::Failing,

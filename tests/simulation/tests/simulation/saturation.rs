@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use redlock::testing::faulty::{Fault, FaultyNode};
-use redlock::{AcquireError, Leadership, Lock, LockGuard, Locks};
+use redlock::{AcquireError, Leadership, Lock, LockGuard, Locks, LocksBuilder};
 use redlock_simulation::capacity::LimitedNode;
 
 use crate::world::{Client, HOUR, MS, SECOND, World};
@@ -37,6 +37,10 @@ struct Fleet {
 
 impl Fleet {
     fn start(layout: Layout, clients: usize) -> Self {
+        Self::start_with(layout, clients, |builder| builder.ttl(TTL).node_timeout(NODE_TIMEOUT))
+    }
+
+    fn start_with(layout: Layout, clients: usize, configure: fn(LocksBuilder) -> LocksBuilder) -> Self {
         let world = World::fresh(layout.len());
         let limit =
             |node: usize| LimitedNode::new(world.nodes[node].clone(), world.sim.env(), layout[node].1);
@@ -49,7 +53,7 @@ impl Fleet {
         };
         let client = |_| {
             let links = (0..layout.len()).map(link).collect();
-            world.start(links, |builder| builder.ttl(TTL).node_timeout(NODE_TIMEOUT).init())
+            world.start(links, |builder| configure(builder).init())
         };
         let clients: Vec<_> = (0..clients).map(client).collect();
         let mut fleet = Self { leaders: Vec::new(), clients, servers, world };
@@ -205,6 +209,28 @@ fn waiters_and_free_locks_take_turns() {
     drop(guards);
     assert_eq!(fleet.world.within(18 * SECOND, waiters).len(), 800);
     fleet.world.within(HOUR, flood);
+}
+
+#[test]
+fn queries_and_acquires_take_turns() {
+    let fleet = Fleet::start([(2, 300); 3], 1);
+    let views = fleet.offer(0..1_500, Duration::ZERO, |locks, index| async move {
+        locks.look(format!("name-{index}")).await.unwrap().is_known()
+    });
+    fleet.world.within(HOUR, fleet.offer(0..20, 100 * MS, cycle)).into_iter().for_each(Result::unwrap);
+    assert!(fleet.world.within(HOUR, views).into_iter().all(|is_known| is_known));
+}
+
+/// The node timeout of the short TTL is hardly longer than the round trip.
+#[test]
+fn flood_with_a_short_ttl_costs_no_lock() {
+    let fleet = Fleet::start_with([(95, 1_000); 3], 1, |builder| builder.ttl(TTL / 3));
+    let guards = fleet.burst(0..300, hold);
+    let short = |locks, index| named(&locks, index).ttl(2 * SECOND).try_acquire().map(drop);
+    fleet.world.within(HOUR, fleet.offer(1_000..6_000, MS, short));
+    fleet.world.sim.advance(TTL / 3);
+    assert_eq!(guards.iter().filter(|guard| !guard.is_valid()).count(), 0);
+    assert!(fleet.leaders[0].term().is_valid());
 }
 
 #[test]

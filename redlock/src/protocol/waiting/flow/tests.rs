@@ -96,6 +96,15 @@ fn shortest_timeout_bounds_the_queue() {
 }
 
 #[test]
+fn short_timeout_leaves_a_distant_node_room_for_jitter() {
+    let mut fixture = Fixture::new(1);
+    fixture.saturate(90 * MS, Duration::ZERO);
+    let _short =
+        fixture.flow.try_send(0, &Envelope::new(RequestKind::Renewal, 100 * MS, fixture.now), fixture.now);
+    assert!(fixture.saturate(130 * MS, Duration::ZERO) > 4_000);
+}
+
+#[test]
 fn only_a_distant_node_starts_with_a_large_window() {
     let mut fixture = Fixture::new(3);
     fixture.flow.on_probe(0, 2 * MS, fixture.now);

@@ -39,9 +39,23 @@ pub(super) struct Window {
     distance: Option<Nanos>,
     /// A moving average of all round trips.
     typical: Nanos,
-    /// The shortest timeout of the recent requests.
-    timeout: Nanos,
-    timeout_until: Instant,
+    shortest: RecentTimeout,
+    longest: RecentTimeout,
+}
+
+/// The shortest or the longest timeout of the recent requests.
+#[derive(Debug, Default)]
+struct RecentTimeout {
+    length: Nanos,
+    used_at: Instant,
+}
+
+impl RecentTimeout {
+    fn record(&mut self, length: Nanos, is_extreme: bool, now: Instant) {
+        if is_extreme || now.nanos_since(self.used_at) / MEMORY >= self.length {
+            *self = Self { length, used_at: now };
+        }
+    }
 }
 
 fn first_size(distance: Nanos) -> usize {
@@ -55,8 +69,8 @@ impl Default for Window {
             measured_at: Instant::default(),
             distance: None,
             typical: 0,
-            timeout: 0,
-            timeout_until: Instant::default(),
+            shortest: RecentTimeout::default(),
+            longest: RecentTimeout::default(),
         }
     }
 }
@@ -64,6 +78,11 @@ impl Default for Window {
 impl Window {
     pub(super) fn size(&self) -> usize {
         self.size
+    }
+
+    /// The timeout that the window serves.
+    pub(super) fn timeout(&self) -> Nanos {
+        self.shortest.length
     }
 
     pub(super) fn typical(&self) -> Nanos {
@@ -79,16 +98,12 @@ impl Window {
 
     pub(super) fn on_send(&mut self, node_timeout: Nanos, wait_limit: Option<Nanos>, now: Instant) {
         let distance = self.distance.unwrap_or_default();
-        let timeout = wait_limit.map_or(node_timeout, |limit| {
-            limit.max(MIN_WAIT_LIMIT).max(distance.saturating_mul(3)).min(node_timeout)
-        });
-        // No window helps a request whose timeout is shorter than the distance.
-        if now >= self.timeout_until || (distance < timeout && timeout <= self.timeout) {
-            self.timeout = timeout;
-            self.timeout_until =
-                Instant::from_nanos(now.as_nanos().saturating_add(timeout.saturating_mul(MEMORY)));
-        }
-        if self.distance.is_some() && now.nanos_since(self.measured_at) / 2 > self.timeout {
+        self.longest.record(node_timeout, node_timeout >= self.longest.length, now);
+        let timeout = wait_limit.map_or(node_timeout, |limit| limit.max(MIN_WAIT_LIMIT).min(node_timeout));
+        // A timeout close to the distance would leave too small a window for the renewals of other locks.
+        let timeout = timeout.max(distance.saturating_mul(3)).min(self.longest.length);
+        self.shortest.record(timeout, timeout <= self.shortest.length, now);
+        if self.distance.is_some() && now.nanos_since(self.measured_at) / 2 > self.timeout() {
             self.size = self.size.min(first_size(distance));
         }
     }
@@ -100,7 +115,8 @@ impl Window {
             if self.distance.is_some() { self.typical - self.typical / 8 + took / 8 } else { took };
         let known = self.distance.unwrap_or(took);
         // The cap keeps busy processes from taking each other's queues for distance.
-        self.distance = Some(took.min(if sent.position == 1 { known.max(self.timeout / 4) } else { known }));
+        self.distance =
+            Some(took.min(if sent.position == 1 { known.max(self.timeout() / 4) } else { known }));
         if took > self.target() {
             return self.on_timeout(sent, in_flight, now);
         }
@@ -122,10 +138,18 @@ impl Window {
         }
     }
 
+    /// A request has timed out, and no other one got a reply meanwhile. The queue may be of any length.
+    pub(super) fn on_silence(&mut self, sent: &Sent, in_flight: usize) {
+        let load = sent.position.max(in_flight);
+        if load > FIRST_SIZES.0 {
+            self.size = self.size.min(load / 2);
+        }
+    }
+
     fn target(&self) -> Nanos {
         let distance = self.distance.unwrap_or_default();
-        let queueing = (self.timeout / 8).max(NOISE).max(distance.saturating_add(distance / 2));
-        distance.saturating_add(queueing.min(self.timeout.saturating_sub(distance) / 3))
+        let queueing = (self.timeout() / 8).max(NOISE).max(distance.saturating_add(distance / 2));
+        distance.saturating_add(queueing.min(self.timeout().saturating_sub(distance) / 3))
     }
 
     fn fits(&self, requests: usize, took: Nanos) -> usize {
