@@ -34,7 +34,7 @@ missed! {
     mixed ["PauseRenewing", "Stall"]: validity_check 500 @ 71 extend_in_time 500 @ 140;
     mixed ["Tasks"]: handoff_hold 100 @ 21 handoff_validity 500 @ 42 handoff_token 100 @ 21 handoff_bound 100 @ 33;
     mixed ["Elect", "Stall"]: campaign_recheck 500 @ 65;
-    mixed ["Elect", "Partition"]: await_work 100 @ 7 stop_in_time 200 @ 163;
+    mixed ["Elect", "Partition"]: await_work 100 @ 67 stop_in_time 200 @ 163;
     mixed ["TakeoverDelay", "Crash"]: takeover_delay 200 @ 10;
     mixed ["HoldAtLeast"]: at_least 100 @ 10;
     mixed ["Revoke"]: revoke_seen 500 @ 20;
@@ -72,7 +72,7 @@ fn forced_init_gives_two_holders() {
     let overlaps = |&seed: &u64| {
         run_with_forced_init(seed).outcome.violations.iter().any(|found| found.invariant == "exclusion")
     };
-    let mut seeds = [174749].into_iter().chain(seeds_with("identity", &["InitCommand"]).take(600));
+    let mut seeds = [179849].into_iter().chain(seeds_with("identity", &["InitCommand"]).take(600));
     println!("forced init @ {}", seeds.find(overlaps).expect("init ignores locks, and nothing happens"));
 }
 
