@@ -19,12 +19,14 @@ impl Dispatcher {
         }
     }
 
-    /// The vote that stands for a node that a caller has not heard: a failure, unless it has replied since then.
+    /// The vote that stands for a node that a caller has not heard: a failure, if it owes a reply and has sent none
+    /// since then.
     pub(crate) fn presumed_vote(&self, node: usize, since: Instant) -> NodeVote {
         let state = self.state();
         match &state.errors[node] {
             Some(error) if state.flow.link(node) != Link::Replying => NodeVote::Failed(error.clone()),
             _ if state.flow.has_replied_since(node, since) || state.flow.has_outage() => NodeVote::Pending,
+            _ if !state.flow.owes_reply(node) => NodeVote::Pending,
             _ => {
                 let detail = format!("no reply within {:.1?}", self.env.now().saturating_since(since));
                 NodeVote::Failed(NodeError::without_effect(

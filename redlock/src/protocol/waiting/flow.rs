@@ -206,6 +206,10 @@ impl<T> Flow<T> {
         self.nodes[node].link == Link::Replying && self.nodes[node].replied_at >= since
     }
 
+    pub(crate) fn owes_reply(&self, node: usize) -> bool {
+        self.nodes[node].outbox.in_flight() > 0
+    }
+
     /// Whether too few nodes reply for a quorum.
     pub(crate) fn has_outage(&self) -> bool {
         self.quorum.blocked_by(self.nodes.iter().filter(|node| node.link != Link::Replying).count())

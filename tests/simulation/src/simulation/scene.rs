@@ -185,6 +185,15 @@ impl Scene {
                 }
                 let config = self.marker(*node).map_or(*config, |marker| marker.charter);
                 self.health.set_stage(*node, config, self.now);
+                if *is_admitted
+                    && self
+                        .fleets
+                        .admitted_in
+                        .insert(*node, config.fleet)
+                        .is_some_and(|old| old != config.fleet)
+                {
+                    self.fleets.changed = Some(self.now);
+                }
                 if *was_admitted && !is_admitted {
                     self.health.lost[*node] = self.now;
                 }

@@ -1,5 +1,7 @@
 //! The fleet that each server and each lease belongs to.
 
+use std::collections::BTreeMap;
+
 use redlock::{Instant, OwnerToken};
 
 use super::{Hold, Scene};
@@ -9,8 +11,10 @@ use crate::simulation::operators::Chore;
 pub(crate) struct Fleets {
     /// The time at which all addresses moved to the other fleet.
     pub(crate) switched: Option<Instant>,
-    /// The latest time at which a member may have changed its fleet: by `init`, a switch, or the flush of a stray.
+    /// The latest time at which a member may have changed its fleet: by `init`, a switch, or a loss of its data.
     pub(crate) changed: Option<Instant>,
+    /// The fleet in which each node was last admitted.
+    pub(super) admitted_in: BTreeMap<usize, u64>,
     /// No process starts before this time.
     pub(crate) next_start: Instant,
     /// The owners whose keys the latest `redlock init` could see.
