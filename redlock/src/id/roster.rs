@@ -44,6 +44,11 @@ impl Members {
         !self.addresses.is_disjoint(&list.addresses)
     }
 
+    /// Whether each address is in one of `others`.
+    pub(crate) fn is_within(&self, others: &[&Self]) -> bool {
+        self.addresses.iter().all(|address| others.iter().any(|other| other.addresses.contains(address)))
+    }
+
     pub(crate) fn shared_addresses(&self, other: &Self) -> usize {
         self.addresses.intersection(&other.addresses).count()
     }

@@ -44,8 +44,8 @@ pub(super) struct Candidate {
     pub(super) needed: usize,
     /// The client's node set in that fleet's roster.
     pub(super) roster: Option<Members>,
-    /// Whether that roster has an address of the client's list.
-    pub(super) lists_ours: bool,
+    /// The client's own list.
+    pub(super) list: Members,
 }
 
 /// The effect of a judgement on the client's leases.
@@ -115,9 +115,9 @@ impl Home {
     /// the caller of `init` has stated that there are none.
     fn is_founded_in_place(&self, new: &Candidate, guard: &RestartGuard) -> bool {
         // Young markers alone prove nothing: a script may run `init` on other servers just before the move.
-        let has_our_addresses = new.roster.as_ref().is_none_or(|roster| {
-            new.lists_ours || self.roster.as_ref().is_some_and(|old| old.shares_address_with(roster))
-        });
+        // Nor does one of our addresses, because the first client after the move adds its list to the roster.
+        let known = [&new.list, self.roster.as_ref().unwrap_or(&new.list)];
+        let has_our_addresses = new.roster.as_ref().is_none_or(|roster| roster.is_within(&known));
         let latest = self.sightings.iter().flatten().max_by_key(|old| old.at).copied();
         let is_successor = |(node, seen): &(usize, &Option<Sighting>)| {
             seen.zip(self.sighting(*node).or(latest)).is_some_and(|(seen, old)| {

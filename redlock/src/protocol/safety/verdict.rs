@@ -194,9 +194,7 @@ impl Verdicts {
             fleet,
             nodes: judgement.seen.iter().enumerate().map(sighting).collect(),
             needed: self.guard.quorum.size().saturating_sub(unguarded).max(1),
-            lists_ours: roster
-                .as_ref()
-                .is_some_and(|set| self.nodes.iter().any(|node| set.has(&node.address))),
+            list: Members::of(self.nodes.iter().map(|node| node.address.as_str())),
             roster,
         }
     }

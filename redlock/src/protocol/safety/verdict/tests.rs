@@ -119,6 +119,7 @@ fn origin_of_a_new_fleet_decides_on_leases_and_wait() {
         (admitted(7, 2, 105), OURS, true, false),
         (admitted(7, 2, 95), OURS, true, true),
         (admitted(7, 2, 105), THEIRS, true, true),
+        (admitted(7, 2, 105), "set 0 3 a b c x y z", true, true),
     ] {
         let mut client = Client::after_probes(3, OURS);
         client.seen.iter_mut().for_each(|seen| seen.status = MemoryStatus::Unknown);
