@@ -45,9 +45,10 @@ fn bursts_keep_all_invariants() {
 /// In 6203, a quarantine hid a refused setting. In 8190, grants that did not count hid the leader of an old fleet.
 /// In 2409, a campaign whose win was revoked waited for its whole limit again.
 /// In 7077, an error blamed nodes that were never asked. In 12660, one client hid a move of the addresses from another.
+/// In 16280, a renewal was repeated after a stall. In 46932, a lost key made a free lock busy.
 #[test]
 fn seeds_of_past_faults_pass() {
-    for seed in [2_409, 6_203, 7_077, 8_190, 12_660] {
+    for seed in [2_409, 6_203, 7_077, 8_190, 12_660, 16_280, 46_932] {
         assert_eq!(simulation::violation_of(seed, Protections::default()), None);
     }
 }

@@ -11,7 +11,7 @@ use crate::engine::hold::renewal::retry_pause;
 use crate::engine::report::{NodeReport, Nodes};
 use crate::id::Instant;
 use crate::node::{ExtendRequest, NodeRequest, Raise};
-use crate::protocol::safety::lease::{Extension, Length, State};
+use crate::protocol::safety::lease::{Extension, LeaseMachine, Length, State};
 use crate::protocol::safety::session::Conclusion;
 use crate::protocol::{Envelope, RequestKind};
 use crate::telemetry::events;
@@ -34,7 +34,8 @@ impl Lease {
             let deadline = self.inner().machine.session().valid_until();
             let result = self.round(length, kind).await;
             let Err(ExtendError::Failed { nodes, .. }) = &result else { break result };
-            if std::mem::take(&mut may_await_vetting) && self.await_vetting(nodes).await {
+            let may_repeat = || kind != RequestKind::Renewal || self.inspect(LeaseMachine::may_renew);
+            if std::mem::take(&mut may_await_vetting) && self.await_vetting(nodes).await && may_repeat() {
                 continue;
             }
             self.failed(nodes);
