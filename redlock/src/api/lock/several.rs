@@ -88,7 +88,8 @@ impl Lock {
     /// [`retries`](Lock::retries) count for each lock. Locks that are held already are renewed while the next
     /// one is waited for. If one is lost meanwhile, all are acquired anew.
     /// [`hold_at_least`](Lock::hold_at_least), [`renew_at_most`](Lock::renew_at_most) and
-    /// [`once_per`](Lock::once_per) count from the end of the whole wait.
+    /// [`once_per`](Lock::once_per) count from the end of the whole wait. The rounds that store them follow the wait,
+    /// so its limit does not end them.
     ///
     /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
     ///

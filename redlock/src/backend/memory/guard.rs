@@ -1,6 +1,7 @@
 //! The marker and the clock of a table, like those of a server, for simulations of nodes that lose their
 //! memory.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::{MemoryNode, Table, micros};
@@ -20,18 +21,20 @@ pub(super) struct Memory {
     earlier: Option<NodeSetConfig>,
     /// How far the node's clock was set ahead of its environment's, in microseconds.
     ahead: i64,
-    /// The number of restarts.
+    /// No other process of any node has this number, as with the `run_id` of Redis.
     process: u64,
 }
 
 impl Memory {
     pub(super) fn new(started: Instant) -> Self {
-        Self { started, marker: None, earlier: None, ahead: 0, process: 0 }
+        static PROCESSES: AtomicU64 = AtomicU64::new(0);
+        let process = PROCESSES.fetch_add(1, Ordering::Relaxed);
+        Self { started, marker: None, earlier: None, ahead: 0, process }
     }
 
     #[cfg(feature = "testing")]
     pub(super) fn after_restart(&self, now: Instant) -> Self {
-        Self { ahead: self.ahead, process: self.process + 1, ..Self::new(now) }
+        Self { ahead: self.ahead, ..Self::new(now) }
     }
 
     #[cfg(feature = "testing")]

@@ -98,7 +98,12 @@ impl World {
                     }
                 }
                 Advice::SeparateServers => self.end_alias(),
-                Advice::CompleteChange => self.complete_changes().await,
+                Advice::CompleteChange => {
+                    self.complete_changes().await;
+                    if message.contains("If the change has removed this node, correct the list") {
+                        self.reconfigure(client);
+                    }
+                }
             }
         }
         let list = self.list_of(client);

@@ -91,6 +91,9 @@ pub(super) fn wait_limit(scene: &Scene, event: &Event<'_>) -> Verdict {
     let node_timeout = scene.setting.clients[call.client].node_timeout_for(request.ttl);
     // A campaign also announces its win, which it may lose meanwhile.
     let rounds = if request.targets[0].kind == Kind::Election { 2 } else { 1 };
+    // Times that count from the end of the wait need an extension, which may wait for a new server and be repeated.
+    let restarts_times = !request.at_least.is_zero() || request.renew_limit.is_some();
+    let rounds = if request.targets.len() > 1 && restarts_times { 3 } else { rounds };
     // The client's clock may be slow.
     let limit = (request.wait + node_timeout * rounds) * 101 / 100;
     let took = scene.now.saturating_since(call.began);

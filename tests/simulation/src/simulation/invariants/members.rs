@@ -39,7 +39,10 @@ pub(super) fn periods_copied(scene: &Scene, event: &Event<'_>) -> Verdict {
     if scene.emptied.iter().any(|&emptied| emptied >= Some(*since)) {
         return Ok(());
     }
-    for node in scene.resolver.nodes_of(&change.to()) {
+    // A node whose marker changes meanwhile fails its requests.
+    for node in
+        scene.resolver.nodes_of(&change.to()).into_iter().filter(|&node| scene.health.lost[node] < *since)
+    {
         if let Some((key, _)) =
             records.iter().find(|(key, version)| scene.period_version(node, key) < Some(*version))
         {

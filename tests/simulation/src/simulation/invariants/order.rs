@@ -9,6 +9,7 @@ use crate::simulation::call::{Call, Method, Request, Target};
 use crate::simulation::event::Event;
 use crate::simulation::health::MAX_ROUND_TRIP;
 use crate::simulation::scene::{Hold, Phase, Scene};
+use crate::simulation::workload::Feature;
 
 /// Writers of one process are served in the order of their calls, unless their time is up.
 pub(super) fn local_order(scene: &Scene, event: &Event<'_>) -> Verdict {
@@ -38,7 +39,11 @@ pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
             Ordering::Equal => winner.began,
             Ordering::Greater => scene.leases[&hold.owner].sent,
         };
+        // Grants of nodes that a new process has yet to validate do not count, and store no entry.
+        let is_new = call.began < scene.processes[call.process].started + 3 * MAX_ROUND_TRIP;
+        let may_lack_entries = is_new && scene.setting.has(Feature::Distances);
         call.began + 3 * MAX_ROUND_TRIP < latest
+            && !may_lack_entries
             && queued_for(scene, call)
                 .is_some_and(|other| other.keys == target.keys && !(other.is_shared() && target.is_shared()))
             && has_time(scene, call)
@@ -90,9 +95,11 @@ fn is_first_of_its_process(scene: &Scene, number: usize, target: &Target) -> boo
     !scene.calls.iter().enumerate().any(waited) && !scene.holds.iter().any(held)
 }
 
-/// Whether the wait limit of a call is still ahead, even by a fast clock.
+/// Whether the wait limit of a call is still ahead, even by a fast clock. In a burst, a call may give up its place
+/// after half of it.
 fn has_time(scene: &Scene, call: &Call) -> bool {
-    call.request().is_some_and(|request| scene.now < call.began + request.wait * 99 / 100)
+    let percent = if scene.setting.capacities.is_empty() { 99 } else { 49 };
+    call.request().is_some_and(|request| scene.now < call.began + request.wait * percent / 100)
 }
 
 /// A lease is handed over a limited number of times, and for a limited time. Then others get their turn.
