@@ -39,7 +39,7 @@ missed! {
     mixed ["HoldAtLeast"]: at_least 100 @ 10;
     mixed ["Revoke"]: revoke_seen 500 @ 20;
     mixed ["Revoke", "Partition"]: revoke_keeps_out 1_000 @ 4361;
-    mixed ["Alias"]: distinct_servers 100 @ 180;
+    mixed ["Alias"]: distinct_servers 100 @ 411;
     mixed ["ChangeSet", "ForgetOne"]: late_admission_in_change 200 @ 217;
     mixed ["Shared"]: reader_exclusion 100 @ 1 reader_expiry 100 @ 18 reader_release 100 @ 2;
     mixed ["OncePer", "Stall"]: period_recheck 300 @ 557;
@@ -58,7 +58,7 @@ missed! {
     heirlooms []: fence_top 100 @ 349;
     swaps []: node_set_epoch 100 @ 354 node_set_wait 100 @ 804 node_set_floor 100 @ 1104;
     identity ["MixList"]: judged_votes 100 @ 3224 mixed_list 40 @ 1424;
-    identity ["BlueGreen"]: fleet_wait 100 @ 9824 fleet_floor 40 @ 1274;
+    identity ["BlueGreen"]: fleet_wait 100 @ 14324 fleet_floor 40 @ 1274;
     identity ["InitCommand"]: lease_fleet 100 @ 2174;
     identity ["WaitCommand"]: stray_member 40 @ 74;
     identity ["Eviction"]: process_check 40 @ 74;
