@@ -1,13 +1,14 @@
 //! Jobs that start once per period, while servers are killed and clients vanish.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::executor::block_on;
+use redlock::node::{Node, NodeFuture, PeriodRecord, PeriodRequest, wrapper};
 use redlock::testing::faulty::{Fault, FaultyNode, Op};
-use redlock::{AcquireError, Instant, Lock, LockGuard, Locks};
+use redlock::{AcquireError, Lock, LockGuard, Locks};
 use redlock_testkit::network::Direction;
 use redlock_testkit::support::LIMIT;
 
@@ -140,15 +141,33 @@ fn record_on_slowest(scene: &Scene) -> Result {
     bad_if(start(scene, &host)?.is_some(), "the job runs twice, although a node still has its record")
 }
 
+/// A node, and its first write of a period record.
+#[derive(Debug)]
+struct Recorder(Arc<dyn Node>, OnceLock<PeriodRequest>);
+
+impl wrapper::NodeWrapper for Recorder {
+    fn inner(&self) -> &Arc<dyn Node> {
+        &self.0
+    }
+
+    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        if request.write.is_some() {
+            self.1.get_or_init(|| request.clone());
+        }
+        Arc::clone(&self.0).period(request)
+    }
+}
+
 fn late_record(scene: &Scene) -> Result {
-    let (host, links) = scene.locks_over_links(0)?;
-    links.iter().for_each(|link| link.next(WRITE, Fault::duplicate(SLOW)));
-    let reset = Instant::now();
+    let (host, nodes) = scene.locks_over(0, |node| Arc::new(Recorder(node, OnceLock::new())))?;
+    // A write waits only for the nodes whose reads have counted.
+    scene.eventually("every node counts", || Ok(block_on(host.readiness()).granting() == scene.nodes()))?;
     block_on(job(&host).reset_period())?;
     let has_run = start(scene, &host)?.is_some();
-    scene.eventually("the write has arrived again", || {
-        Ok(links.iter().all(|link| arrivals(link, WRITE).iter().any(|at| at.saturating_since(reset) >= SLOW)))
-    })?;
+    for Recorder(node, write) in nodes.iter().map(Arc::as_ref) {
+        let Some(write) = write.get() else { return bad("the reset has left out a node") };
+        block_on(Arc::clone(node).period(write.clone()))?;
+    }
     bad_if(has_run && start(scene, &host)?.is_some(), "the job runs twice after one reset")
 }
 

@@ -157,18 +157,26 @@ impl Scene {
         })
     }
 
-    /// A client's locks over links that can do what no TCP connection does: let a request overtake another, or arrive twice.
-    pub(super) fn locks_over_links(&self, client: usize) -> Result<(Locks, Vec<Arc<FaultyNode>>)> {
-        let env = real_env()?;
-        let nodes = self.locks(client)?.nodes().to_vec();
-        let links: Vec<_> = nodes.into_iter().map(|node| FaultyNode::new(node, Arc::clone(&env))).collect();
+    /// A client's locks over wrapped nodes.
+    pub(super) fn locks_over<N: Node>(
+        &self,
+        client: usize,
+        wrap: impl Fn(Arc<dyn Node>) -> Arc<N>,
+    ) -> Result<(Locks, Vec<Arc<N>>)> {
+        let links: Vec<_> = self.locks(client)?.nodes().iter().cloned().map(wrap).collect();
         // One token an acquisition: where a counter stands is then what its holder knows.
         let builder =
             Locks::builder().protections(self.protections).ttl(self.ttl).max_ttl(self.ttl).handoff(0);
         let builder = links.iter().fold(builder.node_timeout(self.node_timeout()), |builder, link| {
             builder.node(Arc::clone(link) as Arc<dyn Node>)
         });
-        let locks = self.connect(builder)?;
+        Ok((self.connect(builder)?, links))
+    }
+
+    /// A client's locks over links that can do what no TCP connection does: let a request overtake another, or arrive twice.
+    pub(super) fn locks_over_links(&self, client: usize) -> Result<(Locks, Vec<Arc<FaultyNode>>)> {
+        let env = real_env()?;
+        let (locks, links) = self.locks_over(client, |node| FaultyNode::new(node, Arc::clone(&env)))?;
         // A node vouches for what went through it alone: what is still on a link it takes for settled until it has once told
         // its server a deadline.
         let other = block_on(locks.lock("other").wait_at_most(LIMIT).acquire())?;
