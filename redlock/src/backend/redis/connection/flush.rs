@@ -1,6 +1,6 @@
 //! Sends collected operations, and the bytes that the socket did not take at once.
 //!
-//! On a busy connection, a task on the caller's runtime sends the batch after the caller's other tasks have run.
+//! On a busy connection, a task on the caller's runtime sends the batch when the other tasks add no more to it.
 //! The I/O thread would come too early, and send many small batches. That costs four tasks 23 % of their
 //! throughput, and sixteen 9 % (benchmark `throughput`, current-thread runtime).
 
@@ -63,11 +63,17 @@ impl Flusher {
         };
         let (connection, process) = (self.connection.clone(), self.process);
         runtime.spawn(async move {
-            // A runtime may run a new task first. The order affects only the size of the batch.
-            tokio::task::yield_now().await;
-            // In a forked child the socket is the parent's.
-            if let Some(connection) = connection.upgrade().filter(|_| !process.was_left()) {
-                connection.send_collected();
+            let mut size = 0;
+            loop {
+                // A runtime may come back here before all ready tasks have run. That affects only the size of the batch.
+                tokio::task::yield_now().await;
+                // In a forked child the socket is the parent's.
+                let Some(connection) = connection.upgrade().filter(|_| !process.was_left()) else { break };
+                let grown = lock(&connection.output).queue.grown_from(size);
+                match grown {
+                    Some(grown) => size = grown,
+                    None => break connection.send_collected(),
+                }
             }
             drop(permit);
         });

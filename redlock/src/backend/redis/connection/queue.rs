@@ -176,6 +176,11 @@ impl SendQueue {
         }
     }
 
+    /// The size of the collected batch, if it is above `size`. `None` once a second batch has begun.
+    pub(super) fn grown_from(&self, size: usize) -> Option<usize> {
+        self.collected.front().map(Batch::size).filter(|&now| now > size && self.collected.len() == 1)
+    }
+
     /// Appends the collected batches to `out`.
     pub(super) fn send_batches(&mut self, now: Instant, out: &mut Vec<u8>) {
         while let Some(mut batch) = self.collected.pop_front() {

@@ -137,6 +137,35 @@ async fn blocked_runtime_collects_few_tasks() {
     close(&connection);
 }
 
+#[tokio::test]
+async fn batch_waits_while_it_grows() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let env: Arc<dyn Env> = Arc::new(RealEnv::start(|_| ()).unwrap());
+    let config = RedisConfig::new("127.0.0.1").port(listener.local_addr().unwrap().port());
+    let config = config.connect_timeout(Duration::from_secs(30));
+    // The reader does not run, so no timer sends the batch.
+    let (connection, _reader) = open(&config, &config.dialer(&env).unwrap()).await.unwrap();
+    let collect = || inspect(|request| lock(&connection.output).queue.collect(request, waiting()));
+    let sent = || lock(&connection.output).queue.take_oldest(&mut Vec::new()).map(|sent| sent.awaited);
+    connection.flusher.arrange(Flush::ByCaller);
+    for _ in 0..10 {
+        collect();
+        tokio::task::yield_now().await;
+    }
+    for _ in 0..3 {
+        tokio::task::yield_now().await;
+    }
+    assert!(matches!(sent(), Some(Awaited::Batch(10))));
+
+    connection.flusher.arrange(Flush::ByCaller);
+    for _ in 0..130 {
+        collect();
+        tokio::task::yield_now().await;
+    }
+    assert!(matches!(sent(), Some(Awaited::Batch(128))), "a full batch waits no longer");
+    close(&connection);
+}
+
 #[test]
 fn route_follows_the_load() {
     let at = |millis: u64| Instant::from_nanos(millis * 1_000_000);
