@@ -12,25 +12,19 @@ use crate::node::{Description, OwnerId};
 /// The length of the mark.
 const MARK: usize = 8;
 
-/// A counter with its owner's description, in parts.
-pub(super) struct Described<'a> {
-    counter: &'a str,
-    /// Between two spaces.
-    mark: [u8; MARK + 2],
-    description: &'a Description,
-}
-
-impl<'a> Described<'a> {
-    pub(super) fn new(counter: &'a str, owner: &OwnerToken, description: &'a Description) -> Self {
-        let mut mark = [b' '; MARK + 2];
-        mark[1..=MARK].copy_from_slice(&owner.hex()[..MARK]);
-        Self { counter, mark, description }
-    }
-
-    /// One behind the other.
-    pub(super) fn parts(&self) -> [&[u8]; 3] {
-        [self.counter.as_bytes(), &self.mark, self.description.as_bytes()]
-    }
+/// Passes the value to `read`, in parts.
+pub(super) fn with_counter_text<T>(
+    counter: u64,
+    owner: &OwnerToken,
+    description: Option<&Description>,
+    read: impl FnOnce(&[&[u8]]) -> T,
+) -> T {
+    let mut digits = itoa::Buffer::new();
+    let counter = digits.format(counter).as_bytes();
+    let Some(description) = description else { return read(&[counter]) };
+    let mut mark = [b' '; MARK + 2];
+    mark[1..=MARK].copy_from_slice(&owner.hex()[..MARK]);
+    read(&[counter, &mark, description.as_bytes()])
 }
 
 /// The holder of a name, as its two keys describe it.
@@ -59,7 +53,7 @@ mod tests {
     fn a_description_is_that_of_the_owner_it_was_written_for() {
         let owner = |byte| OwnerToken::from_bytes([byte; OwnerToken::BYTES]);
         let said = Description::new("web-3 1 2");
-        let stored = Described::new("7", &owner(1), &said).parts().concat();
+        let stored = with_counter_text(7, &owner(1), Some(&said), |parts| parts.concat());
         let stored = String::from_utf8(stored).unwrap();
         let (counter, rest) = stored.split_once(' ').unwrap();
         assert_eq!(counter, "7");

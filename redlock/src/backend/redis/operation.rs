@@ -3,7 +3,7 @@
 use fred::bytes_utils::Str;
 use fred::types::Value;
 
-use super::auxiliary::Described;
+use super::auxiliary::with_counter_text;
 use super::keys::Siblings;
 use super::packed::Packed;
 use super::readers::{Action, stored_description};
@@ -215,12 +215,7 @@ impl Operation {
     pub(super) fn pack_row(&self, details: &mut Packed, mut push: impl FnMut(&[&[u8]])) {
         let Self::Acquire { terms, fence: Some(count), queue } = self else { return };
         push(&[&terms.owner.hex()]);
-        let mut digits = itoa::Buffer::new();
-        let token = digits.format(count.last);
-        match &count.description {
-            Some(description) => push(&Described::new(token, &terms.owner, description).parts()),
-            None => push(&[token.as_bytes()]),
-        }
+        with_counter_text(count.last, &terms.owner, count.description.as_ref(), push);
         details.deadline(terms.deadline);
         details.wide_number(count.last);
         if let Some(queue) = queue {

@@ -1,6 +1,6 @@
 //! Packs the arguments of a script.
 
-use super::auxiliary::Described;
+use super::auxiliary::with_counter_text;
 use super::operation::Terms;
 use crate::id::OwnerToken;
 use crate::node::Description;
@@ -86,11 +86,11 @@ impl Packed {
     }
 
     /// Writes the parts one after the other. Such a text may have 65,535 bytes, and this one is far shorter.
-    fn described(&mut self, described: Described<'_>) {
+    fn long_text(&mut self, parts: &[&[u8]]) {
         self.bytes.push(LONG_TEXT);
-        let length = described.parts().iter().map(|part| part.len()).sum::<usize>();
+        let length = parts.iter().map(|part| part.len()).sum::<usize>();
         self.bytes.extend_from_slice(&(length as u16).to_be_bytes());
-        described.parts().iter().for_each(|part| self.bytes.extend_from_slice(part));
+        parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
     }
 
     /// A text of up to 255 bytes.
@@ -126,12 +126,7 @@ impl Packed {
         description: Option<&Description>,
     ) {
         self.text(keep);
-        match description {
-            Some(said) => {
-                self.described(Described::new(itoa::Buffer::new().format(counter), &terms.owner, said))
-            }
-            None => self.text(counter),
-        }
+        with_counter_text(counter, &terms.owner, description, |parts| self.long_text(parts));
         self.number(counter);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! * `-- include: lib/name.lua` stands for that file. Lua creates local functions again on every call, so
 //!   includes come after a fast path.
-//! * The name of a constant stands for its value, also inside a string.
+//! * The name of a constant stands for its value, also inside a string. It begins with a capital letter.
 //! * A line that ends with `-- safeguard: name` is left out if that switch of [`Protections`] is off.
 //! * Comment lines and indentation are not sent.
 //!
@@ -31,7 +31,9 @@ pub(super) fn append(script: &mut String, source: &str, constants: &Constants, p
         } else if let Some(code) = code(line, protections) {
             for piece in code.split_inclusive(is_separator) {
                 let word = piece.trim_end_matches(is_separator);
-                let constant = constants.iter().find(|(name, _)| *name == word);
+                let is_capital = word.starts_with(|first: char| first.is_ascii_uppercase());
+                let constant =
+                    if is_capital { constants.iter().find(|(name, _)| *name == word) } else { None };
                 script.push_str(constant.map_or(word, |(_, value)| value));
                 script.push_str(&piece[word.len()..]);
             }
