@@ -20,10 +20,10 @@ use crate::engine::deadline::before;
 use crate::engine::hold::lease::{Hold, RoundError};
 use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::engine::query::{SlotView, Survey};
-use crate::engine::report::{NodeVote, readiness_of};
+use crate::engine::report::readiness_of;
 use crate::env::{Env, RandomError};
 use crate::id::{Instant, OwnerToken};
-use crate::node::{OwnerId, QueuePlace, Refusal, RefusalReason};
+use crate::node::{OwnerId, QueuePlace};
 use crate::protocol::{Ballot, FailedRound, RoundFailure, SlotState, Step, WaitPolicy, Waiter};
 use crate::telemetry::{AcquisitionSpan, events};
 use line::{LockKind, Place};
@@ -206,11 +206,7 @@ impl<'a> Acquisition<'a> {
         }
         let step = self.waiter.on_failure(&round, self.env().jitter());
         let step = if step == Step::GiveUp { step } else { self.requeue_reader(&failure).unwrap_or(step) };
-        self.has_met_others |= round.ballots.iter().zip(&failure.nodes).any(|(ballot, node)| match ballot {
-            // The node has lost our key before the raise.
-            _ if matches!(node.vote, NodeVote::Refused(Refusal { reason: RefusalReason::Missing, .. })) => {
-                false
-            }
+        self.has_met_others |= round.ballots.iter().any(|ballot| match ballot {
             Ballot::Held { owner, .. } => !self.own_owners().any(|own| Some(own) == *owner),
             ballot => matches!(ballot, Ballot::Queued),
         });

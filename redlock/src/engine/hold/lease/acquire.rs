@@ -108,7 +108,8 @@ fn ballot(vote: &NodeVote) -> Ballot<OwnerId> {
         NodeVote::Pending => Ballot::Pending,
         NodeVote::Failed(_) => Ballot::Unusable,
         NodeVote::Refused(refusal) => match refusal.reason {
-            RefusalReason::Stale | RefusalReason::Quarantined => Ballot::Unusable,
+            // `Missing`: the node has lost our key before the raise. That shows no other owner.
+            RefusalReason::Stale | RefusalReason::Quarantined | RefusalReason::Missing => Ballot::Unusable,
             RefusalReason::Queued => Ballot::Queued,
             _ => Ballot::Held { owner: refusal.owner, remaining: refusal.remaining },
         },

@@ -118,6 +118,19 @@ fn a_wait_limit_that_ends_a_raise_is_no_outage() {
 }
 
 #[test]
+fn a_key_that_is_lost_before_the_raise_shows_no_holder() {
+    let world = with_one_counter_ahead();
+    let client = world.client();
+    client.meets_for(Op::Raise, &Fault::delay(20 * MS, MS));
+    let mut acquiring = Box::pin(client.locks.lock("a").retries(0).acquire());
+    assert!(acquiring.as_mut().now_or_never().is_none());
+    world.sim.advance(10 * MS);
+    world.nodes.iter().for_each(|node| node.evict(&LockName::new("a").unwrap()));
+    let error = world.within(SECOND, acquiring).unwrap_err();
+    assert!(error.is_unavailable() && !error.is_overloaded(), "{error}");
+}
+
+#[test]
 fn an_acquisition_that_cannot_settle_its_token_names_the_nodes_that_do_not_store_it() {
     let world = with_one_counter_ahead();
     let client = world.client();
