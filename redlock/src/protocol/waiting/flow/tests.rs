@@ -121,6 +121,18 @@ fn idle_window_starts_over() {
 }
 
 #[test]
+fn silence_halves_the_window() {
+    let mut fixture = Fixture::new(1);
+    // The target is close to the timeout here, so a timeout alone would hardly shrink the window.
+    fixture.saturate(400 * MS, Duration::ZERO);
+    let all = fixture.fill(0, RequestKind::Query);
+    let before = all.len();
+    fixture.pass(TIMEOUT);
+    fixture.end(0, all, RequestEnd::TimedOut);
+    assert_eq!(fixture.flow.nodes[0].outbox.window.size(), before / 2);
+}
+
+#[test]
 fn renewals_go_first() {
     let mut fixture = Fixture::new(1);
     fixture.push("a", RequestKind::Acquire(owner(1)), "acquire");
