@@ -9,6 +9,7 @@ use rand::{SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use super::Result;
 use super::contender::{Connecting, Contender};
 use super::figures::{Measured, Outcome};
+use super::layout::FLOOR_LEAD;
 use super::place::{Caller, Place};
 use super::progress::Progress;
 use super::stats;
@@ -152,6 +153,7 @@ pub fn measure_each(
 ) -> Result<Vec<Measured>> {
     let stage = |(entry, urls): (Entry, Vec<String>)| Stage::new(entry, urls);
     let mut stages = entries.into_iter().map(stage).collect::<Result<Vec<_>>>()?;
+    std::thread::sleep(FLOOR_LEAD);
     let mut all = Vec::new();
     for &tasks in tasks {
         let tasks = usize::from(tasks);
