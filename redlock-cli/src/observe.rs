@@ -36,10 +36,10 @@ Without --once it runs until it is stopped, or until nobody reads its output.")]
 pub(crate) struct Args {
     #[command(flatten)]
     source: LockSource,
-    /// Print a JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
-    /// Print the present state and end
+    /// Print the current state and exit
     #[arg(long)]
     once: bool,
     /// The name of the election

@@ -90,7 +90,7 @@ pub(crate) struct Args {
     once_per: Option<Duration>,
     #[command(flatten)]
     retry: retry::RetryArgs,
-    /// Let so many commands run at the same time, instead of one: 1 to 64
+    /// Let this many commands run at the same time: 1 to 64
     ///
     /// The command finds its slot in REDLOCK_SLOT: a number from 0 that no other running command has. All callers must give the same number. A
     /// lock with slots and one without do not exclude each other.

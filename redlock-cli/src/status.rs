@@ -36,7 +36,7 @@ Exit codes: 0 a quorum of nodes has replied, 64 usage, 69 no quorum has replied 
 pub(crate) struct Args {
     #[command(flatten)]
     source: LockSource,
-    /// The locks, semaphores or elections to look at
+    /// The locks, semaphores or elections to inspect
     #[arg(value_name = "NAME")]
     names: Vec<OsString>,
     /// Print one JSON object, which `redlock man status` describes

@@ -31,7 +31,7 @@ pub(crate) struct TelemetryArgs {
     /// use these metrics.
     #[arg(long, value_name = "FILE")]
     metrics_file: Option<PathBuf>,
-    /// Write a log to stderr, as text or with a JSON object a line; with --verbose it includes failed attempts
+    /// Write a log to stderr, as text or JSON lines; with --verbose it includes failed attempts
     #[arg(long, value_name = "FORMAT")]
     log: Option<log::Format>,
 }

@@ -142,8 +142,9 @@ impl fmt::Display for ConfigMismatch {
             ),
             Self::Astray { fleet } => write!(
                 f,
-                "it has joined another fleet ({fleet:016x}), so it does not vote; if the other nodes are healthy and \
-                 this address is right, stop the clients that use it with another list, and empty this one server"
+                "it has joined another fleet ({fleet:016x}), so it does not vote; wait if all servers are being replaced. \
+                 Otherwise, if the other nodes are healthy and this address is right, \
+                 stop the clients that use it with another list, and empty this one server"
             ),
             Self::Stranger { ours } => write!(
                 f,

@@ -14,7 +14,7 @@ pub(crate) struct Options {
     /// All bounds
     #[arg(long, conflicts_with = "bounds")]
     all: bool,
-    /// Lacks this safeguard
+    /// Disable this safeguard
     #[arg(long, value_name = "SWITCH")]
     without: Option<String>,
 }

@@ -14,13 +14,13 @@ use crate::mutants::{Mutant, to_markdown};
 /// How much is tried.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Leaves real servers out, which take minutes
+    /// Skip the scenarios on real servers
     #[arg(long)]
     fast: bool,
     /// How many seeds a mutant must survive in the simulation
     #[arg(long, default_value_t = 10_000)]
     seeds: u64,
-    /// Puts the table into this document, between its two marks
+    /// Write the table into this file, between its markers
     #[arg(long, value_name = "FILE")]
     write: Option<PathBuf>,
 }

@@ -12,15 +12,15 @@ use crate::scenarios::{self, Finding, Scenario};
 /// Which scenarios, where.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Their names; without any, all of them
+    /// The scenarios to run [default: all]
     names: Vec<String>,
-    /// Only says what there is
+    /// List the scenarios
     #[arg(long)]
     list: bool,
-    /// Where the nodes come from
+    /// The kind of nodes
     #[arg(long, default_value = "process", value_parser = clap::builder::PossibleValuesParser::new(scenarios::KINDS))]
     fleet: String,
-    /// Plays them without this safeguard, to see what it is for
+    /// Disable this safeguard
     #[arg(long, value_name = "SWITCH", value_parser = clap::builder::PossibleValuesParser::new(Protections::NAMES))]
     without: Option<String>,
 }

@@ -12,16 +12,16 @@ use crate::command::Good;
 /// Which seeds.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// How many seeds
+    /// The number of seeds
     #[arg(long, default_value_t = 20_000)]
     seeds: u64,
-    /// The first of them
+    /// The first seed
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Those of this plan alone
+    /// Run only this plan
     #[arg(long, value_parser = clap::builder::PossibleValuesParser::new(simulation::plan_names()))]
     plan: Option<String>,
-    /// Runs without this safeguard
+    /// Disable this safeguard
     #[arg(long, value_name = "SWITCH", value_parser = clap::builder::PossibleValuesParser::new(Protections::NAMES))]
     without: Option<String>,
 }

@@ -10,7 +10,7 @@ use crate::soak;
 /// How long.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// How long
+    /// The duration of the test
     #[arg(long = "for", default_value = "10m", value_name = "DURATION", value_parser = humantime::parse_duration)]
     length: Duration,
 }
