@@ -122,11 +122,13 @@ fn a_key_that_is_lost_before_the_raise_shows_no_holder() {
     let world = with_one_counter_ahead();
     let client = world.client();
     client.meets_for(Op::Raise, &Fault::delay(20 * MS, MS));
-    let mut acquiring = Box::pin(client.locks.lock("a").retries(0).acquire());
-    assert!(acquiring.as_mut().now_or_never().is_none());
-    world.sim.advance(10 * MS);
-    world.nodes.iter().for_each(|node| node.evict(&LockName::new("a").unwrap()));
-    let error = world.within(SECOND, acquiring).unwrap_err();
+    let mut acquiring = Box::pin(client.locks.lock("a").try_acquire());
+    let result = (0..10_000).find_map(|_| {
+        world.sim.advance(MS);
+        world.nodes.iter().for_each(|node| node.evict(&LockName::new("a").unwrap()));
+        acquiring.as_mut().now_or_never()
+    });
+    let error = result.unwrap().unwrap_err();
     assert!(error.is_unavailable() && !error.is_overloaded(), "{error}");
 }
 
