@@ -194,11 +194,14 @@ fn print_in_force(change: &NodeSetChange) {
     output::line(format_args!("Node set {} is in force.", change.number()));
 }
 
-/// Prints the configuration that clients need before the step `next`.
+/// Prints the configuration that clients need before the step `next`. The list is no TOML on purpose: an address
+/// has no scheme, so a pasted list could turn TLS off.
 fn print_new_configuration(change: &NodeSetChange, next: u8) {
-    let list: Vec<String> = change.new_nodes().map(|node| format!("    {:?},", node.address())).collect();
-    output::line("Restart the clients, one after the other, with this list (user and password as before):");
+    output::line("Restart the clients, one after the other, with this number:");
     output::line(format_args!("  nodeSet = {}", change.number()));
-    output::line(format_args!("  nodes = [\n{}\n  ]", list.join("\n")));
+    output::line(
+        "and with the URLs of these nodes. Keep the scheme (such as rediss://), user and password of each:",
+    );
+    change.new_nodes().for_each(|node| output::line(format_args!("  {}", node.address())));
     output::line(format_args!("Then run this command again, with --step {next}."));
 }

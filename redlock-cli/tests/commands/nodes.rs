@@ -51,7 +51,8 @@ fn a_dead_node_is_replaced_while_a_lock_is_held_in_three_runs_of_one_command() {
     let old = client(&fleet, 0..3, 0).build_blocking().unwrap();
     let held = old.lock("a").acquire().unwrap();
     fleet.server(0).kill();
-    replace().exits(75).prints("nodeSet = 1");
+    let list = format!("  {}\n  {}\n", fleet.server(1).address(), fleet.server(2).address());
+    replace().exits(75).prints("nodeSet = 1").prints("Keep the scheme").prints(&list);
     // A holder with the old list goes on, and a client with the new list waits for it.
     let valid_until = held.valid_until();
     eventually("the lock is renewed", || held.valid_until() > valid_until);
