@@ -108,6 +108,20 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="RedlockNoQuorum", alertstate="firing"})', eval_time: 5m, exp_samples: [{labels: '{}', value: 1}]}
       - {expr: 'count(ALERTS{alertname="RedlockNoNodeToSpare"})', eval_time: 5m, exp_samples: []}
+  - name: several metrics files of one host do not hide a lost node
+    interval: 15s
+    input_series:
+      - {series: 'redlock_connections{job="a", instance="1", lock="x", node="n1"}', values: '1x80'}
+      - {series: 'redlock_connections{job="a", instance="1", lock="x", node="n2"}', values: '1x80'}
+      - {series: 'redlock_connections{job="a", instance="1", lock="x", node="n3"}', values: '0x80'}
+      - {series: 'redlock_connections{job="a", instance="1", lock="y", node="n1"}', values: '1x80'}
+      - {series: 'redlock_connections{job="a", instance="1", lock="y", node="n2"}', values: '1x80'}
+      - {series: 'redlock_connections{job="a", instance="1", lock="y", node="n3"}', values: '0x80'}
+      - {series: 'redlock_connections{job="a", instance="1", lock="z", node="n1"}', values: '1x80'}
+      - {series: 'redlock_connections{job="a", instance="1", lock="z", node="n2"}', values: '1x80'}
+      - {series: 'redlock_connections{job="a", instance="1", lock="z", node="n3"}', values: '0x80'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="RedlockNoNodeToSpare", alertstate="firing"})', eval_time: 5m, exp_samples: [{labels: '{}', value: 3}]}
   - name: nobody leads when all candidates are down
     interval: 15s
     input_series:

@@ -52,16 +52,16 @@ groups:
   - name: redlock-nodes
     rules:
       - alert: RedlockNoQuorum
-        expr: sum by (job, instance) (redlock_connections >= bool 1) <= count by (job, instance) (redlock_connections) / 2
+        expr: sum by (job, instance, lock) (redlock_connections >= bool 1) <= count by (job, instance, lock) (redlock_connections) / 2
         for: 30s
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} is connected to {{ $value }} nodes: no quorum"
       - alert: RedlockNoNodeToSpare
         expr: >-
-          sum by (job, instance) (redlock_connections >= bool 1)
-          == floor(count by (job, instance) (redlock_connections) / 2) + 1
-          and count by (job, instance) (redlock_connections) > 2
+          sum by (job, instance, lock) (redlock_connections >= bool 1)
+          == floor(count by (job, instance, lock) (redlock_connections) / 2) + 1
+          and count by (job, instance, lock) (redlock_connections) > 2
         for: 2m
         labels: {severity: page}
         annotations:
