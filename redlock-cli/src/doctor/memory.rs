@@ -24,8 +24,8 @@ fn was_used(memory: MemoryStatus) -> bool {
 }
 
 fn judge(memory: MemoryStatus, has_markers: bool) -> Option<(Severity, Option<&'static str>)> {
-    const WAIT: &str = "keep the other nodes up until `redlock wait` ends, and find out why this one lost \
-         its data";
+    const WAIT: &str = "keep the other nodes up until `redlock wait` ends, and find out whether this one \
+         was restarted, flushed or promoted";
     Some(match memory {
         MemoryStatus::Marked(marker) if marker.floor.is_some() => (Severity::Good, None),
         MemoryStatus::Unmarked(None) if !has_markers => (

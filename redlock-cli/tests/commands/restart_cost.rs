@@ -119,6 +119,14 @@ fn default_user_without_permissions_is_predicted() {
 }
 
 #[test]
+fn unread_default_user_is_named_as_a_condition() {
+    let user = RESTRICTED.replace("-config ", "");
+    let setup = Setup::new(&format!("{user}{DURABLE}user default off\n"), &["--trust-aof"]);
+    let cost = setup.cost();
+    assert_eq!(setup.survives_restart(), !cost["why"].as_str().unwrap().contains("+acl|getuser"), "{cost}");
+}
+
+#[test]
 fn missing_permission_for_trust_is_named() {
     let mut setup = Setup::new(&format!("{RESTRICTED}{DURABLE}"), &["--trust-aof"]);
     setup.run(&["doctor"]).exits(78).prints("No lock can be acquired now").prints("CONFIG GET");

@@ -37,6 +37,8 @@ pub(crate) struct AofSetup {
     pub(crate) missing_settings: Vec<&'static str>,
     /// Whether it drops locks when it replays the file, because its default user lacks permissions.
     pub(crate) drops_locks: bool,
+    /// Whether those permissions matter, but are not known.
+    pub(crate) is_replay_unchecked: bool,
     pub(crate) defect: Option<AofDefect>,
     pub(crate) access: SettingsAccess,
 }

@@ -380,8 +380,8 @@ impl FindingKind {
                 "set maxmemory-policy to noeviction there"
             }
             Self::Evicts { .. } | Self::MayEvict { .. } => {
-                "set maxmemory-policy to noeviction there, or accept lost locks: allowEviction = true \
-                 (--allow-eviction)"
+                "set maxmemory-policy to noeviction there, and empty the server if it has evicted keys; \
+                 or accept lost locks: allowEviction = true (--allow-eviction)"
             }
             Self::Unidentified { .. } => "use it only for work that may run twice",
             Self::RefusesWrites { setting: Some(setting), .. } | Self::LacksReplicas { setting } => {
@@ -418,7 +418,7 @@ impl FindingKind {
             Self::SameServer { .. } => "every node must be a separate server",
             Self::NoQuorum { .. } => "no lock can be acquired until more of them answer",
             Self::SingleNode => "give three servers to tolerate one failure, five to tolerate two",
-            Self::EvenNodes { .. } => "add one node or leave one out",
+            Self::EvenNodes { .. } => "add one node or leave one out, unless a node is being replaced",
             Self::SameHost { .. } => "run every node on a machine of its own",
             Self::SameHostLocal { .. } => {
                 "good for tests; in production run every node on a machine of its own"

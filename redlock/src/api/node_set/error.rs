@@ -128,7 +128,7 @@ pub enum NodeSetError {
     },
     /// Another change has opened a set with this number.
     #[error(
-        "another change has opened node set {number}{}; finish that change, and begin this one with its list",
+        "another change has opened node set {number}{}; finish that change if it is still open, and begin this one with its list",
         with(nodes)
     )]
     OtherChange {

@@ -28,6 +28,8 @@ pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
         missing_settings,
         defect: defect(readings),
         drops_locks: readings.may_replay.map_or(has_dropped, |may| !may),
+        is_replay_unchecked: readings.may_replay.is_none()
+            && field(&readings.info, "redis_version").is_some_and(replays_as_default_user),
         access: match fsync {
             Ok(_) => SettingsAccess::Readable,
             Err(why) if why.is_about_permissions() => SettingsAccess::Denied { user: user.to_owned() },

@@ -65,7 +65,11 @@ pub(super) fn cost(
 }
 
 fn without_guard(seen: &Examination, criteria: Criteria) -> Prediction {
-    if seen.aof.as_ref().is_some_and(|aof| *aof == AofSetup::default()) {
+    if seen
+        .aof
+        .as_ref()
+        .is_some_and(|aof| AofSetup { is_replay_unchecked: false, ..aof.clone() } == AofSetup::default())
+    {
         return (RestartEffect::Nothing, "it writes every change to disk before it replies".to_owned(), None);
     }
     // A node of several servers has no guard: a Cluster, or memcached servers that divide the keys.
@@ -117,9 +121,14 @@ fn with_guard(seen: &Examination, criteria: Criteria) -> Prediction {
             return (quarantine, "it can evict locks".to_owned(), Some(advice.to_owned()));
         }
         None => {
+            let unchecked = if aof.is_replay_unchecked {
+                ", and if its default user has `~* +@all`; that was not confirmed, and the check needs `+acl|getuser`"
+            } else {
+                ""
+            };
             let reason = format!(
                 "trustAof trusts its append only file, if it is without clients for less than about {max_ttl:?} \
-                 (maxExpiration)"
+                 (maxExpiration){unchecked}"
             );
             return (RestartEffect::Nothing, reason, None);
         }
