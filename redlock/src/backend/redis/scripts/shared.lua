@@ -30,9 +30,15 @@ if action == ACQUIRE and not queue and (not keep or (counter == token and token 
     local ends_text = string.format('%d%06d', math.floor(ends / 1000000), ends % 1000000)
     local value = SHARED_HEADER .. owner .. ' ' .. ends_text .. ' ' .. (about or '') .. '\n'
     if call('SET', key, value, 'NX', 'PXAT', ends_text) then
-        if not keep then return now end
-        local first = token
-        -- include: lib/token.lua
+        -- As lib/token.lua, but readers leave bare counters. Trying the other pattern first costs a cycle 3 % more.
+        local replaced = keep and redis.pcall('SET', counter_key, token_text, 'PX', keep, 'GET')
+        if not replaced then return now end
+        if not replaced.err then
+            local digits = string.match(replaced, BARE_COUNTER) or string.match(replaced, DESCRIBED_COUNTER)
+            if digits and digits + 0 < token then return now end
+            call('SET', counter_key, replaced)
+        end
+        call('DEL', key)
     end
 end
 
