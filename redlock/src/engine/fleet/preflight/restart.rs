@@ -65,12 +65,11 @@ pub(super) fn cost(
 }
 
 fn without_guard(seen: &Examination, criteria: Criteria) -> Prediction {
-    if seen
-        .aof
-        .as_ref()
-        .is_some_and(|aof| AofSetup { is_replay_unchecked: false, ..aof.clone() } == AofSetup::default())
+    if let Some(aof) = &seen.aof
+        && (AofSetup { is_replay_unchecked: false, ..aof.clone() }) == AofSetup::default()
     {
-        return (RestartEffect::Nothing, "it writes every change to disk before it replies".to_owned(), None);
+        let reason = format!("it writes every change to disk before it replies{}", replay_condition(aof));
+        return (RestartEffect::Nothing, reason, None);
     }
     // A node of several servers has no guard: a Cluster, or memcached servers that divide the keys.
     let (reason, advice) = match criteria.restart_guard || seen.host.is_none() {
@@ -121,19 +120,23 @@ fn with_guard(seen: &Examination, criteria: Criteria) -> Prediction {
             return (quarantine, "it can evict locks".to_owned(), Some(advice.to_owned()));
         }
         None => {
-            let unchecked = if aof.is_replay_unchecked {
-                ", and if its default user has `~* +@all`; that was not confirmed, and the check needs `+acl|getuser`"
-            } else {
-                ""
-            };
             let reason = format!(
                 "trustAof trusts its append only file, if it is without clients for less than about {max_ttl:?} \
-                 (maxExpiration){unchecked}"
+                 (maxExpiration){}",
+                replay_condition(aof)
             );
             return (RestartEffect::Nothing, reason, None);
         }
     };
     (effect, reason, Some(way_to_trust(aof, criteria.trust_aof)))
+}
+
+/// The end of a reason, if the prediction rests on permissions that are not known.
+fn replay_condition(aof: &AofSetup) -> &'static str {
+    match aof.is_replay_unchecked {
+        true => ". This assumes that its default user has `~* +@all`; the check of that needs `+acl|getuser`",
+        false => "",
+    }
 }
 
 /// Lists everything that `trustAof` still needs, the server's part first.
