@@ -93,14 +93,17 @@ async fn death_of_a_near_node_costs_no_lock() {
 async fn free_pairs_are_served_or_overloaded() {
     let fixture = Fixture::start(0).await;
     let mut served = Vec::new();
-    for rate in [300, 1_500] {
+    // Long names limit the links to about 170 pairs a second, so the callers need little CPU time.
+    for rate in [100, 500] {
         let results = offer(rate, |index| {
-            let lock = |name| fixture.lock(10 * rate + 2 * index + name).wait_at_most(Duration::from_secs(1));
+            let name = |part| format!("{:0>200}", 10 * rate + 2 * index + part);
+            let lock = |part| fixture.locks.lock(name(part)).ttl(LONG).wait_at_most(Duration::from_secs(1));
             let call = Lock::acquire_each([0, 1].map(lock));
             async { call.await.inspect_err(|error| assert!(error.is_overloaded(), "{error}")).is_ok() }
         });
         served.push(results.await.into_iter().filter(|&is_served| is_served).count());
     }
     assert!(served[0] > 0 && served[1] >= served[0], "more load has lowered the throughput: {served:?}");
+    assert!(served[1] < 2_000, "the links were not overloaded: {served:?}");
     fixture.assert_recovers().await;
 }
