@@ -149,6 +149,7 @@ mod repaired_log_means_quarantine {
     use super::*;
 
     #[test]
+    #[ignore = "second tier: needs Redis 8.8"]
     fn on_redis_8_8() {
         let server = Server::start(RedisKind::Redis8_8);
         let earlier = init_and_leave(&server.redis);
