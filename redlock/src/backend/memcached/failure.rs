@@ -42,6 +42,10 @@ pub(super) fn unsupported(text: &str, command: &str) -> Failure {
         "CLIENT_ERROR authentication failure" => {
             (NodeErrorKind::Denied, "the server refuses the user or the password".to_owned())
         }
+        "ERROR Too many open connections" => (
+            NodeErrorKind::NotReady,
+            "the server has too many open connections; raise its limit (-c), or close some".to_owned(),
+        ),
         "ERROR" if command == SETTINGS => (
             NodeErrorKind::Unsupported,
             "the server does not report its settings (stats settings), and may be a proxy such as \
