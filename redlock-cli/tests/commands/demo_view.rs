@@ -16,7 +16,7 @@ fn demo(columns: u16, options: &[&str], environment: &[(&str, &str)]) -> Shown {
     let mut command = redlock(["demo"]);
     command.args(OPTIONS).args(options).stdout(terminal.stdio());
     command.env("TERM", "xterm").env_remove("NO_COLOR").envs(environment.iter().copied());
-    let status = command.status().unwrap();
+    let status = Process::spawn(&mut command).wait();
     // The command has the other side of the terminal open.
     drop(command);
     let shown = terminal.finish();

@@ -161,7 +161,7 @@ fn colours_are_for_terminals_that_want_them() {
         let terminal = Terminal::new(80);
         let mut command = fleet.command(&[]);
         command.stdout(terminal.stdio()).env("TERM", name).env("NO_COLOR", no_color);
-        assert_eq!(command.status().unwrap().code(), Some(1));
+        finish(&mut command).exits(1);
         // The command has the other side of the terminal open.
         drop(command);
         terminal.finish().written

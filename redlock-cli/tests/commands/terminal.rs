@@ -79,7 +79,9 @@ impl Terminal {
     /// Waits until no program has the terminal any more.
     pub(crate) fn finish(mut self) -> Shown {
         drop(self.slave.take());
-        self.reader.take().unwrap().join().unwrap();
+        let reader = self.reader.take().unwrap();
+        eventually("all programs have closed the terminal", || reader.is_finished());
+        reader.join().unwrap();
         Shown { written: self.output(), columns: self.columns }
     }
 }

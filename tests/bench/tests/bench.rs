@@ -2,18 +2,17 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Command;
 
 use redlock_bench::document::marks;
+use redlock_testkit::child::{Finished, finish};
 
 fn documents() -> [PathBuf; 2] {
     ["../../docs/performance.md", "loopback.md"].map(|path| Path::new(env!("CARGO_MANIFEST_DIR")).join(path))
 }
 
-fn bench(arguments: &[&str]) -> Output {
-    let output = Command::new(env!("CARGO_BIN_EXE_redlock-bench")).args(arguments).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    output
+fn bench(arguments: &[&str]) -> Finished {
+    finish(Command::new(env!("CARGO_BIN_EXE_redlock-bench")).args(arguments)).exits(0)
 }
 
 /// What stands in no part that is made.
@@ -102,7 +101,6 @@ benchmarks! {
 #[test]
 fn every_benchmark_has_a_test() {
     let help = bench(&["--help"]).stdout;
-    let help = String::from_utf8_lossy(&help);
     let commands =
         help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
     let names: Vec<String> = commands

@@ -1,18 +1,25 @@
 //! Child processes of tests and benchmarks: their input, output, signals and exit.
+//!
+//! Each child starts with default signal handling, and each wait has a limit.
 
 mod capture;
 mod finished;
+mod signals;
 
 use std::borrow::BorrowMut;
 use std::io::{self, Write as _};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
+use std::time::Duration;
 use std::{fs, thread};
 
 use capture::Capture;
-pub use finished::{Finished, finish};
+pub use finished::{Finished, finish, finish_within};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::eventually;
+use crate::support::{eventually, poll};
+
+/// The longest wait for an exit. It is below nextest's limit, so that the failure names the command.
+pub const EXIT_TIMEOUT: Duration = Duration::from_secs(270);
 
 /// A running process. Dropping it kills it, and prints its output if the test has failed.
 ///
@@ -42,6 +49,7 @@ impl Process {
         command: &mut Command,
         on_line: impl FnMut(String) + Send + 'static,
     ) -> io::Result<Self> {
+        signals::reset_for_children();
         let mut child = command.spawn().map_err(|error| {
             io::Error::new(error.kind(), format!("cannot start {:?}: {error}", command.get_program()))
         })?;
@@ -133,10 +141,13 @@ impl Process {
         });
     }
 
-    /// Waits for the exit, without a timeout. Stdin stays open until then.
+    /// Waits for the exit, at most for [`EXIT_TIMEOUT`]. Stdin stays open until then.
+    #[track_caller]
     pub fn wait(&mut self) -> ExitStatus {
         let _open = self.child.stdin.take();
-        self.child.wait().unwrap()
+        let status = poll(EXIT_TIMEOUT, || self.child.try_wait().unwrap(), Option::is_some);
+        let Some(status) = status else { panic!("{} has not exited within {EXIT_TIMEOUT:?}", self.command) };
+        status
     }
 
     /// Waits for the end of the output and for the exit. The result lacks the lines that were consumed.

@@ -3,6 +3,8 @@
 use std::process::Command;
 use std::{env, thread};
 
+use crate::child::finish;
+
 /// Set in the child process that runs one test.
 const ISOLATED: &str = "REDLOCK_TEST_ISOLATED";
 
@@ -21,7 +23,5 @@ pub fn isolated(body: impl FnOnce()) {
     if under_nextest || env::var_os(ISOLATED).is_some() {
         return body();
     }
-    let output = this_test().output().unwrap();
-    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(output.status.success() && printed.contains(" 1 passed;"), "{}\n{printed}", output.status);
+    finish(this_test()).exits(0).prints(" 1 passed;");
 }

@@ -37,7 +37,11 @@ impl RedisKind {
     /// If it has not been installed.
     pub fn options(self) -> RedisOptions {
         let Some(program) = self.pinned_program() else { return RedisServer::options() };
-        assert!(program.exists(), "{} is missing: `.ci/redis-servers` installs it", program.display());
+        assert!(
+            program.exists(),
+            "{} is missing. Only the second tier has this server: mark the test with #[ignore], and use `./run-tests --all`",
+            program.display()
+        );
         RedisServer::options().program(program)
     }
 

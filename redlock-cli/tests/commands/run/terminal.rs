@@ -43,10 +43,11 @@ impl Session {
 #[test]
 fn the_command_has_the_terminal_and_afterwards_the_caller_has_it_again() {
     let sandbox = Sandbox::new();
-    let script = "$RUN a sh -c 'ps -o stat= -p $$; read x; echo got-$x'; echo code-$?; read y; echo then-$y";
-    // `ps` shows a plus for the foreground.
+    // Fields 5 and 8 are the process group and the terminal's foreground group.
+    let script = "$RUN a sh -c 'set -- $(cat /proc/$$/stat); echo foreground-$(($5 == $8)); read x; echo got-$x'; \
+                  echo code-$?; read y; echo then-$y";
     Session::start(&sandbox, NO_JOB_CONTROL, script).converse(&[
-        ("+", "one\n"),
+        ("foreground-1", "one\n"),
         ("got-one", ""),
         ("code-0", "two\n"),
         ("then-two", ""),

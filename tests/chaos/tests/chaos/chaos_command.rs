@@ -2,10 +2,10 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Command;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
-use redlock_testkit::child::Process;
+use redlock_testkit::child::{Finished, Process, finish};
 use redlock_testkit::support::eventually;
 use rustix::process::{Pid, Signal, test_kill_process};
 
@@ -20,10 +20,9 @@ fn chaos(arguments: &[&str], folder: &Path) -> Command {
 }
 
 fn run(arguments: &[&str], folder: &Path) -> (Option<i32>, String, String) {
-    let Output { status, stdout, stderr } = chaos(arguments, folder).output().unwrap();
-    let [stdout, stderr] = [stdout, stderr].map(|text| String::from_utf8(text).unwrap());
+    let Finished { code, stdout, stderr, .. } = finish(chaos(arguments, folder));
     println!("{stdout}\n{stderr}");
-    (status.code(), stdout, stderr)
+    (code, stdout, stderr)
 }
 
 const BRIEF: [&str; 8] = ["--clients", "2", "--nodes", "3", "--for", "4s", "--ttl", "1s"];

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use redlock_testkit::child::finish;
 use redlock_testkit::support::eventually;
 use rustix::process::Signal;
 
@@ -36,10 +37,7 @@ done
 "#;
 
 fn shell(script: &str) -> String {
-    let output = Command::new("bash").args(["-euo", "pipefail", "-c", script]).output().unwrap();
-    let [stdout, stderr] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
-    assert!(output.status.success(), "{script}\n{stdout}{stderr}");
-    stdout.trim().to_owned()
+    finish(Command::new("bash").args(["-euo", "pipefail", "-c", script])).exits(0).stdout.trim().to_owned()
 }
 
 /// An image with this machine's `bash` and `sleep`. Its name is also a label of its containers.

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use redlock::testing::servers::PostgresServer;
+use redlock_testkit::child::finish;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -12,12 +13,11 @@ use super::run::{Run, built, status};
 fn until_a_late_write(mode: &str, code: i32, outcome: &str) -> Value {
     let server = PostgresServer::start().unwrap();
     let url = server.connection_string();
-    let deposits =
-        |action| Command::new(built("deposits")).arg(action).env("DATABASE_URL", &url).output().unwrap();
-    assert!(deposits("init").status.success());
+    let deposits = |action| finish(Command::new(built("deposits")).arg(action).env("DATABASE_URL", &url));
+    deposits("init").exits(0);
     let options = "--for 5m --ttl 1s --nodes 1 --clients 2 --faults client-pause --check 'deposits check'";
     let mut run = Run::start(options, &["deposits", mode], &[("DATABASE_URL", &url)]);
-    let counts = || String::from_utf8(deposits("check").stdout).unwrap();
+    let counts = || deposits("check").stdout;
     let accepted = || counts().split(' ').next().unwrap().parse::<usize>().unwrap();
     // A verdict needs three faults, and ten commands after the first. Each client may have a deposit under way.
     run.wait_for_faults("client-pause", 1);

@@ -3,9 +3,8 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
-use redlock_testkit::child::Process;
+use redlock_testkit::child::{EXIT_TIMEOUT, Process};
 use redlock_testkit::support::poll;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -89,7 +88,7 @@ impl Run {
 
     fn wait_for_matches(&mut self, text: &str, count: usize) {
         let read = || (self.is_running(), self.read("stderr").matches(text).count() >= count);
-        let (_, is_found) = poll(Duration::MAX, read, |&(is_running, is_found)| is_found || !is_running);
+        let (_, is_found) = poll(EXIT_TIMEOUT, read, |&(is_running, is_found)| is_found || !is_running);
         assert!(is_found, "expected {text:?} {count} times: {}", self.read("stderr"));
     }
 

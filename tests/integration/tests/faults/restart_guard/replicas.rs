@@ -6,6 +6,7 @@ use futures::executor::block_on;
 use redlock::backend::redis::RedisConfig;
 use redlock::node::Incarnation;
 use redlock::testing::servers::{RedisOptions, RedisServer};
+use redlock_testkit::child::finish;
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::eventually;
@@ -33,7 +34,7 @@ fn replication(server: &RedisServer, name: &str) -> String {
 fn back_up(server: &RedisServer) {
     let file = server.directory().join("backup.rdb");
     let arguments = ["-p", &server.port().to_string(), "--rdb", file.to_str().unwrap()];
-    assert!(Command::new("redis-cli").args(arguments).output().unwrap().status.success());
+    finish(Command::new("redis-cli").args(arguments)).exits(0);
 }
 
 /// Clients go on afterwards, those who knew the server before and new ones.

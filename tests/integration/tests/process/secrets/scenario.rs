@@ -12,6 +12,7 @@ use redlock::testing::real_env;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{BuildError, LockGuard, Locks, LocksBuilder, OwnerToken, Protections};
 use redlock_testkit::asking::{acquisition, extension, name, owner, raising};
+use redlock_testkit::child::finish;
 use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::{SHORT_TTL, eventually, patient, redis_config};
 
@@ -131,9 +132,9 @@ fn environment(witness: &Witness, url: &str) {
     {
         let mut child = redlock_testkit::this_test();
         child.env(CHILD, "1").env("REDLOCK_NODES", nodes);
-        let output = child.output().unwrap();
-        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert!(output.status.success() && said.contains("the environment says"), "{said}");
+        let ran = finish(child).exits(0);
+        let said = ran.stdout + &ran.stderr;
+        assert!(said.contains("the environment says"), "{said}");
         witness.keep(said);
     }
 }

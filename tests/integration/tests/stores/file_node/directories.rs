@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use redlock::BuildError;
 use redlock_testkit::asking::release_behind;
+use redlock_testkit::child::finish;
 
 use super::*;
 
@@ -54,11 +55,10 @@ fn who_may_not_use_the_directory_is_told_what_to_do() {
     } else {
         fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o000)).unwrap();
     }
-    let output = command.output().unwrap();
+    let ran = finish(command);
     let _ = fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o700));
-    let text = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success());
-    assert!(text.contains("ermission denied") && text.contains("as one user"), "{text}");
+    assert_ne!(ran.code, Some(0));
+    ran.reports("ermission denied").reports("as one user");
 }
 
 #[test]

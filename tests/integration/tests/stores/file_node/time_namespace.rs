@@ -2,6 +2,7 @@
 
 use std::process::{Command, Stdio};
 
+use redlock_testkit::child::finish;
 use redlock_testkit::support::in_time_namespace;
 
 use super::*;
@@ -17,10 +18,8 @@ fn a_process_of_another_time_namespace_does_not_share_the_directory_with_us() {
     let node = directory.node();
     token(&node, "redlock:a", 1, 60_000);
     let mut command: Command = elsewhere();
-    let refused =
-        command.args(["hold", "a", "10000", &directory.url()]).stdin(Stdio::null()).output().unwrap();
-    let text = String::from_utf8_lossy(&refused.stderr);
-    assert!(!refused.status.success() && text.contains("another clock"), "{text}");
+    let refused = finish(command.args(["hold", "a", "10000", &directory.url()]).stdin(Stdio::null()));
+    assert_ne!(refused.reports("another clock").code, Some(0));
     // When the last of us has gone, it may; and then we may not.
     drop(node);
     let mut holder = Process::start(elsewhere().args(["hold", "a", "10000"]).arg(directory.url()));

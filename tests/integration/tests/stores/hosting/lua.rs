@@ -19,6 +19,7 @@ use redlock::node::{
 use redlock_testkit::asking::{
     RETENTION, acquire, acquisition, extend, extension, is_granted, look, millis, name, owner, raise,
 };
+use redlock_testkit::child::finish;
 use redlock_testkit::support::{eventually, patient};
 
 use super::imitation::{Imitation, REDIS, REDIS_6_0, Service, connect};
@@ -61,13 +62,8 @@ fn replay(imitations: &[Imitation]) -> String {
         Command::new(program).arg("-v").output().is_ok_and(|output| output.stdout.starts_with(b"Lua 5.4"))
     };
     let program = ["lua5.4", "lua"].into_iter().find(is_5_4).expect("Lua 5.4: ./run-tests --install");
-    let output = Command::new(program)
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores/hosting/replay.lua"))
-        .stdin(File::open(&input).unwrap())
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores/hosting/replay.lua");
+    finish(Command::new(program).arg(script).stdin(File::open(&input).unwrap())).exits(0).stdout
 }
 
 fn lua_files(folder: &Path) -> Vec<PathBuf> {
