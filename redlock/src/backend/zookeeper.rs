@@ -15,6 +15,7 @@ mod leases;
 mod opening;
 mod paths;
 mod period;
+mod pin;
 mod queue;
 mod record;
 mod release;
@@ -55,6 +56,7 @@ use change::{LockRequest, RequestKind};
 /// | `NAME` | until it is swept | the name's fencing counter, and until when it is kept |
 /// | `NAME/lock` | with the session | the owner token, the TTL in milliseconds, the session |
 /// | `NAME/wait-NUMBER` | with the session | nothing: somebody waits |
+/// | `NAME/#redlock:pin-NUMBER` | with one request | nothing: it keeps the counter from being removed |
 /// | `#redlock:periods/NAME` | until it is swept | the record of [`once_per`](crate::Lock::once_per) |
 /// | `#redlock:id` | for ever | a random id that tells ensembles (and prefixes) apart |
 /// | `#redlock:top` | for ever | a bound: no fencing counter is above it |

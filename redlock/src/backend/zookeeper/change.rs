@@ -10,6 +10,7 @@ use super::core::Core;
 use super::failure::is_conflict;
 use super::opening::number;
 use super::paths::NamePaths;
+use super::pin::{Pin, Pinning, failed_at};
 use super::record::{Counter, Holder};
 use super::session::{NameState, Session, StoredLock};
 use super::swept::Swept;
@@ -61,6 +62,17 @@ struct Attempt<'a> {
     seen: NameState,
     /// Read before `seen`.
     swept: Swept,
+    /// Created before both reads.
+    pin: Option<&'a Pin<'a>>,
+}
+
+/// The result of an attempt's transaction.
+enum Written {
+    Done(Reply),
+    /// The name has changed since the look.
+    Conflict,
+    /// A sweep may have removed the counter since the look.
+    Swept,
 }
 
 impl LockRequest {
@@ -68,11 +80,15 @@ impl LockRequest {
         let session = &*core.session().await?;
         core.check_ttl(session, self.ttl.get())?;
         let paths = &core.tree.name(&self.name);
+        let (mut pinning, mut pin) = (None::<Pinning<'_>>, None);
         for _ in 0..TRIES {
             let swept = Swept::read(core, session);
             let seen = session.look(paths).await.map_err(|error| core.failed(error))?;
             let swept = swept.await.map_err(|error| core.failed(error))?;
-            let attempt = Attempt { request: &self, core, session, paths, seen, swept };
+            if let Some(reply) = pinning.take() {
+                pin = reply.await;
+            }
+            let attempt = Attempt { request: &self, core, session, paths, seen, swept, pin: pin.as_ref() };
             if let Some(refusal) = attempt.refusal() {
                 if !self.is_raise() {
                     // Every earlier request of the owner has run by now, or never will.
@@ -94,8 +110,12 @@ impl LockRequest {
             if core.protections.stale_deadline() && core.env.now() > self.deadline {
                 return Ok(refused(RefusalReason::Stale));
             }
-            if let Some(reply) = attempt.write(count).await? {
-                return Ok(reply);
+            match attempt.write(count).await? {
+                Written::Done(reply) => return Ok(reply),
+                Written::Conflict => {}
+                Written::Swept => {
+                    pinning = Some(attempt.pin_name(session).map_err(|error| core.failed(error))?)
+                }
             }
         }
         let detail = format!("gave up after {TRIES} write conflicts on the lock's znode; try again");
@@ -141,6 +161,7 @@ impl Attempt<'_> {
 
     fn is_in_open_sweep(&self) -> bool {
         self.depends_on_sweeps()
+            && self.pin.is_none()
             && self.seen.counter.is_some_and(|(counter, _)| self.swept.may_remove(counter.value))
     }
 
@@ -169,8 +190,19 @@ impl Attempt<'_> {
         Ok(Some(Count { value, keep: keep_for(value, now, self.request.ttl.get(), retention) }))
     }
 
-    /// Runs the transaction. `None`: something has changed since the look.
-    async fn write(&self, count: Option<Count>) -> Result<Option<Reply>, NodeError> {
+    /// Pins the name's znode, and creates it without a counter if it was missing.
+    fn pin_name<'s>(&self, session: &'s Session) -> Result<Pinning<'s>, Error> {
+        let mut writer = session.begin()?;
+        if self.seen.counter.is_none() {
+            self.add_name(&mut writer, Counter::default())?;
+        }
+        Pin::send(&*self.core.env, session, writer, &self.paths.name)
+    }
+
+    /// Runs the transaction.
+    async fn write(&self, count: Option<Count>) -> Result<Written, NodeError> {
+        /// The check for sweeps follows that of the session.
+        const SWEEP_CHECK: usize = 1;
         let Self { request, core, session, seen, .. } = self;
         let LockRequest { name, owner, .. } = request;
         let ttl = request.ttl.get();
@@ -188,9 +220,16 @@ impl Attempt<'_> {
         let sent = core.env.now();
         let lives_until = session.lives_until(sent);
         let mut writer = self.transaction(count, top).map_err(|error| core.failed(error))?;
-        match writer.commit().await.map_err(Error::from) {
+        let result = writer.commit().await;
+        if count.is_some()
+            && self.depends_on_sweeps()
+            && result.as_ref().is_err_and(|error| failed_at(error, SWEEP_CHECK))
+        {
+            return Ok(Written::Swept);
+        }
+        match result.map_err(Error::from) {
             Ok(results) => core.saw_results(&results, sent),
-            Err(error) if is_conflict(&error) => return Ok(None),
+            Err(error) if is_conflict(&error) => return Ok(Written::Conflict),
             Err(error) => return Err(Failure::from(error).to_error(&core.address)),
         }
         if let Some((_, value)) = top {
@@ -200,7 +239,7 @@ impl Attempt<'_> {
         core.used.note(name, now, ttl, count.map_or(Duration::ZERO, |count| count.keep));
         let grant = count.map_or_else(Grant::default, |count| Grant::with_counter(count.value));
         if request.is_raise() {
-            return Ok(Some(Reply::Granted(grant)));
+            return Ok(Written::Done(Reply::Granted(grant)));
         }
         let end = now.saturating_add(ttl);
         core.leases.set(name, *owner, known.map_or(end, |known| known.max(end)));
@@ -208,7 +247,7 @@ impl Attempt<'_> {
             let detail = "the reply came so late that the session may end before the TTL";
             return Err(NodeError::with_unknown_effect(&core.address, NodeErrorKind::NotReady, detail));
         }
-        Ok(Some(Reply::Granted(grant)))
+        Ok(Written::Done(Reply::Granted(grant)))
     }
 
     /// A new bound of all counters, with the version of the old one; `None`: it need not be moved.
@@ -220,11 +259,14 @@ impl Attempt<'_> {
     }
 
     fn transaction(&self, count: Option<Count>, top: Option<(i32, u64)>) -> Result<MultiWriter<'_>, Error> {
-        let Self { request, core, session, paths, seen, swept } = self;
+        let Self { request, core, session, paths, seen, swept, pin } = self;
         let mut writer = session.begin()?;
         if count.is_some() && self.depends_on_sweeps() {
-            // The check fails if a sweep has run meanwhile, which may have removed this name's counter.
-            writer.add_check_version(&core.tree.swept(), swept.version)?;
+            // The check fails if a sweep may have removed this name's counter meanwhile.
+            match pin {
+                Some(pin) => pin.check(&mut writer)?,
+                None => writer.add_check_version(&core.tree.swept(), swept.version)?,
+            }
         }
         if let Some((version, top)) = top {
             writer.add_set_data(&core.tree.top(), top.to_string().as_bytes(), Some(version))?;
@@ -243,14 +285,7 @@ impl Attempt<'_> {
                 writer.add_set_data(&paths.name, counter.text().as_bytes(), Some(version))?;
             }
             (Some((_, version)), None) => writer.add_check_version(&paths.name, version)?,
-            (None, counter) => {
-                if let (Some(above), Some(path)) = (seen.above, &paths.above) {
-                    // The check fails if another prefix begins to use it as a name.
-                    writer.add_check_version(path, above.version)?;
-                }
-                let text = counter.unwrap_or_default().text();
-                writer.add_create(&paths.name, text.as_bytes(), &session.options(CreateMode::Persistent))?;
-            }
+            (None, counter) => self.add_name(&mut writer, counter.unwrap_or_default())?,
         }
         match &seen.lock {
             Some(lock) if request.is_raise() => {
@@ -260,6 +295,16 @@ impl Attempt<'_> {
             lock => self.add_lock(&mut writer, lock.as_ref())?,
         }
         Ok(writer)
+    }
+
+    /// Creates the name's znode.
+    fn add_name(&self, writer: &mut MultiWriter<'_>, counter: Counter) -> Result<(), Error> {
+        let Self { session, paths, seen, .. } = self;
+        if let (Some(above), Some(path)) = (seen.above, &paths.above) {
+            // The check fails if another prefix begins to use it as a name.
+            writer.add_check_version(path, above.version)?;
+        }
+        writer.add_create(&paths.name, counter.text().as_bytes(), &session.options(CreateMode::Persistent))
     }
 
     /// Writes the lock in this session. It lasts for the TTL, or longer if its owner was granted more before.

@@ -1,6 +1,5 @@
 //! Keeps a session open as long as the node lives.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,10 +61,10 @@ async fn connect(core: &Core, link: &Link) -> Failure {
     core.dialer.on_accepted();
     core.leases.note_session(&session.id);
     core.state.set(ConnectionState::Connected(Arc::clone(&session)));
-    let moved = tokio::select! {
+    let failure = tokio::select! {
         biased;
         reason = follow(core, link, &session) => return Failure::new(NodeErrorKind::Disconnected, reason),
-        never = send_heartbeats(core, &session) => match never {},
+        deleted = send_heartbeats(core, &session) => deleted,
         moved = until_moved(core, addresses) => moved,
     };
     // Closing the session would free its locks at once, while their holders still rely on them.
@@ -74,7 +73,7 @@ async fn connect(core: &Core, link: &Link) -> Failure {
         expired.await;
         drop(session);
     }));
-    moved
+    failure
 }
 
 /// Reports the state of the connection until the session has ended, and returns why it did.
@@ -103,11 +102,14 @@ async fn follow(core: &Core, link: &Link, session: &Session) -> &'static str {
     }
 }
 
-/// Sends signs of life, so that there is always a recent one.
-async fn send_heartbeats(core: &Core, session: &Session) -> Infallible {
+/// Sends signs of life, so that there is always a recent one. Completes if the session has lost its marker.
+async fn send_heartbeats(core: &Core, session: &Session) -> Failure {
     loop {
-        if session.is_connected() {
-            session.send_heartbeat().await;
+        if session.is_connected() && session.send_heartbeat().await.is_err() {
+            return Failure::new(
+                NodeErrorKind::Disconnected,
+                "the znode of the session was deleted; opening another session",
+            );
         }
         sleep(&*core.env, core.config.touch_delay / 4).await;
     }

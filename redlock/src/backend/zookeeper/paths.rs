@@ -97,6 +97,11 @@ impl Tree {
 /// The znode of a lock, below its name.
 const LOCK: &str = "lock";
 
+/// The path of a pin. No name of a nested prefix can have it.
+pub(super) fn pin(parent: &str, number: u64) -> String {
+    format!("{parent}/{OWN}pin-{number}")
+}
+
 /// Whether a lock or a waiter below a name of another prefix could have this name.
 fn is_like_lock(part: &str) -> bool {
     part == LOCK || part.strip_prefix(NamePaths::WAITER).is_some_and(|number| number.parse::<i64>().is_ok())

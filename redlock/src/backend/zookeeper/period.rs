@@ -1,7 +1,7 @@
 //! Period records: one persistent znode for each name, so that they outlive the session.
 //!
 //! A znode that is deleted and created again restarts its versions. So each deletion advances the version of the
-//! folder, and each change of a record checks it.
+//! folder, and each change of a record checks that version, or a [pin](super::pin).
 
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use zookeeper_client::{CreateMode, Error};
 use super::core::Core;
 use super::failure::is_conflict;
 use super::paths::escape;
+use super::pin::{Pin, Pinning, failed_at};
 use super::session::{Session, found};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::period::{parse, sweep_sample};
@@ -40,10 +41,14 @@ impl Core {
         let (client, folder) = (&session.client, self.tree.periods());
         let path = format!("{folder}/{}", escape(request.name.as_bytes()));
         let persistent = session.options(CreateMode::Persistent);
+        let (mut pinning, mut pin) = (None::<Pinning<'_>>, None);
         for _ in 0..MAX_ATTEMPTS {
             // A follower must catch up with its leader first.
             let (synced, parent, data) =
                 join3(client.sync(&path), client.get_data(&folder), client.get_data(&path)).await;
+            if let Some(reply) = pinning.take() {
+                pin = reply.await;
+            }
             let znode = found(synced.and(data))?;
             let stored = znode.as_ref().map(|(data, _)| parse(&path, data)).transpose()?;
             let Some(write) = request.write.as_ref().filter(|write| write.replaces(stored.as_ref())) else {
@@ -53,10 +58,17 @@ impl Core {
             let written = match znode {
                 Some((_, stat)) => {
                     let mut writer = client.new_multi_writer();
-                    writer
-                        .add_check_version(&folder, found(parent)?.map_or(0, |(_, parent)| parent.version))?;
+                    let version = found(parent)?.map_or(0, |(_, parent)| parent.version);
+                    match &pin {
+                        Some(pin) => pin.check(&mut writer)?,
+                        None => writer.add_check_version(&folder, version)?,
+                    }
                     writer.add_set_data(&path, text.as_bytes(), Some(stat.version))?;
-                    writer.commit().await.map(drop).map_err(Error::from)
+                    let result = writer.commit().await;
+                    if result.as_ref().is_err_and(|error| failed_at(error, 0)) {
+                        pinning = Some(Pin::send(&*self.env, session, client.new_multi_writer(), &path)?);
+                    }
+                    result.map(drop).map_err(Error::from)
                 }
                 None => client.create(&path, text.as_bytes(), &persistent).await.map(|_| {
                     let sweep = Arc::clone(self).sweep_periods(Arc::clone(session), write.clone());

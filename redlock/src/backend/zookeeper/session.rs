@@ -132,13 +132,18 @@ impl Session {
         }
     }
 
-    /// Sends a sign of life.
-    pub(super) async fn send_heartbeat(&self) {
-        let sent = self.env.now();
-        if self.client.check_stat(&self.marker).await.is_ok() {
-            lock(&self.heartbeats).confirmed(sent);
-            self.signed.notify_waiters();
+    /// Sends a sign of life. Fails if the session can never write again, because its marker was deleted.
+    pub(super) async fn send_heartbeat(&self) -> Result<(), Error> {
+        let (sent, had_marker) = (self.env.now(), self.registered.initialized());
+        match self.client.check_stat(&self.marker).await {
+            Ok(None) if had_marker => return Err(Error::NoNode),
+            Ok(_) => {
+                lock(&self.heartbeats).confirmed(sent);
+                self.signed.notify_waiters();
+            }
+            Err(_) => {}
         }
+        Ok(())
     }
 }
 

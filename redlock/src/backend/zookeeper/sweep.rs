@@ -21,6 +21,8 @@ const MOST_NAMES: usize = 100_000;
 /// How many names are checked in one round, and the pause between two rounds.
 const A_ROUND: usize = 200;
 const PAUSE: Duration = Duration::from_secs(1);
+/// The pause after a removal, unless a full round is due. Each removal costs the acquires in flight an attempt.
+const REST: Duration = Duration::from_secs(15);
 /// When a name that is in use is checked again.
 const AGAIN: Duration = Duration::from_secs(60);
 /// About how often a client lists what other clients may have left, and the largest number of names that it
@@ -65,12 +67,13 @@ pub(super) async fn sweep(core: Arc<Core>) {
         let wait = LISTING / 2 + Duration::from_millis(core.env.jitter() % spread);
         core.env.now().saturating_add(wait)
     };
-    let mut listing = soon();
+    let (mut listing, mut rests_until) = (soon(), core.env.now());
     loop {
         sleep(&*core.env, PAUSE).await;
         let due = core.used.due(core.env.now());
         let is_time = !core.config.for_reader && core.env.now() >= listing;
-        if due.is_empty() && !is_time {
+        let enough = if core.env.now() < rests_until { A_ROUND } else { 1 };
+        if due.len() < enough && !is_time {
             continue;
         }
         // A step that fails is tried again in the next round.
@@ -79,7 +82,9 @@ pub(super) async fn sweep(core: Arc<Core>) {
             listing = soon();
             drop(list(&core, &session).await);
         }
-        drop(remove_expired(&core, &session, due).await);
+        if remove_expired(&core, &session, due).await.is_ok_and(|removed| removed > 0) {
+            rests_until = core.env.now().saturating_add(REST);
+        }
     }
 }
 
@@ -101,14 +106,14 @@ async fn list(core: &Core, session: &Session) -> Result<(), Error> {
     Ok(())
 }
 
-/// Removes the counters whose time is up, unless somebody has the name or waits for it.
-async fn remove_expired(core: &Core, session: &Session, due: Vec<String>) -> Result<(), Error> {
+/// Removes the counters whose time is up, unless somebody has the name or waits for it. Returns their number.
+async fn remove_expired(core: &Core, session: &Session, due: Vec<String>) -> Result<usize, Error> {
     /// The check of the session and the write of [`Swept`] precede the deletions.
     const FIRST_DELETION: usize = 2;
     let swept = Swept::read(core, session);
     let counters = try_join_all(due.into_iter().map(|part| read_expired(core, session, part))).await?;
     let expired: Vec<_> = counters.into_iter().flatten().collect();
-    let Some(highest) = expired.iter().map(|counter| counter.value).max() else { return Ok(()) };
+    let Some(highest) = expired.iter().map(|counter| counter.value).max() else { return Ok(0) };
     // Each transaction makes the acquires in flight start over. So there is one for all counters.
     let mut writer = swept.await?.advance(core, session, highest)?;
     for counter in &expired {
@@ -125,7 +130,7 @@ async fn remove_expired(core: &Core, session: &Session, due: Vec<String>) -> Res
         }
         Err(_) => {}
     }
-    result.map(drop).map_err(Error::from)
+    result.map(|_| expired.len()).map_err(Error::from)
 }
 
 /// A counter whose time is up, and its znode.

@@ -2,7 +2,7 @@
 //!
 //! A new counter starts above its value. A counter that is created again also restarts its versions, so a delayed
 //! write could pass its version check. Therefore each removal advances the version of this znode, and a write
-//! checks the version that it read before the counter.
+//! checks the version that it read before the counter, or a [pin](super::pin).
 //!
 //! Clients of version 0.2.0 can sweep in two steps. They write the value, and then remove counters for as long as
 //! the version stays. A `+` before the value says that no such sweep is open. All versions parse it as a sign.

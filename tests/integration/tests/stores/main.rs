@@ -9,5 +9,6 @@ mod hosting;
 mod memcached_node;
 mod preflight;
 mod redis_node;
+mod skipping;
 mod topology;
 mod zookeeper_node;

@@ -2,25 +2,31 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 
-use futures::future::BoxFuture;
-use redlock::env::{Env, RandomError};
-use redlock_testkit::support::LIMIT;
+use redlock_testkit::support::{LIMIT, patient};
 use zookeeper_client::Client;
 
 use super::*;
+use crate::skipping::Skipping;
 
 const COUNTER: &str = "/app/job";
 const SWEPT: &str = "/app/#redlock:swept";
+const CHECK: u8 = 13;
 const DELETE: u8 = 2;
 const SET_DATA: u8 = 5;
 
 fn client(url: &str, prefix: &str) -> Arc<ZooKeeperNode> {
     let config = ZooKeeperConfig::from_url(url).unwrap().prefix(prefix).touch_delay(TOUCH_DELAY);
     connected(config.session_timeout(Duration::from_secs(60)).connect_timeout(LIMIT))
+}
+
+fn plain_client(ensemble: &ZooKeeperEnsemble) -> (tokio::runtime::Runtime, Client) {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let client =
+        runtime.block_on(Client::connector().with_session_timeout(LIMIT).connect(&ensemble.addresses()[0]));
+    (runtime, client.unwrap())
 }
 
 /// A client behind a proxy that holds back each transaction with one operation on [`COUNTER`].
@@ -31,16 +37,34 @@ struct Delayed {
 
 impl Delayed {
     fn connect(ensemble: &ZooKeeperEnsemble, operation: u8) -> Self {
+        Self::at(ensemble, operation, COUNTER)
+    }
+
+    /// The same for another path.
+    fn at(ensemble: &ZooKeeperEnsemble, operation: u8, path: &'static str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("zookeeper://{}", listener.local_addr().unwrap());
         let (server, (report, held)) = (ensemble.addresses().remove(0), mpsc::channel());
         thread::spawn(move || {
             for client in listener.incoming() {
                 let (server, report) = (TcpStream::connect(&server), report.clone());
-                thread::spawn(move || forward(client?, server?, operation, &report));
+                thread::spawn(move || forward(client?, server?, operation, path, &report));
             }
         });
         Self { node: client(&url, "app"), held }
+    }
+
+    /// Runs `work`, and calls `disturb` before each such transaction. Returns the result of `work`.
+    fn disturbed<T: Send>(&self, work: impl FnOnce() -> T + Send, mut disturb: impl FnMut()) -> T {
+        thread::scope(|scope| {
+            let (work, mut count) = (scope.spawn(work), 0);
+            eventually("the work has ended", || {
+                count += self.held.try_iter().map(|_barrier| disturb()).count();
+                work.is_finished()
+            });
+            assert!(count > 0);
+            work.join().unwrap()
+        })
     }
 
     /// Waits for the first such transaction. It goes on when the result is dropped, and later ones pass.
@@ -53,13 +77,14 @@ fn forward(
     mut client: TcpStream,
     mut server: TcpStream,
     operation: u8,
+    path: &str,
     report: &Sender<Sender<()>>,
 ) -> io::Result<()> {
     let (mut replies, mut to_client) = (server.try_clone()?, client.try_clone()?);
     thread::spawn(move || io::copy(&mut replies, &mut to_client).and(to_client.shutdown(Shutdown::Both)));
     // An operation has a type, a flag, the error -1 and a path.
-    let header = [0, 0, 0, operation, 0, 255, 255, 255, 255, 0, 0, 0, u8::try_from(COUNTER.len()).unwrap()];
-    let wanted = [&header, COUNTER.as_bytes()].concat();
+    let header = [0, 0, 0, operation, 0, 255, 255, 255, 255, 0, 0, 0, u8::try_from(path.len()).unwrap()];
+    let wanted = [&header, path.as_bytes()].concat();
     loop {
         let mut length = [0; 4];
         client.read_exact(&mut length)?;
@@ -118,10 +143,7 @@ fn token_rises_after_a_sweep() {
 fn token_rises_beside_a_sweep_in_two_steps() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let (_, last) = tokens(&client(&ensemble.url(), "app"), "job", LIMIT);
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let sweeper = runtime
-        .block_on(Client::connector().with_session_timeout(LIMIT).connect(&ensemble.addresses()[0]))
-        .unwrap();
+    let (runtime, sweeper) = plain_client(&ensemble);
     let announced = runtime.block_on(sweeper.set_data(SWEPT, last.to_string().as_bytes(), None)).unwrap();
     assert_token_rises(&ensemble, || {
         let mut writer = sweeper.new_multi_writer();
@@ -147,45 +169,10 @@ fn name_in_use_does_not_stop_a_sweep() {
     assert!(look(&holder, "job").held);
 }
 
-/// An environment whose clock has passed the time of the first listing as soon as a test says so.
-#[derive(Debug)]
-struct Skipping {
-    real: Arc<dyn Env>,
-    has_skipped: AtomicBool,
-}
-
-impl Skipping {
-    fn lead(&self) -> u64 {
-        u64::from(self.has_skipped.load(Ordering::SeqCst)) * 1_000_000_000_000
-    }
-}
-
-impl Env for Skipping {
-    fn now(&self) -> Instant {
-        Instant::from_nanos(self.real.now().as_nanos() + self.lead())
-    }
-
-    fn wall_micros(&self) -> u64 {
-        self.real.wall_micros()
-    }
-
-    fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
-        self.real.sleep_until(Instant::from_nanos(at.as_nanos().saturating_sub(self.lead())))
-    }
-
-    fn fill_random(&self, bytes: &mut [u8]) -> Result<(), RandomError> {
-        self.real.fill_random(bytes)
-    }
-
-    fn spawn(&self, task: BoxFuture<'static, ()>) {
-        self.real.spawn(task);
-    }
-}
-
 #[test]
 fn sweep_spares_the_lock_of_an_outer_prefix() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let env = Arc::new(Skipping { real: real_env().unwrap(), has_skipped: AtomicBool::new(false) });
+    let env = Skipping::new();
     let inner =
         ZooKeeperNode::start(config(&ensemble, "app/job"), Arc::clone(&env) as _, Protections::default())
             .unwrap();
@@ -193,7 +180,71 @@ fn sweep_spares_the_lock_of_an_outer_prefix() {
     tokens(&client(&ensemble.url(), "app/job"), "left", Duration::ZERO);
     let outer = client(&ensemble.url(), "app");
     counter(acquire(&outer, "job", 1, 50_000));
-    env.has_skipped.store(true, Ordering::SeqCst);
+    // The first listing is due by then.
+    env.skip();
     eventually("the listed counter is removed", || ensemble.data("/app/job/left").unwrap().is_none());
     assert!(look(&outer, "job").held);
+}
+
+#[test]
+fn constant_sweeps_starve_no_acquire() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let (far, (_runtime, sweeper)) = (Delayed::at(&ensemble, CHECK, SWEPT), plain_client(&ensemble));
+    let highest = tokens(&client(&ensemble.url(), "app"), "other", LIMIT).1 + 60_000_000;
+    let sweep = || {
+        block_on(sweeper.set_data(SWEPT, format!("+{highest}").as_bytes(), None)).unwrap();
+    };
+    let [new, used] = [(); 2].map(|()| far.disturbed(|| tokens(&far.node, "job", LIMIT), sweep));
+    assert!(highest < new.0 && new.1 < used.0, "{highest}, {new:?}, {used:?}");
+    eventually("no pin is left", || ensemble.children(COUNTER).unwrap().is_empty());
+}
+
+/// The sweeper knows no pins, as in released versions.
+#[test]
+fn token_rises_beside_a_pin() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let (far, (_runtime, sweeper)) = (Delayed::connect(&ensemble, SET_DATA), plain_client(&ensemble));
+    let other = client(&ensemble.url(), "app");
+    let (mut last, mut removals) = (tokens(&other, "job", LIMIT).1, Vec::new());
+    let sweep_and_use = || {
+        block_on(sweeper.set_data(SWEPT, format!("+{last}").as_bytes(), None)).unwrap();
+        removals.push(block_on(sweeper.delete(COUNTER, None)).is_ok());
+        if removals.len() < 3 {
+            last = tokens(&other, "job", LIMIT).1;
+        }
+    };
+    let (later, _) = far.disturbed(|| tokens(&far.node, "job", LIMIT), sweep_and_use);
+    assert!(later > last, "the token fell from {last} to {later}");
+    assert_eq!(removals, [true, false, false]);
+}
+
+#[test]
+fn constant_sweeps_starve_no_period() {
+    const PERIODS: &str = "/app/#redlock:periods";
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let (far, (_runtime, sweeper)) = (Delayed::at(&ensemble, CHECK, PERIODS), plain_client(&ensemble));
+    let locks = block_on(patient().node(far.node.clone()).build()).unwrap();
+    let run_twice = || {
+        for _ in 0..2 {
+            drop(
+                block_on(
+                    locks.lock("job").once_per(Duration::from_secs(1)).wait_at_most(LIMIT / 2).acquire(),
+                )
+                .unwrap(),
+            );
+            eventually("the job is due", || block_on(locks.period("job")).unwrap().is_none());
+        }
+    };
+    far.disturbed(run_twice, || assert!(block_on(sweeper.set_data(PERIODS, b"", None)).is_ok()));
+}
+
+#[test]
+fn deleted_session_znode_is_replaced() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let (node, (_runtime, operator)) = (client(&ensemble.url(), "app"), plain_client(&ensemble));
+    let markers = ensemble.ephemerals().unwrap();
+    counter(acquire(&node, "held", 1, 50_000));
+    markers.iter().for_each(|marker| block_on(operator.delete(marker, None)).unwrap());
+    eventually("the node grants again", || is_granted(&acquire(&node, "job", 1, 50_000)));
+    assert!(look(&node, "held").held);
 }
