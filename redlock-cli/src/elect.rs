@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use redlock::{AcquireError, CampaignError, Election, Leadership, LockName, ReleaseError, Term};
+use redlock::{AcquireError, CampaignError, Election, Health, Leadership, LockName, ReleaseError, Term};
 use tokio::time::{sleep, timeout};
 
 use crate::duration;
@@ -151,10 +151,7 @@ impl Args {
         let election = self.priority.apply(election, used.is_some(), keeper);
         let reporter = match &self.health_file {
             None => Reporter::silent(),
-            Some(file) => Reporter::start(file.clone(), election.clone(), margins.check_interval(), used)
-                .map_err(|error| {
-                    CliError::Misconfigured(format!("--health-file: {}: {error}", file.display()))
-                })?,
+            Some(file) => Reporter::start(file.clone(), election.clone(), margins.check_interval(), used)?,
         };
         let result = tokio::select! {
             biased;
@@ -183,7 +180,7 @@ impl Args {
             let demoted = reporter.has_used_priority().then(|| election.clone().priority(0));
             let election = demoted.as_ref().unwrap_or(election);
             let next = match keeper.unless_interrupted(|| campaign_unless_refused(election)).await?? {
-                Ok(leadership) => self.lead(leadership, reporter, margins, keeper).await?,
+                Ok(leadership) => self.lead(election, leadership, reporter, margins, keeper).await?,
                 Err(error) if is_temporary(&error) => ControlFlow::Continue(()),
                 Err(CampaignError::Acquire(AcquireError::TtlAboveMax { ttl, max })) => {
                     return Err(CliError::Misconfigured(format!(
@@ -204,6 +201,7 @@ impl Args {
     /// Runs the command as the leader. Breaks with the exit code if this process is not to campaign again.
     async fn lead(
         &self,
+        election: &Election,
         mut leadership: Leadership,
         reporter: &Reporter,
         margins: Margins,
@@ -227,7 +225,10 @@ impl Args {
         reporter.set_used_priority(self.priority.get());
         let watch = async {
             let _leading = reporter.leading();
-            let why = self.check.failure(&leadership, || reporter.set(State::Leading)).await;
+            let why = tokio::select! {
+                why = self.check.failure(&leadership, || reporter.set(State::Leading)) => why,
+                why = client_failure(election) => why,
+            };
             reporter.set(State::Stalled(why.clone()));
             why
         };
@@ -235,7 +236,7 @@ impl Args {
         self.settle_priority(&outcome, reporter, keeper);
         // The file must not name this leader once the next one can begin.
         reporter.flush().await;
-        let resigned = leadership.resign().await;
+        let resigned = unless_client_fails(election, leadership.resign()).await?;
         if self.verbose {
             keeper.say(resigned.as_ref().map_or_else(ToString::to_string, |()| "resigned".to_owned()));
         }
@@ -282,11 +283,11 @@ impl Args {
 /// Campaigns, and gives up if the nodes keep refusing the settings of this candidate. A short conflict is normal while an
 /// operator changes the nodes.
 async fn campaign_unless_refused(election: &Election) -> Result<Result<Leadership, CampaignError>, CliError> {
-    let mut campaign = std::pin::pin!(election.campaign());
+    let mut campaign = std::pin::pin!(unless_client_fails(election, election.campaign()));
     let mut refusals = 0;
     loop {
         if let Ok(result) = timeout(PAUSE, &mut campaign).await {
-            return Ok(result);
+            return result;
         }
         match election.why_cannot_win() {
             None => refusals = 0,
@@ -296,9 +297,47 @@ async fn campaign_unless_refused(election: &Election) -> Result<Result<Leadershi
     }
 }
 
+/// Completes with the reason once a background task of the client has ended. Only a new process helps then.
+async fn client_failure(election: &Election) -> String {
+    while election.health() != Health::Panicked {
+        sleep(PAUSE).await;
+    }
+    election.why_cannot_win().unwrap_or_default()
+}
+
+/// Runs a request that a failed client may never complete.
+async fn unless_client_fails<T>(
+    election: &Election,
+    request: impl Future<Output = T>,
+) -> Result<T, CliError> {
+    tokio::select! {
+        biased;
+        why = client_failure(election) => Err(CliError::Internal(why)),
+        result = request => Ok(result),
+    }
+}
+
 /// Whether the next campaign may succeed without a change by people.
 fn is_temporary(error: &CampaignError) -> bool {
     let CampaignError::Acquire(error) = error else { return false };
     let needs_people = error.readiness().is_some_and(|readiness| readiness.needs_people());
     matches!(error, AcquireError::Busy { .. } | AcquireError::Unavailable { .. }) && !needs_people
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::runtime::Builder;
+
+    use super::*;
+
+    #[test]
+    fn candidate_exits_without_background_tasks() {
+        let [background, own] = [(); 2].map(|()| Builder::new_current_thread().enable_all().build().unwrap());
+        let build =
+            async { redlock::Locks::builder().memory().env(redlock::testing::tokio_env()).build().await };
+        let election = background.block_on(build).unwrap().election("a");
+        drop(background);
+        let result = own.block_on(campaign_unless_refused(&election));
+        assert!(matches!(result, Err(CliError::Internal(why)) if why.contains("background task")));
+    }
 }

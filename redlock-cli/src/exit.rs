@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use redlock::node::NodeError;
 use redlock::{AcquireError, BuildError};
+use rustix::io::Errno;
 use tracing::Level;
 
 use crate::output;
@@ -191,11 +192,23 @@ pub(crate) fn block_on_supervising(work: impl Future<Output = Result<ExitCode, C
 }
 
 fn complete(work: impl Future<Output = Result<ExitCode, CliError>>) -> Result<ExitCode, CliError> {
+    // The runtime panics if it lacks one of its six descriptors.
+    drop((io::pipe()?, io::pipe()?, io::pipe()?));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(work);
     // A write to a disk that hangs must not keep this process alive.
     runtime.shutdown_timeout(Duration::from_millis(500));
-    result
+    result.map_err(|error| match error {
+        CliError::Misconfigured(message) if names_lack_of_descriptors(&message) => CliError::Other(message),
+        error => error,
+    })
+}
+
+/// Whether a file of the configuration could not be opened for a reason that may pass.
+fn names_lack_of_descriptors(message: &str) -> bool {
+    [Errno::MFILE, Errno::NFILE]
+        .into_iter()
+        .any(|errno| message.contains(&io::Error::from(errno).to_string()))
 }
 
 /// The exit code of a process that this signal has ended, as shells have it.

@@ -13,6 +13,7 @@ mod documented;
 mod duration;
 mod elect;
 mod exit;
+mod file_thread;
 mod init;
 mod leading;
 mod list;

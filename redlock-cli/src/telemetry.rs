@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use redlock::LockName;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::exit::{self, CliError};
+use crate::file_thread::FileThread;
 #[cfg(feature = "metrics")]
 use metrics_file::MetricsFile;
 
@@ -54,20 +54,24 @@ impl TelemetryArgs {
         self.start_log(verbose);
         let metrics = self.start_metrics(name).await?;
         let result = work.await;
-        if let Some(file) = metrics {
-            let written = spawn_blocking(move || write(&file, MetricsFile::write_last));
+        if let Some((file, thread)) = metrics {
+            let written = thread.run(move || write(&file, MetricsFile::write_last));
             let _ = timeout(WRITE_TIMEOUT, written).await;
         }
         result
     }
 
     /// Writes the metrics now, and regularly from a task of this runtime.
-    async fn start_metrics(&self, name: &LockName) -> Result<Option<Arc<Mutex<MetricsFile>>>, CliError> {
+    async fn start_metrics(
+        &self,
+        name: &LockName,
+    ) -> Result<Option<(Arc<Mutex<MetricsFile>>, FileThread)>, CliError> {
         let Some(path) = &self.metrics_file else { return Ok(None) };
         let refused = |why| CliError::Misconfigured(format!("--metrics-file: {}: {why}", path.display()));
         let file = Arc::new(Mutex::new(MetricsFile::create(path, name).map_err(refused)?));
         let shared = Arc::clone(&file);
-        let first = spawn_blocking(move || shared.lock().unwrap_or_else(PoisonError::into_inner).write());
+        let thread = FileThread::start("--metrics-file")?;
+        let first = thread.run(move || shared.lock().unwrap_or_else(PoisonError::into_inner).write());
         match timeout(WRITE_TIMEOUT, first).await {
             Ok(Ok(written)) => written.map_err(refused)?,
             _ => exit::warn(format_args!(
@@ -76,7 +80,7 @@ impl TelemetryArgs {
                 path.display()
             )),
         }
-        let shared = Arc::clone(&file);
+        let (shared, writer) = (Arc::clone(&file), thread.clone());
         tokio::spawn(async move {
             // The first write comes early, so that the file soon shows that the lock is held.
             let mut pause = WRITE_INTERVAL / 5;
@@ -84,11 +88,10 @@ impl TelemetryArgs {
                 sleep(pause).await;
                 pause = WRITE_INTERVAL;
                 let file = Arc::clone(&shared);
-                // A disk that hangs must not block this runtime, which ends the command in time.
-                let _ = spawn_blocking(move || write(&file, MetricsFile::write)).await;
+                let _ = writer.run(move || write(&file, MetricsFile::write)).await;
             }
         });
-        Ok(Some(file))
+        Ok(Some((file, thread)))
     }
 }
 

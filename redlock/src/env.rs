@@ -10,6 +10,8 @@ mod host;
 mod mutex;
 mod process;
 mod real;
+mod runtime;
+mod supervisor;
 mod timer;
 
 use std::fmt;
@@ -26,6 +28,7 @@ pub(crate) use process::Process;
 #[cfg(feature = "redis")]
 pub(crate) use real::callers_runtime;
 pub(crate) use real::{RealEnv, block_on, is_in_async_task, wait_for};
+pub(crate) use supervisor::Supervisor;
 
 impl Instant {
     /// Reads this machine's clock that also counts suspend time.
@@ -74,7 +77,10 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     fn resolve(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
         let server = (host.to_owned(), port);
         let lookup = move || server.to_socket_addrs().map(Iterator::collect);
-        Box::pin(async move { tokio::task::spawn_blocking(lookup).await? })
+        Box::pin(async move {
+            let handle = tokio::runtime::Handle::try_current().map_err(io::Error::other)?;
+            runtime::spawn_blocking(&handle, lookup)?.await?
+        })
     }
 }
 

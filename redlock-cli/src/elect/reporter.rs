@@ -1,15 +1,15 @@
 //! Keeps the health file up to date.
 
-use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use redlock::{Election, Health, Instant};
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::health::{Report, State, VALID_FOR};
+use crate::exit::CliError;
+use crate::file_thread::FileThread;
 
 /// How long a resignation or an exit waits for the disk.
 const FLUSH_LIMIT: Duration = Duration::from_secs(1);
@@ -40,18 +40,20 @@ impl Reporter {
         election: Election,
         interval: Duration,
         used_priority: Option<u64>,
-    ) -> io::Result<Self> {
+    ) -> Result<Self, CliError> {
+        let thread = FileThread::start("--health-file")?;
         let status = Status { state: State::Standby, used_priority };
-        report(&status, &election).write(&file)?;
+        report(&status, &election).write(&file).map_err(|error| {
+            CliError::Misconfigured(format!("--health-file: {}: {error}", file.display()))
+        })?;
         let (wanted, mut changes) = watch::channel(status.clone());
         let (confirm, written) = watch::channel(status);
         tokio::spawn(async move {
             while !matches!(timeout(interval, changes.changed()).await, Ok(Err(_))) {
                 let status = changes.borrow_and_update().clone();
                 let (file, report) = (file.clone(), report(&status, &election));
-                // A disk that hangs must not block this runtime, which ends the command in time. An error needs no report: the
-                // next write may succeed, and otherwise the probe finds an expired state.
-                let _ = spawn_blocking(move || report.write(&file)).await;
+                // An error needs no report: the next write may succeed, and otherwise the probe finds an expired state.
+                let _ = thread.run(move || report.write(&file)).await;
                 confirm.send_replace(status);
             }
         });

@@ -424,7 +424,7 @@ impl Election {
         }
         term.heartbeat =
             self.heartbeat_timeout.map(|timeout| self.office.next_heartbeat(timeout, self.locks.env()));
-        self.office.began(&term, self.locks.env(), self.on_overrun.clone());
+        self.office.began(&term, self.locks.supervised_env(), self.on_overrun.clone());
         if announcement == Announcement::Meanwhile {
             let winner = term.clone();
             self.locks.env().spawn(Box::pin(async move { winner.announce_win().await }));

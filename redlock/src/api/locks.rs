@@ -22,7 +22,7 @@ use crate::engine::revoke::revoke;
 use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::id::{InvalidName, LockName};
-use crate::node::Node;
+use crate::node::{Node, NodeError, NodeErrorKind};
 use crate::protections::Protections;
 use crate::protocol::Quorum;
 use crate::telemetry::events;
@@ -76,7 +76,19 @@ impl Locks {
     /// The clock, timers and random source that this `Locks` uses. Code on top of it can use them too, and
     /// then runs on virtual time in tests.
     pub fn env(&self) -> &Arc<dyn Env> {
+        // The client does not depend on a caller's tasks.
+        self.core.driver.supervisor.get().map_or(self.supervised_env(), |supervisor| &supervisor.inner)
+    }
+
+    /// The environment for tasks that this client needs.
+    pub(crate) fn supervised_env(&self) -> &Arc<dyn Env> {
         &self.core.driver.env
+    }
+
+    /// Describes the fault if a background task of this client has ended early.
+    pub(crate) fn lost_task(&self) -> Option<&'static str> {
+        let why = "a background task of this client has panicked or was dropped; restart the process";
+        self.core.driver.supervisor.get()?.has_lost_task().then_some(why)
     }
 
     pub(crate) fn holder_pid(&self) -> u32 {
@@ -120,10 +132,22 @@ impl Locks {
     /// Whether a quorum of nodes would grant a free lock now, and otherwise what prevents it. Made for health
     /// checks. It is derived from [`Locks::preflight`], and takes as long.
     ///
+    /// A client is never ready again after one of its background tasks has panicked.
+    ///
     /// Cancel safe: a dropped future leaves nothing behind.
     pub fn readiness(&self) -> impl Future<Output = Readiness> + Send + use<> {
         let locks = self.clone();
-        async move { locks.preflight().await.readiness() }
+        async move {
+            let Some(why) = locks.lost_task() else { return locks.preflight().await.readiness() };
+            let obstacles = locks.nodes().iter().map(|node| {
+                Obstacle::failed(&NodeError::without_effect(
+                    &node.address().into(),
+                    NodeErrorKind::Unsupported,
+                    why,
+                ))
+            });
+            Readiness::new(locks.quorum(), obstacles)
+        }
     }
 
     /// The nodes whose settings differ from those of this client, if they leave no quorum. Contacts no node.

@@ -18,7 +18,7 @@ use crate::engine::fleet::health::NodeHealth;
 use crate::engine::fleet::readiness::ObstacleKind;
 use crate::engine::hold::renewal::Renewal;
 use crate::engine::report::{NodeReport, NodeVote};
-use crate::env::{Env, Process, wait_for};
+use crate::env::{Env, Process, Supervisor, wait_for};
 use crate::node::{Node, NodeError, RefusalReason, Reply};
 use crate::protections::Protections;
 use crate::protocol::{DriftFactor, Quorum, Vote};
@@ -34,6 +34,8 @@ pub(crate) use validation::{Doubt, Inquiry};
 pub(crate) struct Driver {
     process: Process,
     pub(crate) env: Arc<dyn Env>,
+    /// The same object as `env`, if this is the driver of a `Locks`.
+    pub(crate) supervisor: OnceLock<Arc<Supervisor>>,
     pub(crate) quorum: Quorum,
     pub(crate) drift: DriftFactor,
     /// The longest node timeout, for requests that concern no lock.
@@ -73,6 +75,7 @@ impl Driver {
             process: Process::current(),
             dispatcher: Dispatcher::new(&env, quorum, &addresses, &meters),
             env,
+            supervisor: OnceLock::new(),
             quorum,
             drift,
             node_timeout,

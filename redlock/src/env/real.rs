@@ -1,4 +1,4 @@
-//! The real environment, with one thread for I/O and one for timers.
+//! The real environment, with threads for I/O, timers and blocking work.
 
 use std::cell::Cell;
 use std::fmt;
@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::task::coop;
 
 use super::timer::{Timer, TimerFailed};
-use super::{Env, Process, RandomError, SPLIT_MIX_STEP, random_number, split_mix};
+use super::{Env, Process, RandomError, SPLIT_MIX_STEP, random_number, runtime, split_mix};
 use crate::id::Instant;
 
 thread_local! {
@@ -57,15 +57,9 @@ pub(crate) struct RealEnv {
 impl RealEnv {
     /// Starts the threads. `timer_failed` is called once if the system refuses to set a timer.
     pub(crate) fn start(timer_failed: TimerFailed) -> io::Result<Self> {
-        let timer = Timer::start(timer_failed)?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let io = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();
-        start_thread("redlock-io", move || {
-            let _ = runtime.block_on(stopped);
-            // A name lookup may still be running on a helper thread. Do not wait for it.
-            runtime.shutdown_background();
-        })?;
+        let io = runtime::start(stopped)?;
+        let timer = Timer::start(timer_failed)?;
         let env = Self { process: Process::current(), io, timer, jitter: AtomicU64::new(0), _stop: stop };
         env.jitter.store(random_number(&env), Ordering::Relaxed);
         Ok(env)
@@ -147,7 +141,7 @@ impl Env for RealEnv {
 
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         if !self.process.was_left() {
-            drop(self.io.spawn_blocking(work));
+            drop(runtime::spawn_blocking(&self.io, work));
         }
     }
 }

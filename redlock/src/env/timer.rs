@@ -85,7 +85,8 @@ impl Core {
             queue.armed = None;
             self.arm(&mut queue);
             drop(queue);
-            due.into_values().for_each(Waker::wake);
+            // A caller's waker that panics must not stop the timers of all locks.
+            due.into_values().for_each(|waker| drop(std::panic::catch_unwind(|| waker.wake())));
         }
     }
 

@@ -64,3 +64,17 @@ fn lack_of_file_descriptors_is_named() {
     }
     Process::start(limited(16, "elect")).wait_for_stderr("open files");
 }
+
+#[test]
+fn lack_of_file_descriptors_is_no_wrong_setting() {
+    let sandbox = crate::support::Sandbox::new();
+    let limited = |limit: u32, command| finish(wrapped(&["prlimit", &format!("--nofile={limit}")], &command));
+    for limit in 5..9 {
+        limited(limit, sandbox.redlock("status", &[])).exits(1).reports("open files");
+    }
+    for limit in 15..25 {
+        let ran =
+            limited(limit, sandbox.run(&["-n", "--metrics-file", "a.prom", &format!("job-{limit}"), "true"]));
+        assert!(matches!(ran.code, Some(0 | 69 | 75)) && !ran.stderr.contains("panicked"), "{ran}");
+    }
+}

@@ -7,13 +7,14 @@ use std::time::Duration;
 use super::{BuildError, LocksBuilder, Source};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
+use crate::backend::common::failure::lack_of_descriptors;
 use crate::engine::driver::{Driver, Probed};
 use crate::engine::fleet::health::NodeHealth;
 use crate::engine::fleet::monitor::NodeMonitor;
 use crate::engine::fleet::preflight::{self, Criteria};
 use crate::engine::fleet::{start, vetting};
 use crate::engine::settings::Settings;
-use crate::env::{Env, RealEnv};
+use crate::env::{Env, RealEnv, Supervisor};
 use crate::id::Ttl;
 use crate::node::{Node, NodeError};
 use crate::protocol::safety::lease::MOST_HANDOFF;
@@ -98,7 +99,8 @@ impl LocksBuilder {
     pub(super) async fn connect(&self, wanted: WaitFor) -> Result<(Arc<Driver>, Settings), BuildError> {
         let settings = self.checked_settings()?;
         let quorum = self.quorum_of(self.nodes.len())?;
-        let env = self.environment()?;
+        let supervisor = Supervisor::new(self.environment()?);
+        let env: Arc<dyn Env> = supervisor.clone();
         let nodes = self.start_nodes(&env, &settings)?;
         refuse_duplicates(&nodes)?;
         let replies = match wanted {
@@ -134,6 +136,7 @@ impl LocksBuilder {
             examined = Some(report);
         }
         let driver = self.driver(env, nodes, quorum, &settings, health);
+        driver.supervisor.get_or_init(|| supervisor);
         for (node, server) in
             servers.into_iter().enumerate().filter_map(|(node, server)| Some((node, server?)))
         {
@@ -186,12 +189,14 @@ impl LocksBuilder {
         for source in &self.nodes {
             nodes.push(match source {
                 Source::Ready(node) => Arc::clone(node),
-                Source::Url(url) => {
-                    self.config_of_url(url)?.start(nodes.len(), env, settings, self.protections)?
-                }
-                Source::Config(config) => {
-                    self.with_access(config.clone()).start(nodes.len(), env, settings, self.protections)?
-                }
+                Source::Url(url) => self
+                    .config_of_url(url)?
+                    .start(nodes.len(), env, settings, self.protections)
+                    .map_err(unless_shortage)?,
+                Source::Config(config) => self
+                    .with_access(config.clone())
+                    .start(nodes.len(), env, settings, self.protections)
+                    .map_err(unless_shortage)?,
             });
         }
         self.warn_of_ignored_settings();
@@ -208,6 +213,11 @@ impl LocksBuilder {
         }
         if lacks_quorum { Err(BuildError::NoQuorum { quorum, nodes: failed }) } else { Ok(()) }
     }
+}
+
+/// A TLS file that cannot be opened for lack of descriptors is no wrong setting.
+fn unless_shortage(error: BuildError) -> BuildError {
+    lack_of_descriptors(&error.to_string()).map_or(error, |lack| BuildError::Threads(Arc::new(lack)))
 }
 
 fn at_least_a_millisecond(key: &'static str, value: Option<Duration>) -> Result<(), BuildError> {

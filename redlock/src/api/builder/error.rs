@@ -149,8 +149,10 @@ pub enum BuildError {
         /// The findings, each with its node and advice.
         findings: Vec<Finding>,
     },
-    /// The library's threads could not be started.
-    #[error("the threads for I/O and timers could not be started: {0}")]
+    /// The process lacks threads or file descriptors. Another attempt may succeed.
+    #[error(
+        "the client lacks threads or file descriptors: {0}; try again, or raise the limit (ulimit -u, ulimit -n)"
+    )]
     Threads(Arc<io::Error>),
 }
 

@@ -47,6 +47,8 @@ pub enum Health {
     },
     /// Unhealthy: the work of the leader has panicked, and the candidate has not campaigned since.
     /// [`Election::why_cannot_win`](crate::Election::why_cannot_win) has the message.
+    ///
+    /// Or a background task of the client has panicked, or was dropped by its executor. That is permanent.
     Panicked,
     /// Unhealthy: the future of [`Election::run`](crate::Election::run) was dropped, for example with its task
     /// or runtime, and the candidate has not campaigned since. A candidate that has retired, is not eligible
@@ -88,6 +90,7 @@ impl Election {
             health => health,
         };
         match self.repeated_stall() {
+            _ if health.is_ok() && self.locks.lost_task().is_some() => Health::Panicked,
             Some(at) if health.is_ok() => Health::Stalled { since: now.saturating_since(at) },
             _ => health,
         }
@@ -105,6 +108,7 @@ impl Election {
     ///   accept it again.
     /// * Its work has panicked, or the future of `run` was dropped. This becomes `None` with the next campaign.
     /// * Its work is [stuck](Election::heartbeat_timeout), or stalls in every term that it wins.
+    /// * A background task of the client has panicked.
     pub fn why_cannot_win(&self) -> Option<String> {
         match self.office.stuck() {
             Some(heartbeat) => {
@@ -125,6 +129,9 @@ impl Election {
                 Some((Health::Cancelled, cancelled.to_string()))
             }
             _ => {
+                if let Some(why) = self.locks.lost_task() {
+                    return Some((Health::Panicked, why.to_owned()));
+                }
                 let refusal = self.office.refusal().clone();
                 let why =
                     refusal.or_else(|| self.locks.settings_conflict().map(|conflict| conflict.to_string()));

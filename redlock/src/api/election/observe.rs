@@ -155,7 +155,7 @@ impl Election {
         let name = self.name.clone()?;
         let (feed, is_surplus) = self.locks.feeds.join(&name, self.poll_interval);
         let new = || ObserverState::new(self.locks.clone(), name.clone(), self.poll_interval);
-        let start = |sender| self.locks.env().spawn(Box::pin(new().publish(sender)));
+        let start = |sender| self.locks.supervised_env().spawn(Box::pin(new().publish(sender)));
         let followed = is_surplus.then(|| feed.subscribe(start));
         let state = ObserverState { followed, _feed: Some(feed), ..new() };
         let stream = futures::stream::unfold(state, |mut state| async move {

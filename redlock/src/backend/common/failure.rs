@@ -55,6 +55,22 @@ impl Failure {
     }
 }
 
+/// The lack of file descriptors that a message reports, if any. Errors about files keep only the text of their cause.
+pub(crate) fn lack_of_descriptors(message: &str) -> Option<io::Error> {
+    /// `ENFILE` and `EMFILE`, or `ERROR_TOO_MANY_OPEN_FILES`.
+    const CODES: &[i32] = if cfg!(windows) { &[4] } else { &[23, 24] };
+    CODES
+        .iter()
+        .map(|&code| io::Error::from_raw_os_error(code))
+        .find(|error| message.contains(&error.to_string()))
+}
+
+/// The permanent kind of failure of a group in which any member could serve. `None` if most members may recover.
+pub(crate) fn permanent_kind(members: impl IntoIterator<Item = NodeErrorKind>) -> Option<NodeErrorKind> {
+    let (transient, permanent): (Vec<_>, Vec<_>) = members.into_iter().partition(|kind| kind.is_transient());
+    permanent.first().copied().filter(|_| permanent.len() >= transient.len())
+}
+
 /// The text of an I/O error as part of a sentence, without its number.
 pub(crate) fn io_message(error: &io::Error) -> String {
     // The library recognises a refusal by these words. Windows has others, in the user's language.

@@ -5,6 +5,9 @@ use std::io;
 use super::failure::Failure;
 use crate::node::NodeErrorKind;
 
+/// The explanation of a reply in plain text.
+pub(crate) const NOT_TLS: &str = "the server does not speak TLS on this port";
+
 /// Explanations of rustls' errors. Each is known by a part of its text or its name, since clients pass on either.
 const MEANINGS: &[(&[&str], &str)] = &[
     (
@@ -33,7 +36,7 @@ const MEANINGS: &[(&[&str], &str)] = &[
         &["CertificateRequired", "BadCertificate", "UnknownCa", "UnknownCA", "alert: DecryptError"],
         "the server requires a trusted client certificate (certFile, keyFile)",
     ),
-    (&["InvalidContentType", "corrupt message"], "the server does not speak TLS on this port"),
+    (&["InvalidContentType", "corrupt message"], NOT_TLS),
 ];
 
 /// Says why a handshake failed, and what to do.

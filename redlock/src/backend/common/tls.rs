@@ -16,7 +16,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::crypto::provider;
-use super::failure::Failure;
+use super::failure::{Failure, lack_of_descriptors};
 use super::tls_files::{TlsFiles, TlsProblem, TlsProfile};
 use super::{handshake, small_file};
 use crate::env::lock;
@@ -151,6 +151,10 @@ impl TlsPems {
             return Ok(roots);
         }
         let found = load_native_certs();
+        // The roots are kept, so a shortage must not leave some of them out.
+        if let Some(lack) = found.errors.iter().find_map(|error| lack_of_descriptors(&error.to_string())) {
+            return Err(unusable(lack));
+        }
         // Some that cannot be read are common; none at all means that no server could be trusted.
         roots.add_parsable_certificates(found.certs);
         if roots.is_empty() {

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 
 use super::failure::{Failure, Result};
 use super::member::Member;
+use crate::backend::common::failure::permanent_kind;
 use crate::backend::common::task::sleep;
 use crate::env::Env;
 use crate::id::Instant;
@@ -77,7 +78,7 @@ impl Ensemble {
         while let Some(Err(failure)) = attempts.next().await {
             if !failure.elsewhere || attempts.is_empty() {
                 self.fails(&failure.detail);
-                return Err(failure);
+                return Err(self.of_all(failure));
             }
         }
         Ok(())
@@ -148,7 +149,7 @@ impl Ensemble {
                     let failure = worst.unwrap_or_else(|| self.all_rest());
                     pending.has_ended = true;
                     self.fails(&failure.detail);
-                    return Err(failure);
+                    return Err(self.of_all(failure));
                 }
                 Either::Left((Some((index, took, Ok(reply))), _)) => {
                     pending.has_ended = true;
@@ -222,6 +223,13 @@ impl Ensemble {
             false => rested,
             true => all.filter(|&index| self.members[index].has_replied()).collect(),
         }
+    }
+
+    /// Makes one member's own failure transient while most members may recover.
+    fn of_all(&self, failure: Failure) -> Failure {
+        let kinds = self.members.iter().filter_map(|member| Some(member.latest_failure()?.kind));
+        let may_pass = failure.elsewhere && !failure.kind.is_transient() && permanent_kind(kinds).is_none();
+        if may_pass { Failure { kind: NodeErrorKind::NotReady, ..failure } } else { failure }
     }
 
     fn all_rest(&self) -> Failure {

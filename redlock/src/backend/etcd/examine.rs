@@ -5,7 +5,7 @@ use std::sync::Arc;
 use etcd_client::{AlarmAction, AlarmType, Client, Error, GetOptions, GetResponse, StatusResponse};
 
 use super::core::Core;
-use super::failure::{Failure, Result};
+use super::failure::{Failure, NO_SPACE, Result};
 use super::keys::TOP;
 use super::member::Member;
 use super::txn;
@@ -166,15 +166,17 @@ impl Core {
             Err(failure) => return findings.push(unreadable("its alarms", &failure)),
         };
         for alarm in alarms.alarms() {
-            let (what, advice) = match alarm.alarm() {
-                AlarmType::Nospace => (
-                    "its quota is used up: it takes no writes",
-                    "compact and defragment it, raise quota-backend-bytes, then `etcdctl alarm disarm`",
+            findings.push(match alarm.alarm() {
+                AlarmType::Nospace => {
+                    FindingKind::RefusesWrites { reason: NO_SPACE.to_owned(), setting: None }
+                }
+                AlarmType::Corrupt => other(
+                    Severity::Error,
+                    "a member's data is corrupt".to_owned(),
+                    Some("restore that member".to_owned()),
                 ),
-                AlarmType::Corrupt => ("a member's data is corrupt", "restore that member"),
                 AlarmType::None => continue,
-            };
-            findings.push(other(Severity::Error, what.to_owned(), Some(advice.to_owned())));
+            });
         }
     }
 }

@@ -9,6 +9,9 @@ use crate::node::{Effect, NodeError, NodeErrorKind};
 
 pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
 
+pub(super) const NO_SPACE: &str =
+    "its quota is used up: compact and defragment it, raise quota-backend-bytes, then `etcdctl alarm disarm`";
+
 /// Why a request failed, before its node is known.
 #[derive(Debug, Clone)]
 pub(super) struct Failure {
@@ -119,8 +122,7 @@ fn of_server(said: &str) -> Failure {
         return Failure { is_lease_gone: true, ..told(NotReady, "") };
     }
     if has("database space exceeded") {
-        let advice = "its quota is used up: compact and defragment it, raise quota-backend-bytes, then `etcdctl alarm disarm`";
-        return told(ReadOnly, advice).with_unknown_effect();
+        return told(ReadOnly, NO_SPACE).with_unknown_effect();
     }
     if has("permission denied") {
         return told(Denied, "grant the user's role readwrite on the prefixes of EtcdNode's documentation");
@@ -188,7 +190,11 @@ fn of_transport(text: &str, causes: &str, tls: bool) -> Failure {
     if has("unknown service") || has("unknown method") {
         return speaks_otherwise();
     }
-    // A gateway may reply so although a member has the request already.
+    // A gateway may give the next replies although a member has the request already.
+    if has("HTTP status code 5") || has("HTTP status code 429") {
+        let detail = format!("a gateway cannot reach the member: {text}");
+        return Failure::unreachable(NodeErrorKind::Unreachable, detail).with_unknown_effect();
+    }
     if has("grpc-status header missing") || has("content-type") {
         return speaks_otherwise().with_unknown_effect();
     }

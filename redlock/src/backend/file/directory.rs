@@ -34,7 +34,7 @@ use super::failure::{Result, cannot, cannot_io, damaged};
 use super::file_system::FileSystem;
 use super::machine::Machine;
 use super::record::{decode_number, encode_number};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::failure::{Failure, lack_of_descriptors};
 use crate::id::FencingToken;
 use crate::node::fence::LARGEST_LEAD;
 use crate::node::{FindingKind, NodeErrorKind};
@@ -108,6 +108,9 @@ impl OpenDirectory {
         let machine = match machine {
             Some(machine) => machine.clone(),
             None => Machine::this().map_err(|error| {
+                if let Some(lack) = lack_of_descriptors(&error.to_string()) {
+                    return cannot_io("open", root)(lack);
+                }
                 let problem = format!("cannot tell one boot of this machine from another: {error}");
                 Failure::new(NodeErrorKind::Unsupported, problem)
             })?,

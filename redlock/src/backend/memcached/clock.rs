@@ -15,9 +15,9 @@
 //! * An item must live until `now + ttl` by the true clock. Its end is rounded up and two seconds are added,
 //!   which covers the error of the reading. Further readings, one every few seconds, only move it later.
 //!
-//! The price is that a lock that nobody releases stays up to three seconds longer than its TTL. If the
-//! server's machine has slept, during which the monotonic clock stops, it stays longer by that time, until
-//! this client or the server restarts.
+//! The price is that a lock that nobody releases stays up to three seconds longer than its TTL. A server's
+//! clock can also fall behind, by drift or while its machine sleeps. That adds up to [`MAX_LAG`]. Beyond that,
+//! the client takes a first reading again.
 
 use std::fmt;
 use std::time::Duration;
@@ -28,6 +28,8 @@ use crate::node::ClockReading;
 const SECOND: i64 = 1_000_000;
 /// This margin is added to every end, in seconds.
 const MARGIN: u64 = 2;
+/// A reading that is more seconds than this behind the estimate outdates it.
+const MAX_LAG: u64 = 4;
 /// The longest round trip of the first reading of a process.
 pub(super) const LONGEST_FIRST: Duration = Duration::from_millis(500);
 /// The latest end that memcached can read, since it has 32 bits for it. Items that are to stay for ever have
@@ -68,6 +70,11 @@ impl ServerClock {
     /// Whether this process is known. If not, a first reading is needed.
     pub(super) fn knows(&self, process: Process) -> bool {
         self.process == Some(process)
+    }
+
+    /// Whether a reading is so far behind this estimate that a first reading is needed again.
+    pub(super) fn is_ahead_of(&self, shown: u64, sent: Instant) -> bool {
+        self.at(sent) / 1_000_000 > shown.saturating_add(MAX_LAG)
     }
 
     /// Takes the first reading of a process, which must not be stale.

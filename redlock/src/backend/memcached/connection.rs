@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, oneshot};
 
-use super::codec::{Decoder, Pipeline, Response};
+use super::codec::{Decoder, Pipeline, Response, SETTINGS};
 use super::failure;
 use crate::backend::common::dial::Stream;
 use crate::backend::common::failure::Failure;
@@ -181,10 +181,14 @@ impl Inbox {
     /// Hands replies to those who asked.
     fn deliver(&mut self, decoder: &mut Decoder, env: &dyn Env) -> Result<(), Failure> {
         while let Some(reply) = decoder.next().map_err(|why| failure::protocol_error(why.0))? {
-            if let Response::Unsupported(text) = &reply {
+            let asked = self.expected.front().and_then(|asked| asked.commands.get(asked.replies.len()));
+            match (&reply, asked.copied().unwrap_or_default()) {
                 // The server may take the rest of the pipeline for commands now.
-                let asked = self.expected.front().and_then(|asked| asked.commands.get(asked.replies.len()));
-                return Err(failure::unsupported(text, asked.copied().unwrap_or_default()));
+                (Response::Unsupported(text), command) => return Err(failure::unsupported(text, command)),
+                (Response::Refused(text), "mg" | "stats" | SETTINGS) => {
+                    return Err(failure::cannot_read(text));
+                }
+                _ => {}
             }
             let Some(expected) = self.expected.front_mut() else {
                 return Err(failure::protocol_error("it sent an unsolicited reply"));

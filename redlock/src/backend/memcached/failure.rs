@@ -32,9 +32,26 @@ pub(super) fn protocol_error(why: &str) -> Failure {
     Failure::new(NodeErrorKind::Protocol, detail)
 }
 
+/// A failure to connect. A server at its connection limit says so in plain text, even on a TLS port.
+pub(super) fn of_dial(failure: Failure) -> Failure {
+    if !failure.detail.ends_with(handshake::NOT_TLS) {
+        return failure;
+    }
+    Failure::new(NodeErrorKind::Unreachable, format!("{failure}, or has too many open connections"))
+}
+
+/// A read has got `SERVER_ERROR`: the server lacks memory for the reply, or a proxy lacks its server.
+pub(super) fn cannot_read(text: &str) -> Failure {
+    Failure::new(NodeErrorKind::NotReady, format!("the server cannot serve a read now: {}", printable(text)))
+}
+
+fn printable(text: &str) -> String {
+    text.chars().filter(|c| !c.is_control()).take(120).collect()
+}
+
 /// The server does not take this command. The text is its own.
 pub(super) fn unsupported(text: &str, command: &str) -> Failure {
-    let text: String = text.chars().filter(|c| !c.is_control()).take(120).collect();
+    let text = printable(text);
     let (kind, detail) = match text.as_str() {
         "CLIENT_ERROR unauthenticated" => {
             (NodeErrorKind::Denied, "the server requires a user and a password, and none is given".to_owned())

@@ -10,7 +10,7 @@ use futures::future::{Either, select};
 use super::clock::{LATEST_END, LONGEST_FIRST, LONGEST_RELATIVE, Process};
 use super::codec::{Pipeline, Response};
 use super::connection::{self, Connection, Exchange, Outcome};
-use super::failure::protocol_error;
+use super::failure::{of_dial, protocol_error};
 use super::shard::{Marker, Session, Shard};
 use super::version::{self, Quirks};
 use super::{canary, keys};
@@ -59,7 +59,7 @@ async fn try_connect(shard: &Arc<Shard>) -> Result<Infallible, Failure> {
     let mut addresses = shard.dialer.resolve(&shard.server).await?;
     let (mut met, mut earlier) = (None, 0_u32);
     loop {
-        let (stream, peer) = shard.dialer.open_at(&shard.server, addresses).await?;
+        let (stream, peer) = shard.dialer.open_at(&shard.server, addresses).await.map_err(of_dial)?;
         match serve(shard, stream, Attempt { peer, credentials: credentials.as_ref(), met, earlier }).await {
             End::NewProcess(process) => met = Some(process),
             End::Failed(failure) => return Err(failure.of_login(credentials.as_ref())),
@@ -176,7 +176,8 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
              harm";
         return failed(NodeErrorKind::Unsupported, detail.to_owned());
     }
-    if shard.clock().knows(process) {
+    let is_outdated = shard.clock().is_ahead_of(shown, exchange.sent);
+    if shard.clock().knows(process) && !is_outdated {
         shard.note_time(shown, &exchange);
     } else {
         if attempt.met != Some(process) {
@@ -302,6 +303,10 @@ async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
         if let [Response::Stats(stats)] = read.replies.as_slice()
             && let Some(shown) = number(stats, "time")
         {
+            if shard.clock().is_ahead_of(shown, read.sent) {
+                let detail = "the server's clock has fallen behind; reading it on a new connection";
+                return Err(Failure::new(NodeErrorKind::NotReady, detail));
+            }
             shard.note_time(shown, &read);
         }
         Ok(())

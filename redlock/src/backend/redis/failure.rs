@@ -51,7 +51,7 @@ fn without_echo(text: &str) -> &'static str {
         Some(("DENIED", _)) => "DENIED the server runs in protected mode",
         Some(("max number of clients", _)) => "max number of clients reached",
         Some((lead, _)) => lead,
-        None if text.contains("wrong number of arguments") => {
+        None if text.contains(WRONG_ARGUMENTS) => {
             "it accepts no user name, like Redis before 6.0 and Sentinel before 6.2; give only a password"
         }
         None => {
@@ -60,6 +60,7 @@ fn without_echo(text: &str) -> &'static str {
     }
 }
 
+const WRONG_ARGUMENTS: &str = "wrong number of arguments";
 const HINT: &str = "is it Redis or Valkey, and do both sides agree on TLS?";
 
 /// A server that is up and does not behave like Redis.
@@ -139,6 +140,7 @@ const REASONS: &[(&str, NodeErrorKind)] = &[
     ("DB index", NodeErrorKind::Unsupported),
     ("SELECT is not allowed", NodeErrorKind::Unsupported),
     ("unknown command", NodeErrorKind::Unsupported),
+    ("unsupported command", NodeErrorKind::Unsupported),
     ("Unknown Redis command", NodeErrorKind::Unsupported),
     ("Unknown command", NodeErrorKind::Unsupported),
     ("This Redis command is not allowed from", NodeErrorKind::Unsupported),
@@ -224,8 +226,14 @@ fn remedy(text: &str) -> &'static str {
 
 /// An error reply to a command whose effect does not matter.
 pub(super) fn refused_command(name: &str, text: &str) -> Failure {
+    // A proxy without its server refuses the first commands in its own words.
+    let may_be_outage = matches!(name, "AUTH" | "INFO") && !text.contains(WRONG_ARGUMENTS);
     let text = if name == "AUTH" { without_echo(text) } else { text };
-    let kind = server_error(text).unwrap_or(NodeErrorKind::Protocol);
+    let kind = server_error(text).unwrap_or(if may_be_outage {
+        NodeErrorKind::NotReady
+    } else {
+        NodeErrorKind::Protocol
+    });
     Failure::new(kind, format!("the server refused {name}: {text}{}", remedy(text)))
 }
 
@@ -398,7 +406,7 @@ mod tests {
             let by_fred = of_attempt_with_password(&Error::new(ErrorKind::Unknown, text), false);
             let own = refused_command("AUTH", text);
             assert!(!own.detail.contains("zebra") && !by_fred.detail.contains("zebra"), "{own}; {by_fred}");
-            assert_eq!(own.kind, server_error(text).unwrap_or(NodeErrorKind::Protocol));
+            assert_eq!(own.kind, server_error(text).unwrap_or(NodeErrorKind::NotReady));
         }
     }
 

@@ -16,7 +16,7 @@ use super::link::Core;
 use super::reply;
 use super::topology::Topology;
 use crate::backend::common::endpoint::{Endpoint, join};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::failure::{Failure, permanent_kind};
 use crate::node::NodeErrorKind;
 
 /// About how often sentinels are asked whether the master is still the one that we are connected to.
@@ -161,6 +161,9 @@ impl NoMaster {
         let failed: Vec<_> =
             self.failed.iter().map(|(sentinel, failure)| format!("{sentinel}: {}", failure.detail)).collect();
         let failed = failed.join("; ");
+        let unknown = std::iter::repeat_n(NodeErrorKind::Unsupported, self.unknown);
+        let kinds = unknown.chain(self.failed.iter().map(|(_, failure)| failure.kind));
+        let kind = permanent_kind(kinds).unwrap_or(NodeErrorKind::Unreachable);
         if self.unknown > 0 {
             let others = if failed.is_empty() { failed } else { format!("; {failed}") };
             let detail = format!(
@@ -168,11 +171,10 @@ impl NoMaster {
                  `sentinel monitor` line",
                 join(sentinels)
             );
-            return Failure::new(NodeErrorKind::Unsupported, detail);
+            return Failure::new(kind, detail);
         }
-        let kind = self.failed.iter().map(|(_, failure)| failure.kind).find(|kind| !kind.is_transient());
         let detail = format!("no sentinel has named the master `{master_name}`: {failed}");
-        Failure::new(kind.unwrap_or(NodeErrorKind::Unreachable), detail)
+        Failure::new(kind, detail)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Connects the client library to an ensemble, and detects that the members' names have moved to another one.
 
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures::future::{FutureExt as _, join_all, select_all};
@@ -11,7 +12,7 @@ use super::session::found;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::failure::{Failure, permanent_kind};
 use crate::backend::common::task::within;
 use crate::node::NodeErrorKind;
 
@@ -59,7 +60,15 @@ pub(super) async fn connect(
     // Each target is tried once, with one timeout to connect and one to reply.
     let steps = u32::try_from(targets.len() * 2 + 1).unwrap_or(u32::MAX);
     let cluster = targets.join(",");
-    let connected = within(&*core.env, timeout.saturating_mul(steps), connector.connect(&cluster)).await;
+    // The first client of a process starts a reactor, and panics if that lacks a thread or a descriptor.
+    let connecting = AssertUnwindSafe(connector.connect(&cluster)).catch_unwind();
+    let connected =
+        within(&*core.env, timeout.saturating_mul(steps), connecting).await.transpose().map_err(|_| {
+            Failure::new(
+                NodeErrorKind::NotReady,
+                "the client cannot start; does the process lack threads or file descriptors?",
+            )
+        })?;
     match connected.unwrap_or(Err(Error::Timeout)) {
         Ok(client) => Ok(client),
         Err(error @ (Error::NoHosts | Error::Timeout | Error::ConnectionLoss | Error::Custom(_))) => {
@@ -97,21 +106,23 @@ async fn diagnose(core: &Core, error: Error) -> Failure {
             .about(&member.to_string())
     });
     let failures = join_all(attempts).await;
-    let kinds = [NodeErrorKind::Tls, NodeErrorKind::NotReady];
-    let kind = kinds.into_iter().find(|&kind| failures.iter().any(|failure| failure.kind == kind));
+    let kinds = || failures.iter().map(|failure| failure.kind);
+    let kind = permanent_kind(kinds()).or_else(|| kinds().find(|&kind| kind == NodeErrorKind::NotReady));
     let reasons: Vec<_> = failures.into_iter().map(|failure| failure.detail).collect();
     let Failure { kind: otherwise, detail, .. } = Failure::from(error);
     Failure::new(kind.unwrap_or(otherwise), format!("{detail} ({})", reasons.join("; ")))
 }
 
-/// Opens a connection and closes it. A ZooKeeper without TLS ends a handshake by closing the connection, so
-/// every error of the handshake counts as one of TLS.
+/// Opens a connection and closes it. A ZooKeeper without TLS ends a handshake by closing the connection. So does
+/// one at its connection limit, so that counts as an error of TLS only until a session has worked.
 async fn reach(dialer: &Dialer, member: &Endpoint) -> Result<(), Failure> {
     let (_stream, _) = dialer.open_tcp(dialer.resolve(member).await?).await?;
     #[cfg(feature = "_tls")]
     if let Some(tls) = dialer.current_tls().await {
         let handshake = crate::backend::common::tls::handshake(tls.config.clone(), &member.host, _stream);
-        let refused = |failure| Failure { kind: NodeErrorKind::Tls, ..failure };
+        let refused = |failure| {
+            if dialer.was_accepted() { failure } else { Failure { kind: NodeErrorKind::Tls, ..failure } }
+        };
         dialer.step("the TLS handshake", async { handshake.await.map_err(refused) }).await?;
     }
     Ok(())

@@ -8,3 +8,5 @@ mod fork;
 mod observability;
 mod process_default;
 mod secrets;
+mod shortages;
+mod tasks;

@@ -7,6 +7,7 @@ mod etcd_node;
 mod file_node;
 mod hosting;
 mod memcached_node;
+mod outages;
 mod preflight;
 mod redis_node;
 mod skipping;

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::{Dialer, LOOKUP_FACTOR};
 use crate::backend::common::credentials::Credentials;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::failure::{Failure, lack_of_descriptors};
 use crate::backend::common::login::{Login, Password, PasswordFile, UnusableFile};
 #[cfg(feature = "_tls")]
 use crate::backend::common::tls::LoadedTls;
@@ -76,7 +76,9 @@ impl Dialer {
                 }
                 Err(UnusableFile { reason, last_password: None }) => {
                     let detail = format!("cannot use the password file {path}: {reason}");
-                    return Err(Failure::new(NodeErrorKind::Denied, detail));
+                    let kind = lack_of_descriptors(&reason)
+                        .map_or(NodeErrorKind::Denied, |_| NodeErrorKind::NotReady);
+                    return Err(Failure::new(kind, detail));
                 }
             };
         lock(&self.rotation).password_problem = problem;
@@ -111,6 +113,11 @@ impl Dialer {
     /// Records that a server has accepted the secrets.
     pub(crate) fn on_accepted(&self) {
         lock(&self.rotation).acceptance = Acceptance::Accepted;
+    }
+
+    /// Whether a server has ever accepted the secrets.
+    pub(crate) fn was_accepted(&self) -> bool {
+        !matches!(lock(&self.rotation).acceptance, Acceptance::Never)
     }
 
     /// Records a failed attempt. A refusal of secrets that can change names any unusable file, and is

@@ -12,7 +12,7 @@ use super::super::config::RedisConfig;
 use super::map::{Map, Range, View, read};
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::failure::{Failure, permanent_kind};
 use crate::backend::common::reconnect::{ConnectionState, longest_pause};
 use crate::backend::common::task::sleep;
 use crate::env::{Env, lock};
@@ -201,7 +201,7 @@ fn no_map(failed: &[(Endpoint, Failure)]) -> Failure {
         );
         return Failure::new(NodeErrorKind::Unsupported, detail);
     }
-    let kind = failed.iter().map(|(_, failure)| failure.kind).find(|kind| !kind.is_transient());
+    let kind = permanent_kind(failed.iter().map(|(_, failure)| failure.kind));
     let details: Vec<_> =
         failed.iter().map(|(member, failure)| format!("{member}: {}", failure.detail)).collect();
     let detail = format!("no member of the Cluster reports the slot map: {}", details.join("; "));

@@ -146,3 +146,15 @@ fn the_clock_is_read_with_bounds_that_hold() {
     let off = wall - ours;
     assert!(reading.least - 2_000_000 <= off && off <= reading.most + 2_000_000, "{reading:?} {off}");
 }
+
+#[test]
+fn clock_that_fell_behind_is_read_again() {
+    let (server, env) = (MemcachedServer::start().unwrap(), crate::skipping::Skipping::new());
+    let node = MemcachedNode::start(config(&server), env.clone(), Protections::default()).unwrap();
+    eventually("it is connected", || block_on(Arc::clone(&node).probe()).is_ok());
+    let before = node.clock().unwrap().least;
+    env.skip();
+    eventually("the estimate follows", || {
+        (995..1_005).contains(&((before - node.clock().unwrap().least) / 1_000_000))
+    });
+}

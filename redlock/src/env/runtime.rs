@@ -1,0 +1,67 @@
+//! Starts the library's tokio runtime. tokio panics if it lacks threads or descriptors; this module returns errors.
+//!
+//! The runtime keeps a helper thread from its start. If no further one can start, tokio queues blocking work for
+//! that thread. This also covers fred, which uses `spawn_blocking` for every connection.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use super::real::start_thread;
+
+/// Helper threads start on demand and stay, so their number is limited. It allows one for each node.
+const MAX_HELPERS: usize = 64;
+
+/// Runs a runtime on the I/O thread until the sender of `stopped` is dropped.
+pub(super) fn start(stopped: oneshot::Receiver<()>) -> io::Result<Handle> {
+    // These trials find a shortage without a panic, unless it begins just after them.
+    drop((io::pipe()?, io::pipe()?, io::pipe()?));
+    drop(std::thread::Builder::new().spawn(|| ())?.join());
+
+    let build = || {
+        Builder::new_current_thread()
+            .enable_all()
+            .thread_name("redlock-helper")
+            .max_blocking_threads(MAX_HELPERS)
+            .thread_keep_alive(Duration::from_secs(u32::MAX.into()))
+            .build()
+    };
+    let runtime = catch_unwind(build).map_err(|_| io::Error::other("too many open files"))??;
+    let handle = runtime.handle().clone();
+    let runtime = Detached(Some(runtime));
+    drop(spawn_blocking(&handle, || ())?);
+    start_thread("redlock-io", move || runtime.run(stopped))?;
+    Ok(handle)
+}
+
+/// Runs work on a helper thread. After an error the work stays queued for the next free one.
+pub(super) fn spawn_blocking<T: Send + 'static>(
+    runtime: &Handle,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<JoinHandle<T>> {
+    catch_unwind(AssertUnwindSafe(|| runtime.spawn_blocking(work)))
+        .map_err(|_| io::Error::other("no thread can be started"))
+}
+
+/// A runtime whose drop does not wait for helper threads. A name lookup may hang, and a wait panics in async code.
+struct Detached(Option<Runtime>);
+
+impl Detached {
+    fn run(self, stopped: oneshot::Receiver<()>) {
+        if let Some(runtime) = &self.0 {
+            let _ = runtime.block_on(stopped);
+        }
+    }
+}
+
+impl Drop for Detached {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
