@@ -8,7 +8,7 @@
 #
 #   FROM redlock
 #   COPY reports /usr/local/bin/reports
-#   CMD ["elect", "--ttl", "30s", "--grace", "10s", "--stop-timeout", "8s", "reports", "--", "/usr/local/bin/reports"]
+#   CMD ["elect", "--log", "text", "--ttl", "30s", "--grace", "10s", "--stop-timeout", "8s", "reports", "--", "/usr/local/bin/reports"]
 
 ARG BUILDER=docker.io/library/rust:1.88-slim-bookworm
 # This has glibc, CA certificates and a user `nonroot` (65532), but no shell and no package manager.

@@ -267,6 +267,7 @@ impl Args {
         is_stalled: bool,
     ) -> ControlFlow<ExitCode> {
         match (outcome.reason, resigned) {
+            _ if outcome.has_survivors => ControlFlow::Break(exit::TRY_LATER.into()),
             (EndReason::FrontDied, _) => ControlFlow::Break(outcome.exit_code.into()),
             _ if outcome.was_told_to_end => ControlFlow::Break(outcome.exit_code.into()),
             (EndReason::LockLost(_), _) => ControlFlow::Continue(()),

@@ -38,7 +38,7 @@ spec:
         - name: reports
           image: registry.example.com/reports:1.0.0
           # After SIGTERM the service has --stop-timeout to end. When the leadership is lost, it has --grace.
-          command: ["redlock", "elect", "--grace", "5s", "--stop-timeout", "5s", "--health-file", "/run/redlock/health"]
+          command: ["redlock", "elect", "--log", "text", "--grace", "5s", "--stop-timeout", "5s", "--health-file", "/run/redlock/health"]
           args:
             # If your service has a check, uncomment and adapt these lines. The image has no shell, so the check is a JSON array.
             # - '--check=["/usr/local/bin/reports", "ping"]'

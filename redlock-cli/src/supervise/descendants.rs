@@ -1,13 +1,22 @@
 //! Finds all processes below this one, and signals them. Only Linux shows them.
 //!
 //! Orphans among them become our children (see [`super`]), so no process drops out of the tree. It is empty exactly when we have no
-//! child.
+//! child. Only `wait` decides that, because `/proc` may hide processes. A hidden child of a hidden process is found once its
+//! parent has died.
 //!
 //! A PID namespace or a cgroup would need privileges that users often lack.
 
-use rustix::process::{Pid, Signal};
+use std::time::Duration;
 
-use super::process::Process;
+use redlock::Instant;
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
+
+use super::process::{self, Process};
+
+/// The name of a child that no search has found.
+const UNKNOWN: &str = "a process that /proc hides";
+/// How long such a child is searched. It may be about to die of a signal to its group.
+const SEARCH_TIME: Duration = Duration::from_secs(1);
 
 /// The processes that a signal was sent to, and those that may not be signalled. Each is named by program and process id.
 #[derive(Debug, Default)]
@@ -18,6 +27,12 @@ pub(super) struct Delivery {
 
 /// The message for processes that have refused SIGKILL.
 pub(super) fn cannot_kill(refused: &[String]) -> String {
+    if refused == [UNKNOWN] {
+        return format!(
+            "cannot kill {UNKNOWN}, which keeps running without the lock. Mount /proc without hidepid; \
+             under systemd, remove ProtectProc"
+        );
+    }
     format!(
         "cannot kill a process of another user, which keeps running without the lock: {}. Let that user take \
          the lock: `sudo redlock run NAME COMMAND` instead of `redlock run NAME sudo COMMAND`",
@@ -27,7 +42,8 @@ pub(super) fn cannot_kill(refused: &[String]) -> String {
 
 /// The running processes below this one. A parent comes before its children.
 pub(super) fn all() -> Vec<Process> {
-    let mut found = Process::own().map(|own| below(own.pid, &Process::all())).unwrap_or_default();
+    let mut found =
+        Process::own().map(|own| below(own.pid, &Process::all(), process::children)).unwrap_or_default();
     found.retain(|process| !process.is_zombie);
     found
 }
@@ -43,12 +59,55 @@ pub(super) fn signal_all(signal: Signal) -> Delivery {
     for process in all() {
         match process.send(signal) {
             Err(rustix::io::Errno::PERM) => delivery.refused.push(process.to_string()),
-            Ok(()) => delivery.signalled.push(process.to_string()),
+            Ok(()) => {
+                delivery.signalled.push(process.to_string());
+                // The workers of a hidden process would otherwise run until it has freed its memory.
+                if process.is_hidden
+                    && signal == Signal::KILL
+                    && let Some(group) = process.local_pid()
+                {
+                    let _ = kill_process_group(group, signal);
+                }
+            }
             // The process has ended.
             Err(_) => {}
         }
     }
     delivery
+}
+
+/// Kills the processes below this one, in repeated attempts.
+#[derive(Debug, Default)]
+pub(super) struct Killer {
+    /// The first of the latest attempts that found nothing, although a child was left.
+    blind_since: Option<Instant>,
+}
+
+impl Killer {
+    /// Makes one attempt. A child that cannot be found counts as one that refuses the signal.
+    pub(super) fn kill_all(&mut self) -> Delivery {
+        let mut delivery = signal_all(Signal::KILL);
+        let is_blind = delivery.signalled.is_empty() && delivery.refused.is_empty() && has_child(WaitId::All);
+        let now = Instant::now();
+        self.blind_since = is_blind.then(|| self.blind_since.unwrap_or(now));
+        if self.blind_since.is_some_and(|since| now.saturating_since(since) >= SEARCH_TIME) {
+            delivery.refused.push(UNKNOWN.to_owned());
+        }
+        delivery
+    }
+}
+
+/// Kills a process group that has a child of this process. That child keeps the group's id from being used again.
+pub(super) fn kill_group(group: Pid) {
+    if has_child(WaitId::Pgid(Some(group))) {
+        let _ = kill_process_group(group, Signal::KILL);
+    }
+}
+
+/// Whether Linux knows such a child. Collects none.
+fn has_child(id: WaitId<'_>) -> bool {
+    cfg!(target_os = "linux")
+        && waitid(id, WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT).is_ok()
 }
 
 /// Whether this process descends from another one.
@@ -72,15 +131,17 @@ pub(super) fn is_orphaned_group() -> bool {
     })
 }
 
-fn below(root: i32, all: &[Process]) -> Vec<Process> {
+fn below(root: i32, all: &[Process], children: fn(i32) -> Vec<i32>) -> Vec<Process> {
     let mut found: Vec<Process> = Vec::new();
     let mut parents = vec![root];
     while let Some(parent) = parents.pop() {
-        for child in all.iter().filter(|process| process.parent == parent && process.pid != root) {
+        let visible = all.iter().filter(|process| process.parent == parent).cloned();
+        let unseen = children(parent).into_iter().filter(|&pid| all.iter().all(|process| process.pid != pid));
+        for child in visible.chain(unseen.map(|pid| Process::child(parent, pid))) {
             // `/proc` changes while it is read, so this may be no tree.
-            if !found.iter().any(|seen| seen.pid == child.pid) {
-                found.push(child.clone());
+            if child.pid != root && !found.iter().any(|seen| seen.pid == child.pid) {
                 parents.push(child.pid);
+                found.push(child);
             }
         }
     }
@@ -95,9 +156,9 @@ mod tests {
     fn everything_below_is_found_and_nothing_else() {
         let process = |pid, parent| Process { pid, parent, ..Process::default() };
         let all = [process(5, 4), process(2, 1), process(3, 2), process(4, 3), process(6, 1), process(7, 7)];
-        let mut found: Vec<_> = below(2, &all).iter().map(|process| process.pid).collect();
+        let mut found: Vec<_> = below(2, &all, |_| Vec::new()).iter().map(|process| process.pid).collect();
         found.sort_unstable();
         assert_eq!(found, [3, 4, 5]);
-        assert!(below(9, &all).is_empty());
+        assert!(below(9, &all, |_| Vec::new()).is_empty());
     }
 }

@@ -258,8 +258,9 @@ impl Front {
 
 /// Kills and collects every process below this one. Returns those that may not be killed.
 pub(crate) fn kill_orphans() -> Vec<String> {
+    let mut killer = descendants::Killer::default();
     loop {
-        let delivery = descendants::signal_all(Signal::KILL);
+        let delivery = killer.kill_all();
         match wait(WaitOptions::NOHANG) {
             Err(Errno::CHILD) => return Vec::new(),
             Ok(None) if !delivery.refused.is_empty() => return delivery.refused,

@@ -113,7 +113,9 @@ impl Keeper {
     /// The meaning of a signal at this moment, with the id of the command if it runs.
     pub(super) fn meaning(&self, signal: Signal, command: Option<Pid>) -> Meaning {
         let is_ignored = self.signals.was_ignored(signal)
-            && command.and_then(descendants::find).is_none_or(|command| command.ignored.contains(signal));
+            && command
+                .and_then(descendants::find)
+                .is_none_or(|command| command.is_hidden || command.ignored.contains(signal));
         let has_hung_up = self.had_terminal && !foreground::has_terminal();
         self.rule.meaning(signal, Context { is_ignored, has_hung_up })
     }

@@ -2,6 +2,9 @@
 //!
 //! `/proc` may belong to an outer PID namespace, as after `unshare --pid` without a new mount. Its ids then
 //! differ from those that system calls take. All fields have the ids of `/proc`; [`Process::local_pid`] translates.
+//!
+//! With `hidepid`, `/proc` hides even a process of the same user that has switched core dumps off. The kernel still lists
+//! it among the children of its parent.
 
 use std::{fmt, fs};
 
@@ -16,8 +19,11 @@ pub(super) struct Process {
     pub(super) parent: i32,
     pub(super) group: i32,
     pub(super) session: i32,
+    /// Whether all its threads have ended.
     pub(super) is_zombie: bool,
-    pub(super) is_stopped: bool,
+    pub(super) may_be_stopped: bool,
+    /// Whether only its id and its parent are known.
+    pub(super) is_hidden: bool,
     /// Tells two processes with the same id apart.
     pub(super) start_time: u64,
     pub(super) ignored: SignalSet,
@@ -41,21 +47,40 @@ impl Process {
         entries.flatten().filter_map(|entry| read(entry.file_name().to_str()?.parse::<i32>().ok()?)).collect()
     }
 
+    /// A process from [`children`]. A hidden one counts as a service that handles every signal.
+    pub(super) fn child(parent: i32, pid: i32) -> Self {
+        read(pid).unwrap_or_else(|| Self {
+            pid,
+            parent,
+            program: "a hidden process".to_owned(),
+            may_be_stopped: true,
+            is_hidden: true,
+            caught: SignalSet::from_mask(!0),
+            ..Self::default()
+        })
+    }
+
     /// Whether both are the same process, seen at any two times.
     pub(super) fn is(&self, other: &Self) -> bool {
-        (self.pid, self.start_time) == (other.pid, other.start_time)
+        self.pid == other.pid && (self.start_time == other.start_time || self.is_hidden || other.is_hidden)
     }
 
     /// Whether it still runs.
     pub(super) fn is_alive(&self) -> bool {
-        read(self.pid).is_some_and(|now| now.is(self) && !now.is_zombie)
+        match read(self.pid) {
+            Some(now) if !self.is_hidden => now.is(self) && !now.is_zombie,
+            // An orphan moves from the first list to the second.
+            _ => children(self.parent).contains(&self.pid) || children("self").contains(&self.pid),
+        }
     }
 
     pub(super) fn is_shell(&self) -> bool {
         const SHELLS: [&str; 8] = ["sh", "dash", "bash", "ash", "busybox", "ksh", "mksh", "zsh"];
         // The field `program` has the name of the script.
         let file = fs::read_link(format!("/proc/{}/exe", self.pid)).unwrap_or_default();
-        file.file_name().is_some_and(|name| SHELLS.iter().any(|shell| name == *shell))
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        // An update replaces the file of a running shell.
+        SHELLS.contains(&name.trim_end_matches(" (deleted)"))
     }
 
     /// Its id in the PID namespace of this process.
@@ -82,6 +107,14 @@ impl Process {
     }
 }
 
+/// The ids of a process's children, hidden ones included. Empty on a kernel without `CONFIG_PROC_CHILDREN`.
+pub(super) fn children(entry: impl fmt::Display) -> Vec<i32> {
+    let threads = fs::read_dir(format!("/proc/{entry}/task")).into_iter().flatten().flatten();
+    let lists: Vec<_> =
+        threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok()).collect();
+    lists.iter().flat_map(|list| list.split_whitespace()).filter_map(|pid| pid.parse().ok()).collect()
+}
+
 /// The ids of a process, from the namespace of `/proc` down to its own.
 fn namespace_ids(entry: impl fmt::Display) -> Vec<i32> {
     let status = fs::read(format!("/proc/{entry}/status")).unwrap_or_default();
@@ -99,11 +132,15 @@ fn parse(line: &str) -> Option<Process> {
     let (start, rest) = line.rsplit_once(')')?;
     let (pid, program) = start.split_once(" (")?;
     let fields: Vec<&str> = rest.split_whitespace().collect();
+    // The state is that of the main thread, which may end before the others.
+    let has_main_ended = matches!(*fields.first()?, "Z" | "X");
+    let threads: u32 = fields.get(17)?.parse().ok()?;
     Some(Process {
         pid: pid.parse().ok()?,
         program: program.to_owned(),
-        is_zombie: matches!(*fields.first()?, "Z" | "X"),
-        is_stopped: *fields.first()? == "T",
+        is_zombie: has_main_ended && threads <= 1,
+        may_be_stopped: has_main_ended || *fields.first()? == "T",
+        is_hidden: false,
         parent: fields.get(1)?.parse().ok()?,
         group: fields.get(2)?.parse().ok()?,
         session: fields.get(3)?.parse().ok()?,
@@ -128,7 +165,8 @@ mod tests {
             group: 5,
             session: 3,
             is_zombie: false,
-            is_stopped: false,
+            may_be_stopped: false,
+            is_hidden: false,
             start_time: 4_242,
             ignored: SignalSet::default().with(Signal::HUP).with(Signal::PIPE),
             caught: SignalSet::default().with(Signal::INT),

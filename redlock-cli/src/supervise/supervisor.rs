@@ -36,7 +36,7 @@ pub(crate) struct Outcome {
     pub(crate) reason: EndReason,
     /// Whether a signal has asked redlock to stop.
     pub(crate) was_told_to_end: bool,
-    /// Whether processes of another user run on, because they could not be killed.
+    /// Whether processes run on, because they could not be killed.
     pub(crate) has_survivors: bool,
 }
 
@@ -88,6 +88,7 @@ impl Job {
             leaves_services: self.leaves_services,
             exit_code: None,
             reason: EndReason::Normal,
+            killer: descendants::Killer::default(),
             unkillable: Vec::new(),
             is_given_up: false,
             was_told_to_end: false,
@@ -157,7 +158,8 @@ struct Supervisor<'a, L> {
     exit_code: Option<u8>,
     reason: EndReason,
     stop: Stop,
-    /// Processes of other users, which cannot be killed.
+    killer: descendants::Killer,
+    /// Processes that cannot be killed, such as those of other users.
     unkillable: Vec<String>,
     /// Only such processes are left, and the lock is lost anyway.
     is_given_up: bool,

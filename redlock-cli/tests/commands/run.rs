@@ -4,6 +4,7 @@ mod checks;
 mod cleanup;
 mod codes;
 mod elect;
+mod hidden;
 mod leftovers;
 mod loss;
 mod notify;

@@ -121,7 +121,7 @@ impl<L: Lease> Supervisor<'_, L> {
         if !cfg!(target_os = "linux") {
             self.signal_group(Signal::CONT);
         }
-        for process in descendants::all().iter().filter(|process| process.is_stopped) {
+        for process in descendants::all().iter().filter(|process| process.may_be_stopped) {
             let _ = process.send(Signal::CONT);
         }
     }
@@ -132,7 +132,8 @@ impl<L: Lease> Supervisor<'_, L> {
         self.set_reason(reason);
         self.leaves_services = false;
         self.signal_group(Signal::KILL);
-        let Delivery { signalled, refused } = descendants::signal_all(Signal::KILL);
+        descendants::kill_group(self.group);
+        let Delivery { signalled, refused } = self.killer.kill_all();
         if let EndReason::LockLost(Some(reason)) = reason
             && self.stop.stage() != Stage::Killed
         {
@@ -146,6 +147,9 @@ impl<L: Lease> Supervisor<'_, L> {
         if !refused.is_empty() && self.unkillable.is_empty() {
             // The front could not kill them either, and would believe that the keeper is dead.
             self.keeper.set_free();
+            if self.reason == EndReason::Normal {
+                self.keeper.warn(format!("cannot kill {}; keeping the lock meanwhile", refused.join(", ")));
+            }
         }
         self.unkillable = refused;
         self.is_given_up = !self.unkillable.is_empty() && signalled.is_empty() && !self.lease.is_valid();

@@ -59,6 +59,15 @@ fn failed_check_runs_the_trap() {
 }
 
 #[test]
+fn updated_shell_runs_the_trap() {
+    let sandbox = Sandbox::new();
+    finish(Command::new("cp").arg("/bin/bash").arg(sandbox.path("bash"))).exits(0);
+    let script = format!("rm bash; {TRAP}; {STEP}");
+    let job = start(&sandbox.run(&["--max-time", "5", "--stop-timeout", "1h", "a", "./bash", "-c", &script]));
+    assert_eq!(job.finish().exits(124).stdout, "cleaned\n");
+}
+
+#[test]
 fn trap_runs_if_the_caller_ignores_sigint() {
     let (sandbox, script) = (Sandbox::new(), format!("{TRAP}; {STEP}"));
     let jobs = ["bash", "dash"].map(|shell| {
