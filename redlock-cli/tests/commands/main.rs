@@ -17,6 +17,7 @@ mod queries;
 mod restart_cost;
 mod revoke;
 mod run;
+mod schemes;
 mod source;
 mod status;
 mod support;

@@ -8,6 +8,7 @@ mod init;
 mod look;
 mod look_alikes;
 mod max_ttl;
+mod mixed_schemes;
 mod node_config;
 mod node_set;
 

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{BuildError, LocksBuilder, Source};
+use super::{BuildError, LocksBuilder, NodeConfig, Source};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
 use crate::backend::common::failure::lack_of_descriptors;
@@ -131,6 +131,7 @@ impl LocksBuilder {
                 return Err(BuildError::Preflight { findings });
             }
             if !settings.only_looks {
+                self.add_plain_text_warnings(&mut report);
                 report.log_warnings();
             }
             examined = Some(report);
@@ -186,17 +187,18 @@ impl LocksBuilder {
         settings: &Settings,
     ) -> Result<Vec<Arc<dyn Node>>, BuildError> {
         let mut nodes: Vec<Arc<dyn Node>> = Vec::with_capacity(self.nodes.len());
-        for source in &self.nodes {
+        let scheme = self.likely_scheme();
+        for (index, source) in self.nodes.iter().enumerate() {
+            let start = |config: NodeConfig| {
+                config
+                    .with_likely_scheme(scheme)
+                    .start(index, env, settings, self.protections)
+                    .map_err(unless_shortage)
+            };
             nodes.push(match source {
                 Source::Ready(node) => Arc::clone(node),
-                Source::Url(url) => self
-                    .config_of_url(url)?
-                    .start(nodes.len(), env, settings, self.protections)
-                    .map_err(unless_shortage)?,
-                Source::Config(config) => self
-                    .with_access(config.clone())
-                    .start(nodes.len(), env, settings, self.protections)
-                    .map_err(unless_shortage)?,
+                Source::Url(url) => start(self.config_of_url(url)?)?,
+                Source::Config(config) => start(self.with_access(config.clone()))?,
             });
         }
         self.warn_of_ignored_settings();

@@ -107,6 +107,7 @@ impl LocksBuilder {
         let health = self.guard(quorum, &settings, &env, nodes, &identities);
         let mut report = preflight::run_for_client(&env, nodes, identities, criteria).await;
         self.add_look_alike_warnings(&mut report);
+        self.add_plain_text_warnings(&mut report);
         if let Some(health) = health {
             for error in health.excluded(nodes) {
                 report.add(Finding::new(Some(Arc::clone(&error.node)), FindingKind::Unusable { error }));

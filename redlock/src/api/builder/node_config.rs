@@ -121,6 +121,26 @@ impl NodeConfig {
         }
     }
 
+    pub(super) fn has_tls(&mut self) -> bool {
+        self.access_mut().is_some_and(|access| access.tls.is_some())
+    }
+
+    /// The scheme of its URL, if the node is a server on the network.
+    pub(super) fn scheme(&mut self) -> Option<&'static str> {
+        let schemes = match self {
+            #[cfg(feature = "redis")]
+            Self::Redis(config) if config.socket.is_none() => Some(("redis", "rediss")),
+            #[cfg(feature = "memcached")]
+            Self::Memcached(_) => Some(("memcached", "memcacheds")),
+            #[cfg(feature = "etcd")]
+            Self::Etcd(_) => Some(("etcd", "etcds")),
+            #[cfg(feature = "zookeeper")]
+            Self::ZooKeeper(_) => Some(("zookeeper", "zookeepers")),
+            _ => None,
+        };
+        schemes.map(|(plain, tls)| if self.has_tls() { tls } else { plain })
+    }
+
     /// Whether a password without a user is a login.
     pub(super) fn has_default_user(&self) -> bool {
         match self {

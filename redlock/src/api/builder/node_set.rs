@@ -89,6 +89,6 @@ impl LocksBuilder {
                 self.node_configs().filter_map(|mut node| Some(node.access_mut()?.connect_timeout));
             access.connect_timeout = timeouts.max().unwrap_or(access.connect_timeout);
         }
-        config
+        config.with_likely_scheme(self.likely_scheme())
     }
 }

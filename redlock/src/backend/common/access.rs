@@ -22,6 +22,9 @@ pub(crate) struct Access {
     pub(crate) node_timeout: Option<Duration>,
     /// How often the host name of an open connection is resolved again.
     pub(crate) resolve_interval: Duration,
+    /// The scheme of another node in the list, which may have been meant for this one too. The server must then reply
+    /// in plain text before it gets the password.
+    pub(crate) likely_scheme: Option<&'static str>,
 }
 
 impl Default for Access {
@@ -32,6 +35,7 @@ impl Default for Access {
             connect_timeout: DEFAULT_CONNECT_TIMEOUT,
             node_timeout: None,
             resolve_interval: MAX_RESOLVE_INTERVAL,
+            likely_scheme: None,
         }
     }
 }

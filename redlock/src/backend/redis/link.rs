@@ -104,7 +104,12 @@ async fn live(core: &Arc<Core>) -> Failure {
     }
     let opened = async {
         let credentials = login::credentials(&core.dialer, &config).await?;
-        let (connection, reader) = connection::open(&config, &core.dialer).await?;
+        let (connection, reader) = connection::open(&config, &core.dialer).await.map_err(|failure| {
+            // Another store has another default port.
+            let is_other_port =
+                config.port == RedisConfig::DEFAULT_PORT && config.access.likely_scheme != Some("rediss");
+            if is_other_port { with_likely_scheme(failure, &config) } else { failure }
+        })?;
         core.state.on_opened();
         let noted = Arc::clone(core);
         let opened =
@@ -116,6 +121,10 @@ async fn live(core: &Arc<Core>) -> Failure {
         let session = session.await.map_err(|failure| match opened.connection.end() {
             // The reader knows better why there was no reply.
             Some(why) if failure.kind == NodeErrorKind::Unreachable => why.clone(),
+            _ => failure,
+        });
+        let session = session.map_err(|failure| match opened.connection.replies() {
+            0 => with_likely_scheme(failure, &config),
             _ => failure,
         })?;
         if credentials.is_some() {
@@ -137,6 +146,16 @@ async fn live(core: &Arc<Core>) -> Failure {
     };
     if core.config.topology != Topology::Fixed {
         failure.detail = format!("master {}: {}", config.address(), failure.detail);
+    }
+    failure
+}
+
+/// Adds advice to the failure of a server that has not replied.
+fn with_likely_scheme(mut failure: Failure, config: &RedisConfig) -> Failure {
+    if let Some(scheme) = config.access.likely_scheme {
+        failure.detail += &format!(
+            " (no password was sent; if this is no plain Redis, repeat the scheme for each node: {scheme}://A,{scheme}://B)"
+        );
     }
     failure
 }

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::connection::{Connection, Peer, Reader};
+use super::connection::{Connection, Outcome, Peer, Reader};
+use super::failure::is_for;
 use super::login;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
@@ -48,8 +49,23 @@ impl Opened {
         dialer: &Dialer,
         credentials: Option<&Credentials>,
     ) -> Result<(), Failure> {
+        if dialer.access.likely_scheme.is_some() {
+            dialer.step("the first command (PING)", self.ping()).await?;
+        }
         let Some(credentials) = credentials else { return Ok(()) };
         login::log_in(dialer, credentials, |arguments| self.connection.command("AUTH", arguments)).await
+    }
+
+    /// Succeeds if the server speaks Redis's protocol. An error reply such as NOAUTH shows that too.
+    async fn ping(&self) -> Result<(), Failure> {
+        let outcome = self.connection.call("PING", Vec::new()).await;
+        let has_replied = matches!(outcome, Outcome::Replied(_));
+        // The server closes the connection after these, so the login would not learn the reason.
+        let is_final = |text: &str| is_for(text, "max number of clients") || is_for(text, "DENIED");
+        match outcome.of_command("PING", true) {
+            Err(failure) if !has_replied || is_final(&failure.detail) => Err(failure),
+            _ => Ok(()),
+        }
     }
 }
 
