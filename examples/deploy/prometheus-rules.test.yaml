@@ -58,7 +58,7 @@ tests:
       - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="+Inf"}', values: '0+9x80'}
       - {series: 'redlock_unsettled_releases{job="a", instance="1"}', values: '200+10x80'}
       - {series: 'redlock_skipped_requests_total{job="a", instance="1", node="n1"}', values: '0+9x80'}
-      - {series: 'redlock_quarantines_total{job="a", instance="1", node="n1"}', values: '0x60 1x20'}
+      - {series: 'redlock_quarantines_total{job="a", instance="1", node="n1"}', values: '0x40 1x20 2x20'}
       - {series: 'redlock_clock_jumps_total{job="a", instance="1", node="n1"}', values: '0x60 1x20'}
       - {series: 'redlock_own_clock_jumps_total{job="a", instance="1"}', values: '0x60 1x20'}
       - {series: 'redlock_votes_total{job="a", instance="1", node="n1", vote="foreign"}', values: '0x60 0+2x20'}
@@ -162,3 +162,112 @@ tests:
       - {series: 'redlock_election_leading{job="a", instance="new", election="e"}', values: '_x22 1x60'}
     promql_expr_test:
       - {expr: 'max_over_time(ALERTS{alertstate="firing"}[15m])', eval_time: 15m, exp_samples: []}
+  - name: a rolling restart with quarantines raises nothing
+    interval: 15s
+    input_series:
+      - {series: 'redlock_connections{job="a", instance="1", node="n1"}', values: '1x5 0 0 1x80'}
+      - {series: 'redlock_node_faults{job="a", instance="1", node="n1", reason="quarantined"}', values: '0x7 1 1 1 0x80'}
+      - {series: 'redlock_quarantines_total{job="a", instance="1", node="n1"}', values: '0x7 1x80'}
+      - {series: 'redlock_connections{job="a", instance="1", node="n2"}', values: '1x10 0 0 1x80'}
+      - {series: 'redlock_node_faults{job="a", instance="1", node="n2", reason="quarantined"}', values: '0x12 1 1 1 0x80'}
+      - {series: 'redlock_quarantines_total{job="a", instance="1", node="n2"}', values: '0x12 1x80'}
+      - {series: 'redlock_connections{job="a", instance="1", node="n3"}', values: '1x15 0 0 1x80'}
+      - {series: 'redlock_node_faults{job="a", instance="1", node="n3", reason="quarantined"}', values: '0x17 1 1 1 0x80'}
+      - {series: 'redlock_quarantines_total{job="a", instance="1", node="n3"}', values: '0x17 1x80'}
+    promql_expr_test:
+      - {expr: 'max_over_time(ALERTS{alertstate="firing"}[20m])', eval_time: 20m, exp_samples: []}
+  - name: three steps of a node change raise nothing
+    interval: 15s
+    input_series:
+      - {series: 'redlock_renewal_seconds_count{job="a", instance="1", outcome="failed"}', values: '0x10 1x6 2x6 3x60'}
+      - {series: 'redlock_renewal_seconds_count{job="a", instance="1", outcome="extended"}', values: '0+4x80'}
+      - {series: 'redlock_votes_total{job="a", instance="1", node="n1", vote="not_ready"}', values: '0x10 1x6 2x6 3x60'}
+      - {series: 'redlock_votes_total{job="a", instance="1", node="n1", vote="foreign"}', values: '0x10 1x70'}
+      - {series: 'redlock_election_wins_total{job="a", instance="1", election="e"}', values: '0x10 1+1x5 6x70'}
+    promql_expr_test:
+      - {expr: 'max_over_time(ALERTS{alertstate="firing"}[20m])', eval_time: 20m, exp_samples: []}
+  - name: one short stall raises nothing
+    interval: 15s
+    input_series:
+      - {series: 'redlock_connections{job="a", instance="1", node="n1"}', values: '1x20 0 1x60'}
+      - {series: 'redlock_connections{job="a", instance="1", node="n2"}', values: '1x20 0 1x60'}
+      - {series: 'redlock_connections{job="a", instance="1", node="n3"}', values: '1x20 0 1x60'}
+      - {series: 'redlock_node_faults{job="a", instance="1", node="n1", reason="unreachable"}', values: '0x20 1 1 0x60'}
+      - {series: 'redlock_node_faults{job="a", instance="1", node="n2", reason="unreachable"}', values: '0x20 1 1 0x60'}
+      - {series: 'redlock_node_faults{job="a", instance="1", node="n3", reason="unreachable"}', values: '0x20 1 1 0x60'}
+      - {series: 'redlock_acquire_seconds_count{job="a", instance="1", outcome="acquired"}', values: '0+9x80'}
+      - {series: 'redlock_acquire_seconds_count{job="a", instance="1", outcome="unavailable"}', values: '0x20 50 90x60'}
+      - {series: 'redlock_acquire_seconds_count{job="a", instance="1", outcome="overloaded"}', values: '0x20 50 90x60'}
+      - {series: 'redlock_renewal_seconds_count{job="a", instance="1", outcome="failed"}', values: '0x20 50 90x60'}
+      - {series: 'redlock_election_failures_total{job="a", instance="1", election="e", reason="unavailable"}', values: '0x20 50 90x60'}
+      - {series: 'redlock_votes_total{job="a", instance="1", node="n1", vote="clock"}', values: '0x20 50 90x60'}
+    promql_expr_test:
+      - {expr: 'max_over_time(ALERTS{alertstate="firing"}[20m])', eval_time: 20m, exp_samples: []}
+  - name: a nightly job that finds no nodes pages
+    interval: 15s
+    input_series:
+      - {series: 'redlock_acquire_seconds_count{job="a", instance="1", outcome="unavailable"}', values: '0x20 1x60'}
+    promql_expr_test:
+      - expr: 'group by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="RedlockUnavailable"}', value: 1}
+  - name: connected nodes that are full do not count
+    interval: 15s
+    input_series:
+      - {series: 'redlock_connections{job="a", instance="1", node="n1"}', values: '1x80'}
+      - {series: 'redlock_connections{job="a", instance="1", node="n2"}', values: '1x80'}
+      - {series: 'redlock_connections{job="a", instance="1", node="n3"}', values: '1x80'}
+      - {series: 'redlock_node_faults{job="a", instance="1", node="n1", reason="read_only"}', values: '0x4 1x56 0x20'}
+      - {series: 'redlock_node_faults{job="a", instance="1", node="n2", reason="read_only"}', values: '0x40 1x20 0x20'}
+    promql_expr_test:
+      - expr: 'group by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="RedlockNoNodeToSpare"}', value: 1}
+          - {labels: '{alertname="RedlockNodeUnfit"}', value: 1}
+      - expr: 'group by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="RedlockNoQuorum"}', value: 1}
+          - {labels: '{alertname="RedlockNodeUnfit"}', value: 1}
+      - expr: 'group by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 17m
+        exp_samples: []
+  - name: a quarantine that does not end leaves no node to spare
+    interval: 15s
+    input_series:
+      - {series: 'redlock_connections{job="a", instance="1", node="n1"}', values: '1x80'}
+      - {series: 'redlock_connections{job="a", instance="1", node="n2"}', values: '1x80'}
+      - {series: 'redlock_connections{job="a", instance="1", node="n3"}', values: '1x80'}
+      - {series: 'redlock_node_faults{job="a", instance="1", node="n1", reason="quarantined"}', values: '1x80'}
+    promql_expr_test:
+      - expr: 'group by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="RedlockNoNodeToSpare"}', value: 1}
+  - name: two nodes lose their data together
+    interval: 15s
+    input_series:
+      - {series: 'redlock_node_faults{job="a", instance="1", node="n1", reason="quarantined"}', values: '0x20 1 0x60'}
+      - {series: 'redlock_quarantines_total{job="a", instance="1", node="n1"}', values: '0x20 1x60'}
+      - {series: 'redlock_node_faults{job="a", instance="1", node="n2", reason="quarantined"}', values: '0x20 1 0x60'}
+      - {series: 'redlock_quarantines_total{job="a", instance="1", node="n2"}', values: '0x20 1x60'}
+    promql_expr_test:
+      - expr: 'group by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RedlockNodeForgot"}', value: 1}
+  - name: an unfinished replacement leaves two nodes
+    interval: 15s
+    input_series:
+      - {series: 'redlock_node_faults{job="a", instance="1", node="n1", reason="unreachable"}', values: '0x260'}
+      - {series: 'redlock_node_faults{job="a", instance="1", node="n2", reason="unreachable"}', values: '0x260'}
+    promql_expr_test:
+      - expr: 'group by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 50m
+        exp_samples: []
+      - expr: 'group by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 62m
+        exp_samples:
+          - {labels: '{alertname="RedlockOnlyTwoNodes"}', value: 1}

@@ -1,6 +1,7 @@
 # Alarms on the metrics of the library, which docs/monitoring.md lists. `promtool test rules prometheus-rules.test.yaml` tests them.
 #
 # The severity `page` wakes somebody, and `ticket` can wait for the morning. docs/operations.md says what to do about each alarm.
+# Where `for` is longer than the range of the expression, one short fault raises no alarm.
 groups:
   - name: redlock-locks
     rules:
@@ -17,20 +18,29 @@ groups:
           summary: "{{ $labels.instance }} released a lock that it did not hold any more"
           description: "What was done under it lately may have overlapped with another holder."
       - alert: RedlockUnavailable
-        expr: sum by (job, instance) (increase(redlock_acquire_seconds_count{outcome="unavailable"}[5m])) > 0
-        for: 1m
+        # Calls keep failing, or none has reached the nodes lately, as with a nightly job.
+        expr: >-
+          sum by (job, instance) (increase(redlock_acquire_seconds_count{outcome="unavailable"}[2m])) > 0
+          or (
+            sum by (job, instance) (increase(redlock_acquire_seconds_count{outcome="unavailable"}[5m])) > 0
+            unless sum by (job, instance) (increase(redlock_acquire_seconds_count{outcome=~"acquired|busy"}[5m])) > 0
+          )
+        for: 3m
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} cannot acquire locks: too few nodes answer"
       - alert: RedlockClientOverloaded
-        expr: sum by (job, instance) (increase(redlock_acquire_seconds_count{outcome="overloaded"}[5m])) > 0
-        for: 1m
+        expr: sum by (job, instance) (increase(redlock_acquire_seconds_count{outcome="overloaded"}[2m])) > 0
+        for: 3m
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} asks for more locks than it can acquire in time"
       - alert: RedlockRenewalsFail
-        expr: sum by (job, instance) (rate(redlock_renewal_seconds_count{outcome="failed"}[5m])) > 0
-        for: 2m
+        # Each step of a node change can make one renewal of each lock fail.
+        expr: >-
+          sum by (job, instance) (rate(redlock_renewal_seconds_count{outcome="failed"}[2m]))
+          > sum by (job, instance) (rate(redlock_renewal_seconds_count[2m])) / 10
+        for: 3m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} has renewals that reach no quorum"
@@ -52,20 +62,32 @@ groups:
   - name: redlock-nodes
     rules:
       - alert: RedlockNoQuorum
-        expr: sum by (job, instance, lock) (redlock_connections >= bool 1) <= count by (job, instance, lock) (redlock_connections) / 2
+        expr: >-
+          count by (job, instance, lock) (redlock_connections == 0 or (redlock_connections and ignoring (reason) redlock_node_faults > 0))
+          >= count by (job, instance, lock) (redlock_connections) / 2
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} is connected to {{ $value }} nodes: no quorum"
+          summary: "{{ $labels.instance }} cannot use {{ $value }} of its nodes: no quorum"
       - alert: RedlockNoNodeToSpare
+        # There is an alarm for each missing node, so the times of a rolling restart do not add up.
         expr: >-
-          sum by (job, instance, lock) (redlock_connections >= bool 1)
-          == floor(count by (job, instance, lock) (redlock_connections) / 2) + 1
-          and count by (job, instance, lock) (redlock_connections) > 2
+          (redlock_connections == 0 or (redlock_connections and ignoring (reason) redlock_node_faults > 0))
+          and on (job, instance, lock) (
+            count by (job, instance, lock) (redlock_connections > 0 unless ignoring (reason) redlock_node_faults > 0)
+            == floor(count by (job, instance, lock) (redlock_connections) / 2) + 1
+          )
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} is connected to {{ $value }} nodes: one more failure, and nothing can be locked"
+          summary: "{{ $labels.instance }} cannot use {{ $labels.node }}: one more failure, and nothing can be locked"
+      - alert: RedlockOnlyTwoNodes
+        # The replacement of one node in three passes through such a list.
+        expr: count by (job, instance, lock) (redlock_node_faults{reason="unreachable"}) == 2
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has a list of two nodes, which tolerates no failure"
       - alert: RedlockNodeDown
         expr: max by (job, node) (redlock_connections) == 0
         for: 1m
@@ -86,10 +108,16 @@ groups:
           summary: "Lock node {{ $labels.node }} cannot keep up with its clients"
           description: "If another node fails, this one limits the throughput. Check its CPU, disk and link."
       - alert: RedlockNodeForgot
-        expr: max by (job, node) (increase(redlock_quarantines_total[15m])) > 0
+        # A rolling restart can cost each node one quarantine, one after the other.
+        expr: >-
+          max by (job, node) (increase(redlock_quarantines_total[1h])) > 1.5
+          or (
+            max by (job, node) (increase(redlock_quarantines_total[15m])) > 0
+            and on (job) max_over_time(count by (job, instance, lock) (redlock_node_faults{reason="quarantined"} > 0)[15m:15s]) > 1
+          )
         labels: {severity: ticket}
         annotations:
-          summary: "Lock node {{ $labels.node }} was restarted, flushed or promoted"
+          summary: "Lock node {{ $labels.node }} lost its data repeatedly, or together with another node"
           description: "It grants nothing new for maxExpiration. Take no other node down until then, and find out why."
       - alert: RedlockNodeClockJumped
         expr: max by (job, node) (increase(redlock_clock_jumps_total[15m])) > 0
@@ -103,10 +131,14 @@ groups:
           summary: "The clock of {{ $labels.instance }} moved against those of a quorum, or the machine stood still"
           description: "Every lock was given up. What was done under locks at that time may have overlapped."
       - alert: RedlockNodeUnfit
+        # A restart or a node change can cause a few votes of the kinds in the last line.
         expr: >-
-          sum by (job, node, vote)
-          (increase(redlock_votes_total{vote=~"denied|tls|protocol|unsupported|read_only|wrong_type|clock|foreign"}[10m])) > 0
-        for: 1m
+          sum by (job, node, vote) (
+            increase(redlock_votes_total{vote=~"denied|tls|protocol|unsupported|read_only|wrong_type"}[10m]) > 0
+            or label_replace(redlock_node_faults{reason!~"unreachable|quarantined"} > 0, "vote", "$1", "reason", "(.*)")
+            or increase(redlock_votes_total{vote=~"clock|foreign"}[2m]) > 0
+          )
+        for: 3m
         labels: {severity: ticket}
         annotations:
           summary: "Lock node {{ $labels.node }} is not as it should be ({{ $labels.vote }})"
@@ -155,12 +187,13 @@ groups:
         annotations:
           summary: "The work of {{ $labels.election }} on {{ $labels.instance }} missed a heartbeat or failed its check"
       - alert: RedlockLeaderFlaps
-        expr: sum by (job, election) (increase(redlock_election_wins_total[15m])) > 5
+        # A node change restarts all candidates twice. Raise the limit if you have more than five.
+        expr: sum by (job, election) (increase(redlock_election_wins_total[15m])) > 10
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.election }} has had {{ $value | humanize }} leaders in 15 minutes"
       - alert: RedlockCampaignsFail
-        expr: sum by (job, election, reason) (increase(redlock_election_failures_total{reason!="busy"}[10m])) > 0
+        expr: sum by (job, election, reason) (increase(redlock_election_failures_total{reason!="busy"}[4m])) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use crate::exit::{self, CliError};
 use crate::output;
 use crate::readiness;
-use crate::source::LockSource;
+use crate::source::{LockSource, variables};
 use crate::terminal::{self, Colours};
 use attempt::Attempt;
 
@@ -104,12 +104,29 @@ async fn examine(builder: &LocksBuilder) -> Result<(Report, Readiness), CliError
     let mut findings = memory::findings(&nodes);
     findings.retain(|finding| finding.severity() == Severity::Good || !is_unusable(&finding.node));
     findings.extend(readiness.obstacles.iter().filter_map(|obstacle| lost_vote(obstacle, &report)));
+    if has_none_to_spare(&readiness) {
+        let advice = "bring the other nodes back, and restart none until `redlock wait` ends";
+        findings.push(warning(format!("no node to spare: {readiness}"), advice));
+    }
     findings.into_iter().for_each(|finding| report.add(finding));
     Ok((report, readiness))
 }
 
+/// Whether faults have left exactly a quorum.
+fn has_none_to_spare(readiness: &Readiness) -> bool {
+    readiness.is_ready() && !readiness.obstacles.is_empty() && readiness.granting() == readiness.quorum.size()
+}
+
+fn warning(what: String, advice: &str) -> Finding {
+    Finding::new(
+        None,
+        FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) },
+    )
+}
+
 impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
+        variables::skip_warning();
         let builder = self.source.builder()?;
         let (mut report, mut readiness) = examine(&builder).await?;
         let attempt = if self.tries { Some(Attempt::make(builder.clone(), &report).await) } else { None };
@@ -118,6 +135,7 @@ impl Args {
             (report, readiness) = examine(&builder).await?;
         }
         attempt.iter().flat_map(Attempt::findings).for_each(|finding| report.add(finding));
+        variables::ignored().into_iter().for_each(|what| report.add(warning(what, variables::ADVICE)));
         let verdict = verdict(&report, &readiness, self.fail_on.into());
         let out = io::stdout();
         if self.json {

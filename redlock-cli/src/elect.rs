@@ -60,7 +60,7 @@ Examples:
   redlock elect --probe /run/scheduler.health       (a liveness probe)
 
 Exit codes: that of the command, 128 + N if signal N has ended it or the wait, 0 (with --probe) healthy, 1 (with --probe) not \
-healthy, 64 usage, 75 the check or redlock itself has failed, or the leadership was lost as the command ended, 78 the configuration is wrong or missing, 126 the command \
+healthy, 64 usage, 75 the check or redlock itself has failed, a process cannot be killed, or the leadership was lost as the command ended, 78 the configuration is wrong or missing, 126 the command \
 cannot be executed, 127 the command does not exist")]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -240,6 +240,7 @@ impl Args {
         if self.verbose {
             keeper.say(resigned.as_ref().map_or_else(ToString::to_string, |()| "resigned".to_owned()));
         }
+        keeper.warn_if_unconfirmed(&resigned);
         Ok(self.after(&outcome, &resigned, reporter.is_stalled()))
     }
 

@@ -191,15 +191,21 @@ impl Args {
             }
             locks.shutdown(Duration::from_secs(1)).await;
         };
+        let mut released = Ok(());
         let result = match acquired {
-            Ok(Ok(Some(guard))) => self.run_command(guard, margins, keeper).await,
+            Ok(Ok(Some(guard))) => self.run_command(guard, margins, keeper).await.map(|(code, release)| {
+                released = release;
+                code
+            }),
             Ok(Ok(None)) => Ok(self.not_acquired(&self.explain_skip(&locks, name).await)),
             Ok(Err(error)) if error.is_busy() => Ok(self.not_acquired(&error.to_string())),
             Ok(Err(error)) => Err(error.into()),
             Err(interrupted) => Err(interrupted),
         };
         // Nodes may have granted the lock too late, or not have confirmed its release. This releases it there.
-        locks.shutdown(Duration::from_secs(1)).await;
+        if locks.shutdown(Duration::from_secs(1)).await.unsettled > 0 {
+            keeper.warn_if_unconfirmed(&released);
+        }
         result
     }
 
@@ -261,12 +267,13 @@ impl Args {
         self.conflict_exit_code.into()
     }
 
+    /// Returns the exit code, and the result of the release.
     async fn run_command(
         &self,
         guard: LockGuard,
         margins: Margins,
         keeper: &mut Keeper,
-    ) -> Result<ExitCode, CliError> {
+    ) -> Result<(ExitCode, Result<(), ReleaseError>), CliError> {
         let outcome = self.run_job(&guard, margins, keeper).await;
         self.retry.give_back_if_failed(&guard, &outcome, keeper, self.verbose).await;
         let outcome = outcome?;
@@ -278,7 +285,7 @@ impl Args {
             let kept = kept.unwrap_or_default();
             keeper.say(released.as_ref().map_or_else(ToString::to_string, |()| format!("released{kept}")));
         }
-        Ok(match (outcome.reason, released) {
+        let code = match (outcome.reason, &released) {
             // Another holder may have had the lock while the command still ran.
             (EndReason::Normal, Err(error @ ReleaseError::NotHeld { .. })) => {
                 exit::warn(error);
@@ -286,7 +293,8 @@ impl Args {
             }
             (EndReason::LockLost(_), _) => exit::TRY_LATER.into(),
             (EndReason::Normal | EndReason::FrontDied, _) => outcome.exit_code.into(),
-        })
+        };
+        Ok((code, released))
     }
 
     async fn run_job(

@@ -1,6 +1,7 @@
 //! The options that name the nodes. Most subcommands share them.
 
 mod local;
+pub(crate) mod variables;
 
 use std::env;
 use std::path::PathBuf;
@@ -13,6 +14,7 @@ use redlock::{BuildError, Locks, LocksBuilder};
 use crate::duration;
 use crate::exit::{self, CliError};
 use crate::supervise::Margins;
+use crate::telemetry::log;
 
 /// The library's default `maxExpiration`.
 pub(crate) const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
@@ -79,6 +81,10 @@ impl Source {
     }
 
     fn configured(&self) -> Result<Option<LocksBuilder>, CliError> {
+        // The library logs them if it reads the environment.
+        if !log::is_on() || self.nodes.is_some() || self.config.is_some() {
+            variables::warn();
+        }
         let reader = self.reader()?;
         let config = match (&self.nodes, &self.config) {
             (Some(list), _) => Some(reader.nodes(list, "--nodes")),
@@ -169,6 +175,7 @@ impl LockSource {
     /// The configured locks, with the TTL of `--ttl` if it is given.
     pub(crate) fn builder(&self) -> Result<LocksBuilder, CliError> {
         let builder = if self.local {
+            variables::warn();
             Locks::builder().file(local::directory()?)
         } else {
             // There is no default. Two machines that are not configured would otherwise both believe that they hold the lock.

@@ -12,10 +12,12 @@ pub(crate) mod events;
 #[cfg(feature = "metrics")]
 mod facade;
 mod link;
+mod lock_log;
 mod meters;
 mod names;
 #[cfg(not(feature = "metrics"))]
 mod no_facade;
+mod node_status;
 
 #[cfg(not(feature = "metrics"))]
 use no_facade as facade;
@@ -25,7 +27,9 @@ pub(crate) use elections::{CampaignFailure, ElectionMeters};
 pub(crate) use ends::{ReleaseEnd, RenewalEnd};
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "etcd", feature = "memcached"))]
 pub(crate) use link::Link;
+pub(crate) use lock_log::{LockEvent, LockLog};
 pub(crate) use meters::Meters;
+pub(crate) use node_status::{NodeFault, NodeStatus};
 
 /// The targets of spans and events. They do not depend on module names, so filters keep working when modules
 /// change.

@@ -75,6 +75,9 @@ pub(super) fn summary(
         Severity::Error => {
             (Tone::Bad, "Locks can be acquired, but not every node can be used: see the errors.".to_owned())
         }
+        Severity::Warning if super::has_none_to_spare(readiness) => {
+            (Tone::Warning, "Locks work, but the next failure stops them.".to_owned())
+        }
         Severity::Warning => (Tone::Warning, "Locks work; see the warnings.".to_owned()),
         Severity::Unknown => {
             (Tone::Good, "No problem was found, but some settings could not be read.".to_owned())

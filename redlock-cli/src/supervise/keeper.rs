@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 use std::{env, io};
 
-use redlock::Instant;
+use redlock::{Instant, ReleaseError};
 use rustix::process::{Pid, Signal};
 use rustix::stdio::dup2_stdin;
 use tokio::time::sleep;
@@ -187,6 +187,17 @@ impl Keeper {
     /// As `say`, for a problem.
     pub(crate) fn warn(&mut self, text: impl Into<String>) {
         self.send(&ToFront::Warn(text.into()));
+    }
+
+    /// Warns of a release that no quorum has confirmed.
+    pub(crate) fn warn_if_unconfirmed(&mut self, released: &Result<(), ReleaseError>) {
+        if let Err(ReleaseError::Unconfirmed { name, nodes }) = released {
+            let nodes: Vec<_> = nodes.iter().map(ToString::to_string).collect();
+            self.warn(format!(
+                "too few nodes confirmed the release of {name}, so the lock may stay until it expires ({})",
+                nodes.join("; ")
+            ));
+        }
     }
 
     pub(super) fn send(&mut self, message: &ToFront) {

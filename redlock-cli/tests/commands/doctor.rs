@@ -5,8 +5,9 @@ use std::time::Duration;
 use redlock::LocksBuilder;
 use redlock::testing::servers::{ClockStep, RedisCluster, RedisFleet, RedisServer};
 use redlock_testkit::clock_shim;
+use redlock_testkit::support::Certificates;
 
-use crate::support::{Finished, Sandbox, at, client, finish, redlock};
+use crate::support::{Finished, Sandbox, at, client, configured, finish, redlock};
 use crate::terminal::Terminal;
 
 /// Well configured servers, and a configuration file for them. Its limits are wide, so that a busy machine is no finding.
@@ -95,7 +96,7 @@ fn one_server_that_is_down_is_a_warning_and_a_majority_of_them_is_69() {
     fleet.servers.server(2).kill();
     let ran = fleet.examine(&[]).exits(1).prints("-> start it, or check its address and the network");
     let ran = ran.prints(&format!("warning  {}", fleet.servers.server(2).address()));
-    assert!(ran.stdout.ends_with("Locks work; see the warnings.\n"), "{ran}");
+    assert!(ran.stdout.ends_with("Locks work, but the next failure stops them.\n"), "{ran}");
     fleet.examine(&["--fail-on", "error"]).exits(0);
     fleet.servers.server(1).kill();
     for options in [&[][..], &["--fail-on", "error"]] {
@@ -124,9 +125,13 @@ fn a_node_that_forgot_is_a_warning_and_a_majority_of_them_means_that_locks_do_no
     let flush = |index| drop(fleet.servers.server(index).command(&["FLUSHALL"]).unwrap());
     let quarantine = || drop(fleet.client().build_blocking().unwrap());
     flush(1);
-    fleet.examine(&[]).exits(1).prints("Locks work; see the warnings.");
+    fleet.examine(&[]).exits(1).prints("Locks work, but the next failure stops them.");
     quarantine();
-    fleet.examine(&[]).exits(1).prints("quarantined for another ").prints("Locks work; see the warnings.");
+    fleet
+        .examine(&[])
+        .exits(1)
+        .prints("quarantined for another ")
+        .prints("Locks work, but the next failure stops them.");
     drop(fleet.client().init_blocking().unwrap());
     fleet.examine(&[]).exits(0);
 
@@ -207,4 +212,20 @@ fn far_clock_gets_one_warning_and_no_promise() {
     let own = findings.filter(|one| one["node"] == fleet.server(2).address());
     assert_eq!(own.filter(|one| one["found"].to_string().contains("its clock is")).count(), 1, "{result}");
     assert!(result["readiness"].to_string().contains("more than maxExpiration"), "{result}");
+}
+
+#[test]
+fn expiring_certificates_are_a_warning() {
+    for (hours, warns) in [(84, true), (1_000, false)] {
+        let certificates = Certificates::expiring_in(Duration::from_secs(hours * 3_600));
+        let server = RedisServer::options().tls(certificates.server(true)).start().unwrap();
+        let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|file| certificates.text(file));
+        let files = format!("caFile = {ca:?}\ncertFile = {cert:?}\nkeyFile = {key:?}");
+        let ran = finish(configured(&[server.tls_url().unwrap()], &files, &["doctor"])).prints("encrypted");
+        assert_eq!(ran.stdout.contains("expires"), warns, "{ran}");
+        if warns {
+            ran.prints("the server's certificate expires in 3 days")
+                .prints("this client's certificate expires in 3 days");
+        }
+    }
 }

@@ -10,6 +10,7 @@ mod init;
 mod json;
 mod list;
 mod man;
+mod node_states;
 mod nodes;
 mod periods;
 mod processes;

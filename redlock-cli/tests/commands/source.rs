@@ -113,3 +113,32 @@ fn a_waiting_run_reads_the_longest_ttl_again_when_it_has_changed() {
     finish(on(&fleet, &["init", "--yes", "--max-ttl", "2m"])).exits(0);
     waiting.finish().exits(0);
 }
+
+/// A variable for each key that has none in the manual's table.
+fn unread_variables() -> Vec<String> {
+    let page = include_str!("../../../docs/configuration.md").lines();
+    let rows = page.skip_while(|line| !line.starts_with("| file key")).take_while(|line| !line.is_empty());
+    let cells = rows.filter(|row| !row.contains("REDLOCK_")).map(|row| row.split('|').nth(1).unwrap());
+    let keys = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).chain(["ttl", "nodeSet"]);
+    let spell = |letter: char| if letter.is_uppercase() { format!("_{letter}") } else { letter.to_string() };
+    keys.map(|key| format!("REDLOCK_{}", key.chars().map(spell).collect::<String>().to_uppercase())).collect()
+}
+
+#[test]
+fn ignored_variables_get_one_warning() {
+    let (sandbox, names) = (Sandbox::new(), unread_variables());
+    assert!(names.contains(&"REDLOCK_PREFIX".to_owned()));
+    for (mut command, code) in [
+        (sandbox.run(&["a", "true"]), 0),
+        (sandbox.run(&["--log", "text", "a", "true"]), 0),
+        (sandbox.run(&["--log", "text", "--nodes", &sandbox.nodes(), "a", "true"]), 0),
+        (sandbox.redlock("doctor", &[]), 1),
+    ] {
+        command.envs(names.iter().map(|name| (name, "sesame"))).env("REDLOCK_NAME", "outer");
+        let ran = finish(command).exits(code);
+        let output = format!("{}{}", ran.stdout, ran.stderr);
+        let count = |name: &str| output.split([' ', '"']).filter(|word| *word == name).count();
+        names.iter().for_each(|name| assert_eq!(count(name), 1, "{name}: {ran}"));
+        assert!(!output.contains("sesame") && count("REDLOCK_NAME") == 0, "{ran}");
+    }
+}

@@ -18,7 +18,7 @@ use crate::support::{
 const PORTABLE: &str = "After AmbientCapabilities CapabilityBoundingSet Description Documentation DynamicUser \
     Environment ExecStart KillMode KillSignal LoadCredential LockPersonality MemoryDenyWriteExecute NoNewPrivileges \
     PrivateDevices PrivateTmp PrivateUsers ProcSubset ProtectClock ProtectControlGroups ProtectHome ProtectHostname \
-    ProtectKernelLogs ProtectKernelModules ProtectKernelTunables ProtectProc ProtectSystem RemoveIPC Restart RestartSec \
+    ProtectKernelLogs ProtectKernelModules ProtectKernelTunables ProtectSystem RemoveIPC Restart RestartSec \
     RestrictAddressFamilies RestrictNamespaces RestrictRealtime RestrictSUIDSGID StartLimitIntervalSec StateDirectory \
     SuccessExitStatus SystemCallArchitectures SystemCallErrorNumber SystemCallFilter TimeoutStopSec Type UMask WantedBy Wants";
 
@@ -72,6 +72,8 @@ pub(crate) fn stubborn_service_is_stopped_in_time() {
     leader.wait_for_stdout(WORKS);
     let mut standby = Process::start(exec_start(&nodes, &service));
     nodes.restart_all();
+    leader.wait_for_stderr("node is down");
+    leader.wait_for_stderr("node is up again");
     finish(nodes.redlock(&format!("run -w {PATIENCE} free true"))).exits(0);
 
     leader.signal(Signal::TERM);

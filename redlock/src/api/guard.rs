@@ -17,7 +17,7 @@ use crate::id::{FencingToken, Instant, LockName, Ttl};
 use crate::node::LockMode;
 use crate::protocol::LostReason;
 use crate::protocol::safety::lease::{Event, Length, Outcome};
-use crate::telemetry::events;
+use crate::telemetry::{LockEvent, events};
 
 /// A view of a held lock. It is cheap to clone, and neither renews nor releases the lock: the [`LockGuard`]
 /// does.
@@ -334,10 +334,12 @@ impl LockGuard {
     ///
     /// Cancel safe: if the future is dropped, the release goes on in the background.
     pub async fn finish(self) {
-        let name = self.name().clone();
+        let lease = Arc::clone(&self.held().holds[0].lease);
         // The release itself has already logged an unconfirmed release, and a loss that only it has noticed.
-        if let Err(ReleaseError::NotHeld { reason: Some(reason), .. }) = self.release().await {
-            events::lock_not_held(&name, reason);
+        if let Err(ReleaseError::NotHeld { reason: Some(reason), .. }) = self.release().await
+            && lease.may_log(LockEvent::NotHeld)
+        {
+            events::lock_not_held(&lease.name, reason);
         }
     }
 

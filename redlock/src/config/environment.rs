@@ -1,5 +1,6 @@
 //! Reads a configuration from environment variables.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -14,6 +15,7 @@ use crate::api::builder::backend_of;
 use crate::backend::common::login::Password;
 #[cfg(feature = "redis")]
 use crate::backend::redis::RedisConfig;
+use crate::telemetry::events;
 
 const CONFIG: &str = "REDLOCK_CONFIG";
 const MAX_EXPIRATION: &str = "REDLOCK_MAX_EXPIRATION";
@@ -42,6 +44,31 @@ pub(super) fn load(
     let max = duration::parse_duration(&format!("{text}{unit}"))
         .map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))?;
     config.with_max_ttl(max).map(Some).map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))
+}
+
+/// Warns of variables that spell a setting, but are not read. Reading them would move upgraded clients to other keys.
+pub(super) fn warn_of_ignored(lookup: impl Fn(&str) -> Option<OsString>) {
+    let keys = Backend::ALL.into_iter().flat_map(Backend::own_keys).chain(timing::KEYS);
+    let names: BTreeSet<_> =
+        keys.chain(["ttl", "maxTtl", "quorum", "tls", "user"]).map(variable_of).collect();
+    for name in names.iter().filter(|name| lookup(name).is_some()) {
+        match name.as_str() {
+            NODES | PASSWORD | MAX_EXPIRATION | TRUST_AOF => {}
+            NODE_SET if lookup(NODES).is_some() => {}
+            _ => events::setting_ignored(
+                name,
+                "this variable is not read",
+                "unset it, and use the configuration file",
+            ),
+        }
+    }
+}
+
+/// Turns `caFile` into `REDLOCK_CA_FILE`.
+fn variable_of(key: &str) -> String {
+    let letters =
+        key.chars().flat_map(|letter| letter.is_uppercase().then_some('_').into_iter().chain([letter]));
+    format!("REDLOCK_{}", letters.collect::<String>().to_uppercase())
 }
 
 fn load_nodes(

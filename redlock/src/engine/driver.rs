@@ -22,7 +22,7 @@ use crate::env::{Env, Process, Supervisor, wait_for};
 use crate::node::{Node, NodeError, RefusalReason, Reply};
 use crate::protections::Protections;
 use crate::protocol::{DriftFactor, Quorum, Vote};
-use crate::telemetry::Meters;
+use crate::telemetry::{LockLog, Meters};
 
 use checks::Checks;
 pub(crate) use checks::{CheckState, Probed};
@@ -53,6 +53,7 @@ pub(crate) struct Driver {
     outages: Outages,
     duplicates: Duplicates,
     pub(crate) meters: Meters,
+    pub(crate) lock_log: LockLog,
     /// Leases that are being released, and may have left something.
     unsettled: AtomicUsize,
     /// Notifies when `unsettled` reaches zero.
@@ -88,6 +89,7 @@ impl Driver {
             renewal: OnceLock::new(),
             outages: Outages::default(),
             meters,
+            lock_log: LockLog::default(),
             unsettled: AtomicUsize::new(0),
             all_settled: Notify::new(),
         })

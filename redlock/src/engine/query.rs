@@ -91,7 +91,8 @@ impl Queries {
     }
 }
 
-async fn examine(driver: &Driver, criteria: Criteria) -> Report {
+/// Runs the preflight checks, and adds the known state of the nodes.
+pub(crate) async fn examine(driver: &Driver, criteria: Criteria) -> Report {
     let (env, nodes) = (&driver.env, driver.nodes());
     let mut probes = driver.survey(0..nodes.len(), criteria.timeout()).await;
     probes.sort_by_key(|&(node, _)| node);

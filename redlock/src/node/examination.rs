@@ -26,6 +26,8 @@ pub struct Examination {
     pub(crate) aof: Option<AofSetup>,
     /// For each configured member that does not serve, a sentence with its address and the reason.
     pub(crate) absent_members: Vec<String>,
+    /// Warnings of certificates that expire soon. Only operators get them, so they stop no strict client.
+    pub(crate) expiring: Vec<FindingKind>,
     /// The examined processes, as their grants name them. Empty if the store names none.
     pub(crate) processes: Vec<Incarnation>,
 }

@@ -66,6 +66,14 @@ pub(crate) fn node_quarantined(node: &str, lasts: Duration) {
     warn!(target: NODE, node, ?lasts, "node is in quarantine because it is new, restarted or flushed");
 }
 
+pub(super) fn node_refuses(node: &str, reason: &str) {
+    warn!(target: NODE, node, reason, "node refuses locks");
+}
+
+pub(super) fn node_accepts_again(node: &str) {
+    info!(target: NODE, node, "node accepts locks again");
+}
+
 pub(crate) fn node_lags(node: &str) {
     warn!(target: NODE, node, "node cannot keep up and skips requests");
 }
@@ -143,6 +151,14 @@ pub(crate) fn lock_not_held(lock: &LockName, reason: LostReason) {
 
 pub(crate) fn release_unconfirmed(lock: &LockName, nodes: impl Display) {
     info!(target: LOCK, lock = &*lock.to_string(), nodes = &*nodes.to_string(), "release is not confirmed; it goes on in the background");
+}
+
+pub(super) fn more_locks_affected(event: &str) {
+    warn!(target: LOCK, event, "more locks are affected; only DEBUG names them for up to a minute");
+}
+
+pub(super) fn lock_affected(lock: &LockName, event: &str) {
+    debug!(target: LOCK, lock = &*lock.to_string(), event, "lock is affected too");
 }
 
 pub(crate) fn leads(election: &LockName, epoch: FencingToken, candidate: impl Display) {

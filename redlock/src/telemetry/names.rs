@@ -48,6 +48,8 @@ metrics! {
         "Locks given back to a node that had lost them or never had them, by node";
     CONNECTIONS = Gauge Count "redlock_connections"
         "Connections to a node that are up now, by node: 0 or 1 for each Locks";
+    NODE_FAULTS = Gauge Count "redlock_node_faults"
+        "Whether a node could not vote at its latest check, by node and reason: 0 or 1 for each Locks";
     QUARANTINES = Counter Count "redlock_quarantines_total"
         "Quarantines of a new, restarted or flushed node, by node";
     ADMISSIONS = Counter Count "redlock_admissions_total"

@@ -132,8 +132,8 @@ impl<L: Lease> Supervisor<'_, L> {
         self.set_reason(reason);
         self.leaves_services = false;
         self.signal_group(Signal::KILL);
-        descendants::kill_group(self.group);
         let Delivery { signalled, refused } = self.killer.kill_all();
+        descendants::kill_group(self.group);
         if let EndReason::LockLost(Some(reason)) = reason
             && self.stop.stage() != Stage::Killed
         {

@@ -1,4 +1,4 @@
-//! Nodes that are down or refuse when the command starts.
+//! Nodes that are down or refuse when the command starts or ends.
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 
@@ -76,5 +76,19 @@ fn lack_of_file_descriptors_is_no_wrong_setting() {
         let ran =
             limited(limit, sandbox.run(&["-n", "--metrics-file", "a.prom", &format!("job-{limit}"), "true"]));
         assert!(matches!(ran.code, Some(0 | 69 | 75)) && !ran.stderr.contains("panicked"), "{ran}");
+    }
+}
+
+#[test]
+fn unconfirmed_release_gets_one_line() {
+    for (subcommand, dead, lines) in [("run", 1, 0), ("run", 2, 1), ("elect", 2, 1)] {
+        let fleet = fleet(3);
+        let mut job =
+            Process::start(on(&fleet, &[subcommand, "--ttl", "30", "a", "sh", "-c", "echo held; read go"]));
+        assert_eq!(job.line(), "held");
+        fleet.iter().take(dead).for_each(RedisServer::kill);
+        job.say("go");
+        let ran = job.finish().exits(0);
+        assert_eq!(ran.stderr.matches("may stay until it expires").count(), lines, "{ran}");
     }
 }

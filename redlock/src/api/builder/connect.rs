@@ -12,7 +12,7 @@ use crate::engine::driver::{Driver, Probed};
 use crate::engine::fleet::health::NodeHealth;
 use crate::engine::fleet::monitor::NodeMonitor;
 use crate::engine::fleet::preflight::{self, Criteria};
-use crate::engine::fleet::{start, vetting};
+use crate::engine::fleet::{reporting, start, vetting};
 use crate::engine::settings::Settings;
 use crate::env::{Env, RealEnv, Supervisor};
 use crate::id::Ttl;
@@ -64,6 +64,9 @@ impl LocksBuilder {
     pub(super) fn start(&self, driver: Arc<Driver>, settings: Settings) -> Locks {
         let examines = self.protections.preflight() && !settings.only_looks;
         vetting::start(&driver, examines.then(|| Criteria::new(driver.quorum, &settings)), self.strict);
+        if examines && self.node_configs().any(|node| node.needs_regular_checks()) {
+            reporting::start(&driver, Criteria::new(driver.quorum, &settings));
+        }
         Locks::start(driver, settings)
     }
 

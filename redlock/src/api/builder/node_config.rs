@@ -150,6 +150,17 @@ impl NodeConfig {
         }
     }
 
+    /// Whether a quorum can hide its faults. An ensemble or a directory is usually the only node.
+    pub(super) fn needs_regular_checks(&self) -> bool {
+        match self {
+            #[cfg(feature = "redis")]
+            Self::Redis(_) => true,
+            #[cfg(feature = "memcached")]
+            Self::Memcached(_) => true,
+            _ => false,
+        }
+    }
+
     pub(super) fn is_socket(&self) -> bool {
         match self {
             #[cfg(feature = "redis")]

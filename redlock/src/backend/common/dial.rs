@@ -22,7 +22,7 @@ use super::task::within;
 use super::tls::Tls;
 use super::tls_files::{TlsProblem, TlsProfile};
 use crate::env::Env;
-use crate::node::NodeErrorKind;
+use crate::node::{FindingKind, NodeErrorKind};
 use secrets::Rotation;
 pub(crate) use stream::{ReadHalf, Stream, WriteHalf};
 
@@ -62,6 +62,15 @@ impl Dialer {
             timeouts: AtomicUsize::new(0),
             rotation: Mutex::default(),
         }))
+    }
+
+    /// Warnings of certificates that expire soon: this client's, and those that servers have shown.
+    pub(crate) fn expiring_certificates(&self) -> Vec<FindingKind> {
+        #[cfg(feature = "_tls")]
+        if let Some(tls) = &self.tls {
+            return tls.current().expiry.warnings(self.env.wall_micros() / 1_000_000);
+        }
+        Vec::new()
     }
 
     /// Runs one step of connecting within the connect timeout. `name` follows "no reply during".

@@ -1,5 +1,6 @@
 //! From the files of TLS to a client's configuration.
 
+mod expiry;
 mod verifier;
 
 use std::borrow::Cow;
@@ -21,6 +22,7 @@ use super::tls_files::{TlsFiles, TlsProblem, TlsProfile};
 use super::{handshake, small_file};
 use crate::env::lock;
 use crate::node::NodeErrorKind;
+use expiry::{Expiry, Validity};
 use verifier::{Aliases, Verifier};
 
 /// The expected content of the files, for errors.
@@ -40,6 +42,7 @@ pub(crate) struct Tls {
 pub(crate) struct LoadedTls {
     pub(crate) pems: TlsPems,
     pub(crate) config: Arc<ClientConfig>,
+    pub(crate) expiry: Arc<Expiry>,
 }
 
 impl Tls {
@@ -119,8 +122,12 @@ impl TlsPems {
         let provider = provider().map_err(unusable)?;
         let webpki =
             WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots()?), Arc::clone(&provider));
+        let inner = webpki.build().map_err(unusable)?;
+        let own = self.identity.as_ref().map(|(cert, _)| cert.certificates()).transpose()?;
+        let expiry = Arc::new(Expiry::new(own.and_then(|chain| Validity::of(chain.first()?, &inner))));
         let verifier = Verifier {
-            inner: webpki.build().map_err(unusable)?,
+            inner,
+            expiry: Arc::clone(&expiry),
             pinned: self.ca.as_ref().map(PemFile::certificates).transpose()?.unwrap_or_default(),
             aliases: Arc::clone(aliases),
         };
@@ -139,7 +146,7 @@ impl TlsPems {
         if profile.no_resumption {
             config.resumption = Resumption::disabled();
         }
-        Ok(Arc::new(LoadedTls { pems: self, config: Arc::new(config) }))
+        Ok(Arc::new(LoadedTls { pems: self, config: Arc::new(config), expiry }))
     }
 
     fn roots(&self) -> Result<RootCertStore, TlsProblem> {

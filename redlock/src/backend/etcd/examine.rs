@@ -60,6 +60,10 @@ impl Core {
             findings.push(FindingKind::Encrypted);
         }
         let mut examination = Examination { absent_members, ..Examination::new(findings) };
+        // The members share their TLS settings.
+        if let Some(member) = self.ensemble.members().first() {
+            examination.expiring = member.dialer.expiring_certificates();
+        }
         for _ in 0..ROUND_TRIPS {
             let sent = self.env.now();
             if self.status(until).await.is_ok() {

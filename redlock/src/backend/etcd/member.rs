@@ -19,7 +19,7 @@ use crate::node::NodeErrorKind;
 pub(super) struct Member {
     pub(super) address: String,
     server: Endpoint,
-    dialer: Arc<Dialer>,
+    pub(super) dialer: Arc<Dialer>,
     /// Signals that the member's name has moved, so that open streams must end.
     pub(super) moved: Notify,
     env: Arc<dyn Env>,

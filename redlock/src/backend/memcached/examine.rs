@@ -8,9 +8,12 @@ use super::keys;
 use super::link::{call, field, number};
 use super::shard::{Session, Shard};
 use crate::backend::common::failure::Failure;
-use crate::node::{Examination, FindingKind, Severity, is_this_machine};
+use crate::node::{Effect, Examination, FindingKind, Severity, is_this_machine};
 
 type Stats = [(String, String)];
+
+/// Memory is divided by the size of items. These values fall into the classes of usual locks and counters.
+const ITEM_SIZES: [usize; 3] = [16, 40, 70];
 
 impl Shard {
     pub(super) async fn examine(&self, session: &Session) -> Result<Examination, Failure> {
@@ -29,7 +32,21 @@ impl Shard {
         examination.host = Some(host.clone());
         examination.clock = self.clock().reading();
         examination.round_trips = round_trips;
+        examination.expiring = self.dialer.expiring_certificates();
+        // A server that evicts is never full, and could evict a lock for the test.
+        if field(settings, "evictions") == Some("off") && self.is_full(session).await? {
+            let reason = self.full(Effect::None).detail;
+            examination.findings.push(FindingKind::RefusesWrites { reason, setting: None });
+        }
         Ok(examination)
+    }
+
+    /// Changes nothing: the server allocates the item of a `cas` before it finds that the key is missing.
+    async fn is_full(&self, session: &Session) -> Result<bool, Failure> {
+        let swap = |pipeline: Pipeline, size| pipeline.swap(keys::UNUSED, &"0".repeat(size), 1, 1);
+        let exchange =
+            call(self, &session.connection, ITEM_SIZES.into_iter().fold(Pipeline::default(), swap)).await?;
+        Ok(exchange.replies.iter().any(|reply| matches!(reply, Response::Refused(_))))
     }
 }
 

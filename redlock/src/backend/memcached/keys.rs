@@ -21,6 +21,8 @@ pub(super) const TOP: &[u8] = b"#redlock:top";
 pub(super) const ROSTER: &[u8] = b"#redlock:roster";
 /// The key of a random number that tells servers apart.
 pub(super) const ID: &[u8] = b"#redlock:id";
+/// A key that is never stored.
+pub(super) const UNUSED: &[u8] = b"#redlock:unused";
 
 /// The prefix of a canary's key.
 const CANARY: &[u8] = b"#redlock:canary:";

@@ -339,8 +339,9 @@ impl Node for RedisClusterNode {
             }]);
             let (mut of_masters, mut absent) = (Vec::new(), Vec::new());
             for (master, reply) in map.masters().iter().zip(join_all(replies).await) {
-                let Examination { findings, eviction_policy, clock, round_trips, processes, .. } = match reply
-                {
+                let Examination {
+                    findings, eviction_policy, clock, round_trips, processes, expiring, ..
+                } = match reply {
                     Ok(examination) => examination,
                     Err(error) => {
                         absent.push(self.failed(error));
@@ -348,6 +349,8 @@ impl Node for RedisClusterNode {
                     }
                 };
                 all.processes.extend(processes);
+                // The masters share their TLS settings.
+                all.expiring = expiring;
                 of_masters.push((master.address(), findings));
                 all.eviction_policy = all.eviction_policy.or(eviction_policy);
                 all.clock = all.clock.or(clock);

@@ -74,6 +74,7 @@ pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examinatio
     }
     examination.aof = Some(aof::setup(&readings, client.user));
     examination.processes.extend(session.server.process());
+    examination.expiring = core.dialer.expiring_certificates();
     examination.host = Some(session.config.host.clone());
     examination.eviction_policy = judge::eviction_policy(&readings.info).map(str::to_owned);
     examination.clock = times.iter().map(Time::clock).min_by_key(ClockReading::error);

@@ -116,6 +116,9 @@ pub(crate) async fn run_for_client(
 ) -> Report {
     let (mut looked, costs) = examine(env, nodes, identities, criteria).await;
     for (node, cost) in looked.iter_mut().zip(&costs) {
+        if let Ok((_, examination)) = &mut node.reply {
+            examination.findings.append(&mut examination.expiring);
+        }
         if cost.effect == RestartEffect::Unusable {
             let detail = cost.reason.clone();
             node.reply = Err(NodeError::without_effect(&node.address, NodeErrorKind::Denied, detail));

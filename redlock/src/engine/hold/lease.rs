@@ -26,7 +26,7 @@ use crate::node::LockMode;
 use crate::protocol::LostReason;
 use crate::protocol::safety::lease::{Actions, Change, End, Event, LeaseMachine, Outcome, State};
 use crate::protocol::safety::session::{NextRequest, ReleaseEvent};
-use crate::telemetry::events;
+use crate::telemetry::{LockEvent, events};
 
 pub(crate) use acquire::{Claim, HoldOptions, RoundError, RoundOutcome};
 pub(crate) use hold::Hold;
@@ -65,6 +65,8 @@ struct Inner {
     info: HolderInfo,
     /// The replies to the last extension, if it has failed.
     failed_renewal: Option<Vec<NodeReport>>,
+    /// Whether the log has that failure, and so needs the recovery too.
+    has_warned: bool,
     /// The entry of a reader, until it is released or lost.
     reader: Option<ReaderSlot>,
 }
@@ -145,9 +147,17 @@ impl Lease {
             Some(ReleaseEvent::Stalled) => self.driver.env.spawn(Box::pin(Arc::clone(self).retry_release())),
             None => {}
         }
-        if let Some(Change::Ended { lost: Some(reason), .. }) = change {
+        if let Some(Change::Ended { lost: Some(reason), .. }) = change
+            && self.may_log(LockEvent::Lost)
+        {
             events::lock_lost(&self.name, reason);
         }
+    }
+
+    /// Counts an event, and returns whether it is within the limit of the log.
+    pub(crate) fn may_log(&self, event: LockEvent) -> bool {
+        // A thread of the parent may have held the mutex at the fork.
+        self.was_left_by_fork() || self.driver.lock_log.allows(event, &self.name, self.now())
     }
 
     /// Keeps the slot of a reader until the lease ends, even if its guard is never dropped.

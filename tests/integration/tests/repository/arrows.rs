@@ -15,7 +15,7 @@ const HOUSE: &[(&str, &[&str])] = &[
     ("backend", &["protections", "id", "env", "node", "telemetry"]),
     ("engine", &["protections", "id", "env", "protocol", "node", "telemetry"]),
     ("api", &["protections", "id", "env", "protocol", "node", "telemetry", "backend", "engine", "face"]),
-    ("config", &["id", "protocol", "node", "backend", "engine", "api", "face"]),
+    ("config", &["id", "protocol", "node", "telemetry", "backend", "engine", "api", "face"]),
 ];
 
 /// What files below these paths must not name.

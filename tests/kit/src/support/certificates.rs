@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use redlock::backend::redis::TlsFiles;
@@ -24,12 +25,12 @@ impl Certificates {
 
     /// The same for a server with this name or IP address, and no other.
     pub fn for_server(name: &str) -> Self {
-        Self::for_names(vec![name.to_owned()])
+        Self::for_names(vec![name.to_owned()], None)
     }
 
     /// The same for a server whose certificate has no names but a common one, as they were made long ago.
     pub fn without_names() -> Self {
-        Self::for_names(Vec::new())
+        Self::for_names(Vec::new(), None)
     }
 
     /// The server has a self-signed certificate without host names, as `openssl req -x509` makes it.
@@ -44,7 +45,12 @@ impl Certificates {
         made
     }
 
-    fn for_names(names: Vec<String>) -> Self {
+    /// The certificates of server and client expire after this time.
+    pub fn expiring_in(time: Duration) -> Self {
+        Self::for_names(vec!["127.0.0.1".to_owned()], Some(SystemTime::now() + time))
+    }
+
+    fn for_names(names: Vec<String>, end: Option<SystemTime>) -> Self {
         let made = Self { directory: TempDir::new().unwrap() };
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         // OpenSSL takes a certificate with its issuer's name for a self-signed one.
@@ -57,7 +63,12 @@ impl Certificates {
         }
         for (file, names) in [("server", names), ("client", vec!["locker".to_owned()])] {
             let key = KeyPair::generate().unwrap();
-            let certificate = CertificateParams::new(names).unwrap().signed_by(&key, &authority).unwrap();
+            let mut params = CertificateParams::new(names).unwrap();
+            if let Some(end) = end {
+                params.not_after =
+                    rcgen::date_time_ymd(1970, 1, 1) + end.duration_since(SystemTime::UNIX_EPOCH).unwrap();
+            }
+            let certificate = params.signed_by(&key, &authority).unwrap();
             let (key, certificate) = (key.serialize_pem(), certificate.pem());
             fs::write(made.path(&format!("{file}.key")), &key).unwrap();
             fs::write(made.path(&format!("{file}.crt")), &certificate).unwrap();

@@ -8,6 +8,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 
+use super::expiry::{Expiry, Validity};
 use crate::env::lock;
 
 /// Host names that a server's certificate may have if only its IP address is known.
@@ -42,6 +43,7 @@ pub(super) struct Verifier {
     /// The certificates of the CA file. A server that has the key of one needs no issuer and no name.
     pub(super) pinned: Vec<CertificateDer<'static>>,
     pub(super) aliases: Arc<Aliases>,
+    pub(super) expiry: Arc<Expiry>,
 }
 
 impl ServerCertVerifier for Verifier {
@@ -53,6 +55,7 @@ impl ServerCertVerifier for Verifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        self.expiry.record_server(Validity::of(end_entity, &self.inner));
         let verify = |name: &ServerName<'_>| {
             self.inner.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
         };

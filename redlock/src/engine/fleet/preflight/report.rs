@@ -155,7 +155,9 @@ impl Report {
     pub(crate) fn log_warnings(&self) {
         let warnings =
             [Severity::Error, Severity::Warning].into_iter().flat_map(|severity| self.of(severity));
-        let warnings = warnings.filter(|found| is_set_up(&found.kind));
+        let warnings = warnings.filter(|found| {
+            is_set_up(&found.kind) || matches!(found.kind, FindingKind::RefusesWrites { .. })
+        });
         for Paragraph { text, kind, nodes } in paragraphs(warnings) {
             let advice = kind.advice().unwrap_or_default();
             events::preflight_warning(&join(&nodes), &text.to_string(), &advice.to_string());

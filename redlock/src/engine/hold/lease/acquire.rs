@@ -154,7 +154,14 @@ impl Lease {
             give_up_at,
             total_losses,
             queue,
-            inner: Mutex::new(Inner { machine, subscribers, info, failed_renewal: None, reader: None }),
+            inner: Mutex::new(Inner {
+                machine,
+                subscribers,
+                info,
+                failed_renewal: None,
+                has_warned: false,
+                reader: None,
+            }),
             changed: Notify::new(),
         });
         let Some(open) = core.open_leases.register(&lease) else { return RoundOutcome::ShutDown };

@@ -8,13 +8,13 @@ use super::requests::VoteRequest;
 use super::subscription::{Subscriber, Subscription, Topic};
 use crate::engine::hold::error::{ExtendError, renewal_end};
 use crate::engine::hold::renewal::retry_pause;
-use crate::engine::report::{NodeReport, Nodes};
+use crate::engine::report::{NodeReport, NodeVote, Nodes};
 use crate::id::Instant;
 use crate::node::{ExtendRequest, NodeRequest, Raise};
-use crate::protocol::safety::lease::{Extension, LeaseMachine, Length, State};
+use crate::protocol::safety::lease::{Extension, LeaseMachine, Length};
 use crate::protocol::safety::session::Conclusion;
 use crate::protocol::{Envelope, RequestKind};
-use crate::telemetry::events;
+use crate::telemetry::{LockEvent, events};
 
 impl Lease {
     /// Extends the lease, and returns the end of its validity.
@@ -38,7 +38,12 @@ impl Lease {
             if std::mem::take(&mut may_await_vetting) && self.await_vetting(nodes).await && may_repeat() {
                 continue;
             }
-            self.failed(nodes);
+            // A caller that reads its replies too late shows no fault of the renewals.
+            let grants = nodes.iter().filter(|node| node.vote == NodeVote::Granted).count();
+            let is_late = grants >= self.driver.quorum.size() || self.now() >= deadline;
+            if !is_late || self.state().held().is_err() {
+                self.failed(nodes);
+            }
             if let Err(ended) = self.state().held() {
                 break Err(ended);
             }
@@ -112,22 +117,28 @@ impl Lease {
     }
 
     fn prolonged(&self) {
-        let has_healed = self.inner().failed_renewal.take().is_some();
-        if has_healed {
+        let mut inner = self.inner();
+        inner.failed_renewal = None;
+        let has_warned = std::mem::take(&mut inner.has_warned);
+        drop(inner);
+        if has_warned {
             events::lock_healthy(&self.name);
         }
         self.changed.notify_waiters();
     }
 
     fn failed(&self, nodes: &[NodeReport]) {
+        let has_ended = self.state().held().is_err();
         let mut inner = self.inner();
-        let has_ended = matches!(inner.machine.state(), State::Lost { .. } | State::Released);
         let is_first = inner.failed_renewal.is_none() && !has_ended;
         inner.failed_renewal = Some(nodes.to_vec());
         let remaining = inner.machine.session().valid_until().saturating_since(self.now());
         drop(inner);
         if is_first {
-            events::lock_suspect(&self.name, remaining, Nodes(nodes));
+            if self.may_log(LockEvent::RenewalFails) {
+                self.inner().has_warned = true;
+                events::lock_suspect(&self.name, remaining, Nodes(nodes));
+            }
             self.changed.notify_waiters();
         } else {
             events::renewal_attempt_failed(&self.name, Nodes(nodes));

@@ -12,7 +12,7 @@ use crate::node::{Refusal, RefusalReason};
 use crate::protocol::safety::lease::{Event, Outcome, State};
 use crate::protocol::safety::session::ReleaseState;
 use crate::protocol::{Backoff, LostReason, ReleaseOutcome, RoundFailure, Vote};
-use crate::telemetry::events;
+use crate::telemetry::{LockEvent, events};
 
 /// The first pause before a failed release is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -44,7 +44,9 @@ impl Lease {
                 // The requests of an earlier call have removed the keys.
                 ReleaseOutcome::NotHeld if outcome == Outcome::Repeated => Ok(()),
                 ReleaseOutcome::NotHeld => {
-                    events::lock_not_held(&self.name, LostReason::Missing);
+                    if self.may_log(LockEvent::NotHeld) {
+                        events::lock_not_held(&self.name, LostReason::Missing);
+                    }
                     not_held(None)
                 }
                 ReleaseOutcome::Unconfirmed | ReleaseOutcome::Pending => {
@@ -69,7 +71,9 @@ impl Lease {
         }
         drop(inner);
         let nodes = self.driver.report(votes);
-        events::release_unconfirmed(&self.name, Nodes(&nodes));
+        if self.may_log(LockEvent::Unconfirmed) {
+            events::release_unconfirmed(&self.name, Nodes(&nodes));
+        }
         ReleaseError::Unconfirmed { name: self.name.clone(), nodes }
     }
 

@@ -132,3 +132,19 @@ fn a_recorder_that_comes_after_the_locks_were_built_is_told_nothing() {
     metrics::with_local_recorder(&late, || drop(block_on(locks.lock("late").acquire()).unwrap()));
     assert!(late.registered().is_empty(), "as the documentation says");
 }
+
+#[test]
+fn late_caller_causes_no_warning() {
+    let (stage, sim) = (Stage::new(), VirtualEnv::new(1));
+    let node = MemoryNode::new("late", sim.env());
+    let link = FaultyNode::new(node, sim.env());
+    link.set_for(Op::Extend, Fault::delay(Duration::ZERO, Duration::from_millis(1)));
+    let locks = sim.block_on(Locks::builder().env(sim.env()).node(link).build()).unwrap();
+    let guard = sim.block_on(locks.lock(stage.name("late")).acquire()).unwrap();
+    let mut extension = Box::pin(guard.extend());
+    assert!(futures::FutureExt::now_or_never(&mut extension).is_none());
+    sim.advance(Duration::from_secs(15));
+    sim.block_on(extension).unwrap();
+    let lines = stage.lines().into_iter().filter(|line| line.field("lock") == stage.name("late"));
+    assert_eq!(lines.filter(|line| line.level == "WARN").count(), 0);
+}

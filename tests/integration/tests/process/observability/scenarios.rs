@@ -64,6 +64,7 @@ scenarios! {
         #[ignore = "second tier: needs real time"]
         renewal_fails_for_a_while,
         keys_are_lost,
+        many_locks_fail_in_few_lines,
         somebody_else_has_it,
         somebody_revokes_it,
         #[ignore = "second tier: needs real time"]
@@ -84,6 +85,7 @@ scenarios! {
     }
     settings {
         a_node_becomes_foreign,
+        idle_client_reports_a_full_node,
         a_latecomer_cannot_be_a_node,
         two_latecomers_are_one_server,
         duplicate_server_is_reported_once,

@@ -150,3 +150,35 @@ pub(super) fn a_shutdown_runs_out_of_time(stage: &Stage) {
     let _guard = block_on(locks.lock(stage.name("open")).acquire()).unwrap();
     assert_eq!(block_on(locks.shutdown(Duration::from_millis(10))).open_guards, 1);
 }
+
+pub(super) fn many_locks_fail_in_few_lines(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet));
+    let names: Vec<_> = (0..50).map(|number| stage.name(&format!("many-{number}"))).collect();
+    let guards: Vec<_> = names.iter().map(|name| block_on(locks.lock(name).acquire()).unwrap()).collect();
+    let allow = |rule| drop(fleet.server(0).command(&["ACL", "SETUSER", "locker", rule]).unwrap());
+    allow("-evalsha");
+    guards.iter().for_each(|guard| assert!(block_on(guard.extend()).is_err()));
+    allow("+evalsha");
+    guards.iter().for_each(|guard| eventually("it is renewed", || block_on(guard.extend()).is_ok()));
+    fleet.server(0).command(&["FLUSHALL"]).unwrap();
+    guards.iter().for_each(extended_in_vain);
+    guards.into_iter().for_each(|guard| block_on(guard.finish()));
+    let count = |text| names.iter().map(|name| stage.said(text, "lock", name)).sum::<usize>();
+    eventually("DEBUG names the others", || count("lock is affected too") == 3 * 40);
+    for text in [
+        "renewal fails; lock is held until its validity ends",
+        "renewal succeeds again",
+        "lock is lost",
+        "lock was not held any more when it was released",
+    ] {
+        assert_eq!(count(text), 10, "{text}");
+    }
+    assert!(
+        stage.said(
+            "more locks are affected; only DEBUG names them for up to a minute",
+            "event",
+            "lock is lost"
+        ) > 0
+    );
+}

@@ -140,3 +140,15 @@ pub(super) fn nodes_are_not_set_up_well(stage: &Stage) {
     let warned = stage.events("preflight warns", "nodes", &nodes);
     assert!(warned.iter().all(|line| !line.field("advice").is_empty()) && !warned.is_empty(), "{warned:?}");
 }
+
+pub(super) fn idle_client_reports_a_full_node(stage: &Stage) {
+    let fleet = fleet(1);
+    let (_locks, node) = (stage.build(support::builder(&fleet)), fleet.server(0).address());
+    for (limit, event, faults) in [("1", "node refuses locks", 1.0), ("0", "node accepts locks again", 0.0)] {
+        fleet.server(0).command(&["CONFIG", "SET", "maxmemory", limit]).unwrap();
+        eventually(event, || {
+            stage.recorder.value("redlock_node_faults", &[("reason", "read_only")]) == faults
+        });
+        stage.only(event, "node", &node);
+    }
+}

@@ -1,0 +1,37 @@
+//! Finds variables that spell a setting, but are not read. Reading them would move upgraded clients to other keys.
+
+use std::env;
+use std::sync::Once;
+
+use crate::exit;
+
+pub(crate) const ADVICE: &str = "unset it, and use the configuration file or an option";
+
+/// The keys of the configuration that have no variable, and other usual names for settings.
+const SETTINGS: &str = "ACQUIRE_INTERVAL ACQUIRE_MAX_RETRIES ACQUIRE_TIMEOUT ADDRS ALLOW_EVICTION CA_FILE CERT_FILE \
+    CLUSTER CONNECT_TIMEOUT DB DIRECTORY DRIFT_FACTOR EXPIRATION FENCING FENCING_RETENTION HANDOFF KEY_FILE \
+    MASTER_NAME MAX_RETRIES MAX_TTL NODE_TIMEOUT PASSWORD_FILE PREFIX QUORUM RENEW_LIMIT RESTART_GUARD \
+    SENTINEL_PASSWORD SENTINEL_PASSWORD_FILE SENTINEL_USERNAME SESSION_TIMEOUT START_WITHOUT_QUORUM \
+    TAKEOVER_DELAY TLS TOUCH_DELAY TTL USER USERNAME WAIT_QUEUE";
+
+/// A sentence for each such variable. It omits the value, which may be a secret.
+pub(crate) fn ignored() -> Vec<String> {
+    let node_set = env::var_os("REDLOCK_NODES").is_none().then_some("NODE_SET");
+    let names = SETTINGS.split(' ').chain(node_set).map(|setting| format!("REDLOCK_{setting}"));
+    names
+        .filter(|name| env::var_os(name).is_some())
+        .map(|name| format!("{name} is set, but has no effect"))
+        .collect()
+}
+
+static WARNED: Once = Once::new();
+
+/// Warns of them, unless they were reported already.
+pub(super) fn warn() {
+    WARNED.call_once(|| ignored().iter().for_each(|what| exit::warn(format_args!("{what}; {ADVICE}"))));
+}
+
+/// Records that they are reported in another way.
+pub(crate) fn skip_warning() {
+    WARNED.call_once(|| ());
+}
