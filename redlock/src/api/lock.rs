@@ -126,15 +126,17 @@ impl Lock {
 
     /// Subtracts the time of an earlier wait from the wait limit.
     pub(crate) fn having_waited(self, waited: Duration) -> Self {
-        self.with(|lock| lock.wait_limit = lock.wait_limit.map(|limit| limit.saturating_sub(waited)))
+        // A limit that is used up must not become zero, which grants a whole attempt.
+        let left = |limit: Duration| limit.saturating_sub(waited).max(limit.min(Duration::from_nanos(1)));
+        self.with(|lock| lock.wait_limit = lock.wait_limit.map(left))
     }
 
     /// The longest time that [`acquire`](Lock::acquire) and [`run`](Lock::run) wait for the lock, including
     /// the time in the local queue. No limit by default.
     ///
-    /// A limit shorter than a round trip to the nodes cannot succeed, and a free lock is
-    /// [unavailable](AcquireError::is_unavailable) then. To try once without waiting for a
-    /// holder, use [`try_acquire`](Lock::try_acquire).
+    /// A limit of zero makes one attempt, as [`try_acquire`](Lock::try_acquire) does. Any other limit
+    /// below a round trip to the nodes cannot succeed, and a free lock is
+    /// [unavailable](AcquireError::is_unavailable) then.
     ///
     /// After the limit the nodes are asked once more, so that the error can say who holds the lock, or that
     /// the nodes are down. This takes one round trip, at most one

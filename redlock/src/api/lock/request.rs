@@ -37,7 +37,10 @@ impl Lock {
         deadline: Option<Instant>,
         position: Position,
     ) -> Result<LockGuard, AcquireError> {
-        let mut acquisition = self.acquisition(started, deadline, position, self.max_retries)?;
+        // No reply can meet a limit of zero, so it means one attempt.
+        let (deadline, max_retries) =
+            if deadline == Some(started) { (None, Some(0)) } else { (deadline, self.max_retries) };
+        let mut acquisition = self.acquisition(started, deadline, position, max_retries)?;
         match acquisition.run().await {
             Ok(acquired) => Ok(guard(&mut acquisition, acquired)),
             Err(reason) => Err(Box::pin(explain(&mut acquisition, reason)).await),

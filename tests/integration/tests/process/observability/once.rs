@@ -119,7 +119,9 @@ fn an_acquisition_whose_limit_no_round_trip_can_meet_is_not_counted_as_an_outage
     let stage = Stage::new();
     let fleet = RedisFleet::start(3).unwrap();
     let locks = stage.build(support::builder(&fleet));
-    assert!(block_on(locks.lock(stage.name("hasty")).wait_at_most(Duration::ZERO).acquire()).is_err());
+    assert!(
+        block_on(locks.lock(stage.name("hasty")).wait_at_most(Duration::from_nanos(1)).acquire()).is_err()
+    );
     let count = |outcome| stage.recorder.count("redlock_acquire_seconds", &[("outcome", outcome)]);
     assert_eq!(["busy", "unavailable"].map(count), [1, 0]);
 }

@@ -16,7 +16,7 @@ fn a_lock_that_is_held_is_busy_wherever_the_limit_cuts_a_round_short() {
     let (holder, waiter) = (world.client(), world.client());
     waiter.meets(&Fault::delay(5 * MS, 5 * MS));
     let guard = world.acquire(&holder, "a", 30 * SECOND);
-    for limit in (0..100).map(|limit| limit * MS) {
+    for limit in (1..100).map(|limit| limit * MS) {
         let started = world.sim.now();
         let error = world.sim.block_on(waiter.locks.lock("a").wait_at_most(limit).acquire()).unwrap_err();
         let AcquireError::Busy { holder: Some(_), nodes, .. } = &error else { panic!("{limit:?}: {error}") };
@@ -26,7 +26,7 @@ fn a_lock_that_is_held_is_busy_wherever_the_limit_cuts_a_round_short() {
     }
     drop(guard);
     // A limit that is shorter than a round trip is no outage, and the lock is not busy.
-    for limit in (0..10).map(|limit| limit * MS) {
+    for limit in (1..10).map(|limit| limit * MS) {
         world.sim.advance(100 * MS);
         let error = world.sim.block_on(waiter.locks.lock("a").wait_at_most(limit).acquire()).unwrap_err();
         assert!(error.is_unavailable() && error.readiness().is_none() && !error.is_overloaded(), "{error}");

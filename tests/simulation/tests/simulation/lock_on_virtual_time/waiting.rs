@@ -207,3 +207,12 @@ fn rivals_watch_again_behind_a_lasting_holder() {
         [true, false].map(|can_watch| requests_without_the_queue(5, 500 * MS, can_watch));
     assert!(watching < polling / 5, "{watching} against {polling}");
 }
+
+#[test]
+fn limit_of_zero_is_one_attempt() {
+    let world = World::new(3);
+    let lock = world.sim.block_on(world.near().build()).unwrap().lock("a").wait_at_most(Duration::ZERO);
+    let _guard = world.within(10 * MS, lock.acquire()).unwrap();
+    let second = world.within(10 * MS, lock.acquire());
+    assert!(matches!(second, Err(AcquireError::Busy { attempts: 1, .. })), "{second:?}");
+}
