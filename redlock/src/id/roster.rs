@@ -139,6 +139,13 @@ impl Roster {
         }
     }
 
+    /// Whether this list is the latest set, and no other address or change of it is known.
+    pub(crate) fn is_only(&self, number: u64, list: &Members) -> bool {
+        self.sets.last_key_value() == Some((&number, list))
+            && self.plan.is_none()
+            && self.outside != Some(number)
+    }
+
     /// Whether the roster knows members, and this address is none of them in any set.
     pub(crate) fn excludes(&self, address: &str) -> bool {
         !self.sets.is_empty() && !self.sets.values().any(|members| members.has(address))

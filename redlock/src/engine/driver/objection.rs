@@ -88,9 +88,8 @@ pub(crate) fn error(
     NodeError::new(&nodes[node].address().into(), kind, effect, detail)
 }
 
-/// A returned server only needs a quarantine, so its error is transient.
 pub(crate) fn kind_of(mismatch: ConfigMismatch) -> NodeErrorKind {
-    if mismatch == ConfigMismatch::Returned { NodeErrorKind::NotReady } else { NodeErrorKind::Foreign }
+    if mismatch.is_transient() { NodeErrorKind::NotReady } else { NodeErrorKind::Foreign }
 }
 
 /// The detail for an address that leads to the server of `first`.
@@ -145,6 +144,11 @@ impl fmt::Display for ConfigMismatch {
                 "it has joined another fleet ({fleet:016x}), so it does not vote; wait if all servers are being replaced. \
                  Otherwise, if the other nodes are healthy and this address is right, \
                  stop the clients that use it with another list, and empty this one server"
+            ),
+            Self::Split => write!(
+                f,
+                "the nodes of this list are in different fleets, because a majority lost its data while the others were \
+                 cut off; running clients unite them, and it votes after a quarantine"
             ),
             Self::Stranger { ours } => write!(
                 f,

@@ -252,8 +252,7 @@ impl Inquiry<'_> {
     pub(crate) fn awaits_second_fleet<T>(&self, replies: &[IndexedReply<T>]) -> bool {
         let exclusions = self.health.map(|health| health.exclusions(&self.driver.nodes)).unwrap_or_default();
         exclusions.iter().enumerate().any(|(node, mismatch)| {
-            matches!(mismatch, Some(ConfigMismatch::SecondFleet { .. } | ConfigMismatch::Astray { .. }))
-                && replies.iter().all(|reply| reply.0 != node)
+            mismatch.is_some_and(ConfigMismatch::hides_holders) && replies.iter().all(|reply| reply.0 != node)
         })
     }
 

@@ -8,7 +8,7 @@
 //! * A server that returns to an address, after another one has served there, gets a quarantine. It knows no lock
 //!   that was granted meanwhile.
 //! * A server with two addresses counts once for floors. `admit` does the same for votes.
-//! * A node of another fleet is a member gone astray, or shows a mixed list ([`strays`]).
+//! * A node of another fleet is split from the others, has gone astray, or shows a mixed list ([`strays`]).
 //! * Each number of a node set has one list ([`plan`]), and follows the one before it by the steps of [`change`].
 
 pub(crate) mod change;
@@ -58,6 +58,12 @@ impl RosterCopy {
         self.roster().is_some_and(|roster| roster.fleet == fleet && roster.outside == Some(number))
     }
 
+    /// Whether the server knows no other list than this one. The fleet of the roster does not matter: of several
+    /// clients that found one together, the first marker stays, but the last roster.
+    pub(crate) fn is_only(&self, number: u64, list: &Members) -> bool {
+        self.roster().is_some_and(|roster| roster.is_only(number, list))
+    }
+
     /// Whether the node stores a text that lacks some of `known`.
     pub(crate) fn lacks(&self, known: &Roster) -> bool {
         matches!(self, Self::Stored(_, stored) if stored.as_ref() != Some(&known.added_to(stored.as_ref())))
@@ -81,6 +87,12 @@ impl Entry<'_> {
     /// The last known status of a node that is unreachable.
     fn remembered(&self) -> Option<MemoryStatus> {
         self.probed.filter(|_| self.seen.status == MemoryStatus::Unknown).map(MemoryStatus::Marked)
+    }
+
+    /// Whether the node shows a marker under which `copy` was not read.
+    fn needs_probe(&self) -> bool {
+        let memory = |marker: Marker| (marker.incarnation, marker.charter.fleet);
+        self.seen.status.marker().is_some_and(|marker| self.probed.map(memory) != Some(memory(marker)))
     }
 }
 
@@ -149,6 +161,10 @@ pub(crate) fn judge(
             (_, Some(Stray::Mixed(mismatch)), _) => Step::Foreign(mismatch),
             (MemoryStatus::Unknown, ..) => Step::Rest,
             (_, Some(Stray::Member { fleet }), _) => Step::Foreign(ConfigMismatch::Astray { fleet }),
+            (_, Some(Stray::Split), _) => {
+                let config = agreed.marks.filter(|config| may_unite(config, list));
+                return (config.map_or(Step::Wait, Step::Quarantine), Some(ConfigMismatch::Split));
+            }
             (MemoryStatus::Marked(marker), ..) if has_returned(entry) => {
                 // A quarantine of this client would have the wrong length for clients with another `max_ttl`.
                 let is_ours = marker.charter.max_ttl == wanted.max_ttl;
@@ -166,19 +182,37 @@ pub(crate) fn judge(
     Judgement { seen, agreed, steps, exclusions, mixed }
 }
 
+/// Whether a quorum replies, and the rosters that show a split are those of the present servers.
+fn may_unite(config: &NodeSetConfig, list: &[Entry<'_>]) -> bool {
+    let replying = || list.iter().filter(|entry| entry.seen.status != MemoryStatus::Unknown);
+    replying().count() >= config.quorum as usize
+        && !replying().any(|entry| entry.seen.status.may_grant() && entry.needs_probe())
+}
+
+fn members_of(list: &[Entry<'_>]) -> Members {
+    Members::of(list.iter().map(|entry| entry.address))
+}
+
 /// The roster that this client must copy to its members. `None` if it must write nothing.
 ///
-/// The client adds its own list when it founds the fleet. It also does when all its addresses are admitted,
-/// distinct members. Otherwise a renamed node would never return from a restart.
+/// The client adds its own list when it founds the fleet, or if another founder with that list has overwritten the
+/// fleet's roster. It also does when all its addresses are admitted, distinct members.
+/// Otherwise a renamed node would never return from a restart.
 pub(crate) fn roster_to_spread(list: &[Entry<'_>], judgement: &Judgement) -> Option<Roster> {
     let Judgement { seen, agreed, exclusions, .. } = judgement;
     agreed.marks?;
     let mut roster = merged(agreed.ours.fleet, list);
     let is_founding = list.iter().all(|entry| entry.seen.status.stored().is_none());
+    let is_overwritten = |(entry, seen): (&Entry<'_>, &ObservedNode)| {
+        seen.status.marker().is_some()
+            && !entry.needs_probe()
+            && entry.copy.is_only(agreed.ours.epoch, &members_of(list))
+    };
     if is_founding
+        || (roster.latest().is_none() && list.iter().zip(seen).any(is_overwritten))
         || (seen.iter().all(|seen| seen.status.may_grant()) && exclusions.iter().all(Option::is_none))
     {
-        roster.add_aliases(agreed.ours.epoch, &Members::of(list.iter().map(|entry| entry.address)));
+        roster.add_aliases(agreed.ours.epoch, &members_of(list));
     }
     roster.latest().map(|_| roster)
 }

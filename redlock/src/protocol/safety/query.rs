@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::admit::Objection;
-use super::restart::ConfigMismatch;
 use crate::id::{MemoryStatus, OwnerId};
 use crate::protocol::Quorum;
 
@@ -54,9 +53,7 @@ impl NodeReply {
     /// Whether the node may have granted to a holder whose quorum need not meet the other nodes at all.
     fn may_serve_other_list(&self) -> bool {
         match self.objection {
-            Some(Objection::Foreign(ConfigMismatch::SecondFleet { .. } | ConfigMismatch::Astray { .. })) => {
-                self.is_held
-            }
+            Some(Objection::Foreign(mismatch)) if mismatch.hides_holders() => self.is_held,
             Some(Objection::Foreign(mismatch)) => !mismatch.is_tolerable(),
             Some(Objection::MixedList(_)) => true,
             _ => false,

@@ -57,6 +57,7 @@ pub(crate) enum ConfigMismatch {
     Behind { theirs: u64, ours: u64 },
     SecondFleet { fleet: u64, theirs: u64 },
     Astray { fleet: u64 },
+    Split,
     Stranger { ours: u64 },
     Returned,
 }
@@ -69,9 +70,20 @@ impl ConfigMismatch {
             Self::Behind { .. }
                 | Self::SecondFleet { .. }
                 | Self::Astray { .. }
+                | Self::Split
                 | Self::Stranger { .. }
                 | Self::Returned
         )
+    }
+
+    /// Whether clients end it themselves, by a quarantine.
+    pub(crate) fn is_transient(self) -> bool {
+        matches!(self, Self::Split | Self::Returned)
+    }
+
+    /// Whether the node may have holders in another fleet, of which no other node knows.
+    pub(crate) fn hides_holders(self) -> bool {
+        matches!(self, Self::SecondFleet { .. } | Self::Astray { .. } | Self::Split)
     }
 }
 

@@ -9,7 +9,7 @@ mod tests;
 use super::admit::Membership;
 use super::fleet::{Candidate, Home, Leases, Sighting};
 use super::membership::{self, Entry, Judgement, RosterCopy, ServerHistory};
-use super::restart::{ConfigMismatch, ObservedNode, RestartGuard, mismatch_except_fleet};
+use super::restart::{ConfigMismatch, ObservedNode, RestartGuard, Step, mismatch_except_fleet};
 use crate::id::{Incarnation, Instant, Members, MemoryStatus, NodeSetConfig, Roster};
 
 /// The incarnation and the configuration in the marker under which a node has replied.
@@ -87,6 +87,8 @@ pub(crate) struct Verdicts {
     judged_by: Option<u64>,
     /// The node that shows that the list is mixed.
     mixed: Option<usize>,
+    /// The time from which every judgement has shown a split.
+    split_since: Option<Instant>,
 }
 
 impl Verdicts {
@@ -97,7 +99,15 @@ impl Verdicts {
     ) -> Self {
         let nodes =
             addresses.map(|address| Record { address: address.to_owned(), ..Record::default() }).collect();
-        Self { guard, keeps_history, nodes, home: Home::default(), judged_by: None, mixed: None }
+        Self {
+            guard,
+            keeps_history,
+            nodes,
+            home: Home::default(),
+            judged_by: None,
+            mixed: None,
+            split_since: None,
+        }
     }
 
     /// The verdict on a reply with this signature. It needs no request.
@@ -146,7 +156,8 @@ impl Verdicts {
 
     /// Judges all nodes. An unreachable one keeps its verdict.
     pub(crate) fn judge(&mut self, seen: &[ObservedNode], now: Instant) -> (Judgement, Effects) {
-        let judgement = self.judgement(seen);
+        let mut judgement = self.judgement(seen);
+        self.delay_split(&mut judgement, now);
         self.judged_by = Some(judgement.agreed.ours.fleet);
         let leases = self.home.follow(self.candidate(seen, &judgement), &self.guard, now);
         let was_mixed = std::mem::replace(&mut self.mixed, judgement.mixed).is_some();
@@ -167,6 +178,24 @@ impl Verdicts {
         (judgement, effects)
     }
 
+    /// Leaves a split alone for the time of a quarantine, unless a quorum is admitted in one fleet. A node that is
+    /// only slow may complete a quorum of the other fleet, whose holders would lose their locks.
+    fn delay_split(&mut self, judgement: &mut Judgement, now: Instant) {
+        let split = Some(ConfigMismatch::Split);
+        self.split_since = judgement.exclusions.contains(&split).then(|| self.split_since.unwrap_or(now));
+        let is_recent =
+            self.split_since.is_some_and(|since| now.saturating_since(since) < self.guard.quarantine);
+        let admitted = judgement.seen.iter().filter(|seen| seen.status.may_grant());
+        if is_recent && admitted.count() < self.guard.quorum.size() {
+            let nodes = judgement.steps.iter_mut().zip(&judgement.exclusions);
+            nodes.filter(|(_, exclusion)| **exclusion == split).for_each(|(step, _)| *step = Step::Wait);
+        }
+    }
+
+    fn members(&self) -> Members {
+        Members::of(self.nodes.iter().map(|node| node.address.as_str()))
+    }
+
     fn verdict(&self, node: usize, status: MemoryStatus, exclusion: Option<ConfigMismatch>) -> Verdict {
         let subject = self.subject(signature(status));
         match (exclusion, subject.zip(self.home.fleet)) {
@@ -175,7 +204,10 @@ impl Verdicts {
             _ if self.needs_probe(node, status) => Verdict::Unjudged,
             (None, Some((subject, home))) if subject.fleet == home => Verdict::Member(subject),
             (None, Some((Subject { fleet: theirs, .. }, ours))) if status.may_grant() => {
-                Verdict::Excluded(subject, ConfigMismatch::Fleet { theirs, ours })
+                let is_split = self.roster(node).is_only(self.guard.wanted.epoch, &self.members());
+                let mismatch =
+                    if is_split { ConfigMismatch::Split } else { ConfigMismatch::Fleet { theirs, ours } };
+                Verdict::Excluded(subject, mismatch)
             }
             // The node has no marker, or is in quarantine and must join our fleet first.
             _ => Verdict::Unjudged,
@@ -194,7 +226,7 @@ impl Verdicts {
             fleet,
             nodes: judgement.seen.iter().enumerate().map(sighting).collect(),
             needed: self.guard.quorum.size().saturating_sub(unguarded).max(1),
-            list: Members::of(self.nodes.iter().map(|node| node.address.as_str())),
+            list: self.members(),
             roster,
         }
     }

@@ -14,6 +14,7 @@ mod replicas;
 mod rewrite;
 mod rolling;
 mod roster;
+mod splits;
 mod switched;
 mod wrapped;
 

@@ -52,7 +52,7 @@ impl NodeHealth {
 
     /// Nodes that only lose their vote prevent no start while the others are a quorum.
     fn is_tolerated(&self, mismatches: &[Option<ConfigMismatch>]) -> bool {
-        let found = || mismatches.iter().flatten();
+        let found = || mismatches.iter().flatten().filter(|mismatch| !mismatch.is_transient());
         found().all(|mismatch| mismatch.is_tolerable()) && !self.guard.quorum.blocked_by(found().count())
     }
 

@@ -1,13 +1,15 @@
-//! Decides whether a node of another fleet is a member gone astray, or shows that the client's list is mixed.
+//! Decides whether a node of another fleet is a member, or shows that the client's list is mixed. The first row that
+//! applies decides.
 //!
 //! | the address of the node | result |
 //! |---|---|
-//! | led to a member while this client ran | astray |
+//! | is in a list that all admitted nodes have as their whole roster, with equal settings | split: it gets a quarantine |
+//! | led to a member while this client ran, or its own roster is the client's list | astray |
 //! | is in its own fleet's roster, beside members that ours lacks | mixed: two lists claim it |
 //! | is in our fleet's roster | astray |
 //! | is not, or there is no roster | mixed |
 
-use super::{Entry, is_duplicate, merged};
+use super::{Entry, is_duplicate, members_of, merged};
 use crate::id::{Members, NodeSetConfig, Roster};
 use crate::protections::Protections;
 use crate::protocol::safety::restart::{self, Agreed, ConfigMismatch, ObservedNode, Step};
@@ -15,6 +17,8 @@ use crate::protocol::safety::restart::{self, Agreed, ConfigMismatch, ObservedNod
 /// A node of another fleet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stray {
+    /// The same list has founded both fleets. A quarantine brings the node back, as after a loss of its data.
+    Split,
     /// The node has no vote, and the others serve.
     Member { fleet: u64 },
     /// Other clients may hold the same locks in that node's fleet, so no node has a vote.
@@ -35,7 +39,8 @@ pub(super) fn find(
         entry.remembered().map_or(*seen, |status| ObservedNode { status, ceiling: None })
     };
     let known: Vec<_> = list.iter().zip(seen).map(remember).collect();
-    let Some(fleet) = deciding_fleet(wanted, home, &known, on) else { return strays };
+    let prevailing = prevailing_in_split(wanted, list, seen, &known, on);
+    let Some(fleet) = prevailing.or_else(|| deciding_fleet(wanted, home, &known, on)) else { return strays };
     let ours = NodeSetConfig { fleet, ..wanted };
     let steps = restart::steps(&known, Agreed { ours, marks: Some(ours) }, on.node_set_epoch());
     for (node, entry) in list.iter().enumerate() {
@@ -45,9 +50,11 @@ pub(super) fn find(
         let roster = merged(fleet, list);
         let members = roster.set(wanted.epoch).filter(|set| list.iter().any(|entry| set.has(entry.address)));
         let is_member = entry.was_member
+            || entry.copy.is_only(wanted.epoch, &members_of(list))
             || members.is_some_and(|set| set.has(entry.address) && !has_rival_list(entry, &theirs, set));
         let other_fleet = ConfigMismatch::Fleet { theirs: theirs.fleet, ours: fleet };
         strays[node] = match steps[node] {
+            Step::Foreign(ConfigMismatch::Fleet { .. }) if prevailing.is_some() => Some(Stray::Split),
             // A later set shows that this client may be a forgotten one.
             Step::Foreign(later @ ConfigMismatch::Replaced { .. }) => {
                 (!entry.was_member).then_some(Stray::Mixed(later))
@@ -75,6 +82,32 @@ pub(super) fn find(
 /// A client behind proxies shares no address with the roster, which then says nothing about its list.
 pub(crate) fn is_suspect(address: &str, list: &[&str], roster: &Roster) -> bool {
     roster.excludes(address) && !list.iter().all(|other| roster.excludes(other))
+}
+
+/// The fleet that goes on, if the client's list has founded several. Only the nodes that reply decide, so that old and
+/// new clients agree.
+fn prevailing_in_split(
+    wanted: NodeSetConfig,
+    list: &[Entry<'_>],
+    seen: &[ObservedNode],
+    known: &[ObservedNode],
+    on: &Protections,
+) -> Option<u64> {
+    let admitted =
+        || list.iter().zip(known).filter_map(|(entry, known)| Some((entry, known.status.admitted()?)));
+    let (_, first) = admitted().next()?;
+    let has_our_list = |entry: &Entry<'_>| entry.copy.is_only(wanted.epoch, &members_of(list));
+    // A server that awaits its probe has no vote yet, and no marker is changed before that probe.
+    let is_split = admitted().any(|(_, theirs)| theirs.fleet != first.fleet)
+        && admitted().any(|(entry, _)| has_our_list(entry))
+        && admitted().all(|(entry, theirs)| {
+            theirs.has_settings_of(&wanted) && (has_our_list(entry) || entry.needs_probe())
+        });
+    if !is_split {
+        return None;
+    }
+    let replying: Vec<_> = seen.iter().filter_map(|seen| seen.status.admitted()).collect();
+    deciding_fleet(wanted, None, seen, on).or_else(|| restart::most_frequent(&replying))
 }
 
 /// The fleet whose roster decides. It has an admitted node with the client's settings. Of several such fleets it is

@@ -59,6 +59,12 @@ impl Client {
         self.see(node, status.1)
     }
 
+    /// The nodes that get a new marker now.
+    fn quarantined(&mut self) -> Vec<usize> {
+        let steps = self.verdicts.judge(&self.seen, self.now()).0.steps;
+        (0..3).filter(|&node| matches!(steps[node], Step::Quarantine(_))).collect()
+    }
+
     fn verdict_on(&self, node: usize, marker: Marker) -> Membership {
         self.verdicts.of(node, signature(MemoryStatus::Marked(marker)), self.now())
     }
@@ -101,6 +107,7 @@ fn rosters_tell_a_stray_member_from_a_mixed_list() {
         (2, OURS, THEIRS, false),
         (2, "set 0 3 a b z", "set 0 1 c", true),
         (2, "", THEIRS, true),
+        (2, "", OURS, false),
     ] {
         let mut client = Client::after_probes(probed, ours);
         assert_eq!(client.connect(2, admitted(7, 2, 0), theirs).ends_leases, is_mixed, "{ours}; {theirs}");
@@ -161,4 +168,38 @@ fn edited_list_is_not_named_as_the_right_one() {
     client.connect(0, admitted(0, 1, 0), "set 0 3 a y z");
     let mismatch = client.verdicts.exclusion(2).unwrap();
     assert_eq!(client.verdicts.expected_set(2, mismatch), Some((0, Members::of(["a", "y", "z"]))));
+}
+
+#[test]
+fn only_a_fleet_of_the_same_list_gives_way() {
+    for (ours, theirs, gives_way) in [
+        (OURS, OURS, true),
+        (OURS, THEIRS, false),
+        (OURS, "", false),
+        (OURS, "set 0 3 a b c x y z", false),
+        (OURS, "set 0 3 a b c\nplan 1 2 a c", false),
+        (THEIRS, OURS, false),
+    ] {
+        let mut client = Client::after_probes(2, ours);
+        client.connect(2, admitted(7, 2, 0), theirs);
+        assert!(matches!(client.verdict(2), Membership::Excluded(_)), "{ours}; {theirs}");
+        assert_eq!(client.quarantined(), Vec::from_iter(gives_way.then_some(2)), "{ours}; {theirs}");
+    }
+}
+
+#[test]
+fn roster_of_an_earlier_server_shows_no_split() {
+    let mut client = Client::after_probes(3, OURS);
+    client.see(2, MemoryStatus::Marked(admitted(7, 2, 0)));
+    assert!(client.quarantined().is_empty());
+}
+
+#[test]
+fn split_without_a_quorum_waits_for_the_third_node() {
+    let mut client = Client::after_probes(1, OURS);
+    client.connect(1, admitted(7, 2, 0), OURS);
+    client.second += 30;
+    assert!(client.quarantined().is_empty());
+    client.second += 1;
+    assert_eq!(client.quarantined(), [1]);
 }
