@@ -173,7 +173,8 @@ impl NodeSetChange {
     /// Idempotent and cancel safe.
     ///
     /// # Errors
-    /// [`PeriodError`] if too few nodes reply, or if they cannot list the records. Redis needs the permission
+    /// [`PeriodError`] if too few nodes reply, if a node of the new set may lack a record, or if the nodes cannot
+    /// list the records. Redis needs the permission
     /// `+scan`, and memcached cannot list. Then let each job make one attempt, which copies its own record.
     pub async fn copy_periods(&self) -> Result<usize, PeriodError> {
         self.change.copy_periods().await

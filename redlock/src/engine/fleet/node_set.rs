@@ -40,11 +40,14 @@ impl Change {
 
     /// Copies the period records, and returns the number of running periods.
     pub(crate) async fn copy_periods(&self) -> Result<usize, PeriodError> {
-        let Self { driver, plan, .. } = self;
+        let Self { driver, plan, gone, .. } = self;
+        let stays = |node: &usize| plan.role(*node) != Role::Leaves && !gone.contains(node);
+        let required: Vec<_> = (0..driver.nodes().len()).filter(stays).collect();
         let copied = period::copy_all(
             driver,
             |node| plan.role(node) != Role::Joins,
             plan.before,
+            &required,
             driver.admin_timeout(),
         )
         .await;
@@ -66,7 +69,8 @@ impl Change {
             driver.protections,
             None,
         );
-        period::copy_all(&others, |_| true, plan.before, driver.admin_timeout()).await
+        let required: Vec<_> = required.iter().map(|&other| other - usize::from(other > node)).collect();
+        period::copy_all(&others, |_| true, plan.before, &required, driver.admin_timeout()).await
     }
 }
 

@@ -16,13 +16,15 @@ use crate::engine::driver::Driver;
 use crate::id::LockName;
 use crate::protocol::Quorum;
 
-/// Returns the number of running periods. Every node that has replied has their records afterwards.
+/// Returns the number of running periods. The `required` nodes have their records afterwards, and so has
+/// every other one that has replied.
 ///
 /// `is_old` selects the nodes of the set before the change, and `before` is their quorum.
 pub(crate) async fn copy_all(
     driver: &Arc<Driver>,
     is_old: impl Fn(usize) -> bool,
     before: Quorum,
+    required: &[usize],
     timeout: Duration,
 ) -> Result<usize, PeriodError> {
     let copy = async |scope| {
@@ -30,10 +32,13 @@ pub(crate) async fn copy_all(
         let lists = join_all((0..driver.nodes().len()).map(|node| names_on(driver, node, scope))).await;
         let (mut names, mut responsive, mut old_lists, mut errors) =
             (BTreeSet::new(), Vec::new(), 0, Vec::new());
+        let mut skipped = Vec::new();
         for (node, list) in lists {
             // A node that refuses to list can still store records.
-            if !list.as_ref().is_err_and(|error| error.kind.is_transient()) {
-                responsive.push(node);
+            match list.as_ref().err().filter(|error| error.kind.is_transient()) {
+                Some(error) if required.contains(&node) => skipped.push(error.clone()),
+                Some(_) => {}
+                None => responsive.push(node),
             }
             match list {
                 Ok(found) => {
@@ -44,8 +49,13 @@ pub(crate) async fn copy_all(
                 Err(error) => errors.push(error),
             }
         }
-        let running = copy_each(driver, scope, names, &responsive, timeout).await;
-        if before.blocked_by(old_lists) { running } else { Err(PeriodError::Unavailable { nodes: errors }) }
+        let has_records = !names.is_empty();
+        let running = copy_each(driver, scope, names, &responsive, required, timeout).await;
+        match running {
+            _ if !before.blocked_by(old_lists) => Err(PeriodError::Unavailable { nodes: errors }),
+            Ok(_) if has_records && !skipped.is_empty() => Err(PeriodError::Unavailable { nodes: skipped }),
+            running => running,
+        }
     };
     // Each node may have another prefix. The same name then has different keys.
     let own = copy(Scope::OwnPrefix).await;
@@ -61,14 +71,18 @@ async fn copy_each(
     scope: Scope,
     names: BTreeSet<LockName>,
     responsive: &[usize],
+    required: &[usize],
     timeout: Duration,
 ) -> Result<usize, PeriodError> {
     let copy = async |name| {
         let register = Register { scope, ..Register::new(driver, name, timeout) };
-        let reading = register.read_awaiting(responsive).await?;
-        match register.repair(&reading).await {
-            nodes if nodes.is_empty() => Ok(usize::from(reading.current().is_some())),
-            nodes => Err(PeriodError::Unavailable { nodes }),
+        let (reading, failed) = register.read_awaiting(responsive).await?;
+        let mut nodes = register.repair(&reading).await;
+        nodes.extend(failed.into_iter().filter(|(node, _)| required.contains(node)).map(|(_, error)| error));
+        if nodes.is_empty() {
+            Ok(usize::from(reading.current().is_some()))
+        } else {
+            Err(PeriodError::Unavailable { nodes })
         }
     };
     let copies = futures::stream::iter(names).map(copy).buffer_unordered(MAX_READS);

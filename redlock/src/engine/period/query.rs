@@ -107,7 +107,7 @@ pub(crate) async fn look_at_each(
 ) -> Result<Vec<Period>, PeriodError> {
     let reads = futures::stream::iter(names).map(|name| async move {
         let register = Register::for_query(driver, name, timeout);
-        register.read_awaiting(responsive).await.map(|reading| Period::of(&register.name, &reading))
+        register.read_awaiting(responsive).await.map(|(reading, _)| Period::of(&register.name, &reading))
     });
     let periods: Vec<Option<Period>> = reads.buffered(MAX_READS).try_collect().await?;
     Ok(periods.into_iter().flatten().collect())

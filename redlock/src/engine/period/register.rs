@@ -71,15 +71,20 @@ impl Register {
     }
 
     pub(super) async fn read(&self) -> Result<Reading, NoQuorum> {
-        self.read_awaiting(&awaited_nodes(self.driver.quorum, &self.driver.protections)).await
+        Ok(self.read_awaiting(&awaited_nodes(self.driver.quorum, &self.driver.protections)).await?.0)
     }
 
-    /// Waits for a quorum, and for the `awaited` nodes.
-    pub(super) async fn read_awaiting(&self, awaited: &[usize]) -> Result<Reading, NoQuorum> {
+    /// Waits for a quorum, and for the `awaited` nodes. Also returns the nodes that have failed.
+    pub(super) async fn read_awaiting(
+        &self,
+        awaited: &[usize],
+    ) -> Result<(Reading, Vec<(usize, NodeError)>), NoQuorum> {
         let replies = self.ask_quorum(None, awaited).await;
         let records = replies.iter().filter_map(|(node, reply)| Some((*node, reply.clone().ok()?)));
-        Reading::new(records.collect(), self.driver.quorum, self.now(), self.driver.protections)
-            .ok_or_else(|| self.no_quorum(replies))
+        let reading =
+            Reading::new(records.collect(), self.driver.quorum, self.now(), self.driver.protections);
+        let Some(reading) = reading else { return Err(self.no_quorum(replies)) };
+        Ok((reading, replies.into_iter().filter_map(|(node, reply)| Some((node, reply.err()?))).collect()))
     }
 
     /// Sends a record to all nodes. Waits for a quorum, and for the `responsive` ones.
