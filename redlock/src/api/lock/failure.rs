@@ -41,7 +41,11 @@ pub(super) fn is_outage(acquisition: &Acquisition<'_>) -> bool {
 async fn explain_overload(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let (waited, attempts) = (acquisition.waited(), acquisition.attempts());
     let (driver, started) = (&acquisition.core.driver, acquisition.request.started);
-    driver.dispatcher.await_replies(started, acquisition.diagnosis_deadline()).await;
+    // The nodes may have stalled just after the start of the call.
+    driver
+        .dispatcher
+        .await_replies(started.saturating_add(waited / 2), acquisition.diagnosis_deadline())
+        .await;
     let nodes = Some(completed(driver, &[], None, started)).filter(|nodes| readiness_of(nodes).is_some());
     let name = acquisition.request.key.name.clone();
     AcquireError::Unavailable { name, waited, attempts, nodes: nodes.unwrap_or_default() }

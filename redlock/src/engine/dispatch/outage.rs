@@ -19,22 +19,26 @@ impl Dispatcher {
         }
     }
 
-    /// The vote that stands for a node that a caller has not heard: a failure, if it owes a reply and has sent none
-    /// since then.
+    /// The vote that stands for a node that a caller has not heard. It is a failure if the node owes a reply and has
+    /// sent none since then, or has stalled for most of that time.
     pub(crate) fn presumed_vote(&self, node: usize, since: Instant) -> NodeVote {
-        let state = self.state();
-        match &state.errors[node] {
-            Some(error) if state.flow.link(node) != Link::Replying => NodeVote::Failed(error.clone()),
-            _ if state.flow.has_replied_since(node, since) || state.flow.has_outage() => NodeVote::Pending,
-            _ if !state.flow.owes_reply(node) => NodeVote::Pending,
-            _ => {
-                let detail = format!("no reply within {:.1?}", self.env.now().saturating_since(since));
-                NodeVote::Failed(NodeError::without_effect(
-                    &self.addresses[node],
-                    NodeErrorKind::Timeout,
-                    detail,
-                ))
+        let (waited, state) = (self.env.now().saturating_since(since), self.state());
+        let stalled = state.flow.stalled_since(node, since);
+        let silence = match &state.errors[node] {
+            Some(error) if state.flow.link(node) != Link::Replying => return NodeVote::Failed(error.clone()),
+            _ if stalled > waited - waited / 4 => stalled,
+            _ if state.flow.has_replied_since(node, since) || state.flow.has_outage() => {
+                return NodeVote::Pending;
             }
-        }
+            _ if !state.flow.owes_reply(node) => return NodeVote::Pending,
+            _ => waited,
+        };
+        let detail = format!("no reply within {silence:.1?}");
+        NodeVote::Failed(NodeError::without_effect(&self.addresses[node], NodeErrorKind::Timeout, detail))
+    }
+
+    /// Whether the node's latest request has failed, or it has stopped replying.
+    pub(crate) fn is_down(&self, node: usize) -> bool {
+        self.state().flow.link(node) != Link::Replying
     }
 }

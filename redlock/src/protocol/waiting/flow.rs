@@ -9,6 +9,7 @@ mod outbox;
 mod tests;
 mod window;
 
+use std::ops::Range;
 use std::time::Duration;
 
 use smallvec::SmallVec;
@@ -74,6 +75,12 @@ struct NodeFlow<T> {
     outbox: Outbox<T>,
     link: Link,
     replied_at: Instant,
+    /// The time at which the first request was sent that has timed out since then.
+    unanswered_at: Option<Instant>,
+    /// The end of the latest gap: a period in which the node owed a reply, and sent none for unusually long.
+    gap_ended_at: Instant,
+    /// That gap, unless another one came just before it.
+    stall: Range<Instant>,
     abstains_until: Instant,
     lag: Option<Lag>,
 }
@@ -94,6 +101,9 @@ impl<T> Flow<T> {
             outbox: Outbox::new(),
             link: Link::Replying,
             replied_at: never,
+            unanswered_at: None,
+            gap_ended_at: never,
+            stall: never..never,
             abstains_until: never,
             lag: None,
         };
@@ -142,10 +152,18 @@ impl<T> Flow<T> {
         node.outbox.on_end(&sent);
         match end {
             RequestEnd::Replied => {
+                let silent_since = node.unanswered_at.take().unwrap_or(sent.at).max(node.replied_at);
+                if node.outbox.window.is_gap(now.nanos_since(silent_since)) {
+                    // Gaps that repeat come from the requests of other processes.
+                    let is_first = silent_since.nanos_since(node.gap_ended_at) > sent.node_timeout;
+                    node.stall = if is_first { silent_since..now } else { Range::default() };
+                    node.gap_ended_at = now;
+                }
                 (node.link, node.replied_at) = (Link::Replying, now);
-                node.outbox.window.on_reply(&sent, in_flight, now);
+                node.outbox.window.on_reply(&sent, in_flight, sent.at < node.stall.end, now);
             }
             RequestEnd::TimedOut => {
+                node.unanswered_at.get_or_insert(sent.at);
                 node.outbox.window.on_timeout(&sent, in_flight, now);
                 // A wait limit may have left the node no time.
                 if node.replied_at <= sent.at && took >= sent.node_timeout / 2 {
@@ -156,7 +174,10 @@ impl<T> Flow<T> {
                     }
                 }
             }
-            RequestEnd::Failed => node.link = Link::Failing,
+            RequestEnd::Failed => {
+                node.link = Link::Failing;
+                node.outbox.window.on_outage();
+            }
         }
         dropped
     }
@@ -204,6 +225,12 @@ impl<T> Flow<T> {
 
     pub(crate) fn has_replied_since(&self, node: usize, since: Instant) -> bool {
         self.nodes[node].link == Link::Replying && self.nodes[node].replied_at >= since
+    }
+
+    /// The part of the node's latest stall that lies after `since`.
+    pub(crate) fn stalled_since(&self, node: usize, since: Instant) -> Duration {
+        let stall = &self.nodes[node].stall;
+        stall.end.saturating_since(stall.start.max(since))
     }
 
     pub(crate) fn owes_reply(&self, node: usize) -> bool {

@@ -94,6 +94,14 @@ impl Fleet {
         }
     }
 
+    fn links(&self) -> impl Iterator<Item = &Arc<FaultyNode>> {
+        self.clients.iter().flat_map(|client| &client.links)
+    }
+
+    fn set_round_trip(&self, time: Duration) {
+        self.links().for_each(|link| link.set(Fault::delay(time / 2..time / 2 + MS, time / 2)));
+    }
+
     /// Requires that after `time` no backlog is left, free locks are granted, and no leader was lost.
     #[track_caller]
     fn assert_recovers_in(&self, time: Duration) {
@@ -116,6 +124,11 @@ async fn hold(locks: Locks, index: usize) -> LockGuard {
 
 async fn cycle(locks: Locks, index: usize) -> Result<(), AcquireError> {
     named(&locks, index).try_acquire().await.map(|guard| drop(guard.expect("a free lock is busy")))
+}
+
+/// Returns the error of a call with this wait limit, if it fails.
+async fn error_within(limit: Duration, locks: Locks, index: usize) -> Option<AcquireError> {
+    named(&locks, index).wait_at_most(limit).acquire().await.err()
 }
 
 /// Defines a module with one test for each list of arguments.
@@ -255,4 +268,49 @@ fn many_queries_take_few_round_trips() {
         assert_eq!(leader.is_some(), index == 0);
     });
     assert!(fleet.world.since(began) < 4 * 80 * MS, "{:?}", fleet.world.since(began));
+}
+
+cases!(slower_route_costs_no_calls: near_target(55, WAIT), short_limit(100, 150 * MS), third_of_timeout(160, WAIT));
+
+fn slower_route_costs_no_calls(round_trip: u32, limit: Duration) {
+    let fleet = Fleet::start([(2, FAST); 3], 1);
+    let guards = fleet.burst(0..300, |locks, index| named(&locks, index).ttl(4 * SECOND).acquire());
+    let calls = fleet.offer(1_000..1_900, 5 * MS, |locks, index| error_within(limit, locks, index));
+    for step in 1..=10 {
+        fleet.world.sim.advance(50 * MS);
+        fleet.set_round_trip(MS * round_trip * step / 10);
+    }
+    // These calls begin 2 s after the change, or later.
+    let failed = fleet.world.within(HOUR, calls)[500..].iter().flatten().count();
+    assert!(failed <= 4, "{failed} of 400 calls have failed");
+    assert!(guards.into_iter().all(|guard| guard.unwrap().is_valid()));
+    fleet.assert_recovers_in(SECOND);
+}
+
+#[test]
+fn busy_clients_do_not_take_their_queue_for_distance() {
+    let fleet = Fleet::start(NEAR, 8);
+    let calls = fleet.offer(0..5_000, MS, |locks, index| error_within(WAIT, locks, index));
+    fleet.world.sim.advance(2 * SECOND);
+    for _ in 0..60 {
+        fleet.world.sim.advance(50 * MS);
+        let backlog = fleet.servers[0].backlog();
+        assert!(backlog < NODE_TIMEOUT / 2, "{backlog:?}");
+    }
+    fleet.world.within(HOUR, calls);
+    fleet.assert_recovers_in(SECOND);
+}
+
+cases!(stall_is_no_overload: long_limit(800 * MS, SECOND), short_limit(400 * MS, 150 * MS));
+
+fn stall_is_no_overload(stall: Duration, limit: Duration) {
+    let fleet = Fleet::start([(2, FAST); 3], 1);
+    let calls = fleet.offer(0..400, 5 * MS, |locks, index| error_within(limit, locks, index));
+    fleet.world.sim.advance(500 * MS);
+    fleet.links().for_each(|link| link.hang());
+    fleet.world.sim.advance(stall);
+    fleet.links().for_each(|link| link.resume());
+    let errors: Vec<_> = fleet.world.within(HOUR, calls).into_iter().flatten().collect();
+    assert_eq!(errors.is_empty(), limit > stall, "{:?}", errors.first());
+    errors.iter().for_each(|error| assert!(!error.is_overloaded(), "{error}"));
 }

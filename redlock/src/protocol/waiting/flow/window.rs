@@ -4,6 +4,10 @@
 //! within a target time, which is its round trip and a part of the node timeout. Each reply measures that number:
 //! if n requests took half of the target, 2n fit. So distance alone never shrinks the window, and the load of other
 //! processes does.
+//!
+//! A route that has become slower looks like a queue. So a window whose replies stay slow *drains*, as in BBR: it
+//! admits fewer requests with each round trip. A queue shrinks then, because all busy processes see it and do the
+//! same. The first fast reply ends the drain. If even a single request is slow, its round trip is the new distance.
 
 use super::Sent;
 use crate::id::Instant;
@@ -37,10 +41,24 @@ pub(super) struct Window {
     measured_at: Instant,
     /// The round trip without a queue.
     distance: Option<Nanos>,
-    /// A moving average of all round trips.
+    drain: Drain,
+    /// A moving average of the round trips, without those that a stall has delayed.
     typical: Nanos,
     shortest: RecentTimeout,
     longest: RecentTimeout,
+}
+
+/// The progress of the check whether slow replies come from a queue.
+#[derive(Debug, Clone, Copy)]
+enum Drain {
+    Off,
+    /// Every reply has been slow since this time.
+    Pending(Instant),
+    /// At most `limit` requests are in flight. Those that were sent from `since` on show the effect.
+    Running {
+        limit: usize,
+        since: Instant,
+    },
 }
 
 /// The shortest or the longest timeout of the recent requests.
@@ -68,6 +86,7 @@ impl Default for Window {
             size: FIRST_SIZES.0,
             measured_at: Instant::default(),
             distance: None,
+            drain: Drain::Off,
             typical: 0,
             shortest: RecentTimeout::default(),
             longest: RecentTimeout::default(),
@@ -77,16 +96,26 @@ impl Default for Window {
 
 impl Window {
     pub(super) fn size(&self) -> usize {
-        self.size
+        match self.drain {
+            Drain::Running { limit, .. } => self.size.min(limit),
+            Drain::Off | Drain::Pending(_) => self.size,
+        }
     }
 
     /// The timeout that the window serves.
     pub(super) fn timeout(&self) -> Nanos {
-        self.shortest.length
+        // A timeout close to the distance would leave too small a window for the renewals of other locks.
+        let least = self.distance.unwrap_or_default().saturating_mul(3);
+        self.shortest.length.max(least).min(self.longest.length)
     }
 
     pub(super) fn typical(&self) -> Nanos {
         self.typical
+    }
+
+    /// Whether neither the distance nor our own queue explains this time without any reply.
+    pub(super) fn is_gap(&self, silence: Nanos) -> bool {
+        silence > NOISE && self.distance.is_some() && silence / 3 > self.target() / 2
     }
 
     /// Takes the round trip of a probe, which gives the first size.
@@ -100,8 +129,6 @@ impl Window {
         let distance = self.distance.unwrap_or_default();
         self.longest.record(node_timeout, node_timeout >= self.longest.length, now);
         let timeout = wait_limit.map_or(node_timeout, |limit| limit.max(MIN_WAIT_LIMIT).min(node_timeout));
-        // A timeout close to the distance would leave too small a window for the renewals of other locks.
-        let timeout = timeout.max(distance.saturating_mul(3)).min(self.longest.length);
         self.shortest.record(timeout, timeout <= self.shortest.length, now);
         if self.distance.is_some() && now.nanos_since(self.measured_at) / 2 > self.timeout() {
             self.size = self.size.min(first_size(distance));
@@ -109,14 +136,18 @@ impl Window {
     }
 
     /// A request has its reply. `in_flight` requests had none until now.
-    pub(super) fn on_reply(&mut self, sent: &Sent, in_flight: usize, now: Instant) {
+    pub(super) fn on_reply(&mut self, sent: &Sent, in_flight: usize, was_stalled: bool, now: Instant) {
         let took = now.nanos_since(sent.at);
-        self.typical =
-            if self.distance.is_some() { self.typical - self.typical / 8 + took / 8 } else { took };
+        if !was_stalled {
+            self.typical =
+                if self.distance.is_some() { self.typical - self.typical / 8 + took / 8 } else { took };
+        }
         let known = self.distance.unwrap_or(took);
+        let load = sent.position.max(in_flight);
+        let is_alone = load == 1 && !matches!(self.drain, Drain::Running { .. });
         // The cap keeps busy processes from taking each other's queues for distance.
-        self.distance =
-            Some(took.min(if sent.position == 1 { known.max(self.timeout() / 4) } else { known }));
+        self.distance = Some(took.min(if is_alone { known.max(self.timeout() / 4) } else { known }));
+        self.advance_drain(sent, load, now);
         if took > self.target() {
             return self.on_timeout(sent, in_flight, now);
         }
@@ -128,18 +159,54 @@ impl Window {
         }
     }
 
+    fn advance_drain(&mut self, sent: &Sent, load: usize, now: Instant) {
+        let (took, distance, target) =
+            (now.nanos_since(sent.at), self.distance.unwrap_or_default(), self.target());
+        self.drain = match self.drain {
+            // The window hardly grows in the last third of the target.
+            _ if took <= target - (target - distance) / 3 => Drain::Off,
+            Drain::Off => Drain::Pending(now),
+            Drain::Pending(since)
+                if sent.at.nanos_since(since) >= took && load >= self.size - self.size / 4 =>
+            {
+                // This keeps the node busy. A goal just below the distance also finds a route that has become faster.
+                let goal = (target / 2).max(distance - distance / 8);
+                Drain::Running {
+                    limit: ((load as u64).saturating_mul(goal) / took).max(2) as usize,
+                    since: now,
+                }
+            }
+            Drain::Running { limit: 1, since } if sent.at >= since => {
+                self.distance = Some(took);
+                Drain::Off
+            }
+            Drain::Running { limit, since } if sent.at >= since => {
+                Drain::Running { limit: if limit > MIN_SIZE { limit / 4 } else { 1 }, since: now }
+            }
+            unchanged => unchanged,
+        };
+    }
+
+    /// Ends a drain, because the node does not reply.
+    pub(super) fn on_outage(&mut self) {
+        self.drain = Drain::Off;
+    }
+
     /// As [`on_reply`](Self::on_reply), for a request that takes at least this long.
     pub(super) fn on_timeout(&mut self, sent: &Sent, in_flight: usize, now: Instant) {
         // The first request of a batch has also waited for the later ones.
         let (took, load) = (now.nanos_since(sent.at), sent.position.max(in_flight));
         // A few requests are not the cause of a delay.
         if took > self.target() && load > MIN_SIZE {
-            (self.size, self.measured_at) = (self.fits(load, took), now);
+            // Later requests must not widen the window. Each reply would otherwise build on the growth of the last one.
+            let most = self.size.max(self.fits(sent.position, took));
+            (self.size, self.measured_at) = (self.fits(load, took).min(most), now);
         }
     }
 
     /// A request has timed out, and no other one got a reply meanwhile. The queue may be of any length.
     pub(super) fn on_silence(&mut self, sent: &Sent, in_flight: usize) {
+        self.on_outage();
         let load = sent.position.max(in_flight);
         if load > FIRST_SIZES.0 {
             self.size = self.size.min(load / 2);
