@@ -250,7 +250,7 @@ impl Locks {
     }
 
     /// Stops acquiring, and waits until all guards are dropped and all releases are done, but at most for
-    /// `patience`.
+    /// `patience`. It does not wait for a minority of nodes that is down.
     ///
     /// From this call on, acquiring fails with [`AcquireError::ShutDown`](crate::AcquireError::ShutDown).
     /// That includes acquisitions in flight: their grants are released, even if their futures are not polled.
@@ -330,7 +330,7 @@ impl fmt::Debug for Locks {
 pub struct ShutdownReport {
     /// Guards that were not dropped. Their locks expire on the nodes.
     pub open_guards: usize,
-    /// Releases that not every node has confirmed. They go on in the background, and the locks expire at the
-    /// latest with their TTL.
+    /// Releases that a quorum, or a node that is up, has yet to confirm. They go on in the background, and the
+    /// locks expire at the latest with their TTL.
     pub unsettled: usize,
 }

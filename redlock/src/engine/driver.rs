@@ -128,6 +128,11 @@ impl Driver {
     /// Counts a lease as settled: every node is certain to hold nothing of it.
     pub(crate) fn note_settled(&self) {
         self.meters.settled();
+        self.uncount_release();
+    }
+
+    /// Stops waiting for a release, without the metric.
+    pub(crate) fn uncount_release(&self) {
         if self.unsettled.fetch_sub(1, Ordering::SeqCst) == 1 {
             self.all_settled.notify_waiters();
         }

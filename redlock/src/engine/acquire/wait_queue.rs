@@ -7,7 +7,7 @@ use crate::engine::dispatch::is_skipped;
 use crate::engine::driver::Driver;
 use crate::env::lock;
 use crate::id::{Instant, OwnerToken};
-use crate::node::{Effect, NodeError, QueuePlace, RefusalReason, Reply, Ticket};
+use crate::node::{Effect, NodeError, NodeErrorKind, QueuePlace, RefusalReason, Reply, Ticket};
 use crate::protocol::{NodeMask, RequestKind};
 
 /// The pause before a failed leave is repeated.
@@ -109,27 +109,32 @@ impl QueueEntries {
             .for_each(|node| self.leave(node));
     }
 
-    /// Removes the entry from one node. A shutdown waits for that as for a release.
+    /// Removes the entry from one node. A shutdown waits for that as for a release, unless the node is silent.
     pub(crate) fn leave(self: &Arc<Self>, node: usize) {
         self.driver.note_release();
-        self.send_leave(node, self.driver.env.now().saturating_add(QueuePlace::MAX_LIFETIME));
+        self.send_leave(node, self.driver.env.now().saturating_add(QueuePlace::MAX_LIFETIME), true);
     }
 
     /// Repeats the request if it was skipped or has an unknown effect, until the entry has expired.
-    fn send_leave(self: &Arc<Self>, node: usize, expired_at: Instant) {
+    fn send_leave(self: &Arc<Self>, node: usize, expired_at: Instant, is_awaited: bool) {
         let entries = Arc::clone(self);
         let callback = move |reply: Result<(), NodeError>| {
             let env = Arc::clone(&entries.driver.env);
             let retry_at = env.now().saturating_add(RETRY_INTERVAL);
-            if retry_at >= expired_at
-                || !reply.is_err_and(|error| error.effect == Effect::Unknown || is_skipped(&error))
-            {
-                return entries.driver.note_settled();
+            let error = reply.err().filter(|error| error.effect == Effect::Unknown || is_skipped(error));
+            let is_over = retry_at >= expired_at || error.is_none();
+            let is_silent = error.is_some_and(|error| error.kind == NodeErrorKind::Timeout)
+                && entries.driver.dispatcher.is_down(node);
+            if is_awaited && (is_over || is_silent) {
+                entries.driver.note_settled();
+            }
+            if is_over {
+                return;
             }
             let pause = env.sleep_until(retry_at);
             env.spawn(Box::pin(async move {
                 pause.await;
-                entries.send_leave(node, expired_at);
+                entries.send_leave(node, expired_at, is_awaited && !is_silent);
             }));
         };
         let reply = Arc::clone(&self.driver.nodes()[node]).leave_queue(self.place.clone());

@@ -8,6 +8,7 @@ mod requests;
 mod state;
 mod subscription;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
@@ -51,6 +52,8 @@ pub(crate) struct Lease {
     total_losses: u64,
     /// The entries of the ticket that the acquire carried.
     queue: Option<Arc<QueueEntries>>,
+    /// Whether a shutdown must wait for the release, once that has begun.
+    delays_shutdown: AtomicBool,
     inner: Mutex<Inner>,
     /// Signals a change of the state, and a late reply to a failed acquire.
     changed: Notify,
@@ -143,7 +146,10 @@ impl Lease {
         }
         requests.into_iter().for_each(|request| self.send(request, now));
         match release {
-            Some(ReleaseEvent::Settled) => self.driver.note_settled(),
+            Some(ReleaseEvent::Settled) => {
+                meters.settled();
+                self.allow_shutdown();
+            }
             Some(ReleaseEvent::Stalled) => self.driver.env.spawn(Box::pin(Arc::clone(self).retry_release())),
             None => {}
         }

@@ -154,6 +154,7 @@ impl Lease {
             give_up_at,
             total_losses,
             queue,
+            delays_shutdown: true.into(),
             inner: Mutex::new(Inner {
                 machine,
                 subscribers,

@@ -1,6 +1,7 @@
 //! Releases a lease for a caller that waits, and repeats failed releases.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Lease;
@@ -89,7 +90,24 @@ impl Lease {
             };
             // A restarted server may still have the key, which keeps others from a quorum.
             before(env, Some(retry_at), self.driver.disconnected().until_reconnected()).await;
+            // One failure may be a broken connection, so each node gets a second chance.
+            if early_retries.start > 1 && self.is_left_on_dead_minority() {
+                self.allow_shutdown();
+            }
             self.step(Event::RetryReleases);
+        }
+    }
+
+    /// Whether a quorum is settled, and all other nodes are down. Their keys keep nobody from that quorum.
+    fn is_left_on_dead_minority(&self) -> bool {
+        let nodes = self.inspect(|machine, now| machine.session().unsettled_nodes(now));
+        !self.driver.quorum.blocked_by(nodes.len())
+            && nodes.into_iter().all(|node| self.driver.dispatcher.is_down(node))
+    }
+
+    pub(super) fn allow_shutdown(&self) {
+        if self.delays_shutdown.swap(false, Ordering::SeqCst) {
+            self.driver.uncount_release();
         }
     }
 }

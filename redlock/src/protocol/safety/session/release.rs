@@ -142,6 +142,11 @@ impl LockSession {
         self.release != ReleaseState::NotStarted
     }
 
+    /// The nodes that may still hold something of this owner.
+    pub(crate) fn unsettled_nodes(&self, now: Instant) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|&node| !self.nodes[node].is_settled(now)).collect()
+    }
+
     /// Whether the release has begun, and every node is certain to hold nothing of this owner.
     pub(crate) fn is_settled(&self, now: Instant) -> bool {
         self.is_closing() && self.nodes.iter().all(|node| node.is_settled(now))

@@ -200,3 +200,21 @@ fn an_extension_succeeds_although_its_caller_is_not_polled_for_a_ttl() {
     world.sim.advance(2 * SECOND);
     assert_eq!(world.within(SECOND, extension).unwrap(), guard.valid_until());
 }
+
+#[test]
+fn shutdown_waits_for_a_quorum_but_no_dead_minority() {
+    for fault in [Fault::refuse(), Fault::drop_request()] {
+        for (dead, unsettled) in [(1, 0), (2, 1)] {
+            let world = World::new(3);
+            let client = world.client();
+            let guard = world.acquire(&client, "a", 10 * SECOND);
+            client.links[0].set(fault.clone());
+            world.sim.advance(15 * SECOND);
+            client.links[..dead].iter().for_each(|link| link.set(fault.clone()));
+            drop(guard);
+            let start = world.sim.now();
+            let report = world.sim.block_on(client.locks.shutdown(5 * SECOND));
+            assert_eq!((report.unsettled, world.since(start) < SECOND), (unsettled, dead == 1), "{fault:?}");
+        }
+    }
+}
