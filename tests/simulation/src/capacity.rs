@@ -1,5 +1,6 @@
 //! A server that can be saturated.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -17,15 +18,19 @@ use redlock::node::{
 pub struct LimitedNode {
     node: Arc<dyn Node>,
     env: Arc<dyn Env>,
-    service_time: Duration,
+    capacity: AtomicU32,
     idle_at: Mutex<Instant>,
 }
 
 impl LimitedNode {
     /// Limits `node` to `capacity` requests a second.
     pub fn new(node: Arc<dyn Node>, env: Arc<dyn Env>, capacity: u32) -> Arc<Self> {
-        let service_time = Duration::from_secs(1) / capacity;
-        Arc::new(Self { node, service_time, idle_at: Mutex::new(env.now()), env })
+        Arc::new(Self { node, capacity: capacity.into(), idle_at: Mutex::new(env.now()), env })
+    }
+
+    /// Changes the capacity for the requests that arrive from now on.
+    pub fn set_capacity(&self, capacity: u32) {
+        self.capacity.store(capacity, Ordering::Relaxed);
     }
 
     /// The time that the requests in its queue will take.
@@ -34,7 +39,8 @@ impl LimitedNode {
     }
 
     async fn wait_in_queue(&self) {
-        let done = self.env.now() + self.backlog() + self.service_time;
+        let done =
+            self.env.now() + self.backlog() + Duration::from_secs(1) / self.capacity.load(Ordering::Relaxed);
         *self.idle_at.lock().unwrap() = done;
         self.env.sleep_until(done).await;
     }

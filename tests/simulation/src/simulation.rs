@@ -5,11 +5,11 @@
 //!
 //! | part | job |
 //! |---|---|
-//! | `plans/` | draw a `Setting`, and play its faults. Four of five seeds have the plan `mixed` |
+//! | `plans/` | draw a `Setting`, and play its faults. Three of four seeds have the plan `mixed` |
 //! | `workload/` | calls the public API, and reports each request and result (`call.rs`) |
 //! | `troubles.rs`, `network.rs` | inject faults |
-//! | `operators/` | change the node set, edit lists, move addresses, restart servers, and run `init` and `wait` |
-//! | `recovery.rs` | follows the advice in messages once the faults have ended |
+//! | `operators/` | change the node set, edit lists, move addresses, restart servers, run `init` and `wait`, and follow the advice in messages |
+//! | `recovery.rs` | ends every run: the service must return by itself |
 //! | `address.rs` | connects a process to the server behind an address |
 //! | `reader.rs`, `eager.rs` | run the callbacks of `Node::submit`, also before it returns |
 //! | `spy.rs`, `watched.rs` | report requests at the client and at the node |

@@ -24,12 +24,14 @@ struct Connection {
     node: Arc<dyn Node>,
     /// A new connection knows nothing about the server before its first reply.
     has_reply: bool,
+    /// The server has refused the latest request.
+    is_refused: bool,
 }
 
 impl Connection {
     fn open(binding: Binding, env: &Arc<ClientEnv>, ways: &[Arc<dyn Node>]) -> Self {
         let node = env.reach(Arc::clone(&ways[binding.node]));
-        Self { binding, node, has_reply: false }
+        Self { binding, node, has_reply: false, is_refused: false }
     }
 }
 
@@ -76,6 +78,10 @@ impl Address {
         connection.has_reply.then(|| Arc::clone(&connection.node))
     }
 
+    pub(crate) fn is_refused(&self) -> bool {
+        self.connection().is_refused
+    }
+
     /// Sends a request with its first poll. The reply is lost if the address moves meanwhile.
     pub(crate) fn send<T: Send + 'static>(
         self: &Arc<Self>,
@@ -94,6 +100,8 @@ impl Address {
                 return Err(NodeError::with_unknown_effect(&address.name, kind, detail));
             }
             connection.has_reply |= reply.is_ok();
+            connection.is_refused =
+                reply.as_ref().is_err_and(|error| error.kind == NodeErrorKind::Unreachable);
             reply.map_err(|mut error| {
                 error.node = Arc::clone(&address.name);
                 error

@@ -9,8 +9,7 @@ use redlock::testing::faulty::Op;
 use redlock::{Instant, LockName, LostReason, NodeSetError, OwnerToken, Ttl};
 
 use super::call::CallResult;
-use super::operators::Step;
-use super::recovery::Advice;
+use super::operators::{Advice, Step};
 use super::sets::{Change, List};
 use super::spy::Group;
 
@@ -34,7 +33,6 @@ pub(crate) enum Event<'a> {
     /// A process asks a node to change its marker.
     Marking {
         process: usize,
-        fleet: u64,
         node: usize,
     },
     /// A client has a reply to a request that is still awaited.

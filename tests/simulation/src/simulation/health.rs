@@ -7,7 +7,6 @@ use redlock::node::{NodeSetConfig, Stage};
 
 use super::call::Call;
 use super::scene::Scene;
-use super::troubles::Trouble;
 
 /// The time that a running process may need to notice that a fault is over: one probe that times out, and
 /// the pause before the next one. A process that starts after the fault gets no such time.
@@ -43,9 +42,8 @@ pub(crate) struct Health {
     stages: Vec<(u64, Stage)>,
     /// The latest time at which an address moved, or a node entered another stage.
     pub(crate) reconfigured: Instant,
-    /// A client has founded a new fleet on a majority that had forgotten, while it could not reach the rest.
-    /// The library then refuses the mixture until an operator acts.
-    pub(crate) has_second_fleet: bool,
+    /// By node: whether [`Scene::is_outvoted`] applies, and since when that is so.
+    outvoted: Vec<(bool, Instant)>,
 }
 
 impl Health {
@@ -58,7 +56,7 @@ impl Health {
             lost: vec![now; nodes],
             stages: vec![(0, Stage::Settled); nodes],
             reconfigured: now,
-            has_second_fleet: false,
+            outvoted: vec![(false, now); nodes],
         }
     }
 
@@ -99,6 +97,11 @@ impl Health {
         state == link && began <= since && (link != Link::Good || self.held_up[client][node] <= since)
     }
 
+    pub(crate) fn was_outvoted(&self, node: usize, since: Instant) -> bool {
+        let (is_outvoted, changed) = self.outvoted[node];
+        is_outvoted || changed > since
+    }
+
     /// Whether the node was allowed to grant at some time from `since` until now.
     pub(crate) fn was_ever_admitted(&self, node: usize, since: Instant) -> bool {
         let (is_admitted, changed) = self.admitted[node];
@@ -107,19 +110,14 @@ impl Health {
 }
 
 impl Scene {
-    /// Whether a process that marks a node for `fleet` cannot know the different fleet of the admitted nodes.
-    pub(crate) fn founds_second_fleet(&self, process: usize, fleet: u64) -> bool {
-        let (quorum, mut admitted) = (self.quorum_of(process), self.members_of(process));
-        admitted.retain(|&node| self.health.admitted[node].0);
-        let process = &self.processes[process];
-        let is_hidden = |&node: &usize| {
-            self.fleet_of(node) != Some(fleet)
-                && !self.health.link_was(process.client, node, Link::Good, process.started)
-        };
-        self.setting.tracks_health
-            && self.setting.suffers(Trouble::Forget)
-            && (1..quorum).contains(&admitted.len())
-            && admitted.iter().all(is_hidden)
+    /// Records the nodes that are outvoted, after a marker has changed.
+    pub(crate) fn update_outvoted(&mut self) {
+        for node in self.nodes() {
+            let is_outvoted = self.is_outvoted(node);
+            if self.health.outvoted[node].0 != is_outvoted {
+                self.health.outvoted[node] = (is_outvoted, self.now);
+            }
+        }
     }
 
     /// Whether the client has run without a pause from `since` until now.
@@ -137,7 +135,7 @@ impl Scene {
         let (process, since) = (&self.processes[id], self.with_recovery(id, since));
         let (is_admitted, changed) = self.health.admitted[node];
         self.setting.tracks_health
-            && !self.health.has_second_fleet
+            && !self.health.was_outvoted(node, since)
             && is_admitted
             && changed <= since
             && self.had_cpu(process.client, since)

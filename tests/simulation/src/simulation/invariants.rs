@@ -19,7 +19,9 @@
 //! | heartbeats | A stalled term is never extended, and its candidate does not win while it is stuck |
 //! | periods copied | After `copy_periods`, every node of the new set has the records of all prefixes |
 //! | promised time | A quorum grants within `ready_in` or `retry_after` and 400 ms, unless another fault follows |
-//! | nodes return | Once the faults end, every node of every client returns. Otherwise a message names an action, and that action brings the node back |
+//! | recovery | Once the faults end on a quorum, the service returns by itself: see `recovery.rs` |
+//! | adaptation | After a change of distance or capacity, or a stall, calls are served and held locks stay: see `plans/routes.rs` |
+//! | nodes return | After an operator's error, a message names an action, and that action brings the node back |
 //! | no stray write, one fleet | Queries and misconfigured clients write nothing. Clients with the right settings are accepted |
 //! | shutdown | The report counts every guard and every lease in flight. No guard is returned afterwards |
 //!

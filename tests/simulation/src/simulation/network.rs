@@ -5,7 +5,7 @@ use std::time::Duration;
 use redlock::testing::faulty::{Fault, Op};
 
 use super::event::Event;
-use super::health::Link;
+use super::health::{Link, MAX_ROUND_TRIP};
 use super::setting::Network;
 use super::world::World;
 
@@ -76,6 +76,21 @@ impl World {
         (0..self.clients.len()).for_each(|client| self.connect(client, node, self.setting.network));
     }
 
+    /// The one-way latency of a connection, if it has a fixed one.
+    pub(crate) fn distance(&self, client: usize, node: usize) -> Option<Duration> {
+        self.clients[client].distances.lock().unwrap().get(node).copied()
+    }
+
+    /// Changes the one-way latency between a node and all clients.
+    pub(crate) fn reroute(&self, node: usize, distance: Duration) {
+        self.ledger
+            .tell(&Event::Fault(format_args!("the round trip to node {node} is {:.1?}", 2 * distance)));
+        for (client, machine) in self.clients.iter().enumerate() {
+            machine.distances.lock().unwrap()[node] = distance;
+            self.connect(client, node, self.setting.network);
+        }
+    }
+
     /// Delays the next probe of a client, and the requests behind it.
     pub(crate) fn delay_probe(&self, client: usize, node: usize) {
         let (now, delay) = (self.sim.now(), self.millis(self.dice().one_of(&[40, 200, 700])));
@@ -112,8 +127,9 @@ impl World {
 
     fn connect(&self, client: usize, node: usize, network: Network) {
         let ms = Duration::from_millis;
-        let latency = || match self.setting.clients[client].distances.get(node) {
-            Some(&distance) => distance..distance + distance / 5,
+        let distance = self.distance(client, node);
+        let latency = || match distance {
+            Some(distance) => distance..distance + distance / 5,
             None => ms(0)..ms(3),
         };
         let slow = Fault::delay(latency(), latency());
@@ -138,7 +154,8 @@ impl World {
         let way = &self.clients[client].ways[node];
         way.set_random(faults);
         way.resume();
-        self.record(client, node, if network == Network::Slow { Link::Good } else { Link::Lossy });
+        let is_near = 2 * latency().end <= MAX_ROUND_TRIP;
+        self.record(client, node, if network == Network::Slow && is_near { Link::Good } else { Link::Lossy });
     }
 
     fn record(&self, client: usize, node: usize, link: Link) {

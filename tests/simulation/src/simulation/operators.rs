@@ -14,10 +14,6 @@
 //! | Eviction is switched off at least `max_ttl` after the last evicted key | That change of a setting starts no quarantine |
 //! | A clone idles for at least `max_ttl` | A younger signature cannot be told from a restart |
 //! | Each wrong clock moves in one direction, and no address moves in that seed | A step that is undone cannot be seen, and one clock at two addresses is no minority |
-//!
-//! One failure is expected. If a majority forgets while the other nodes are unreachable, a new client founds
-//! a second fleet. The nodes of one fleet then have no vote until an operator empties them. Such a run checks
-//! safety only, and its operator empties all nodes at the end.
 
 mod addresses;
 mod changes;
@@ -25,6 +21,7 @@ mod command;
 mod deploys;
 mod edits;
 mod fleets;
+mod repairs;
 mod restarts;
 
 use std::sync::Arc;
@@ -32,6 +29,7 @@ use std::sync::Arc;
 use futures::future::{join, join4, pending};
 
 pub(crate) use command::{Console, Step};
+pub(crate) use repairs::Advice;
 
 use super::world::World;
 

@@ -11,7 +11,9 @@ mod identity;
 mod jobs;
 mod mixed;
 mod operators;
+mod routes;
 mod setback;
+mod splits;
 mod swaps;
 
 use std::ops::Range;
@@ -55,23 +57,29 @@ const SPECIAL: [&Plan; 15] = [
     &identity::PLAN,
 ];
 
-/// One of this many seeds has a special plan. The others have the mixed plan.
+/// One of this many seeds has a special plan. Most others have the mixed plan.
 const PERIOD: u64 = 5;
+/// The plans repeat after this many seeds.
+const CYCLE: u64 = PERIOD * SPECIAL.len() as u64;
 
 pub(crate) fn all() -> impl Iterator<Item = &'static Plan> {
-    std::iter::once(&mixed::PLAN).chain(SPECIAL)
+    [&mixed::PLAN, &routes::PLAN, &splits::PLAN].into_iter().chain(SPECIAL)
 }
 
 pub(crate) fn of(seed: u64) -> &'static Plan {
-    if seed % PERIOD < PERIOD - 1 { &mixed::PLAN } else { SPECIAL[(seed / PERIOD) as usize % SPECIAL.len()] }
+    match seed % CYCLE {
+        62 => &routes::PLAN,
+        38 | 63 => &splits::PLAN,
+        place if place % PERIOD == PERIOD - 1 => SPECIAL[(place / PERIOD) as usize],
+        _ => &mixed::PLAN,
+    }
 }
 
 /// Maps 0, 1, 2 and so on to the seeds of a plan.
 pub(crate) fn seeds_of(plan: &str) -> impl Fn(u64) -> u64 + Sync + use<> {
-    let cycle = PERIOD * SPECIAL.len() as u64;
-    let first: Vec<_> = (0..cycle).filter(|&seed| of(seed).name == plan).collect();
+    let first: Vec<_> = (0..CYCLE).filter(|&seed| of(seed).name == plan).collect();
     assert!(!first.is_empty(), "there is no plan {plan:?}");
-    move |number| number / first.len() as u64 * cycle + first[number as usize % first.len()]
+    move |number| number / first.len() as u64 * CYCLE + first[number as usize % first.len()]
 }
 
 /// The course of most plans: troubles and chores, as the setting lists them.

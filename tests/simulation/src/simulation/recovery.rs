@@ -1,172 +1,225 @@
-//! After the faults: every node returns by itself, or a message names the action that brings it back.
+//! The recovery phase of every run: the service returns by itself.
+//!
+//! Faults stop on a quorum of nodes. In half of the runs, some of the others stay cut off. No operator acts, and no
+//! client is restarted. Within [`World::recovery_bound`], each client's old process and a new one must get a lock, win
+//! an election, and count every healthy node. Then the old process must serve as many calls as the new one.
+//!
+//! Only an operator's error that the run has injected excuses a node or a client: see [`Scene::healthy_members`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock::node::NodeErrorKind;
-use redlock::{Obstacle, ObstacleKind};
+use futures::future::{join_all, try_join_all};
+use redlock::Instant;
+use redlock::node::QueuePlace;
 
 use super::call::Action;
-use super::event::Event;
 use super::health::RECOVERY;
-use super::operators::Chore;
+use super::network::Cut;
 use super::scene::Scene;
 use super::sets::{List, name_of};
+use super::workload::Process;
 use super::world::World;
 
-/// More actions than the mistakes of one run need.
-const MAX_ACTIONS: usize = 6;
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time in which all processes get their turn at a free lock.
+const TURNS: Duration = Duration::from_secs(3);
+/// Two of the longest node timeouts, and the pauses between them.
+const SHUTDOWN_LIMIT: Duration = Duration::from_millis(1_500);
 
-/// An action that a message asks for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Advice {
-    /// Give the client the list that the command has issued.
-    CorrectList,
-    /// Give each address its own server.
-    SeparateServers,
-    /// Run `redlock nodes` to its end.
-    CompleteChange,
-    /// Empty the server that has joined another fleet.
-    EmptyStray,
-    /// Set the policy `noeviction`.
-    StopEviction,
-}
-
-impl Advice {
-    fn of(message: &str) -> Option<Self> {
-        let phrases = [
-            ("empty this one server", Self::EmptyStray),
-            ("noeviction", Self::StopEviction),
-            ("correct the list of nodes", Self::CorrectList),
-            ("check the list of nodes", Self::CorrectList),
-            ("restart it with the list", Self::CorrectList),
-            ("Use the list of that set", Self::CorrectList),
-            ("all clients must name the same nodes", Self::CorrectList),
-            ("separate server", Self::SeparateServers),
-            ("a server of its own", Self::SeparateServers),
-            ("`redlock nodes", Self::CompleteChange),
-        ];
-        phrases.into_iter().find(|(phrase, _)| message.contains(phrase)).map(|(_, advice)| advice)
-    }
+/// The promise of recovery to one client.
+struct Promise<'a> {
+    world: &'a Arc<World>,
+    client: usize,
+    list: List,
+    deadline: Instant,
 }
 
 impl World {
-    /// Brings back every node of every client, and then completes the change that was left.
+    /// The bound of `docs/guarantees.md`, without the time that a real store needs to reconnect.
+    fn recovery_bound(&self) -> Duration {
+        4 * self.setting.longest_ttl + Duration::from_secs(5)
+    }
+
+    /// Runs the phase. Afterwards no node has a fault.
     pub(crate) async fn recover(self: &Arc<Self>) {
-        self.recover_clients().await;
-        if self.setting.has_chore(Chore::Eviction) {
-            // A running client refuses a server until it repeats its checks.
-            self.sim.sleep(RECOVERY).await;
-        }
-        if self.setting.spare > 0 {
-            self.complete_changes().await;
-            (0..self.clients.len()).for_each(|client| self.reconfigure(client));
-            self.recover_clients().await;
-        }
-    }
-
-    async fn recover_clients(self: &Arc<Self>) {
-        for client in 0..self.clients.len() {
-            if !self.ledger.now().scene.crashed[client] {
-                self.recover_client(client).await;
-            }
-        }
-    }
-
-    async fn recover_client(self: &Arc<Self>, client: usize) {
-        let mut message = String::new();
-        for _ in 0..MAX_ACTIONS {
-            let Err(complaint) = self.await_nodes(client).await else { return };
-            message = complaint;
-            let Some(advice) = Advice::of(&message) else { break };
-            self.ledger.tell(&Event::Advised { client, advice });
-            match advice {
-                Advice::CorrectList => {
-                    // The rival may have opened a set without learning of it.
-                    if self.list_of(client) == self.latest_list() {
-                        self.complete_changes().await;
-                    }
-                    self.reconfigure(client);
-                }
-                Advice::EmptyStray => self.nodes_where(Scene::is_astray).for_each(|node| self.flush(node)),
-                Advice::StopEviction => {
-                    // An evicted lock may be held for this long.
-                    self.sim.sleep(self.setting.longest_ttl).await;
-                    for node in self.nodes_where(Scene::evicts) {
-                        self.ledger.tell(&Event::EvictionSet { node, evicts: false });
-                    }
-                }
-                Advice::SeparateServers => self.end_alias(),
-                Advice::CompleteChange => {
-                    self.complete_changes().await;
-                    if message.contains("If the change has removed this node, correct the list") {
-                        self.reconfigure(client);
-                    }
-                }
-            }
-        }
-        let list = self.list_of(client);
-        self.ledger
-            .violate("nodes return", format!("a node of {list} stays out; client {client} says: {message}"));
-    }
-
-    fn nodes_where(&self, applies: fn(&Scene, usize) -> bool) -> impl Iterator<Item = usize> {
-        (0..self.nodes.len()).filter(move |&node| applies(&self.ledger.now().scene, node))
-    }
-
-    pub(crate) fn list_of(&self, client: usize) -> List {
-        self.ledger.now().scene.sets.configured[client].clone()
-    }
-
-    /// Runs a process of the client until all its nodes serve it. Otherwise returns what it says about the others.
-    async fn await_nodes(self: &Arc<Self>, client: usize) -> Result<(), String> {
-        let list = self.list_of(client);
-        let is_done = || self.list_of(client) != list || self.ledger.now().scene.is_whole(&list);
-        if is_done() {
-            return Ok(());
-        }
-        let process = loop {
-            // Earlier requests may still hold up the connections.
-            if let Some(built) = self.start_once(client, Action::Build).await {
-                break built.map_err(|error| error.to_string())?;
+        self.keep_minority_faulty();
+        let deadline = self.sim.now() + self.recovery_bound();
+        let check = async |client| {
+            let promise = Promise { world: self, client, list: self.list_of(client), deadline };
+            if promise.is_binding()
+                && let Err(what) = Box::pin(promise.check()).await
+                && promise.is_binding()
+            {
+                self.ledger.violate("recovery", format!("client {client}: {what}"));
             }
         };
-        // A quarantine, a late admission, and the same again after a clock was set.
-        let limit = self.sim.now() + 5 * self.setting.longest_ttl + Duration::from_secs(2);
-        loop {
-            let readiness = process.readiness().await;
-            if is_done() {
-                break;
-            }
-            let is_out = |obstacle: &&Obstacle| self.is_out(&list, obstacle);
-            let obstacles = readiness.iter().flat_map(|readiness| &readiness.obstacles).filter(is_out);
-            let (mut message, mut is_final) = (String::new(), false);
-            for obstacle in obstacles {
-                message += &format!("{obstacle}; ");
-                is_final |= matches!(&obstacle.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign);
-            }
-            let is_late = readiness.is_some() && self.sim.now() > limit;
-            if let Some(readiness) = readiness.filter(|readiness| is_late && !readiness.is_ready()) {
-                message = readiness.to_string();
-            }
-            if is_late || (is_final && Advice::of(&message).is_some()) {
-                process.shut_down(Duration::ZERO).await;
-                return Err(message);
-            }
-            self.sim.sleep(POLL_INTERVAL).await;
-        }
-        process.shut_down(Duration::ZERO).await;
-        // The client may have got another list meanwhile.
-        if self.list_of(client) == list { Ok(()) } else { Box::pin(self.await_nodes(client)).await }
+        join_all((0..self.clients.len()).map(check)).await;
+        self.ledger.now().scene.faulty.clear();
+        self.heal();
     }
 
-    fn is_out(&self, list: &List, obstacle: &Obstacle) -> bool {
-        let scene = &self.ledger.now().scene;
-        let is_named = |&&address: &&usize| *obstacle.node == name_of(address);
-        // The marker of a server that a change adds or removes serves both sets, so the issued list decides.
-        let members = &scene.sets.issued[list.number].addresses;
-        let node = members.iter().find(is_named).map(|&address| self.resolver.resolve(address).node);
-        node.is_none_or(|node| !scene.serves(node, list)) || scene.alias.is_some()
+    fn keep_minority_faulty(&self) {
+        let (list, dice) = (self.latest_list(), self.dice());
+        let (members, spare) = (self.resolver.nodes_of(&list), list.addresses.len() - list.quorum());
+        let mut faulty: Vec<_> = self.setting.dead_node.into_iter().collect();
+        faulty.extend((0..spare).map(|_| dice.one_of(&members)));
+        faulty.truncate(if dice.coin() { spare } else { 0 });
+        for &node in &faulty {
+            self.cut_all(node, dice.one_of(&[Cut::Refused, Cut::RequestsLost, Cut::RepliesLost, Cut::Hung]));
+        }
+        self.ledger.now().scene.faulty = faulty;
+    }
+}
+
+impl Promise<'_> {
+    fn healthy_nodes(&self) -> Vec<usize> {
+        self.world.ledger.now().scene.healthy_members(&self.list)
+    }
+
+    fn is_binding(&self) -> bool {
+        let has_crashed = self.world.ledger.now().scene.crashed[self.client];
+        !has_crashed && self.healthy_nodes().len() >= self.list.quorum()
+    }
+
+    async fn check(&self) -> Result<(), String> {
+        let world = self.world;
+        let old = world.service_of(self.client);
+        let may_start = !world.ledger.now().scene.prevents_start(&self.list);
+        let mut new = None;
+        // A new process must not always do the work of the old ones.
+        if may_start && (old.is_none() || world.below(4) == 0) {
+            new = Some(self.start().await?);
+        }
+        let markers = self.retry(self.deadline, async || self.check_markers()).await;
+        while world.has_workload() {
+            world.sim.sleep(POLL_INTERVAL).await;
+        }
+        world.end_drift().await;
+        // The last operation of the workload may have been a shutdown.
+        let old = old.filter(|old| !old.must_restart());
+        if old.is_none() && !may_start {
+            return Ok(());
+        }
+        markers?;
+        if may_start && new.is_none() {
+            new = Some(self.start().await?);
+        }
+        let processes = old.iter().map(|old| ("old", old)).chain(new.iter().map(|new| ("new", new)));
+        let serve = async |(age, process)| {
+            self.serve(process).await.map_err(|what| format!("its {age} process {what}"))
+        };
+        let served = try_join_all(processes.map(serve)).await?;
+        if let Some(new) = &new {
+            let report = new.shut_down(SHUTDOWN_LIMIT).await;
+            if report.unsettled > 0 {
+                return Err(format!("its shutdown runs out of time: {report:?}"));
+            }
+        }
+        let has_fault = !world.ledger.now().scene.faulty.is_empty();
+        world.ledger.count(if has_fault { "recovered beside a fault" } else { "recovered" });
+        match served[..] {
+            [old, new] if old < new => {
+                Err(format!("its old process serves {old} calls, and a new one {new}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Repeats an attempt until it succeeds. Returns its last error at the deadline.
+    async fn retry<T>(
+        &self,
+        deadline: Instant,
+        attempt: impl AsyncFn() -> Result<T, String>,
+    ) -> Result<T, String> {
+        loop {
+            let result = attempt().await;
+            if result.is_ok() || self.world.sim.now() > deadline || !self.is_binding() {
+                return result;
+            }
+            self.world.sim.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn start(&self) -> Result<Arc<Process>, String> {
+        self.retry(self.deadline, async || match self.world.start_once(self.client, Action::Build).await {
+            Some(built) => built.map_err(|error| format!("no process starts: {error}")),
+            None => Err("the start of a process hangs".to_owned()),
+        })
+        .await
+    }
+
+    fn check_markers(&self) -> Result<(), String> {
+        let healthy = self.healthy_nodes();
+        let scene = &self.world.ledger.now().scene;
+        match healthy.into_iter().find(|&node| !scene.serves(node, &self.list)) {
+            Some(node) => Err(format!("node {node} of {} stays out: {:?}", self.list, scene.marker(node))),
+            None => Ok(()),
+        }
+    }
+
+    /// Requires a lock, a term, and the vote of every healthy node. Returns the number of calls that are served then.
+    async fn serve(&self, process: &Arc<Process>) -> Result<usize, String> {
+        let (world, now) = (self.world, self.world.sim.now());
+        // The workload may have left a key, and an entry in a wait queue. A new process watches a distant clock as long.
+        let free_at = now + world.setting.longest_ttl + QueuePlace::MAX_LIFETIME;
+        let deadline = self.deadline.max(free_at + TURNS);
+        let left = || deadline.saturating_since(world.sim.now());
+        process.lock_once(left()).await.map_err(|error| format!("gets no lock: {error}"))?;
+        process.lead_once(left()).await.map_err(|error| format!("wins no election: {error}"))?;
+        self.retry(deadline, async || self.check_votes(process).await).await?;
+        Ok(process.count_served_calls().await)
+    }
+
+    async fn check_votes(&self, process: &Process) -> Result<(), String> {
+        let (obstacles, healthy) = (process.obstacles().await, self.healthy_nodes());
+        let server = |address: usize| self.world.resolver.resolve(address).node;
+        // An operator may have given a server two addresses. Both are reported then.
+        let aliased = self.world.ledger.now().scene.alias.map(|(address, _)| server(address));
+        let must_vote =
+            |&&address: &&usize| healthy.contains(&server(address)) && Some(server(address)) != aliased;
+        let voters: Vec<_> =
+            self.list.addresses.iter().filter(must_vote).map(|&address| name_of(address)).collect();
+        match obstacles.iter().find(|obstacle| voters.iter().any(|voter| **voter == *obstacle.node)) {
+            Some(obstacle) => Err(format!("lacks a vote: {obstacle}")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Scene {
+    /// Whether an operator has given a server of the list two addresses, has set it to evict keys, or has closed it
+    /// to that list. No process starts then.
+    fn prevents_start(&self, list: &List) -> bool {
+        self.alias.is_some()
+            || self
+                .resolver
+                .nodes_of(list)
+                .into_iter()
+                .any(|node| self.evicts(node) || self.refuses(node, list))
+    }
+
+    /// The servers of a list that must vote without an operator. These errors of operators excuse the others:
+    ///
+    /// | error | excuses |
+    /// |---|---|
+    /// | A list was edited by hand | all nodes of that list |
+    /// | An address leads to another member | that address |
+    /// | A server is set to evict keys, or `redlock wait` has made it a fleet of its own | that server |
+    /// | `redlock nodes` was not run to its end on every node, or a client was not given the new list | the nodes that belong to another set |
+    fn healthy_members(&self, list: &List) -> Vec<usize> {
+        let is_in_other_set = |node| {
+            !self.sets.proposed.is_empty()
+                && self.marker(node).is_some_and(|marker| !marker.charter.serves(list.number as u64))
+        };
+        let is_excused = |node| {
+            !self.sets.is_issued(list)
+                || self.has_evicted(node, self.now.saturating_sub(RECOVERY))
+                || self.is_astray(node)
+                || is_in_other_set(node)
+        };
+        let mut members = self.resolver.nodes_of(list);
+        members.retain(|&node| !self.faulty.contains(&node) && !is_excused(node));
+        members
     }
 }

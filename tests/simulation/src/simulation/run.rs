@@ -75,6 +75,7 @@ fn play(world: &Arc<World>, plan: &Plan) {
         (plan.course)(Arc::clone(world)).await;
         world.calm();
         world.recover().await;
+        world.repair().await;
         drop(faults_end);
     });
     if let Either::Left(_) = world.sim.block_on(select(pin!(all), pin!(tick_until_violation(world)))) {

@@ -45,6 +45,8 @@ pub(crate) struct Scene {
     /// The latest time at which an address moved.
     pub(crate) moved: Option<Instant>,
     pub(crate) health: Health,
+    /// The nodes that stay cut off during the recovery phase.
+    pub(crate) faulty: Vec<usize>,
     pub(crate) load: Load,
     pub(crate) processes: Vec<ProcessState>,
     pub(crate) calls: Vec<Call>,
@@ -102,6 +104,7 @@ impl Scene {
             writes: 0,
             moved: None,
             health: Health::new(clients, nodes.len(), now),
+            faulty: Vec::new(),
             load: Load::default(),
             processes: Vec::new(),
             calls: Vec::new(),
@@ -185,15 +188,14 @@ impl Scene {
                 }
                 let config = self.marker(*node).map_or(*config, |marker| marker.charter);
                 self.health.set_stage(*node, config, self.now);
-                if *is_admitted
-                    && self
-                        .fleets
-                        .admitted_in
-                        .insert(*node, config.fleet)
-                        .is_some_and(|old| old != config.fleet)
-                {
+                let old = is_admitted.then(|| self.fleets.admitted_in.insert(*node, config.fleet)).flatten();
+                if matches!(mark, Mark::Init { .. }) && old.is_some_and(|old| old != config.fleet) {
                     self.fleets.changed = Some(self.now);
                 }
+                if self.is_astray(*node) {
+                    self.fleets.strays.insert(*node);
+                }
+                self.update_outvoted();
                 if *was_admitted && !is_admitted {
                     self.health.lost[*node] = self.now;
                 }
@@ -217,9 +219,6 @@ impl Scene {
             Event::Moved { address, from, to, is_outdated } => {
                 self.on_move(*address, *from, *to, *is_outdated)
             }
-            Event::Marking { process, fleet, .. } => {
-                self.health.has_second_fleet |= self.founds_second_fleet(*process, *fleet);
-            }
             Event::Forgot { node } => {
                 if self.is_astray(*node) {
                     self.fleets.changed = Some(self.now);
@@ -242,6 +241,7 @@ impl Scene {
                 hold.heartbeat_due = Some(hold.env.now() + *timeout);
             }
             Event::Tick => {
+                self.update_outvoted();
                 let holds = &self.holds;
                 self.open.retain(|&hold| holds[hold].let_go.is_none() || holds[hold].held.is_valid());
             }

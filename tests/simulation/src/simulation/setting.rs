@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::operators::Chore;
 use super::troubles::Trouble;
-use super::workload::{Feature, Operation};
+use super::workload::{Feature, Operation, Traffic};
 
 /// The world of one run, as its plan has drawn it.
 #[derive(Debug, Clone)]
@@ -49,7 +49,7 @@ pub(crate) struct Setting {
     pub(crate) troubles: Vec<(u64, Trouble)>,
     /// So often something goes wrong.
     pub(crate) steps: usize,
-    /// So long after the faults everybody must be able to acquire.
+    /// So long after the repairs everybody must be able to acquire.
     pub(crate) recovery: Duration,
 }
 
@@ -168,6 +168,8 @@ pub(crate) struct Profile {
     pub(crate) think: u64,
     /// The most operations of each task.
     pub(crate) rounds: usize,
+    /// The calls by which its old process is compared with a new one.
+    pub(crate) traffic: Traffic,
 }
 
 impl Profile {
@@ -198,6 +200,11 @@ impl Profile {
             hold: (500, 3_000),
             think: 50,
             rounds: 6,
+            traffic: Traffic {
+                calls: 8,
+                interval: Duration::from_millis(30),
+                wait: Duration::from_millis(300),
+            },
         }
     }
 }

@@ -82,6 +82,8 @@ const ALL: &[&str] = &[
     "an address back at a server with old data",
     "acquired beside a wrong clock",
     "a time promised",
+    "recovered",
+    "recovered beside a fault",
     "advice followed",
     "a node late at a start",
     "acquired with a mixed list",

@@ -1,12 +1,16 @@
 //! A node as a process sees it: an address with a key prefix. Reports the requests that write, and their replies.
 
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
+use futures::future::{Either, select};
+use redlock::env::Env as _;
 use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{
-    AcquireRequest, Blocker, ClockReading, ExtendRequest, Identity, Incarnation, Inspection, MarkRequest,
-    MemoryStatus, NamePage, Node, NodeFuture, NodeRequest, PeriodRecord, PeriodRequest, QueuePlace,
-    RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation, Inspection,
+    MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, NodeRequest,
+    PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
+    Watch,
 };
 use redlock::testing::faulty::Op;
 use redlock::{Instant, LockName, OwnerToken};
@@ -15,6 +19,8 @@ use super::address::Address;
 use super::event::{Asked, Event};
 use super::ledger::Ledger;
 use super::reader::Reader;
+use super::troubles::Trouble;
+use super::workload::is_traffic;
 use super::world::World;
 
 /// A group of `LockGroups`. Both use the same servers, with different key prefixes.
@@ -26,6 +32,7 @@ pub(crate) enum Group {
     Old,
 }
 
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(600);
 const OLD_PREFIX: &[u8] = b"old/";
 /// The share of nodes without a [`Reader`].
 const HANDS_BACK_ONE_IN: u64 = 5;
@@ -45,7 +52,7 @@ impl Group {
             (Self::Old, Some(name)) => LockName::new(name).ok(),
             _ => None,
         };
-        let mut names: Vec<_> = keys.into_iter().filter_map(own).collect();
+        let mut names: Vec<_> = keys.into_iter().filter(|key| !is_traffic(key)).filter_map(own).collect();
         // The order of the node's hash table does not follow from the seed.
         names.sort();
         names
@@ -62,6 +69,8 @@ pub(crate) struct Spy {
     /// `None` for a node that hands submitted requests back, like every store but a single Redis.
     reader: Option<Reader>,
     sightings: Mutex<Vec<Sighting>>,
+    /// Whether the marker is unknown while the server refuses, as on Redis. Otherwise the last one stays known.
+    forgets_marker: bool,
 }
 
 /// The time in which the library has read one admitted memory at this address.
@@ -81,7 +90,15 @@ impl Spy {
     ) -> Arc<Self> {
         let ledger = Arc::clone(&world.ledger);
         let reader = (world.below(HANDS_BACK_ONE_IN) != 0).then(|| Reader::start(&address, &ledger));
-        Arc::new(Self { address, process, group, ledger, reader, sightings: Mutex::default() })
+        Arc::new(Self {
+            address,
+            process,
+            group,
+            ledger,
+            reader,
+            sightings: Mutex::default(),
+            forgets_marker: world.setting.suffers(Trouble::Forget),
+        })
     }
 
     pub(crate) fn process(&self) -> Option<usize> {
@@ -101,6 +118,15 @@ impl Spy {
         }
     }
 
+    /// Probes a node whose fault stays. A backend ends that with its connect timeout.
+    async fn fail_to_connect(&self) -> NodeError {
+        let (env, probe) = (&self.address.env, self.address.send(|node| node.probe()));
+        match select(probe, env.sleep_until(env.now() + CONNECT_TIMEOUT)).await {
+            Either::Left((Err(error), _)) => error,
+            _ => NodeError::without_effect(&self.address.name, NodeErrorKind::Timeout, "no connection"),
+        }
+    }
+
     fn place(&self, place: &QueuePlace) -> QueuePlace {
         QueuePlace::new(self.group.key(&place.queue), place.ticket)
     }
@@ -114,7 +140,7 @@ impl Spy {
     ) -> NodeFuture<Reply> {
         Box::pin(async move {
             // The first poll sends the request.
-            let Some(process) = self.process else { return request.await };
+            let Some(process) = self.process.filter(|_| !is_traffic(&name)) else { return request.await };
             let (node, group) = (self.address.binding().node, self.group);
             let asked = {
                 let mut state = self.ledger.now();
@@ -180,6 +206,9 @@ impl NodeWrapper for Spy {
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
+            if self.ledger.now().scene.faulty.contains(&self.address.binding().node) {
+                return Err(self.fail_to_connect().await);
+            }
             let identity = self.address.send(|node| node.probe()).await?;
             let status = self.address.server().standing();
             let is_admitted = matches!(status, MemoryStatus::Marked(marker) if marker.floor.is_some());
@@ -188,6 +217,17 @@ impl NodeWrapper for Spy {
                 self.ledger.now().scene.processes[process].probed.insert(node);
             }
             Ok(identity)
+        })
+    }
+
+    fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
+        Box::pin(async move {
+            let examination = self.address.send(|node| node.examine()).await?;
+            if let Some(process) = self.process.filter(|_| self.group == Group::Main) {
+                let (node, scene) = (self.address.binding().node, &mut self.ledger.now().scene);
+                scene.processes[process].examined.entry(node).or_insert(scene.now);
+            }
+            Ok(examination)
         })
     }
 
@@ -210,8 +250,7 @@ impl NodeWrapper for Spy {
 
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
         if let Some(process) = self.process {
-            let (node, fleet) = (self.address.binding().node, request.charter.fleet);
-            self.ledger.tell(&Event::Marking { process, node, fleet });
+            self.ledger.tell(&Event::Marking { process, node: self.address.binding().node });
         }
         self.address.send(move |node| node.mark(request))
     }
@@ -270,7 +309,8 @@ impl NodeWrapper for Spy {
     }
 
     fn standing(&self) -> MemoryStatus {
-        let status = self.address.known().map_or(MemoryStatus::Unknown, |node| node.standing());
+        let known = self.address.known().filter(|_| !(self.forgets_marker && self.address.is_refused()));
+        let status = known.map_or(MemoryStatus::Unknown, |node| node.standing());
         if let MemoryStatus::Marked(marker) = status
             && marker.floor.is_some()
         {

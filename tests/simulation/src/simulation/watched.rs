@@ -16,6 +16,7 @@ use redlock::{Instant, LockName, OwnerToken, Ttl};
 use super::event::{Event, Ran};
 use super::ledger::Ledger;
 use super::scene::time_of;
+use super::workload::is_traffic;
 
 const SIGN_INTERVAL_MICROS: u64 = 250_000;
 
@@ -98,6 +99,9 @@ impl Watched {
 
     /// Lets the node run a request, and tells what came of it.
     fn run(self: Arc<Self>, about: About, call: NodeFuture<Reply>) -> NodeFuture<Reply> {
+        if is_traffic(&about.name) {
+            return call;
+        }
         Box::pin(async move {
             self.sign();
             let (node_time, floor) = (time_of(&self.node), self.floor().unwrap_or(0));
@@ -184,6 +188,9 @@ impl NodeWrapper for Watched {
     }
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
+        if is_traffic(&request.name) {
+            return Arc::clone(&self.node).release(request);
+        }
         Box::pin(async move {
             let (name, owner) = (request.name.clone(), request.owner);
             let released = Arc::clone(&self.node).release(request).await?;

@@ -8,8 +8,10 @@ mod locking;
 mod periods;
 mod process;
 mod queries;
+mod traffic;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -19,6 +21,7 @@ use futures::future::{Shared, join_all};
 pub(crate) use caller::Holder;
 pub(crate) use features::{Feature, Operation};
 pub(crate) use process::Process;
+pub(crate) use traffic::{FailedCall, Traffic, is_traffic};
 
 use super::call::{Action, Method};
 use super::setting::Lifetime;
@@ -40,8 +43,11 @@ impl World {
         };
         let mut rounds = vec![profile.rounds; profile.tasks];
         loop {
+            *self.clients[client].process.lock().unwrap() = Arc::downgrade(&process);
+            self.clients[client].is_working.store(true, Ordering::Relaxed);
             let tasks = rounds.iter().map(|&left| env.run(Arc::clone(&process).work(left)));
             rounds = join_all(tasks).await.into_iter().flatten().collect();
+            self.clients[client].is_working.store(false, Ordering::Relaxed);
             if self.is_calm() {
                 rounds.fill(0);
             }
@@ -62,17 +68,34 @@ impl World {
                 break;
             }
         }
-        process.acquire_after_faults().await;
+        if let Err(error) = process.lock_once(self.setting.recovery).await {
+            self.ledger.violate("nodes return", format!("client {client} starved: {error}"));
+        }
         if process.shut_down(Duration::from_secs(5)).await.open_guards > 0 {
             self.ledger.violate("shutdown", format!("client {client} has no guard, but shutdown finds one"));
         }
+    }
+
+    /// The process of a client, if it keeps running.
+    pub(crate) fn service_of(&self, client: usize) -> Option<Arc<Process>> {
+        let process = self.clients[client].process.lock().unwrap().upgrade()?;
+        (process.profile().lifetime == Lifetime::Service && !process.must_restart()).then_some(process)
+    }
+
+    /// Whether any client has yet to finish an operation.
+    pub(crate) fn has_workload(&self) -> bool {
+        let crashed = &self.ledger.now().scene.crashed;
+        self.clients
+            .iter()
+            .zip(crashed)
+            .any(|(client, crashed)| !crashed && client.is_working.load(Ordering::Relaxed))
     }
 }
 
 impl Process {
     /// One task. Returns how many of its operations are left for the client's next process.
     async fn work(self: Arc<Self>, mut rounds: usize) -> usize {
-        if self.profile().lifetime == Lifetime::OneOperation && rounds > 0 {
+        if self.profile().lifetime == Lifetime::OneOperation && rounds > 0 && !self.world.is_calm() {
             self.operate().await;
             return rounds - 1;
         }

@@ -14,6 +14,7 @@ use redlock::{Instant, LockName, Protections};
 
 use super::eager::EagerEnv;
 use super::event::Event;
+use super::health::RECOVERY;
 use super::ledger::Ledger;
 use super::operators::{Chore, Console};
 use super::plans::{self, Dice};
@@ -52,6 +53,12 @@ pub(crate) struct Client {
     pub(crate) ways: Vec<Arc<FaultyNode>>,
     /// Whether half of its requests get their reply inside the call that sends them.
     pub(crate) is_eager: bool,
+    /// The current one-way latency to each node, as in `Profile::distances`.
+    pub(crate) distances: Mutex<Vec<Duration>>,
+    /// The latest process of the workload.
+    pub(crate) process: Mutex<Weak<Process>>,
+    /// Whether that process has operations left.
+    pub(crate) is_working: AtomicBool,
 }
 
 /// The share of eager clients, among those without fixed distances.
@@ -88,7 +95,14 @@ impl World {
             let is_eager = profile.distances.is_empty() && Dice(&sim).below(EAGER_ONE_IN) == 0;
             let network = if is_eager { Arc::new(EagerEnv(sim.env())) } else { sim.env() };
             let way = |server| FaultyNode::new(Arc::clone(server), Arc::clone(&network));
-            Client { env, ways: servers.iter().map(way).collect(), is_eager }
+            Client {
+                env,
+                ways: servers.iter().map(way).collect(),
+                is_eager,
+                distances: Mutex::new(profile.distances.clone()),
+                process: Mutex::default(),
+                is_working: AtomicBool::new(false),
+            }
         });
         let clients: Vec<_> = clients.collect();
         let names =
@@ -130,6 +144,14 @@ impl World {
                 }
             }
         }));
+    }
+
+    /// Gives all clocks of nodes the right rate, and waits until clients can have seen that.
+    pub(crate) async fn end_drift(&self) {
+        if !self.setting.node_rates.is_empty() {
+            self.over.store(true, Ordering::Relaxed);
+            self.sim.sleep(RECOVERY).await;
+        }
     }
 
     pub(crate) fn dice(&self) -> Dice<'_> {
@@ -213,10 +235,6 @@ impl World {
             self.flush(gone);
         }
         self.heal();
-        if self.ledger.now().scene.health.has_second_fleet {
-            // The operator empties all nodes, so that they form one fleet again.
-            (0..self.nodes.len()).for_each(|node| self.forget(node));
-        }
     }
 
     /// Brings the clocks of nodes together if two are further apart than tokens allow for: all to the latest, since what a clock that is set

@@ -46,9 +46,10 @@ fn bursts_keep_all_invariants() {
 /// In 2409, a campaign whose win was revoked waited for its whole limit again.
 /// In 7077, an error blamed nodes that were never asked. In 12660, one client hid a move of the addresses from another.
 /// In 16280, a renewal was repeated after a stall. In 46932, a lost key made a free lock busy.
+/// In 362, calls gave up early after a stall. In 338, a node stayed out after a partition, and in 663 no client started.
 #[test]
 fn seeds_of_past_faults_pass() {
-    for seed in [2_409, 6_203, 7_077, 8_190, 12_660, 16_280, 46_932] {
+    for seed in [338, 362, 663, 2_409, 6_203, 7_077, 8_190, 12_660, 16_280, 46_932] {
         assert_eq!(simulation::violation_of(seed, Protections::default()), None);
     }
 }
@@ -80,9 +81,7 @@ fn seeds_repeat_exactly() {
 #[test]
 #[ignore = "second tier: takes half a minute of CPU time"]
 fn every_plan_repeats_exactly() {
-    // The plans repeat after this many seeds. Every fifth seed has a special one.
-    let plans = 5 * (plan_names().count() as u64 - 1);
-    assert_repeatable((4..plans).step_by(5));
+    assert_repeatable(plan_names().map(|plan| simulation::seeds_with(plan, &[]).next().unwrap()));
 }
 
 fn assert_repeatable(seeds: impl IntoIterator<Item = u64>) {

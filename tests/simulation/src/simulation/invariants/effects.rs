@@ -77,7 +77,7 @@ pub(super) fn no_stray_write(scene: &Scene, event: &Event<'_>) -> Verdict {
                 )
             })
         }
-        Event::Marking { process: id, node, .. } => {
+        Event::Marking { process: id, node } => {
             let process = &scene.processes[*id];
             let is_wrong = match process.role {
                 Role::Member => false,
@@ -114,10 +114,18 @@ pub(super) fn shutdown(scene: &Scene, event: &Event<'_>) -> Verdict {
             let is_left = |lease: &Lease| lease.process == process && lease.hold.is_none();
             // A node whose clock was set back keeps a key for longer than any client knows.
             let is_clean = report.open_guards + report.unsettled == 0 && scene.setting.tracks_health;
-            match scene
-                .stored_leases()
-                .find(|&(node, _, lease)| is_clean && is_left(lease) && is_within_reach(scene, node, lease))
-            {
+            // A shutdown does not wait for a minority that has failed.
+            let is_given_up = |node, owner, lease: &Lease| {
+                let (list, key) = (scene.list_of(process), lease.group.key(&lease.name));
+                !scene.health.link_was(scene.calls[*call].client, node, Link::Good, lease.sent)
+                    && scene.nodes_of(&key, owner) + list.quorum() <= list.addresses.len()
+            };
+            match scene.stored_leases().find(|&(node, owner, lease)| {
+                is_clean
+                    && is_left(lease)
+                    && is_within_reach(scene, node, lease)
+                    && !is_given_up(node, owner, lease)
+            }) {
                 Some((node, owner, lease)) => Err(format!(
                     "call {call} reports a clean shutdown, and node {node} keeps {:?} for {}",
                     lease.name,

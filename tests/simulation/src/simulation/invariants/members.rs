@@ -39,10 +39,7 @@ pub(super) fn periods_copied(scene: &Scene, event: &Event<'_>) -> Verdict {
     if scene.emptied.iter().any(|&emptied| emptied >= Some(*since)) {
         return Ok(());
     }
-    // A node whose marker changes meanwhile fails its requests.
-    for node in
-        scene.resolver.nodes_of(&change.to()).into_iter().filter(|&node| scene.health.lost[node] < *since)
-    {
+    for node in scene.resolver.nodes_of(&change.to()) {
         if let Some((key, _)) =
             records.iter().find(|(key, version)| scene.period_version(node, key) < Some(*version))
         {

@@ -9,7 +9,6 @@ use crate::simulation::call::{Call, Method, Request, Target};
 use crate::simulation::event::Event;
 use crate::simulation::health::MAX_ROUND_TRIP;
 use crate::simulation::scene::{Hold, Phase, Scene};
-use crate::simulation::workload::Feature;
 
 /// Writers of one process are served in the order of their calls, unless their time is up.
 pub(super) fn local_order(scene: &Scene, event: &Event<'_>) -> Verdict {
@@ -40,8 +39,11 @@ pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
             Ordering::Greater => scene.leases[&hold.owner].sent,
         };
         // Grants of nodes that a new process has yet to validate do not count, and store no entry.
-        let is_new = call.began < scene.processes[call.process].started + 3 * MAX_ROUND_TRIP;
-        let may_lack_entries = is_new && scene.setting.has(Feature::Distances);
+        let was_unchecked = |node: usize| {
+            let examined = scene.processes[call.process].examined.get(&node);
+            scene.setting.dead_node != Some(node) && examined.is_none_or(|&at| at >= call.began)
+        };
+        let may_lack_entries = scene.members_of(call.process).into_iter().any(was_unchecked);
         call.began + 3 * MAX_ROUND_TRIP < latest
             && !may_lack_entries
             && queued_for(scene, call)
@@ -95,10 +97,10 @@ fn is_first_of_its_process(scene: &Scene, number: usize, target: &Target) -> boo
     !scene.calls.iter().enumerate().any(waited) && !scene.holds.iter().any(held)
 }
 
-/// Whether the wait limit of a call is still ahead, even by a fast clock. In a burst, a call may give up its place
-/// after half of it.
+/// Whether the wait limit of a call is still ahead, even by a fast clock. Among many calls of its process, it may give
+/// up its place after half of the limit.
 fn has_time(scene: &Scene, call: &Call) -> bool {
-    let percent = if scene.setting.capacities.is_empty() { 99 } else { 49 };
+    let percent = if scene.load.crowded(call.process, call.began) { 49 } else { 99 };
     call.request().is_some_and(|request| scene.now < call.began + request.wait * percent / 100)
 }
 

@@ -240,14 +240,11 @@ pub(super) fn one_fleet(scene: &Scene, event: &Event<'_>) -> Verdict {
             let is_right = scene.has_settled_list(call.process, since);
             let names_eviction =
                 message.contains("evicts locks") && scene.nodes().any(|node| scene.has_evicted(node, since));
-            // Only a quorum can show which of two fleets is right. An acquire names a stray among its votes.
-            let has_seen_stray = (scene.has_stray()
+            // An operator has put servers into another fleet. Only a quorum can show which of the two is right.
+            let is_undecided = (scene.has_stray()
                 || scene.fleets.changed >= Some(scene.processes[call.process].started))
-                && scene.healthy_nodes(call.process, call.began)
-                    < scene.list_of(call.process).addresses.len();
-            let may_name_stray = has_seen_stray
-                && (call.request().is_some() || !scene.has_healthy_quorum(call.process, call.began));
-            forbid(is_right && !names_eviction && !may_name_stray && !scene.health.has_second_fleet, || {
+                && !scene.has_healthy_quorum(call.process, call.began);
+            forbid(is_right && !names_eviction && !is_undecided, || {
                 format!("call {number} was rejected: {message}")
             })
         }

@@ -45,11 +45,11 @@ fn is_binding(scene: &Scene, call: usize) -> bool {
             && scene.health.link_was(call.client, *node, Link::Cut, since);
         (is_good(node) || is_dead)
             && scene.health.lost[*node] <= since
+            && !scene.health.was_outvoted(*node, since)
             && scene.has_right_clock(*node)
             && !scene.has_evicted(*node, since)
     };
     scene.setting.tracks_health
-        && !scene.health.has_second_fleet
         && process.phase == Phase::Running
         && !process.is_dropped
         && scene.had_cpu(call.client, since)

@@ -157,9 +157,14 @@ impl World {
         let since = self.sim.now();
         let records = self.ledger.now().scene.period_records(&change.from);
         let Ok(command) = Box::pin(self.prepare(change, self.ways(true))).await else { return };
-        if Box::pin(command.copy_periods()).await.is_ok() && self.unreachable_node().is_none() {
+        if Box::pin(command.copy_periods()).await.is_ok() && self.gone_node().is_none() {
             self.ledger.tell(&Event::Copied { change, since, records: &records });
         }
+    }
+
+    /// The node that commands declare gone.
+    fn gone_node(&self) -> Option<usize> {
+        self.setting.dead_node.filter(|_| self.setting.has_chore(Chore::Gone) && !self.is_calm())
     }
 
     fn unreachable_node(&self) -> Option<usize> {
@@ -228,8 +233,7 @@ impl World {
             false => (change.from.clone(), NodeChange::Remove(name_of(change.address))),
         };
         let command = self.operator_builder(&list, Group::Main, &ways).change_nodes(request).await?;
-        let gone = self.setting.dead_node.filter(|_| self.setting.has_chore(Chore::Gone) && !self.is_calm());
-        match gone.filter(|gone| list.addresses.contains(gone)) {
+        match self.gone_node().filter(|gone| list.addresses.contains(gone)) {
             Some(gone) => command.without(&name_of(gone)),
             None => Ok(command),
         }

@@ -1,6 +1,6 @@
 //! The processes of the clients, and their calls.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use redlock::Instant;
 
@@ -21,6 +21,8 @@ pub(crate) struct ProcessState {
     pub(crate) started: Instant,
     /// The servers that have shown it an admitted marker in a probe.
     pub(crate) probed: BTreeSet<usize>,
+    /// The time at which each server first replied to its preflight checks.
+    pub(crate) examined: BTreeMap<usize, Instant>,
     pub(crate) last_request: Option<Instant>,
 }
 
@@ -72,6 +74,7 @@ impl Scene {
             started,
             is_dropped: false,
             probed: BTreeSet::new(),
+            examined: BTreeMap::new(),
             has_old_group: false,
             last_request: None,
         });

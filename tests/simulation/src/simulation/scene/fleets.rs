@@ -1,20 +1,23 @@
 //! The fleet that each server and each lease belongs to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use redlock::{Instant, OwnerToken};
 
 use super::{Hold, Scene};
 use crate::simulation::operators::Chore;
+use crate::simulation::troubles::Trouble;
 
 #[derive(Debug, Default)]
 pub(crate) struct Fleets {
     /// The time at which all addresses moved to the other fleet.
     pub(crate) switched: Option<Instant>,
-    /// The latest time at which a member may have changed its fleet: by `init`, a switch, or a loss of its data.
+    /// The latest time at which an operator has changed a member's fleet: by `init`, a switch, or emptying a stray.
     pub(crate) changed: Option<Instant>,
     /// The fleet in which each node was last admitted.
     pub(super) admitted_in: BTreeMap<usize, u64>,
+    /// The servers that were ever [astray](Scene::is_astray).
+    pub(crate) strays: BTreeSet<usize>,
     /// No process starts before this time.
     pub(crate) next_start: Instant,
     /// The owners whose keys the latest `redlock init` could see.
@@ -42,6 +45,19 @@ impl Scene {
     pub(crate) fn is_astray(&self, node: usize) -> bool {
         self.setting.has_chore(Chore::WaitCommand)
             && self.marker(node).is_some_and(|marker| marker.charter.nodes == 1)
+    }
+
+    /// Whether the members are admitted in several fleets, and that of this one has no quorum. That happens if a
+    /// majority loses its data while the others are cut off.
+    pub(crate) fn is_outvoted(&self, node: usize) -> bool {
+        if !self.setting.suffers(Trouble::Forget) {
+            return false;
+        }
+        let fleet_of = |node| self.marker(node).and_then(|marker| marker.floor.map(|_| marker.charter.fleet));
+        let Some(own) = fleet_of(node) else { return false };
+        let fleets = self.nodes().filter_map(fleet_of);
+        fleets.clone().any(|fleet| fleet != own)
+            && fleets.filter(|&fleet| fleet == own).count() < self.sets.latest().quorum()
     }
 
     pub(crate) fn has_stray(&self) -> bool {

@@ -32,6 +32,8 @@ pub(crate) struct Load {
     open_bursts: usize,
     /// The time by which the slowest node can have run the requests of all bursts that have ended.
     drained: Option<Instant>,
+    /// The periods in which a process has made many calls at once: the process, and the end if there is one.
+    crowds: Vec<(usize, Option<Instant>)>,
 }
 
 impl Load {
@@ -54,6 +56,20 @@ impl Load {
     /// Whether a burst or its backlog may have lasted until `time`.
     pub(crate) fn lasted_until(&self, time: Instant) -> bool {
         self.open_bursts > 0 || self.drained >= Some(time)
+    }
+
+    pub(crate) fn begin_crowd(&mut self, process: usize) -> usize {
+        self.crowds.push((process, None));
+        self.crowds.len() - 1
+    }
+
+    pub(crate) fn end_crowd(&mut self, crowd: usize, now: Instant) {
+        self.crowds[crowd].1 = Some(now);
+    }
+
+    /// Whether a process has made many calls at once since then.
+    pub(crate) fn crowded(&self, process: usize, since: Instant) -> bool {
+        self.crowds.iter().any(|&(own, end)| own == process && end.is_none_or(|end| end >= since))
     }
 
     pub(crate) fn could_carry_renewals(&self, node: usize, since: Instant) -> bool {

@@ -59,6 +59,7 @@ impl Scene {
         self.marker(node).is_some_and(serves)
             && !self.has_returned(node)
             && !self.is_astray(node)
+            && !self.is_outvoted(node)
             && !self.evicts(node)
     }
 

@@ -54,9 +54,17 @@ impl Process {
                 world.take_down(world.any_node());
             }
         };
-        join(calls, death).await;
+        join(self.as_crowd(calls), death).await;
         world.ledger.now().scene.end_burst(size);
         self.rest(ttl).await;
         drop(held);
+    }
+
+    /// Records that these calls may fill the process's queue for room on the nodes.
+    pub(crate) async fn as_crowd<T>(&self, calls: impl Future<Output = T>) -> T {
+        let crowd = self.world.ledger.now().scene.load.begin_crowd(self.id);
+        let output = calls.await;
+        self.world.ledger.now().scene.load.end_crowd(crowd, self.world.sim.now());
+        output
     }
 }

@@ -62,6 +62,22 @@ impl Process {
         }
     }
 
+    /// Wins an election and resigns, with a caller that neither cancels nor stalls. Elections need fencing.
+    pub(crate) async fn lead_once(&self, wait: Duration) -> Result<(), CampaignError> {
+        if !self.profile().fencing {
+            return Ok(());
+        }
+        let request = self.plain_request(Kind::Election, wait);
+        let (caller, target) = (self.begin(Action::Acquire(request.clone())), &request.targets[0]);
+        let election = self.locks.election(&target.name).ttl(request.ttl).wait_at_most(wait);
+        let mut leadership = Box::pin(election.campaign()).await?;
+        let holder = caller.got(target, 0, held_of(&leadership), Some(leadership.term()));
+        caller.end(&CallResult::Ok);
+        drop(holder);
+        drop(leadership.resign().await);
+        Ok(())
+    }
+
     /// Leads for one term at most.
     async fn campaign(
         &self,

@@ -10,6 +10,7 @@ use super::caller::{Caller, Holder};
 use super::{Feature, Process};
 use crate::simulation::call::{Action, CallResult, Kind, Method, Request, Target};
 use crate::simulation::event::Event;
+use crate::simulation::sets::name_of;
 
 /// The most permits of a semaphore.
 pub(super) const MAX_PERMITS: u32 = 3;
@@ -221,19 +222,18 @@ impl Process {
         }
     }
 
-    /// Every client must get the lock once the faults have ended.
-    pub(super) async fn acquire_after_faults(&self) {
-        let (setting, target) = (&self.world.setting, Target::new(&self.world.names[0], Kind::Lock));
-        let ttl = Duration::from_millis(500).min(setting.longest_ttl);
-        match self.take(Request::new(target, ttl, setting.recovery)).await {
-            Ok((holder, guard)) => {
-                drop(holder);
-                guard.finish().await;
-            }
-            Err(error) => {
-                self.world.ledger.violate("recovery", format!("client {} starved: {error}", self.client));
-            }
-        }
+    /// A request for the name that the workload has used most.
+    pub(super) fn plain_request(&self, kind: Kind, wait: Duration) -> Request {
+        let ttl = Duration::from_millis(500).min(self.world.setting.longest_ttl);
+        Request::new(Target::new(&self.world.names[0], kind), ttl, wait)
+    }
+
+    /// Acquires that lock, and releases it.
+    pub(crate) async fn lock_once(&self, wait: Duration) -> Result<(), AcquireError> {
+        let (holder, guard) = self.take(self.plain_request(Kind::Lock, wait)).await?;
+        drop(holder);
+        guard.finish().await;
+        Ok(())
     }
 
     /// Acquires one lock, with a caller that neither cancels nor stalls.
@@ -248,8 +248,12 @@ impl Process {
 
     /// Classifies an error. A client with an old node set is also marked for a restart.
     pub(super) fn result_of(&self, error: &AcquireError) -> CallResult {
+        // An error may name a server that an operator has made a fleet of its own.
+        let is_stray = |address: &str| {
+            self.world.ledger.now().scene.fleets.strays.iter().any(|&node| name_of(node) == address)
+        };
         let is_foreign = |report: &NodeReport| match &report.vote {
-            NodeVote::Failed(error) => error.kind == NodeErrorKind::Foreign,
+            NodeVote::Failed(error) => error.kind == NodeErrorKind::Foreign && !is_stray(&report.node),
             _ => false,
         };
         // Otherwise only requests without a reply can fill the windows, so the error needs a fault as its cause.

@@ -190,7 +190,7 @@ impl Process {
         self.world.within(self.client, limit, future).await
     }
 
-    pub(super) fn must_restart(&self) -> bool {
+    pub(crate) fn must_restart(&self) -> bool {
         let scene = &self.world.ledger.now().scene;
         let state = &scene.processes[self.id];
         state.list != scene.sets.configured[self.client] || state.phase != Phase::Running

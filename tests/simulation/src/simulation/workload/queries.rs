@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use redlock::node::Inspection;
 use redlock::{
-    BuildError, Disconnected, Leader, LeaderError, ListError, LockName, LockView, Observation, Readiness,
+    BuildError, Disconnected, Leader, LeaderError, ListError, LockName, LockView, Observation, Obstacle,
+    Readiness,
 };
 
 use super::locking::MAX_PERMITS;
@@ -69,6 +70,11 @@ impl Process {
         caller.promise(readiness.ready_in().filter(|_| !readiness.is_ready()));
         caller.end(&result_of_readiness(&readiness));
         Some(readiness)
+    }
+
+    /// The nodes whose votes this process does not count.
+    pub(crate) async fn obstacles(&self) -> Vec<Obstacle> {
+        Box::pin(self.locks.readiness()).await.obstacles
     }
 
     /// Inspects the fleet from a process of its own, as `redlock status` and `redlock list` do.
