@@ -15,7 +15,7 @@ mod turn;
 
 use std::time::Duration;
 
-use super::backoff::{pause_after_overflow, pause_after_split, pause_for_load};
+use super::backoff::{full_jitter, pause_after_overflow, pause_after_split, pause_for_load};
 use crate::id::Instant;
 use crate::protocol::{Backoff, Ballot, Quorum, RoundFailure, classify_failure};
 use rivalry::Rivalry;
@@ -269,7 +269,10 @@ impl<O: Copy + Eq> Waiter<O> {
         let mut pause = self.backoff.pause(failure, random);
         // Overloaded nodes may drop all waiters from the queue at once. Their polls must not add to the load.
         if self.policy.refresh_interval().is_some() && failure != RoundFailure::Unreachable {
-            pause = pause.max(pause_for_load(self.last_round, random));
+            // A split vote lasts a whole timeout beside one hung node. That shows no load.
+            let has_timed_out = failure == RoundFailure::Split && self.last_round >= self.policy.node_timeout;
+            let draw = if has_timed_out { full_jitter } else { pause_for_load };
+            pause = pause.max(draw(self.last_round, random));
         }
         let poll_at = now.saturating_add(pause);
         // A limited number of attempts must last as long as the interval says. Unreachable nodes do not notify.
