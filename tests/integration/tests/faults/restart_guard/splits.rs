@@ -40,7 +40,7 @@ fn third_node_joins_a_fleet_whose_roster_was_overwritten() {
     let whole = format!("1 {:016x}\n{sets}", marker(&locks, 0).unwrap().charter.fleet);
     eventually("every node has the roster", || fleet.iter().all(|server| roster(server) == whole));
     fleet.server(0).kill();
-    block_on(locks.lock("job").wait_at_most(LONG).acquire()).unwrap();
+    drop(block_on(locks.lock("job").wait_at_most(LONG).acquire()).unwrap());
 }
 
 #[test]
@@ -50,5 +50,5 @@ fn two_fleets_without_a_quorum_unite() {
     fleet.server(2).resume().unwrap();
     let locks = block_on(builder(&fleet).build()).unwrap();
     await_one_fleet(&locks, &[1, 2]);
-    block_on(locks.lock("job").wait_at_most(LONG).acquire()).unwrap();
+    drop(block_on(locks.lock("job").wait_at_most(LONG).acquire()).unwrap());
 }
