@@ -74,6 +74,15 @@ impl Directory {
         assert_eq!(files.len(), 1, "{files:?}");
         files[0].clone()
     }
+
+    /// Waits until dropped nodes have lost their file locks. The child of another test keeps them until its `exec`.
+    fn wait_until_unused(&self) {
+        for folder in fs::read_dir(self.path()).unwrap() {
+            let Ok(alive) = fs::File::open(folder.unwrap().path().join("alive")) else { continue };
+            eventually("no process uses the directory", || alive.try_lock().is_ok());
+            alive.unlock().unwrap();
+        }
+    }
 }
 
 /// A node that has not looked at its directory yet.

@@ -16,6 +16,7 @@ fn after_a_reboot_all_locks_are_free_and_tokens_go_on_whatever_the_wall_clock_sh
     let before = on_boot(&directory, "first", &env);
     let first = token(&before, "a", 1, 1_000_000);
     drop(before);
+    directory.wait_until_unused();
     env.set_wall(-3_600_000_000);
     let after = on_boot(&directory, "second", &env);
     assert!(!look(&after, "a").held);

@@ -51,6 +51,7 @@ fn whoever_opens_the_directory_first_decides_on_the_folder_for_all_with_its_cloc
     refusal(acquire(&start("another", 1).unwrap(), "a", 3, 60_000), RefusalReason::Held);
     assert_eq!(start("machine", 2).unwrap_err().kind, NodeErrorKind::Foreign, "that is another clock");
     drop(machine);
+    directory.wait_until_unused();
     // Nobody is left: the next one may be of another boot.
     assert!(token(&start("machine", 1).unwrap(), "a", 2, 60_000) > first);
 }

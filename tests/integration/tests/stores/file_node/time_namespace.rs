@@ -22,6 +22,7 @@ fn a_process_of_another_time_namespace_does_not_share_the_directory_with_us() {
     assert_ne!(refused.reports("another clock").code, Some(0));
     // When the last of us has gone, it may; and then we may not.
     drop(node);
+    directory.wait_until_unused();
     let mut holder = Process::start(elsewhere().args(["hold", "a", "10000"]).arg(directory.url()));
     assert_eq!(holder.line(), "held");
     let ours = begin(directory.config(), real_env().unwrap());
