@@ -1,8 +1,10 @@
-//! Rebuilds a cache under a lock. Start it twice at once, and the second one waits (on Windows, only with nodes).
+//! Two clients want one lock on a quorum of nodes, and take turns.
+//!
+//! Start it twice at once, and all four take turns (on Windows, only with `REDLOCK_NODES`).
 
 use std::{env, error::Error, process::ExitCode, time::Duration};
 
-use redlock::{Locks, backend::file::FileConfig};
+use redlock::{BuildError, Held, Locks, RunError, backend::file::FileConfig};
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -12,26 +14,47 @@ async fn main() -> ExitCode {
 }
 
 async fn run() -> Result<(), Box<dyn Error>> {
-    let locks = if let Ok(nodes) = env::var("REDLOCK_NODES") {
-        Locks::builder().nodes(nodes.split(',')).build().await?
-    } else if cfg!(windows) {
-        println!("REDLOCK_NODES is not set: locking in memory, for this process only");
-        Locks::builder().memory().build().await?
+    let (alice, bob) = if let Ok(nodes) = env::var("REDLOCK_NODES") {
+        let connect = || Locks::builder().nodes(nodes.split(',')).build();
+        (connect().await?, connect().await?)
     } else {
-        let directory = env::temp_dir().join("redlock-quick-start");
-        println!("REDLOCK_NODES is not set: locking in {}, for this machine only", directory.display());
-        Locks::builder().file(FileConfig::new(directory)).build().await?
+        println!("REDLOCK_NODES is not set: using embedded nodes, for this machine only.");
+        embedded_clients().await?
     };
+    let quorum = alice.quorum();
+    println!("A lock needs the votes of {} of {} nodes.", quorum.size(), quorum.nodes());
 
-    // Waits up to 10 s for the lock, renews it while the work runs, and cancels the work if it is lost.
-    locks.lock("cache").wait_at_most(Duration::from_secs(10)).run(|_held| rebuild_cache()).await?;
+    let (first, second) = tokio::join!(take_turn("alice", &alice), take_turn("bob", &bob));
+    first.and(second)?;
 
-    locks.shutdown(Duration::from_secs(1)).await;
+    for client in [alice, bob] {
+        client.shutdown(Duration::from_secs(1)).await;
+    }
+    println!("Next, watch the lock survive the loss of nodes: cargo demo");
     Ok(())
 }
 
-async fn rebuild_cache() {
-    println!("holding the lock: rebuilding the cache");
+async fn take_turn(name: &str, locks: &Locks) -> Result<(), RunError> {
+    println!("  {name:5} waits for the lock");
+    // Waits up to 10 s for a majority, renews the lock while the work runs, and cancels the work if it is lost.
+    locks.lock("cache").wait_at_most(Duration::from_secs(10)).run(|held| work(name, held)).await
+}
+
+async fn work(name: &str, held: Held) {
+    // Each holder gets a greater token. A database that checks it can refuse the late write of an earlier holder.
+    let token = held.fencing_token().map_or("none".to_owned(), |token| token.to_string());
+    println!("  {name:5} holds it: valid for {:.1} s, fencing token {token}", held.remaining().as_secs_f64());
     tokio::time::sleep(Duration::from_secs(1)).await;
-    println!("done");
+    println!("  {name:5} releases it");
+}
+
+/// Two clients of three nodes that need no server: directories, or memory on Windows.
+async fn embedded_clients() -> Result<(Locks, Locks), BuildError> {
+    if cfg!(windows) {
+        let locks = Locks::builder().memory().memory().memory().build().await?;
+        return Ok((locks.clone(), locks));
+    }
+    let node = |number| FileConfig::new(env::temp_dir().join(format!("redlock-quick-start-{number}")));
+    let connect = || Locks::builder().file(node(1)).file(node(2)).file(node(3)).build();
+    Ok((connect().await?, connect().await?))
 }

@@ -1,5 +1,6 @@
 //! Runs every example and checks its output.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer, redis_is_installed};
@@ -311,6 +312,37 @@ fn nodes_can_be_given() {
     assert_eq!(fleet.lock_keys().unwrap(), [const { Vec::<String>::new() }; 3], "keys left behind");
 }
 
+/// Fails unless the output has this many holds, one after the other, with rising tokens.
+#[track_caller]
+fn assert_turns(ran: &Finished, count: usize) {
+    let lines = ran.stdout.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    let (mut holder, mut tokens) = (None, Vec::new());
+    for words in lines {
+        match words[..] {
+            [name, "holds", .., validity, "s,", "fencing", "token", token] => {
+                assert_eq!(holder.replace(name), None, "{ran}");
+                assert!(validity.parse::<f64>().unwrap() > 0.0, "{ran}");
+                tokens.push(token.parse::<u64>().unwrap());
+            }
+            [name, "releases", "it"] => assert_eq!(holder.take(), Some(name), "{ran}"),
+            _ => {}
+        }
+    }
+    assert!(tokens.len() == count && tokens.is_sorted_by(|a, b| a < b), "{ran}");
+}
+
+#[test]
+fn readme_shows_the_output_of_quick_start() {
+    let directory = tempfile::tempdir().unwrap();
+    let ran = succeed(Command::new(env!("CARGO_BIN_EXE_quick_start")).env("TMPDIR", directory.path()));
+    let (_, block) = include_str!("../../../README.md").split_once("```text\n").unwrap();
+    // The figures differ, and either client can win.
+    let shape =
+        |text: &str| text.lines().map(|line| line.replace(char::is_numeric, "")).collect::<BTreeSet<_>>();
+    assert_eq!(shape(block.split_once("```").unwrap().0), shape(&ran.stdout));
+    assert_turns(&ran.prints("2 of 3 nodes"), 2);
+}
+
 #[test]
 fn quick_start_takes_turns_without_a_server() {
     let directory = tempfile::tempdir().unwrap();
@@ -318,7 +350,7 @@ fn quick_start_takes_turns_without_a_server() {
     // Both processes write to one pipe, which keeps the order of their lines.
     command.args(["-c", r#""$0" & "$0" && wait $!"#, env!("CARGO_BIN_EXE_quick_start")]);
     let ran = succeed(command.env("TMPDIR", directory.path()));
-    ran.prints_in_order(&["for this machine only", "holding the lock", "done", "holding the lock", "done"]);
+    assert_turns(&ran.prints("for this machine only"), 4);
 }
 
 #[test]
@@ -328,7 +360,8 @@ fn quick_start_runs_on_a_quorum() {
     let [first, second, third] = [0, 1, 2].map(|node| fleet.server(node).address());
     let nodes = format!("{first},redis://{second},valkey://{third}");
     let ran = succeed(&mut on_nodes(env!("CARGO_BIN_EXE_quick_start"), &nodes));
-    assert_eq!(ran.stdout, "holding the lock: rebuilding the cache\ndone\n");
+    assert!(ran.stdout.starts_with("A lock needs the votes of 2 of 3 nodes."), "{ran}");
+    assert_turns(&ran, 2);
 }
 
 #[test]
