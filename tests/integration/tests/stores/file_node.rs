@@ -29,6 +29,8 @@ use redlock_testkit::asking::{
 };
 use redlock_testkit::child::Process;
 use redlock_testkit::support::{eventually, patient};
+use rustix::fs::FlockOperation::{NonBlockingLockExclusive, Unlock};
+use rustix::fs::flock;
 use tempfile::TempDir;
 
 /// A directory for locks that goes with this value.
@@ -79,8 +81,8 @@ impl Directory {
     fn wait_until_unused(&self) {
         for folder in fs::read_dir(self.path()).unwrap() {
             let Ok(alive) = fs::File::open(folder.unwrap().path().join("alive")) else { continue };
-            eventually("no process uses the directory", || alive.try_lock().is_ok());
-            alive.unlock().unwrap();
+            eventually("no process uses the directory", || flock(&alive, NonBlockingLockExclusive).is_ok());
+            flock(&alive, Unlock).unwrap();
         }
     }
 }

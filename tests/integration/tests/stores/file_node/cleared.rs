@@ -62,9 +62,9 @@ fn a_directory_in_use_is_locked_against_those_who_take_old_files_away() {
     let node = directory.node();
     // systemd-tmpfiles asks for this, and leaves alone what it does not get.
     let cleaner = File::open(directory.path()).unwrap();
-    assert!(cleaner.try_lock().is_err());
+    assert!(flock(&cleaner, NonBlockingLockExclusive).is_err());
     drop(node);
-    eventually("it is free again", || cleaner.try_lock().is_ok());
+    eventually("it is free again", || flock(&cleaner, NonBlockingLockExclusive).is_ok());
 }
 
 #[test]

@@ -48,7 +48,8 @@ fn who_may_not_use_the_directory_is_told_what_to_do() {
     if fs::metadata("/proc/self").unwrap().uid() == 0 {
         // Root may everything: another user then. It need not be able to read where the program lies.
         let copy = directory.parent.path().join("holder");
-        fs::copy(env!("CARGO_BIN_EXE_holder"), &copy).unwrap();
+        // The child of another test could inherit a file that this process writes. It could then not be executed.
+        finish(Command::new("cp").arg(env!("CARGO_BIN_EXE_holder")).arg(&copy)).exits(0);
         let args: Vec<_> = command.get_args().map(ToOwned::to_owned).collect();
         command = Command::new(copy);
         command.args(args).stdin(Stdio::null()).uid(65_534).gid(65_534);
