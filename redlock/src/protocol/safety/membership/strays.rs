@@ -4,7 +4,7 @@
 //! | the address of the node | result |
 //! |---|---|
 //! | is in a list that all admitted nodes have as their whole roster, with equal settings | split: it gets a quarantine |
-//! | led to a member while this client ran, or its own roster is the client's list | astray |
+//! | led to a member while this client ran | astray |
 //! | is in its own fleet's roster, beside members that ours lacks | mixed: two lists claim it |
 //! | is in our fleet's roster | astray |
 //! | is not, or there is no roster | mixed |
@@ -50,7 +50,6 @@ pub(super) fn find(
         let roster = merged(fleet, list);
         let members = roster.set(wanted.epoch).filter(|set| list.iter().any(|entry| set.has(entry.address)));
         let is_member = entry.was_member
-            || entry.copy.is_only(wanted.epoch, &members_of(list))
             || members.is_some_and(|set| set.has(entry.address) && !has_rival_list(entry, &theirs, set));
         let other_fleet = ConfigMismatch::Fleet { theirs: theirs.fleet, ours: fleet };
         strays[node] = match steps[node] {

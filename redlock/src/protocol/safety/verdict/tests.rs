@@ -107,7 +107,10 @@ fn rosters_tell_a_stray_member_from_a_mixed_list() {
         (2, OURS, THEIRS, false),
         (2, "set 0 3 a b z", "set 0 1 c", true),
         (2, "", THEIRS, true),
-        (2, "", OURS, false),
+        (2, OURS, OURS, false),
+        // Two addresses have moved to a prepared fleet, and the third leads to the old one.
+        (2, THEIRS, OURS, true),
+        (2, "", OURS, true),
     ] {
         let mut client = Client::after_probes(probed, ours);
         assert_eq!(client.connect(2, admitted(7, 2, 0), theirs).ends_leases, is_mixed, "{ours}; {theirs}");
