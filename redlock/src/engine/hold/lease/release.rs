@@ -98,11 +98,12 @@ impl Lease {
         }
     }
 
-    /// Whether a quorum is settled, and all other nodes are down. Their keys keep nobody from that quorum.
+    /// Whether a quorum is up, and only nodes that are down are unsettled. Their keys keep nobody from that quorum.
     fn is_left_on_dead_minority(&self) -> bool {
         let nodes = self.inspect(|machine, now| machine.session().unsettled_nodes(now));
-        !self.driver.quorum.blocked_by(nodes.len())
-            && nodes.into_iter().all(|node| self.driver.dispatcher.is_down(node))
+        let is_down = |node: &usize| self.driver.dispatcher.is_down(*node);
+        nodes.iter().all(is_down)
+            && !self.driver.quorum.blocked_by((0..self.driver.nodes().len()).filter(is_down).count())
     }
 
     pub(super) fn allow_shutdown(&self) {

@@ -218,3 +218,14 @@ fn shutdown_waits_for_a_quorum_but_no_dead_minority() {
         }
     }
 }
+
+#[test]
+fn node_that_never_had_the_key_confirms_no_release() {
+    let world = World::new(3);
+    let client = world.client();
+    client.links[0].set(Fault::refuse());
+    let guard = world.acquire(&client, "a", 10 * SECOND);
+    client.links[1].set(Fault::refuse());
+    drop(guard);
+    assert_eq!(world.sim.block_on(client.locks.shutdown(SECOND)).unsettled, 1);
+}
