@@ -95,7 +95,7 @@ impl Promise<'_> {
         while world.has_workload() {
             world.sim.sleep(POLL_INTERVAL).await;
         }
-        world.end_drift().await;
+        world.end_slow_faults().await;
         // The last operation of the workload may have been a shutdown.
         let old = old.filter(|old| !old.must_restart());
         if old.is_none() && !may_start {

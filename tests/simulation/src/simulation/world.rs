@@ -63,6 +63,8 @@ pub(crate) struct Client {
 
 /// The share of eager clients, among those without fixed distances.
 const EAGER_ONE_IN: u64 = 4;
+/// No workload needs more requests a second of a node.
+pub(crate) const AMPLE_CAPACITY: u32 = 20_000;
 /// The clocks of nodes are turned this often, by little, to run at other rates.
 const TURN: Duration = Duration::from_millis(100);
 
@@ -146,8 +148,9 @@ impl World {
         }));
     }
 
-    /// Gives all clocks of nodes the right rate, and waits until clients can have seen that.
-    pub(crate) async fn end_drift(&self) {
+    /// Ends the faults that last as long as the workload: small capacities, and clocks of nodes with wrong rates.
+    pub(crate) async fn end_slow_faults(&self) {
+        self.ledger.now().scene.load.servers.iter().for_each(|server| server.set_capacity(AMPLE_CAPACITY));
         if !self.setting.node_rates.is_empty() {
             self.over.store(true, Ordering::Relaxed);
             self.sim.sleep(RECOVERY).await;

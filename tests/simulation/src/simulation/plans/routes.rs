@@ -14,7 +14,7 @@ use crate::simulation::event::Event;
 use crate::simulation::network::Cut;
 use crate::simulation::setting::{Lifetime, Network, Setting};
 use crate::simulation::workload::{FailedCall, Operation, Process, Traffic};
-use crate::simulation::world::World;
+use crate::simulation::world::{AMPLE_CAPACITY, World};
 
 pub(super) const PLAN: Plan = Plan { name: "routes", setting, course };
 
@@ -29,7 +29,7 @@ const ADAPTATION: Duration = Duration::from_millis(1_200);
 const LEAD: Duration = Duration::from_millis(100);
 const HELD_LOCKS: usize = 300;
 /// Requests a second. The first carries only the renewals, and the second all traffic.
-const CAPACITIES: [u32; 2] = [1_000, 20_000];
+const CAPACITIES: [u32; 2] = [1_000, AMPLE_CAPACITY];
 
 /// A change of the conditions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
