@@ -32,7 +32,13 @@ fn with_prelude(server: RedisServer, prelude: &'static str) -> (Arc<RedisServer>
     let (proxy, server) = (HostileServer::before(&server), Arc::new(server));
     let weak = Arc::downgrade(&server);
     proxy.behave(move |request| {
-        let Some(server) = weak.upgrade().filter(|_| is(request, "SCRIPT LOAD")) else { return Deed::Pass };
+        // The server gets the original scripts too, so no client may find their receipt.
+        if is(request, "EVALSHA") && request.len() == 3 {
+            return Deed::Replace(b"-NOSCRIPT\r\n".to_vec());
+        }
+        let Some(server) = weak.upgrade().filter(|_| is(request, "SCRIPT LOAD")) else {
+            return Deed::Pass;
+        };
         let hash = server.command(&["SCRIPT", "LOAD", &format!("{prelude}\n{}", request[2])]).unwrap();
         Deed::Replace(format!("$40\r\n{}\r\n", hash.text().unwrap()).into_bytes())
     });

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)] // Clippy's allowance for tests does not reach their helpers.
 
 mod advice;
+mod cold_start;
 mod demo;
 mod demo_view;
 mod doctor;

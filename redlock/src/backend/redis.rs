@@ -19,6 +19,7 @@ mod connection;
 mod decode;
 mod examine;
 mod failure;
+mod handshake;
 mod identity;
 mod keys;
 mod link;
@@ -153,7 +154,8 @@ impl RedisNode {
             env,
             clock: Mutex::new(NodeClock::default()),
             judged: Mutex::new(Instant::from_nanos(0)),
-            loader: loading::Loader::default(),
+            patience: 1.into(),
+            is_new: true.into(),
             state: Connectivity::new(),
             telemetry: telemetry::Link::new(&address),
         });
@@ -198,8 +200,13 @@ impl Node for RedisNode {
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
+            let asked = self.core.env.now();
             let session = self.core.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
-            self.look(&session).await
+            match &session.first_probe {
+                // A floor relies on the ceiling, so no result may be older than its call.
+                Some((sent, identity)) if *sent > asked => Ok(identity.clone()),
+                _ => self.look(&session).await,
+            }
         })
     }
 

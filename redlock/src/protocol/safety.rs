@@ -102,7 +102,7 @@
 //! | file | check | switch |
 //! |---|---|---|
 //! | `node.rs`, `node/request.rs`, `node/reply.rs`, `node/clock.rs`, `backend/redis.rs` | The contract. A deadline is never late in the node's time | |
-//! | `backend/redis/link.rs`, `backend/redis/identity.rs`, `backend/redis/loading.rs` | A session reads the ids, then the marker, and loads its scripts only into that process | |
+//! | `backend/redis/link.rs`, `backend/redis/handshake.rs`, `backend/redis/identity.rs`, `backend/redis/loading.rs` | A session reads the ids, then the marker, and loads its scripts only into that process. It reads the process id again before it is used | |
 //! | `backend/redis/scripts.rs` | Each script contains its process and marker. `acquire.snapshot` shows one as it runs | |
 //! | `backend/redis/keys.rs`, `backend/common/main_key.rs`, `backend/redis/request.rs`, `backend/redis/operation.rs`, `backend/redis/packed.rs` | A name has one key, and a TTL is never rounded down | |
 //! | `backend/common/marker_text.rs`, `backend/common/marker_change.rs`, `backend/redis/roster.rs`, `backend/redis/roster.lua` | Markers and rosters change by compare-and-set, and no quarantine ends early | |

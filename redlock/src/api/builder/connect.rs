@@ -4,6 +4,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{OptionFuture, join};
+
 use super::{BuildError, LocksBuilder, NodeConfig, Source};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
@@ -121,10 +123,14 @@ impl LocksBuilder {
             Some(Probed { identity: reply.clone().ok()?, memory: node.incarnation() })
         };
         let servers: Vec<_> = nodes.iter().zip(&replies).map(probed).collect();
+        let driver = self.driver(Arc::clone(&env), nodes.clone(), quorum, &settings, health);
         let mut examined = None;
         if self.protections.preflight() {
-            let mut report =
-                preflight::run_on_probed(&env, &nodes, replies, Criteria::new(quorum, &settings)).await;
+            let monitor = NodeMonitor::of(&driver)
+                .filter(|_| matches!(wanted, WaitFor::Quorum) && !settings.only_looks);
+            let probes = OptionFuture::from(monitor.as_ref().map(|monitor| monitor.probe_ahead(&late)));
+            let checks = preflight::run_on_probed(&env, &nodes, replies, Criteria::new(quorum, &settings));
+            let (mut report, _) = Box::pin(join(checks, probes)).await;
             self.add_look_alike_warnings(&mut report);
             let mut findings = report.refused(self.strict);
             // Nodes that failed the probe do not vote before they pass these checks.
@@ -139,7 +145,6 @@ impl LocksBuilder {
             }
             examined = Some(report);
         }
-        let driver = self.driver(env, nodes, quorum, &settings, health);
         driver.supervisor.get_or_init(|| supervisor);
         for (node, server) in
             servers.into_iter().enumerate().filter_map(|(node, server)| Some((node, server?)))

@@ -7,21 +7,20 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fred::bytes_utils::Str;
+use fred::interfaces::Resp3Frame;
 use futures::future::{join4, pending};
 
 use super::connection::Connection;
-use super::failure::not_redis;
+use super::failure::{is_for, not_redis};
 use super::identity::{Server, field, is_at_least};
 use super::link::Core;
-use super::loading::{hash_of, load};
 use super::marker::Marker;
+use super::scripts::Hashes;
 use super::{keys, reply, roster};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::Text;
 use crate::backend::common::task::sleep;
 use crate::id::Roster;
-use crate::node::NodeErrorKind;
 use crate::protocol::safety::aof::{AofEvidence, AofMode, AofSignature, AofVerdict, judge_aof};
 
 const MIN_SIGN_INTERVAL: Duration = Duration::from_millis(250);
@@ -35,8 +34,24 @@ pub(super) fn ignores_failed_sync(version: &str) -> bool {
     !is_at_least(version, (6, 2))
 }
 
-/// Reads the server's persistence settings.
-pub(super) async fn read_mode(connection: &Arc<Connection>, server: &Server) -> Result<AofMode, Failure> {
+/// A server's persistence settings.
+pub(super) struct Settings {
+    is_synced: bool,
+    repairs_itself: bool,
+}
+
+impl Settings {
+    pub(super) fn mode(&self, server: &Server) -> AofMode {
+        match self {
+            Self { is_synced: false, .. } => AofMode::Unsynced,
+            _ if ignores_failed_sync(&server.version) => AofMode::IgnoresFailedSync,
+            Self { repairs_itself: true, .. } => AofMode::RepairsItself,
+            _ => AofMode::Durable,
+        }
+    }
+}
+
+pub(super) async fn read_settings(connection: &Arc<Connection>) -> Result<Settings, Failure> {
     let get = |name: &'static str| async move {
         let frame = connection.command("CONFIG", vec!["GET".into(), name.into()]).await;
         frame.map_err(|failure| failure.about("trustAof needs to read the server's settings with CONFIG GET"))
@@ -48,39 +63,31 @@ pub(super) async fn read_mode(connection: &Arc<Connection>, server: &Server) -> 
         && reply::second(&fsync?) == Some("always")
         // With `yes` nothing is synced while the server writes a snapshot or rewrites its AOF.
         && reply::second(&pauses?) == Some("no");
-    if !is_synced {
-        return Ok(AofMode::Unsynced);
-    }
-    if ignores_failed_sync(&server.version) {
-        return Ok(AofMode::IgnoresFailedSync);
-    }
-    Ok(match reply::texts(&repair_limit?).as_deref() {
-        Some([] | [_, "0"]) => AofMode::Durable,
-        _ => AofMode::RepairsItself,
-    })
+    let repairs_itself = is_synced && !matches!(reply::texts(&repair_limit?).as_deref(), Some([] | [_, "0"]));
+    Ok(Settings { is_synced, repairs_itself })
+}
+
+pub(super) fn script(server: &Server) -> String {
+    server.bind(format!("-- redlock {}\n{}", server.run_id, include_str!("sign.lua")))
 }
 
 /// Names this process and its time in its AOF, if it is durable and has a valid marker.
 ///
 /// Both keys are written in one transaction, like a lock and its counter. So a replay that drops locks drops the
-/// signature too. A failure is ignored: without a signature, the next restart only costs a quarantine.
-pub(super) async fn sign(connection: &Arc<Connection>, server: &Server, marker: &Marker, mode: AofMode) {
+/// signature too. A failure is harmless: without a signature, the next restart only costs a quarantine.
+pub(super) async fn sign(
+    connection: &Arc<Connection>,
+    server: &Server,
+    hashes: &Hashes,
+    marker: &Marker,
+    mode: AofMode,
+) -> Result<(), Failure> {
     if mode != AofMode::Durable || marker.marker().is_none() {
-        return;
+        return Ok(());
     }
-    let script = server.bind(format!("-- redlock {}\n{}", server.run_id, include_str!("sign.lua")));
-    let run = |hash: Str| {
-        let keys = [keys::LOG.into(), keys::SIGNATURE.into()];
-        let arguments =
-            [hash.into(), 2.into()].into_iter().chain(keys).chain([server.run_id.as_str().into()]);
-        connection.command("EVALSHA", arguments.collect())
-    };
-    // Redis 6 appends each SCRIPT LOAD to its AOF, so the script is loaded only if it is missing.
-    if run(hash_of(&script)).await.is_err_and(|failure| failure.kind == NodeErrorKind::NotReady)
-        && let Ok(hash) = load(connection, script).await
-    {
-        let _ = run(hash).await;
-    }
+    let (hash, process) = (hashes.sign.clone(), server.run_id.as_str());
+    let arguments = vec![hash.into(), 2.into(), keys::LOG.into(), keys::SIGNATURE.into(), process.into()];
+    connection.command("EVALSHA", arguments).await.map(drop)
 }
 
 /// Repeats the signature, because it gets too old, and because a rewrite of the AOF drops it.
@@ -93,20 +100,27 @@ pub(super) async fn keep_signed(core: &Core) -> Infallible {
         let max_ttl = session().and_then(|session| Some(session.marker.marker()?.charter.max_ttl));
         let interval = max_ttl.unwrap_or_default() / 4;
         sleep(&*core.env, interval.clamp(MIN_SIGN_INTERVAL, MAX_SIGN_INTERVAL)).await;
-        if let Some(session) = session() {
-            sign(&session.connection, &session.server, &session.marker, session.aof).await;
+        if let Some(session) = session()
+            && let Err(failure) =
+                sign(&session.connection, &session.server, &session.hashes, &session.marker, session.aof)
+                    .await
+            && is_for(&failure.detail, "NOSCRIPT")
+        {
+            session.connection.on_missing_script();
         }
     }
 }
 
-/// Judges a server that has the marker of an earlier process. Writes nothing.
-pub(super) async fn judge_restart(
-    core: &Core,
-    connection: &Arc<Connection>,
-    server: &Server,
-    earlier: &Text,
-    mode: AofMode,
-) -> Result<AofVerdict, Failure> {
+/// The replies that show how a server has replayed its AOF.
+#[derive(Clone)]
+pub(super) struct Replay {
+    roster: Option<Vec<u8>>,
+    signature: Resp3Frame,
+    info: Resp3Frame,
+    now: u64,
+}
+
+pub(super) async fn read_replay(connection: &Arc<Connection>) -> Result<Replay, Failure> {
     let (roster, signature, info, time) = join4(
         roster::read(connection),
         connection.command("GET", vec![keys::SIGNATURE.into()]),
@@ -114,8 +128,20 @@ pub(super) async fn judge_restart(
         connection.command("TIME", vec![]),
     )
     .await;
-    let (signature, info, charter) = (signature?, info?, earlier.marker.charter);
-    let roster = roster?.and_then(|text| Roster::parse(&text)).filter(|roster| roster.fleet == charter.fleet);
+    let now = reply::time(&time?).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
+    Ok(Replay { roster: roster?, signature: signature?, info: info?, now })
+}
+
+/// Judges a server that has the marker of an earlier process.
+pub(super) fn judge_restart(
+    core: &Core,
+    server: &Server,
+    earlier: &Text,
+    mode: AofMode,
+    replay: Replay,
+) -> AofVerdict {
+    let (Replay { roster, signature, info, now }, charter) = (replay, earlier.marker.charter);
+    let roster = roster.and_then(|text| Roster::parse(&text)).filter(|roster| roster.fleet == charter.fleet);
     let evidence = AofEvidence {
         earlier_process: &earlier.process,
         was_synced: earlier.durable,
@@ -126,9 +152,9 @@ pub(super) async fn judge_restart(
         may_evict: reply::text(&info).is_none_or(may_evict),
         dropped_commands: reply::text(&info).and_then(dropped_commands),
         signature: reply::text(&signature).and_then(parse_signature),
-        now: reply::time(&time?).ok_or_else(|| not_redis("its reply to TIME is malformed"))?,
+        now,
     };
-    Ok(judge_aof(&evidence, &core.protections))
+    judge_aof(&evidence, &core.protections)
 }
 
 /// The number of commands that failed while the server read its AOF. Some versions check the permissions of

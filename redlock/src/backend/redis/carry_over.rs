@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::join;
 
 use super::connection::Connection;
+use super::handshake::Facts;
 use super::identity::{Server, field};
 use super::link::Core;
 use super::marker::{self, Marker};
@@ -14,7 +15,7 @@ use super::scripts::{Guard, Script};
 use super::{aof, loading, reply};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::{self, Text};
-use crate::protocol::safety::aof::{AofMode, AofVerdict};
+use crate::protocol::safety::aof::AofVerdict;
 
 /// Gives the marker the server's present ids, if the server has kept its data. The incarnation stays, so no
 /// quarantine follows. With `trustAof`, also records whether the server syncs each write.
@@ -23,21 +24,20 @@ use crate::protocol::safety::aof::{AofMode, AofVerdict};
 pub(super) async fn carry_over(
     core: &Core,
     connection: &Arc<Connection>,
-    server: &Server,
-    marker: Marker,
-    mode: AofMode,
+    facts: &Facts,
 ) -> Result<Marker, Failure> {
+    let Facts { server, marker, aof: mode, .. } = facts;
     let is_synced = |text: &Text| if core.config.trust_aof { mode.is_synced() } else { text.durable };
-    let kept = match &marker {
+    let kept = match marker {
         Marker::Unmarked { earlier: Some(text), .. } => {
-            let check = has_kept_data(core, connection, server, text, mode);
+            let check = has_kept_data(core, connection, facts, text);
             core.dialer.step("the check for lost data", check).await?.then_some(text)
         }
         Marker::Marked { text, .. } if text.durable != is_synced(text) => Some(text),
-        _ => return Ok(marker),
+        _ => return Ok(marker.clone()),
     };
     if let Some(text) = kept {
-        let update = update(core, connection, server, &marker, text, is_synced(text));
+        let update = update(core, connection, server, marker, text, is_synced(text));
         return core.dialer.step("the update of the marker", update).await;
     }
     // Another client may have passed the check, and then removed the signature.
@@ -47,15 +47,15 @@ pub(super) async fn carry_over(
 async fn has_kept_data(
     core: &Core,
     connection: &Arc<Connection>,
-    server: &Server,
+    facts: &Facts,
     earlier: &Text,
-    mode: AofMode,
 ) -> Result<bool, Failure> {
+    let server = &facts.server;
     if earlier.process == server.run_id {
         return Ok(!may_have_followed(connection, server, earlier.marker.charter.max_ttl).await?);
     }
-    Ok(core.config.trust_aof
-        && aof::judge_restart(core, connection, server, earlier, mode).await? == AofVerdict::Trusted)
+    let Some(replay) = facts.replay.clone() else { return Ok(false) };
+    Ok(aof::judge_restart(core, server, earlier, facts.aof, replay?) == AofVerdict::Trusted)
 }
 
 /// Stores `text` with the server's ids, unless the marker has changed since it was read. Returns the stored one.
@@ -68,7 +68,6 @@ async fn update(
     is_synced: bool,
 ) -> Result<Marker, Failure> {
     let mark = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &core.protections));
-    let hash = loading::load(connection, mark).await?;
     let texts = [
         marker.stored().cloned().unwrap_or_default(),
         marker_text::head(text.marker.incarnation, &text.marker.charter),
@@ -79,8 +78,10 @@ async fn update(
         marker_text::tail(is_synced, &server.run_id, &server.history),
         String::new(),
     ];
-    let (updated, stored) =
-        join(connection.command("EVALSHA", arguments(hash, texts)), marker::read(connection, server)).await;
+    let call = |hash| {
+        join(connection.command("EVALSHA", arguments(hash, texts.clone())), marker::read(connection, server))
+    };
+    let (updated, stored) = loading::load_and_call(connection, mark, call).await?;
     updated.and(stored)
 }
 

@@ -60,6 +60,8 @@ pub(super) struct Connection {
     is_logged_in: AtomicBool,
     /// The server has refused a script with keys of several slots.
     is_sharded: AtomicBool,
+    /// The server has replied NOSCRIPT since the last set-up.
+    lacks_script: AtomicBool,
     output: Mutex<Output>,
     flusher: Flusher,
     /// Tells the reader that a request has an earlier timeout than all others.
@@ -121,6 +123,7 @@ impl Connection {
             peer,
             is_logged_in: AtomicBool::new(false),
             is_sharded: AtomicBool::new(false),
+            lacks_script: AtomicBool::new(false),
             output: Mutex::new(Output::new(stream)),
             flusher: Flusher::new(connection.clone()),
             timer_needed: Notify::new(),
@@ -222,10 +225,9 @@ impl Connection {
     /// Sets the connection up again, or closes it, if a reply requires that.
     fn handle(&self, reply: &ScriptReply) {
         match reply {
-            // The process is another one, or has become a replica.
-            ScriptReply::Refused(text) if is_for(text, "NOSCRIPT") || is_for(text, "READONLY") => {
-                self.control.ask(ControlRequest::SetUp);
-            }
+            ScriptReply::Refused(text) if is_for(text, "NOSCRIPT") => self.on_missing_script(),
+            // The server has become a replica.
+            ScriptReply::Refused(text) if is_for(text, "READONLY") => self.control.ask(ControlRequest::SetUp),
             // A proxy had hidden that this is a Cluster.
             ScriptReply::Refused(text) if is_for(text, "CROSSSLOT") => {
                 self.is_sharded.store(true, Ordering::Release);
@@ -238,6 +240,16 @@ impl Connection {
             ScriptReply::ProtocolError(_) => self.control.ask(ControlRequest::Close),
             ScriptReply::Returned(_) | ScriptReply::Refused(_) => {}
         }
+    }
+
+    /// Asks for a set-up that loads the scripts. It reads the ids first, because the process may be another one.
+    pub(super) fn on_missing_script(&self) {
+        self.lacks_script.store(true, Ordering::Release);
+        self.control.ask(ControlRequest::SetUp);
+    }
+
+    pub(super) fn take_missing_script(&self) -> bool {
+        self.lacks_script.swap(false, Ordering::AcqRel)
     }
 
     /// Ends every request on the connection. Collected ones are never sent. The first reason stays.

@@ -1,5 +1,5 @@
-//! Reads how a server is set up, for preflight, in three round trips. It needs only the rights that every node
-//! needs, and tries nothing that the user may not do.
+//! Reads how a server is set up, for preflight: in one round trip right after the handshake, and otherwise in three.
+//! It needs only the rights that every node needs, and tries nothing that the user may not do.
 
 mod aof;
 mod check;
@@ -11,23 +11,48 @@ use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
-use futures::future::{join, join_all, join5};
+use futures::future::{join, join_all, join3, join5};
 
-use super::aof::{REPAIR_LIMIT, judge_restart, read_mode};
+use super::aof::{REPAIR_LIMIT, judge_restart, read_replay, read_settings};
 use super::connection::Connection;
 use super::failure::not_redis;
-use super::identity::{Server, field};
-use super::link::{Core, Session};
+use super::identity::Server;
+use super::link::{Core, Session, read_clock};
+use super::loading::hash_of;
 use super::marker::Marker;
 use super::reply;
 use crate::backend::common::failure::Failure;
-use crate::id::Instant;
+use crate::env::lock;
 use crate::node::{ClockReading, Examination, FindingKind};
-use check::CheckResult;
+pub(super) use check::script;
+use check::{CheckResult, Checked};
 use judge::{Client, Unread};
 
 /// Settings that INFO does not tell. None of them is a secret, and no other setting may be read.
 const SETTINGS: [&str; 5] = ["appendfsync", "save", "timeout", "maxclients", "stop-writes-on-bgsave-error"];
+
+/// An examination ignores an older [`Preview`].
+const MAX_PREVIEW_AGE: Duration = Duration::from_secs(2);
+
+/// The readings with which the handshake saves an examination two round trips.
+#[derive(Debug)]
+pub(super) struct Preview {
+    pub(super) clocks: [ClockReading; 2],
+    pub(super) permissions: Checked,
+}
+
+/// The commands that an examination sends only if they are permitted.
+fn optional_commands() -> Vec<Vec<Value>> {
+    vec![
+        vec!["CONFIG".into(), "GET".into(), SETTINGS[0].into()],
+        vec!["ACL".into(), "GETUSER".into(), "default".into()],
+    ]
+}
+
+/// Asks for the permissions of a [`Preview`]. Loads no script.
+pub(super) async fn permissions(connection: &Connection, server: &Server) -> Option<Checked> {
+    check::read(&check::call(connection, &hash_of(&script(server)), None, &optional_commands()).await.ok()?)
+}
 
 /// A server's description of itself, as far as the ACL permits reading it.
 struct Readings {
@@ -51,11 +76,21 @@ struct Readings {
 }
 
 pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examination, Failure> {
-    let connection = &session.connection;
-    let time = || time(core, connection);
-    let times = async { Ok::<_, Failure>([time().await?, time().await?, time().await?]) };
-    let (times, readings) = join(times, read(core, session)).await;
-    let (times, readings) = (times?, readings?);
+    let clock = || read_clock(core, &session.connection);
+    let is_recent =
+        |preview: &Preview| core.env.now().saturating_since(preview.clocks[1].taken) < MAX_PREVIEW_AGE;
+    let preview = lock(&session.preview).take().filter(is_recent);
+    let ([first, second], permissions) = match preview {
+        Some(Preview { clocks, permissions }) => (clocks, CheckResult::ScriptReply(permissions)),
+        None => {
+            let (first, permissions) =
+                join(clock(), check::check(session, rights::main_key(&core.config), optional_commands()))
+                    .await;
+            ([first?, clock().await?], permissions?)
+        }
+    };
+    let (third, readings) = join(clock(), read(core, session, &permissions)).await;
+    let (clocks, readings) = ([first, second, third?], readings?);
 
     let client = Client {
         user: core.config.access.login.username.as_deref().unwrap_or("default"),
@@ -77,8 +112,8 @@ pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examinatio
     examination.expiring = core.dialer.expiring_certificates();
     examination.host = Some(session.config.host.clone());
     examination.eviction_policy = judge::eviction_policy(&readings.info).map(str::to_owned);
-    examination.clock = times.iter().map(Time::clock).min_by_key(ClockReading::error);
-    examination.round_trips = times.iter().map(Time::round_trip).collect();
+    examination.clock = clocks.into_iter().min_by_key(ClockReading::error);
+    examination.round_trips = clocks.iter().map(|clock| clock.error().saturating_mul(2)).collect();
     Ok(examination)
 }
 
@@ -87,8 +122,8 @@ async fn pending_quarantine(core: &Core, session: &Session) -> Result<Option<Fin
     let Session { connection, server, marker, .. } = session;
     match marker {
         Marker::Unmarked { earlier: Some(text), .. } if text.process != server.run_id => {
-            let mode = read_mode(connection, server).await?;
-            let verdict = judge_restart(core, connection, server, text, mode).await?;
+            let (settings, replay) = join(read_settings(connection), read_replay(connection)).await;
+            let verdict = judge_restart(core, server, text, settings?.mode(server), replay?);
             let is_pending = super::marker::read(connection, server).await? == *marker;
             Ok(aof::distrust(verdict).filter(|_| is_pending))
         }
@@ -96,52 +131,16 @@ async fn pending_quarantine(core: &Core, session: &Session) -> Result<Option<Fin
     }
 }
 
-/// A reply to TIME.
-struct Time {
-    micros: u64,
-    sent: Instant,
-    received: Instant,
-}
-
-impl Time {
-    fn clock(&self) -> ClockReading {
-        ClockReading::new(self.micros, self.sent, self.received)
-    }
-
-    fn round_trip(&self) -> Duration {
-        self.received.saturating_since(self.sent)
-    }
-}
-
-async fn time(core: &Core, connection: &Arc<Connection>) -> Result<Time, Failure> {
-    let sent = core.env.now();
-    let frame = connection.command("TIME", vec![]).await?;
-    let received = core.env.now();
-    let micros = reply::time(&frame).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
-    core.sample(micros, sent);
-    Ok(Time { micros, sent, received })
-}
-
-/// Finds out first what may be read, and then reads all of it at once.
-async fn read(core: &Core, session: &Session) -> Result<Readings, Failure> {
+/// Reads everything at once. `permissions` are those for [`optional_commands`].
+async fn read(core: &Core, session: &Session, permissions: &CheckResult) -> Result<Readings, Failure> {
     let connection = &session.connection;
     let needed = rights::needed(&core.config);
-    // Two further commands show whether the remaining facts may be read, and one whether waiters are notified.
-    let commands = needed.iter().map(|need| need.words.clone()).chain([
-        vec!["CONFIG".into(), "GET".into(), SETTINGS[0].into()],
-        vec!["ACL".into(), "GETUSER".into(), "default".into()],
-        vec!["CLIENT".into(), "TRACKING".into(), "ON".into()],
-    ]);
+    // A further command shows whether waiters are notified.
+    let tracking = vec!["CLIENT".into(), "TRACKING".into(), "ON".into()];
+    let commands = needed.iter().map(|need| need.words.clone()).chain([tracking]);
     let checked = check::check(session, rights::main_key(&core.config), commands.collect());
-    let (info, checked) = join(connection.command("INFO", vec![]), checked).await;
-    let info = info?;
-    let info = reply::text(&info).ok_or_else(|| not_redis("its reply to INFO is not text"))?.to_owned();
-    // The server may have become a replica since it was last judged.
-    Server::judge(&info, &info)?;
-    let checked = checked?;
 
-    let may =
-        |index: usize, right: &str| rights::may_ask(&core.config, &checked, needed.len() + index, right);
+    let may = |index: usize, right: &str| rights::may_ask(&core.config, permissions, index, right);
     let (may_read, may_look_up) = (may(0, rights::CONFIG_GET), may(1, rights::ACL_GETUSER));
     let settings = join_all(SETTINGS.map(|name| setting(connection, name, may_read.clone())));
     let pauses = setting(connection, "no-appendfsync-on-rewrite", may_read.clone());
@@ -152,15 +151,21 @@ async fn read(core: &Core, session: &Session) -> Result<Readings, Failure> {
         core.config.access.login.username.as_deref(),
         core.config.access.login.password.is_some(),
     );
-    let replays_as_default = field(&info, "redis_version").is_some_and(aof::replays_as_default_user);
+    let replays_as_default = aof::replays_as_default_user(&session.server.compatible);
     let user = async {
         match asks_for_default || replays_as_default {
             true => Some(default_user(connection, may_look_up).await),
             false => None,
         }
     };
-    let (mut settings, pauses, truncated, repair_limit, user) =
-        join5(settings, pauses, truncated, repair_limit, user).await;
+    let optional = join5(settings, pauses, truncated, repair_limit, user);
+    let (info, checked, (mut settings, pauses, truncated, repair_limit, user)) =
+        join3(connection.command("INFO", vec![]), checked, optional).await;
+    let info = info?;
+    let info = reply::text(&info).ok_or_else(|| not_redis("its reply to INFO is not text"))?.to_owned();
+    // The server may have become a replica since it was last judged.
+    Server::judge(&info, &info)?;
+    let checked = checked?;
     let may_replay =
         user.as_ref().filter(|_| replays_as_default).and_then(|user| user.as_ref().ok()?.may_replay);
     let open = user.filter(|_| asks_for_default).map(|user| user.map(|user| user.is_open));
@@ -174,7 +179,7 @@ async fn read(core: &Core, session: &Session) -> Result<Readings, Failure> {
     }
     let settings = settings.try_into().map_err(|_| not_redis("a reply is missing"))?;
     let missing = rights::missing(&needed, &checked);
-    let must_poll = checked.may().and_then(|may| may.get(needed.len() + 2)) == Some(&check::May::No);
+    let must_poll = checked.may().and_then(|may| may.get(needed.len())) == Some(&check::May::No);
     let refusal = match checked {
         CheckResult::ScriptReply(checked) => checked.refusal,
         CheckResult::Lacks(_) | CheckResult::Unread(_) => None,

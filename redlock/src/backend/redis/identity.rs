@@ -29,16 +29,14 @@ pub(super) struct Server {
     pub(super) run_id: String,
     /// The version of Redis, or of Valkey itself.
     pub(super) version: String,
+    /// The version of Redis that it is compatible with.
+    pub(super) compatible: String,
     /// The id of the data's history (`master_replid`). It changes when the server has been a replica.
     pub(super) history: String,
     /// The server was a replica, and has the data of its former master.
     pub(super) was_promoted: bool,
     /// The server is a member of a Cluster.
     is_member: bool,
-    /// The server hands scripts on to its log and its replicas, as Redis does before 7.0.
-    shares_scripts: bool,
-    /// SET lacks the options PXAT and GET, as in Redis before 6.2.
-    lacks_set_options: bool,
     /// For how long the process has been running, as it says itself.
     pub(super) uptime: Duration,
 }
@@ -71,8 +69,7 @@ impl Server {
                     version: version(server).unwrap_or(compatible).to_owned(),
                     history: id(replication, "master_replid")?,
                     is_member: mode == Some("cluster"),
-                    shares_scripts: !is_at_least(compatible, (7, 0)),
-                    lacks_set_options: !is_at_least(compatible, (6, 2)),
+                    compatible: compatible.to_owned(),
                     was_promoted: previous.bytes().any(|byte| byte != b'0'),
                     uptime: Duration::from_secs(uptime.unwrap_or(0)),
                 })
@@ -132,14 +129,15 @@ impl Server {
     pub(super) fn bind(&self, script: String) -> String {
         let mut prelude = String::from("\n");
         // Services without ids hide their failovers anyway, and forbid INFO in scripts.
-        if self.shares_scripts && self.missing_id().is_none() {
+        if !is_at_least(&self.compatible, (7, 0)) && self.missing_id().is_none() {
             prelude += &format!(
                 "if not string.find(redis.call('INFO','server'),'run_id:{}',1,true) then \
                  return redis.error_reply('NOSCRIPT The script is for another process') end\n",
                 self.run_id
             );
         }
-        if self.lacks_set_options {
+        // SET has the options PXAT and GET since Redis 6.2.
+        if !is_at_least(&self.compatible, (6, 2)) {
             prelude += include_str!("scripts/lib/redis_6_0.lua");
         }
         // The first line is a comment.
@@ -218,20 +216,10 @@ mod tests {
             let (run_id, history) = ("0a1b".to_owned(), "77aa".to_owned());
             let uptime = Duration::from_secs(7);
             let version = version.to_owned();
-            let (is_member, was_promoted, shares_scripts) = (false, false, version.starts_with('6'));
-            let lacks_set_options = version == "6.0.16";
+            let (is_member, was_promoted, compatible) = (false, false, version.clone());
             assert_eq!(
                 judged,
-                Server {
-                    run_id,
-                    version,
-                    history,
-                    was_promoted,
-                    is_member,
-                    shares_scripts,
-                    lacks_set_options,
-                    uptime
-                }
+                Server { run_id, version, history, was_promoted, is_member, compatible, uptime }
             );
         }
     }

@@ -1,23 +1,24 @@
 //! Keeps a node connected: one task per node that connects, watches the connection, and connects again.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::future::{Either, FutureExt as _, join, join3, pending, select};
+use futures::future::{Either, join, pending, select};
 
 use super::ask::Queries;
-use super::carry_over::carry_over;
 use super::config::RedisConfig;
-use super::connection::{self, Connection, Outcome, Peer};
+use super::connection::{self, Connection, Peer};
+use super::examine::Preview;
 use super::failure::not_redis;
+use super::handshake::set_up;
 use super::identity::Server;
-use super::loading::Loader;
-use super::marker::{self, Marker};
+use super::marker::Marker;
 use super::opened::Opened;
-use super::scripts::{Hashes, Script};
+use super::scripts::Hashes;
 use super::topology::Topology;
-use super::{acl, aof, keys, login, reply, sentinel};
+use super::{acl, aof, login, reply, sentinel};
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{
@@ -25,8 +26,8 @@ use crate::backend::common::reconnect::{
 };
 use crate::env::{Env, lock};
 use crate::id::{Incarnation, Instant};
-use crate::node::NodeErrorKind;
 use crate::node::clock::NodeClock;
+use crate::node::{ClockReading, Identity, NodeErrorKind};
 use crate::protections::Protections;
 use crate::protocol::safety::aof::AofMode;
 use crate::telemetry;
@@ -41,7 +42,10 @@ pub(super) struct Core {
     pub(super) clock: Mutex<NodeClock>,
     /// When the server was asked last who it is.
     pub(super) judged: Mutex<Instant>,
-    pub(super) loader: Loader,
+    /// The next set-up waits for its scripts for this many connect timeouts.
+    pub(super) patience: AtomicU32,
+    /// No set-up has succeeded yet.
+    pub(super) is_new: AtomicBool,
     pub(super) state: Connectivity<Session>,
     pub(super) telemetry: telemetry::Link,
 }
@@ -59,6 +63,10 @@ pub(super) struct Session {
     pub(super) marker: Marker,
     /// `Unsynced` without `trustAof`.
     pub(super) aof: AofMode,
+    /// The probe of the handshake, and when it was sent.
+    pub(super) first_probe: Option<(Instant, Identity)>,
+    /// Taken by the first examination.
+    pub(super) preview: Mutex<Option<Preview>>,
 }
 
 impl Session {
@@ -115,8 +123,9 @@ async fn live(core: &Arc<Core>) -> Failure {
         let opened =
             Opened::start(&core.dialer, connection, reader, move |micros, sent| noted.sample(micros, sent));
         let session = async {
-            opened.log_in(&core.dialer, credentials.as_ref()).await?;
-            set_up(core, &config, &opened.connection).await
+            opened.verify_protocol(&core.dialer).await?;
+            let login = opened.log_in(&core.dialer, credentials.as_ref());
+            Box::pin(set_up(core, &config, &opened.connection, login)).await
         };
         let session = session.await.map_err(|failure| match opened.connection.end() {
             // The reader knows better why there was no reply.
@@ -182,82 +191,13 @@ async fn is_current_server(
         && core.state.now().session().is_some_and(|session| session.server.is_same(&server)))
 }
 
-/// Judges the server, loads the scripts and looks at its clock. Each step has its own timeout.
-async fn set_up(core: &Core, config: &RedisConfig, connection: &Arc<Connection>) -> Result<Session, Failure> {
+/// Reads the server's clock, however many requests wait.
+pub(super) async fn read_clock(core: &Core, connection: &Connection) -> Result<ClockReading, Failure> {
     let sent = core.env.now();
-    let time = async {
-        let frame = connection.command("TIME", vec![]).await?;
-        let micros = reply::time(&frame).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
-        core.sample(micros, sent);
-        Ok::<_, Failure>(())
-    };
-    let identify = async {
-        let (selected, server, time) =
-            join3(select_database(core, connection), judge(connection), time).await;
-        // The server's identity comes first, since it explains why other commands fail.
-        let server = server?;
-        selected.and(time).map(|()| server)
-    };
-    let server = core.dialer.step("the first commands (INFO, TIME)", identify).await?;
-    core.note_judged();
-    let (marker, aof) = set_up_marker(core, connection, &server).await?;
-    connection.allow_batches(server.accepts_batches());
-    let signature = aof::sign(connection, &server, &marker, aof).map(Ok::<_, Failure>);
-    let signature = core.dialer.step("the signature of the AOF", signature);
-    // The signature may time out behind the scripts, which get more time. `keep_signed` repeats it.
-    let hashes = join(signature, core.loader.hashes(core, connection, &server, &marker)).await.1?;
-    if server.missing_id().is_some() {
-        let detection = detect_shards(connection, &hashes).map(Ok::<_, Failure>);
-        core.dialer.step("the test for shards", detection).await?;
-    }
-    let (connection, config) = (Arc::clone(connection), config.clone());
-    Ok(Session { connection, config, process: server.process(), server, hashes, marker, aof })
-}
-
-/// Reads keys of several slots, so that the connection learns of a sharding proxy before a lock is refused.
-async fn detect_shards(connection: &Connection, hashes: &Hashes) {
-    let keys = [b"0", b"1", b"2"].map(|name| keys::auxiliary(name)[..].into());
-    let arguments = [hashes.of(Script::Inspect).clone().into(), 3.into()].into_iter().chain(keys);
-    connection.call_script(arguments.collect()).await;
-}
-
-/// Reads the server's clock, however many requests wait. A failure shows with the next request.
-pub(super) async fn read_clock(core: &Core, connection: &Connection) {
-    let sent = core.env.now();
-    if let Outcome::Replied(frame) = connection.call_unbounded("TIME", Vec::new()).await {
-        reply::time(&frame).into_iter().for_each(|micros| core.sample(micros, sent));
-    }
-}
-
-/// Reads the marker, and carries it over a harmless change of the server's ids.
-async fn set_up_marker(
-    core: &Core,
-    connection: &Arc<Connection>,
-    server: &Server,
-) -> Result<(Marker, AofMode), Failure> {
-    if !core.config.restart_guard {
-        return Ok((Marker::Unguarded, AofMode::Unsynced));
-    }
-    server.require_ids()?;
-    let mode = async {
-        match core.config.trust_aof {
-            true => core.dialer.step("CONFIG GET", aof::read_mode(connection, server)).await,
-            false => Ok(AofMode::Unsynced),
-        }
-    };
-    let (mode, found) =
-        join(mode, core.dialer.step("the read of the marker", marker::read(connection, server))).await;
-    let (mode, found) = (mode?, found?);
-    let marker = carry_over(core, connection, server, found, mode).await?;
-    Ok((marker, mode))
-}
-
-/// Goes to the database of the configuration.
-pub(super) async fn select_database(core: &Core, connection: &Arc<Connection>) -> Result<(), Failure> {
-    match core.config.database() {
-        0 => Ok(()),
-        db => connection.command("SELECT", vec![i64::from(db).into()]).await.map(drop),
-    }
+    let frame = connection.call_unbounded("TIME", Vec::new()).await.of_command("TIME", false)?;
+    let micros = reply::time(&frame).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
+    core.sample(micros, sent);
+    Ok(ClockReading::new(micros, sent, core.env.now()))
 }
 
 /// Reads who the server is, and whether it can be a node.
@@ -281,7 +221,7 @@ async fn watch_over(
 ) -> Failure {
     let ping = || async {
         // When the connection has ended, others say why.
-        read_clock(core, connection).await;
+        let _ = read_clock(core, connection).await;
         Ok(())
     };
     let (has_waiting, replies) = (|| connection.is_waited_for(), || connection.replies());
@@ -304,8 +244,7 @@ async fn watch_over(
                 return Failure::new(NodeErrorKind::Protocol, detail);
             }
             Either::Left((ControlRequest::SetUp, _)) => {
-                core.loader.forget();
-                match set_up(core, config, connection).await {
+                match Box::pin(set_up(core, config, connection, async { Ok(()) })).await {
                     Ok(session) => core.state.set(ConnectionState::Connected(Arc::new(session))),
                     Err(failure) => return failure,
                 }

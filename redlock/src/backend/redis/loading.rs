@@ -1,104 +1,79 @@
 //! Loads the scripts of a connection.
 //!
-//! That costs a server as much as a hundred rounds. If every client of a slow server connected again and loaded them,
-//! it would stay too slow for any to succeed. So a client remembers what it has loaded, and waits longer after a timeout.
+//! That costs a server as much as a hundred rounds, so only the first client does it. The ACL rule has no
+//! `SCRIPT EXISTS`. Instead, that client loads a *receipt* last: an empty script that lists the hashes of all others.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use fred::bytes_utils::Str;
-use futures::future::{FutureExt as _, join, try_join_all};
+use futures::future::{join, try_join_all};
 
 use super::connection::Connection;
 use super::failure::not_redis;
 use super::identity::Server;
 use super::link::Core;
 use super::marker::Marker;
-use super::reply;
 use super::scripts::{Guard, Hashes, Script};
+use super::{aof, examine, reply};
 use crate::backend::common::failure::Failure;
-use crate::env::lock;
 use crate::node::NodeErrorKind;
 
-/// The longest wait for the scripts, in connect timeouts.
-const MAX_PATIENCE: u32 = 16;
-
-/// The result of the latest attempt to load a node's scripts.
-#[derive(Debug, Default)]
-pub(super) struct Loader(Mutex<State>);
-
-#[derive(Debug, Default)]
-enum State {
-    #[default]
-    Unknown,
-    /// The next attempt waits for this many connect timeouts.
-    TimedOut {
-        patience: u32,
-    },
-    Loaded {
-        server: Server,
-        marker: Box<Marker>,
-        hashes: Box<Hashes>,
-    },
+/// The scripts for one server process and marker.
+pub(super) struct Bundle {
+    /// Begins with [`Script::ALL`] and `sign.lua`, and ends with the receipt.
+    texts: Vec<String>,
+    receipt: Str,
+    is_guarded: bool,
+    pub(super) hashes: Hashes,
 }
 
-impl Loader {
-    /// Call this when the server may have lost a script.
-    pub(super) fn forget(&self) {
-        *lock(&self.0) = State::Unknown;
+impl Bundle {
+    pub(super) fn new(core: &Core, server: &Server, marker: &Marker) -> Self {
+        let render =
+            |script: Script| server.bind(script.render(&server.run_id, Guard::of(marker), &core.protections));
+        let (operations, others) = (Script::ALL.map(render), [aof::script(server), examine::script(server)]);
+        let hashes = operations.each_ref().map(|text| hash_of(text));
+        let [sign, check] = others.each_ref().map(|text| hash_of(text));
+        let mut receipt = format!("-- redlock {}", server.run_id);
+        for hash in hashes.iter().chain([&sign, &check]) {
+            receipt.extend([" ", hash]);
+        }
+        receipt.push('\n');
+        let is_guarded = core.config.restart_guard;
+        Self {
+            receipt: hash_of(&receipt),
+            texts: operations.into_iter().chain(others).chain([receipt]).collect(),
+            is_guarded,
+            hashes: Hashes::new(hashes, sign, is_guarded),
+        }
     }
 
-    /// Returns the hashes of the scripts for this server process and marker. Loads them unless that was done before.
-    pub(super) async fn hashes(
-        &self,
-        core: &Core,
-        connection: &Arc<Connection>,
-        server: &Server,
-        marker: &Marker,
-    ) -> Result<Hashes, Failure> {
-        let patience = match &*lock(&self.0) {
-            // Servers without ids all look the same.
-            State::Loaded { server: known, marker: known_marker, hashes }
-                if server.missing_id().is_none() && known.is_same(server) && **known_marker == *marker =>
-            {
-                return Ok(Hashes::clone(hashes));
-            }
-            State::TimedOut { patience } => *patience,
-            State::Unknown | State::Loaded { .. } => 1,
+    /// Whether the server has the receipt. If it lacks another script all the same, the first NOSCRIPT repairs that.
+    pub(super) async fn is_loaded(&self, connection: &Connection) -> bool {
+        connection.command("EVALSHA", vec![self.receipt.clone().into(), 0.into()]).await.is_ok()
+    }
+
+    /// Returns the hashes that the server has named.
+    pub(super) async fn load(&self, connection: &Arc<Connection>) -> Result<Hashes, Failure> {
+        let hashes = try_join_all(self.texts.iter().map(|text| load(connection, text.clone()))).await?;
+        let Some((hashes, [sign, ..])) = hashes.split_first_chunk() else {
+            return Err(not_redis("it has lost a script"));
         };
-        let loading = load_all(core, connection, server, marker).map(Ok::<_, Failure>);
-        let loaded = core.dialer.long_step(patience, "SCRIPT LOAD", loading).await;
-        *lock(&self.0) = match &loaded {
-            Ok(Ok(hashes)) => State::Loaded {
-                server: server.clone(),
-                marker: Box::new(marker.clone()),
-                hashes: Box::new(hashes.clone()),
-            },
-            Ok(Err(_)) => State::Unknown,
-            Err(_) => State::TimedOut { patience: MAX_PATIENCE.min(patience * 4) },
-        };
-        loaded?
+        Ok(Hashes::new(hashes.clone(), sign.clone(), self.is_guarded))
     }
 }
 
-async fn load_all(
-    core: &Core,
+/// Loads an idempotent script, and calls it in the same round trip. Fails if the load does.
+pub(super) async fn load_and_call<F: Future>(
     connection: &Arc<Connection>,
-    server: &Server,
-    marker: &Marker,
-) -> Result<Hashes, Failure> {
-    let load = |script: Script| {
-        let text = script.render(&server.run_id, Guard::of(marker), &core.protections);
-        load(connection, server.bind(text))
-    };
-    let again = connection.command("INFO", vec!["server".into()]);
-    let (hashes, again) = join(try_join_all(Script::ALL.map(load)), again).await;
-    // A proxy may have led the connection to another server meanwhile, and that one would know the scripts.
-    if !reply::text(&again?).is_some_and(|info| server.is_described_by(info)) {
-        let detail = "another server took over while the connection was being set up";
-        return Err(Failure::new(NodeErrorKind::NotReady, detail));
-    }
-    let hashes = hashes?.try_into().map_err(|_| not_redis("it has lost a script"))?;
-    Ok(Hashes::new(hashes, core.config.restart_guard))
+    text: String,
+    call: impl Fn(Str) -> F,
+) -> Result<F::Output, Failure> {
+    let expected = hash_of(&text);
+    let (hash, reply) = join(load(connection, text), call(expected.clone())).await;
+    let hash = hash?;
+    // A server or proxy that edits scripts names another hash.
+    Ok(if hash == expected { reply } else { call(hash).await })
 }
 
 /// The hash under which a server stores this script.

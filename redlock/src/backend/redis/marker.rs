@@ -25,7 +25,7 @@ pub(super) type Marker = MarkerState<String>;
 /// | none, or malformed | a new server, an empty restart or a flush | `Unmarked` |
 ///
 /// Only [`carry_over`](super::carry_over) gives an earlier marker the new ids.
-fn compare(stored: String, run_id: &str, master_replid: &str) -> Marker {
+pub(super) fn compare(stored: String, run_id: &str, master_replid: &str) -> Marker {
     match marker_text::parse(&stored) {
         Some(text) if text.process == run_id && text.history == master_replid => {
             Marker::Marked { stored, text }
@@ -36,6 +36,10 @@ fn compare(stored: String, run_id: &str, master_replid: &str) -> Marker {
 
 /// Reads the server's marker. The scripts notice if it changes later.
 pub(super) async fn read(connection: &Arc<Connection>, server: &Server) -> Result<Marker, Failure> {
+    Ok(compare(read_text(connection).await?, &server.run_id, &server.history))
+}
+
+pub(super) async fn read_text(connection: &Arc<Connection>) -> Result<String, Failure> {
     let frame = connection.command("GET", vec![keys::MARKER.into()]).await.map_err(|failure| {
         let kind = match failure.kind {
             // Nobody locks this key. The node works again as soon as somebody has deleted it.
@@ -55,7 +59,7 @@ pub(super) async fn read(connection: &Arc<Connection>, server: &Server) -> Resul
         );
         return Err(Failure::new(NodeErrorKind::Foreign, detail));
     }
-    Ok(compare(stored.to_owned(), &server.run_id, &server.history))
+    Ok(stored.to_owned())
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use futures::future::join;
 use super::link::{self, Session};
 use super::marker::Marker;
 use super::reply::Returned;
-use super::scripts::Script;
+use super::scripts::{Hashes, Script};
 use super::{RedisNode, aof, keys, roster};
 use crate::backend::common::marker_change::changed;
 use crate::backend::common::marker_text;
@@ -25,16 +25,11 @@ impl RedisNode {
     /// Reads the server's identity. With the restart guard this usually takes one round trip.
     pub(super) async fn look(&self, session: &Arc<Session>) -> Result<Identity, NodeError> {
         if session.marker == Marker::Unguarded {
-            link::read_clock(&self.core, &session.connection).await;
-            return self.judge_again(session, None).await;
+            let clock = link::read_clock(&self.core, &session.connection);
+            return join(clock, self.judge_again(session, None)).await.1;
         }
-        let all = vec![
-            session.hashes.of(Script::Look).clone().into(),
-            2.into(),
-            keys::MARKER.into(),
-            keys::TOP.into(),
-        ];
-        let looked = self.call_script(session, Script::Look, all, Returned::ceiling);
+        let looked =
+            self.call_script(session, Script::Look, look_arguments(&session.hashes), Returned::ceiling);
         let (looked, roster) = join(looked, roster::read(&session.connection)).await;
         let is_recent = self.core.last_judged() < JUDGE_EVERY;
         let identity = match looked {
@@ -67,7 +62,7 @@ impl RedisNode {
         let server = server.map_err(|failure| failure.to_error(&self.address))?;
         let must_ask = self.core.config.trust_aof && session.marker != Marker::Unguarded;
         let mode = match must_ask {
-            true => aof::read_mode(&session.connection, &server).await,
+            true => aof::read_settings(&session.connection).await.map(|settings| settings.mode(&server)),
             false => Ok(session.aof),
         };
         let mode = mode.map_err(|failure| failure.to_error(&self.address))?;
@@ -116,6 +111,11 @@ impl RedisNode {
         self.core.state.refresh(&session, set_up, |now| now.marker != session.marker).await;
         Ok(self.session()?.marker.status())
     }
+}
+
+/// The arguments of EVALSHA that compare the marker and read the ceiling.
+pub(super) fn look_arguments(hashes: &Hashes) -> Vec<Value> {
+    vec![hashes.of(Script::Look).clone().into(), 2.into(), keys::MARKER.into(), keys::TOP.into()]
 }
 
 /// The arguments of EVALSHA that change the marker.

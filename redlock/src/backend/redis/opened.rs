@@ -40,18 +40,25 @@ impl Opened {
         let (stream, address) = dialer.open_at(server, addresses).await?;
         let (connection, reader) = Connection::new(dialer, stream, Peer::Tcp(address));
         let opened = Self::start(dialer, connection, reader, |_, _| ());
+        opened.verify_protocol(dialer).await?;
         opened.log_in(dialer, credentials).await?;
         Ok((opened, address))
     }
 
+    /// Must precede the login, so that a server of another kind gets no password.
+    pub(super) async fn verify_protocol(&self, dialer: &Dialer) -> Result<(), Failure> {
+        match dialer.access.likely_scheme {
+            Some(_) => dialer.step("the first command (PING)", self.ping()).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Sends AUTH at the first poll, so other commands can follow it in one pipeline.
     pub(super) async fn log_in(
         &self,
         dialer: &Dialer,
         credentials: Option<&Credentials>,
     ) -> Result<(), Failure> {
-        if dialer.access.likely_scheme.is_some() {
-            dialer.step("the first command (PING)", self.ping()).await?;
-        }
         let Some(credentials) = credentials else { return Ok(()) };
         login::log_in(dialer, credentials, |arguments| self.connection.command("AUTH", arguments)).await
     }

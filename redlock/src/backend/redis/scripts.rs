@@ -328,15 +328,17 @@ fn quoted(text: &str) -> String {
 }
 
 /// The hashes under which one server process knows the scripts.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Hashes {
     hashes: [Str; Script::ALL.len()],
+    /// The hash of `sign.lua`.
+    pub(super) sign: Str,
     is_guarded: bool,
 }
 
 impl Hashes {
-    pub(super) fn new(hashes: [Str; Script::ALL.len()], is_guarded: bool) -> Self {
-        Self { hashes, is_guarded }
+    pub(super) fn new(hashes: [Str; Script::ALL.len()], sign: Str, is_guarded: bool) -> Self {
+        Self { hashes, sign, is_guarded }
     }
 
     pub(super) fn of(&self, script: Script) -> &Str {
@@ -389,7 +391,7 @@ mod tests {
 
     #[test]
     fn hashes_are_found_under_the_script_they_belong_to() {
-        let hashes = Hashes::new(Script::ALL.map(|script| format!("{script:?}").into()), false);
+        let hashes = Hashes::new(Script::ALL.map(|script| format!("{script:?}").into()), Str::new(), false);
         for script in Script::ALL {
             assert_eq!(&hashes.of(script)[..], format!("{script:?}"));
         }

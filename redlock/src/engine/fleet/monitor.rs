@@ -13,11 +13,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::engine::driver::Driver;
-use crate::engine::fleet::health::NodeHealth;
+use crate::engine::fleet::health::{NodeHealth, known_states};
 use crate::env::random_number;
 use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::protocol::LostReason;
-use crate::protocol::safety::restart::{ObservedNode, Risk};
+use crate::protocol::safety::membership::roster_to_spread;
+use crate::protocol::safety::restart::{ObservedNode, Risk, Step};
 use crate::telemetry::events;
 
 /// Every node is asked for its identity this often, because votes do not show every problem.
@@ -72,13 +73,37 @@ impl<'a> NodeMonitor<'a> {
         }
     }
 
+    /// Sends the probes of the first look to all nodes but the `late` ones. Writes nothing, so it can run beside the
+    /// preflight checks. The look repeats the probes unless all markers and rosters are in order.
+    pub(crate) async fn probe_ahead(&self, late: &[usize]) {
+        let (nodes, now) = (self.driver.nodes(), self.driver.env.now());
+        let asked: Vec<usize> = (0..nodes.len()).filter(|node| !late.contains(node)).collect();
+        let replies = self.driver.survey(asked, self.timeout()).await;
+        let seen = known_states(nodes);
+        let Some(judgement) = self.driver.judge(&seen) else { return };
+        let mut state = self.health.state();
+        let roster = roster_to_spread(&state.verdicts.list(&seen), &judgement);
+        let is_in_order = |node: usize| {
+            judgement.steps[node] == Step::Rest
+                && !state.verdicts.needs_probe(node, seen[node].status)
+                && !roster.as_ref().is_some_and(|roster| state.verdicts.roster(node).lacks(roster))
+        };
+        if replies.iter().all(|(node, reply)| reply.is_ok() && is_in_order(*node)) {
+            replies.iter().for_each(|&(node, _)| state.nodes[node].asked = Some(now));
+        }
+    }
+
+    fn timeout(&self) -> Duration {
+        self.driver.check_timeout(Duration::from_millis(500)).min(self.health.guard.quarantine)
+    }
+
     /// Looks at all nodes once, and does what is necessary. Returns whether there is a problem that needs
     /// another look soon.
     pub(crate) async fn look(&self) -> bool {
         self.health.usage.observe_markers(self.driver.nodes());
         let nodes = 0..self.health.guard.quorum.nodes();
         let before: Vec<MemoryStatus> = self.driver.nodes().iter().map(|node| node.standing()).collect();
-        let timeout = self.driver.check_timeout(Duration::from_millis(500)).min(self.health.guard.quarantine);
+        let timeout = self.timeout();
         let now = self.driver.env.now();
         let fresh = now.saturating_sub(self.health.guard.quarantine / 10);
         // Decide which quarantines are over before the nodes are asked: see `NodeTiming::was_due`.

@@ -19,6 +19,7 @@ use redlock_testkit::asking::{acquire, acquisition, is_granted, look, name, refu
 use redlock_testkit::support::{LIMIT, eventually, patient, steady_cluster, steady_sentinels, with_timeouts};
 
 use Expected::{Refused, Works};
+pub(crate) use imitation::hide_scripts;
 use imitation::{REDIS, REDIS_6_0, Service, connect};
 
 const ELASTICACHE: Service = Service { unknown_commands: &["CONFIG"], policy: "volatile-lru", ..REDIS };

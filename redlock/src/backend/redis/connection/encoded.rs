@@ -90,7 +90,7 @@ mod tests {
     use crate::id::OwnerToken;
 
     fn with_request(prefix: &str, name: &str, operation: &Operation, run: impl FnOnce(Request<'_>)) {
-        let hashes = Hashes::new(Script::ALL.map(|_| Default::default()), false);
+        let hashes = Hashes::new(Script::ALL.map(|_| Default::default()), Default::default(), false);
         run(Request { hashes: &hashes, prefix, name: &LockName::new(name).unwrap(), operation });
     }
 

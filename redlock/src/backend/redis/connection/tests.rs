@@ -31,7 +31,7 @@ fn close(connection: &Connection) {
 }
 
 fn inspect(send: impl FnOnce(Request<'_>)) {
-    let hashes = Hashes::new(Script::ALL.map(|_| "0a".into()), false);
+    let hashes = Hashes::new(Script::ALL.map(|_| "0a".into()), Default::default(), false);
     send(Request {
         hashes: &hashes,
         prefix: "",

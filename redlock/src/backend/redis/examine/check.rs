@@ -4,18 +4,23 @@
 //! security alarms look. Since Redis 7.0 a script can ask what the ACL allows (`redis.acl_check_cmd`). A
 //! write that changes nothing, on a missing key, shows whether the server accepts writes.
 
+use fred::bytes_utils::Str;
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 
 use super::judge::Unread;
 use crate::backend::common::failure::Failure;
+use crate::backend::redis::connection::Connection;
 use crate::backend::redis::failure::is_for;
+use crate::backend::redis::identity::Server;
 use crate::backend::redis::link::Session;
-use crate::backend::redis::loading::load;
+use crate::backend::redis::loading::load_and_call;
 use crate::backend::redis::reply;
 use crate::node::NodeErrorKind;
 
-const SCRIPT: &str = include_str!("check.lua");
+pub(in super::super) fn script(server: &Server) -> String {
+    server.bind(include_str!("check.lua").to_owned())
+}
 
 /// Whether we may run a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +33,7 @@ pub(super) enum May {
 
 /// A server's reply to the check.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Checked {
+pub(in super::super) struct Checked {
     /// The error reply to a write that would have changed nothing.
     pub(super) refusal: Option<String>,
     /// In the order of the commands; `None`: it cannot tell (Redis 6).
@@ -78,25 +83,19 @@ pub(super) async fn check(
     commands: Vec<Vec<Value>>,
 ) -> Result<CheckResult, Failure> {
     let connection = &session.connection;
-    let hash = match load(connection, session.server.bind(SCRIPT.to_owned())).await {
-        Ok(hash) => hash,
+    let (key, commands) = (&key, &commands);
+    let run = |hash| async move {
+        match call(connection, &hash, Some(key.clone()), commands).await {
+            // The key is forbidden, or belongs to another master. The permissions can be checked without it.
+            Err(failure) if matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Moved) => {
+                call(connection, &hash, None, commands).await
+            }
+            reply => reply,
+        }
+    };
+    let reply = match load_and_call(connection, script(&session.server), run).await {
+        Ok(reply) => reply,
         Err(failure) => return CheckResult::of(failure, "SCRIPT LOAD"),
-    };
-    let call = |key: Option<Value>| {
-        let mut all: Vec<Value> = vec![hash.clone().into(), i64::from(key.is_some()).into()];
-        all.extend(key);
-        for words in &commands {
-            all.push(i64::try_from(words.len()).unwrap_or(0).into());
-            all.extend_from_slice(words);
-        }
-        connection.command("EVALSHA", all)
-    };
-    let reply = match call(Some(key)).await {
-        // The key is forbidden, or belongs to another master. The permissions can be checked without it.
-        Err(failure) if matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Moved) => {
-            call(None).await
-        }
-        reply => reply,
     };
     match reply {
         Ok(frame) => Ok(read(&frame).map_or_else(
@@ -113,7 +112,22 @@ pub(super) async fn check(
     }
 }
 
-fn read(frame: &Resp3Frame) -> Option<Checked> {
+pub(super) async fn call(
+    connection: &Connection,
+    hash: &Str,
+    key: Option<Value>,
+    commands: &[Vec<Value>],
+) -> Result<Resp3Frame, Failure> {
+    let mut all: Vec<Value> = vec![hash.clone().into(), i64::from(key.is_some()).into()];
+    all.extend(key);
+    for words in commands {
+        all.push(i64::try_from(words.len()).unwrap_or(0).into());
+        all.extend_from_slice(words);
+    }
+    connection.command("EVALSHA", all).await
+}
+
+pub(super) fn read(frame: &Resp3Frame) -> Option<Checked> {
     let Resp3Frame::Array { data, .. } = frame else { return None };
     let (refusal, may) = data.split_first()?;
     let refusal = Some(reply::text(refusal)?.trim_end().to_owned()).filter(|text| !text.is_empty());

@@ -105,10 +105,15 @@ fn an_answer_that_never_ends_fails_and_the_server_is_found_again() {
             (connected(&server, &env), server, deed, operation)
         })
         .collect();
-    let running = nodes.iter().map(|(node, server, deed, (_, run))| {
-        server.on("EVALSHA", deed.clone());
-        run(Arc::clone(node))
-    });
+    let running =
+        nodes.iter().map(|(node, server, deed, (_, run))| {
+            // The handshake's scripts have no keys. Silence there would last for the long connect timeout of the tests.
+            let deed = deed.clone();
+            server.behave(move |request| {
+                if request[0] == "EVALSHA" && request[2] != "0" { deed.clone() } else { Deed::Pass }
+            });
+            run(Arc::clone(node))
+        });
     let came = ends(&env, "operations without answers", join_all(running));
     for ((_, _, deed, (what, _)), came) in nodes.iter().zip(came) {
         assert_eq!(came, Came::Failed, "{what} {deed:?}");

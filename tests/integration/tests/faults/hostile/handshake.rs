@@ -13,8 +13,18 @@ use crate::hostile::catalogue::{LATE, lies, silences};
 use crate::hostile::{assert_heals, assert_no_panic, ends, environment, start, start_within};
 
 /// What a node asks while it connects; those that it does not ask do no harm here.
-const COMMANDS: [&str; 9] =
-    ["AUTH", "CLIENT", "PING", "HELLO", "INFO SERVER", "INFO REPLICATION", "TIME", "SCRIPT LOAD", "GET"];
+const COMMANDS: [&str; 10] = [
+    "AUTH",
+    "CLIENT",
+    "PING",
+    "HELLO",
+    "INFO SERVER",
+    "INFO REPLICATION",
+    "TIME",
+    "SCRIPT LOAD",
+    "EVALSHA",
+    "GET",
+];
 
 /// For attempts that may end in any way.
 const TIMEOUT: Duration = Duration::from_secs(2);

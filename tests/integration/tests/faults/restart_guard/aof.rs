@@ -5,15 +5,17 @@ use std::sync::Arc;
 
 use futures::executor::block_on;
 use redlock::BuildError;
-use redlock::node::{Incarnation, NodeErrorKind};
+use redlock::backend::redis::RedisNode;
+use redlock::node::{Incarnation, Node as _, NodeErrorKind};
+use redlock::testing::real_env;
 use redlock::testing::servers::{RedisOptions, RedisServer};
 use redlock_testkit::hostile::{Deed, HostileServer, is};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::rivals::builder_of;
-use redlock_testkit::support::{LONG, eventually};
+use redlock_testkit::support::{LIMIT, LONG, eventually, redis_config};
 
-use super::{MARKER, eventually_forgotten, incarnation, judged, locks_on};
+use super::{MARKER, MAX_TTL, eventually_forgotten, incarnation, judged, locks_on};
 
 /// A server that writes through to disk, and may be asked whether it does.
 pub(super) fn durable(redis: RedisKind) -> RedisOptions {
@@ -159,4 +161,26 @@ fn redis_6_0_is_not_trusted() {
     assert!(is_noted(&server), "earlier clients would keep overwriting another flag");
     assert!(!survives_restart(&|| proxy.be_honest()), "the upgrade reads the log of 6.0");
     assert!(survives_restart(&|| ()));
+}
+
+/// Behind a proxy, NOSCRIPT can come from another process, which must not sign for this one.
+#[test]
+fn lost_signing_script_is_loaded_only_after_reading_the_ids() {
+    let server = durable(RedisKind::Installed).start().unwrap();
+    drop(block_on(builder_of(vec![server.url()], MAX_TTL).trust_aof(true).init()).unwrap());
+    await_no_client(&server);
+    let (proxy, (sender, requests)) = (HostileServer::before(&server), std::sync::mpsc::channel());
+    // A node alone calls no other script.
+    let config = redis_config(&proxy.url()).restart_guard(true).trust_aof(true);
+    let node = RedisNode::start(config, real_env().unwrap(), Default::default()).unwrap();
+    block_on(Arc::clone(&node).probe()).unwrap();
+    proxy.behave(move |request| {
+        if let Some(command) = ["INFO SERVER", "SCRIPT LOAD"].into_iter().find(|command| is(request, command))
+        {
+            let _ = sender.send(command);
+        }
+        Deed::Pass
+    });
+    server.command(&["SCRIPT", "FLUSH"]).unwrap();
+    assert_eq!([(); 2].map(|()| requests.recv_timeout(LIMIT).unwrap()), ["INFO SERVER", "SCRIPT LOAD"]);
 }

@@ -109,7 +109,7 @@ impl Service {
         proxy.behave(move |request| {
             let reply =
                 weak.upgrade().and_then(|backing| self.reply(backing.server(), port, &hashes, request));
-            reply.map_or(Deed::Pass, |reply| Deed::Replace(reply.into_bytes()))
+            reply.map_or_else(|| hide_scripts(request), |reply| Deed::Replace(reply.into_bytes()))
         });
         Imitation { address: format!("127.0.0.1:{port}"), _proxy: proxy, backing }
     }
@@ -176,4 +176,11 @@ pub(super) fn connect(config: RedisConfig) -> Arc<RedisNode> {
     let node = RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap();
     block_on(Arc::clone(&node).probe()).unwrap();
     node
+}
+
+/// Passes every reply, except that the client never finds its scripts loaded. A proxy that edits scripts needs
+/// that, because the server gets the originals too.
+pub(crate) fn hide_scripts(request: &Request) -> Deed {
+    let asks_for_receipt = request[0] == "EVALSHA" && request.len() == 3;
+    if asks_for_receipt { Deed::Replace(b"-NOSCRIPT No matching script\r\n".to_vec()) } else { Deed::Pass }
 }

@@ -127,7 +127,7 @@ impl Fixture {
         let (proxy, weak) = (HostileServer::before(&server), Arc::downgrade(&server));
         proxy.behave(move |request| {
             let Some(server) = weak.upgrade().filter(|_| is(request, "SCRIPT LOAD")) else {
-                return Deed::Pass;
+                return crate::hosting::hide_scripts(request);
             };
             let mut script = request[2].replace("local now = time", &format!("local now = {now} --"));
             if script.contains("may_grant") {

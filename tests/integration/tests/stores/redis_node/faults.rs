@@ -61,6 +61,22 @@ fn a_new_connection_loads_scripts_only_if_they_are_missing() {
 }
 
 #[test]
+fn missing_script_is_loaded_despite_the_receipt() {
+    let server = RedisServer::start().unwrap();
+    let way = HostileServer::before(&server);
+    way.behave(|request| {
+        if request[0] == "EVALSHA" && request.len() == 3 {
+            Deed::Replace(b"$-1\r\n".to_vec())
+        } else {
+            Deed::Pass
+        }
+    });
+    let node = connected(redis_config(&way.url()));
+    assert_eq!(acquire(&node, "a", 1, 60_000).unwrap_err().kind, NodeErrorKind::NotReady);
+    eventually("the scripts are loaded", || acquire(&node, "a", 1, 60_000).is_ok());
+}
+
+#[test]
 fn a_server_that_loads_scripts_slowly_gets_more_time() {
     let server = RedisServer::start().unwrap();
     let way = HostileServer::before(&server);

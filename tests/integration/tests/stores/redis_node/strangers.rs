@@ -13,10 +13,18 @@ use super::*;
 
 #[test]
 fn a_server_that_takes_over_while_a_connection_is_set_up_is_not_taken_for_the_first() {
-    let server = RedisServer::start().unwrap();
-    let (way, asked) = (HostileServer::before(&server), AtomicU32::new(0));
+    // The id is read again after the test for the scripts, and after their load.
+    for (has_scripts, read) in [(true, 1), (false, 1), (false, 2)] {
+        let server = RedisServer::start().unwrap();
+        drop(has_scripts.then(|| connected(config(&server))));
+        assert_takeover_is_noticed(&server, read);
+    }
+}
+
+fn assert_takeover_is_noticed(server: &RedisServer, read: u32) {
+    let (way, asked) = (HostileServer::before(server), AtomicU32::new(0));
     let another = format!("redis_version:7.2.4\r\nrun_id:{}\r\n", "0b".repeat(20));
-    way.behave(move |request| match is(request, "INFO SERVER") && asked.fetch_add(1, SeqCst) == 1 {
+    way.behave(move |request| match is(request, "INFO SERVER") && asked.fetch_add(1, SeqCst) == read {
         true => Deed::Replace(format!("${}\r\n{another}\r\n", another.len()).into_bytes()),
         false => Deed::Pass,
     });

@@ -1,0 +1,128 @@
+//! The round trips and bytes of the first lock, with a password, the documented permissions and `trustAof`.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use redlock::LocksBuilder;
+use redlock::blocking::Locks;
+use redlock::testing::servers::RedisServer;
+use redlock_testkit::network::{Network, Stage};
+use redlock_testkit::on_every_redis;
+use redlock_testkit::redis_kind::RedisKind;
+use redlock_testkit::support::{LIMIT, poll};
+
+use crate::support::{client, configured, finish};
+
+on_every_redis!(
+    library_locks_in_four_round_trips,
+    command_locks_in_four_round_trips,
+    restarted_node_counts_in_seven_round_trips,
+);
+
+/// Lets a client send a whole pipeline before its first reply.
+const DELAY: Duration = Duration::from_millis(50);
+const MAX_BYTES: u64 = 10_000;
+
+/// Counts without a clock: a request belongs to the round trip after that of the latest reply.
+#[derive(Default)]
+struct Counter {
+    /// For each connection, the round trip of each request, and the number of replies.
+    connections: HashMap<u64, (Vec<u32>, usize)>,
+    /// The round trip of each request for the lock.
+    of_lock: Vec<u32>,
+}
+
+struct Fixture {
+    server: RedisServer,
+    urls: [String; 1],
+    counter: Arc<Mutex<Counter>>,
+    _network: Network,
+}
+
+impl Fixture {
+    fn start(redis: RedisKind) -> Self {
+        let server = redis.options().persistent().start().unwrap();
+        let network = Network::start(&[server.address()], 1).unwrap();
+        let urls = [server.url().replace(&server.address(), &network.way(0, 0).reached_at())];
+        let counter = Arc::<Mutex<Counter>>::default();
+        let shared = Arc::clone(&counter);
+        network.observe(move |message| {
+            let Counter { connections, of_lock } = &mut *shared.lock().unwrap();
+            let (requests, replies) = connections.entry(message.connection).or_default();
+            match (&message.reply, message.stage) {
+                (None, Stage::Received) => {
+                    let round_trip = requests[..*replies].last().unwrap_or(&0) + 1;
+                    requests.push(round_trip);
+                    if message.command.arguments.get(2).is_some_and(|key| key == "redlock:job") {
+                        of_lock.push(round_trip);
+                    }
+                }
+                (Some(_), Stage::Forwarded) => *replies += 1,
+                _ => {}
+            }
+            None
+        });
+        network.way(0, 0).delay(Some(DELAY..DELAY), 0);
+        let fixture = Self { server, urls, counter, _network: network };
+        fixture.builder().init_blocking().unwrap();
+        fixture
+    }
+
+    fn builder(&self) -> LocksBuilder {
+        client(&self.urls).trust_aof(true)
+    }
+
+    /// The round trip of the last acquire. Its release has followed.
+    fn round_trips(&self) -> u32 {
+        *std::mem::take(&mut self.counter.lock().unwrap().of_lock).iter().nth_back(1).unwrap()
+    }
+
+    fn received_bytes(&self) -> u64 {
+        let info = self.server.command(&["INFO", "stats"]).unwrap();
+        let mut lines = info.text().unwrap().lines();
+        lines.find_map(|line| line.strip_prefix("total_net_input_bytes:")).unwrap().parse().unwrap()
+    }
+
+    /// A stall can split a pipeline, which only raises the count. So the best attempt counts.
+    fn assert_cheap(&self, start: impl Fn()) {
+        let attempt = || {
+            let before = self.received_bytes();
+            start();
+            (self.round_trips(), self.received_bytes() - before)
+        };
+        let (round_trips, bytes) = poll(LIMIT, attempt, |&(trips, bytes)| trips <= 4 && bytes <= MAX_BYTES);
+        assert_eq!(round_trips, 4);
+        assert!(bytes <= MAX_BYTES, "{bytes} bytes");
+    }
+}
+
+fn cycle(locks: &Locks) {
+    let guard = locks.lock("job").wait_at_most(LIMIT).acquire().unwrap();
+    guard.release().unwrap();
+}
+
+fn library_locks_in_four_round_trips(redis: RedisKind) {
+    let fixture = Fixture::start(redis);
+    fixture.assert_cheap(|| cycle(&fixture.builder().build_blocking().unwrap()));
+}
+
+fn command_locks_in_four_round_trips(redis: RedisKind) {
+    let fixture = Fixture::start(redis);
+    fixture.assert_cheap(|| {
+        finish(configured(&fixture.urls, "trustAof = true", &["run", "job", "true"])).exits(0);
+    });
+}
+
+fn restarted_node_counts_in_seven_round_trips(redis: RedisKind) {
+    let fixture = Fixture::start(redis);
+    let locks = fixture.builder().build_blocking().unwrap();
+    let attempt = || {
+        fixture.server.kill();
+        fixture.server.restart().unwrap();
+        cycle(&locks);
+        fixture.round_trips()
+    };
+    let round_trips = poll(LIMIT, attempt, |&trips| trips <= 7);
+    assert!(round_trips <= 7, "{round_trips} round trips");
+}

@@ -1,0 +1,175 @@
+//! Sets up a session, in two round trips if the server has a valid marker and our scripts.
+//!
+//! 1. The login, and the reads: the clock, the ids, the marker and the evidence on the AOF.
+//! 2. The test for the scripts, the signature and the first probe. Then the process id is read again.
+//!
+//! A command is sent when it is first polled, so each `join` is a pipeline in the order of its arguments.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+
+use futures::future::{FutureExt as _, OptionFuture, join, join3, join4, try_join};
+
+use super::carry_over::carry_over;
+use super::config::RedisConfig;
+use super::connection::Connection;
+use super::examine::{self, Preview};
+use super::failure::not_redis;
+use super::identity::Server;
+use super::link::{Core, Session, judge, read_clock};
+use super::loading::{Bundle, load};
+use super::marker::{self, Marker};
+use super::reply::{self, ScriptReply};
+use super::scripts::{Hashes, Script};
+use super::{aof, keys, marking, roster};
+use crate::backend::common::failure::Failure;
+use crate::node::{ClockReading, Identity, NodeErrorKind};
+use crate::protocol::safety::aof::AofMode;
+
+/// The longest wait for the scripts, in connect timeouts.
+const MAX_PATIENCE: u32 = 16;
+
+/// The results of the first round trip.
+pub(super) struct Facts {
+    pub(super) server: Server,
+    pub(super) marker: Marker,
+    pub(super) aof: AofMode,
+    /// Only with `trustAof`. A failure matters only after a restart.
+    pub(super) replay: Option<Result<aof::Replay, Failure>>,
+    clock: ClockReading,
+}
+
+/// Each step has its own timeout. Nothing is written before `login` has succeeded.
+pub(super) async fn set_up(
+    core: &Core,
+    config: &RedisConfig,
+    connection: &Arc<Connection>,
+    login: impl Future<Output = Result<(), Failure>>,
+) -> Result<Session, Failure> {
+    let reads =
+        async { Ok(core.dialer.step("the first commands (INFO, TIME)", read(core, connection)).await) };
+    let mut facts = try_join(login, reads).await?.1?;
+    core.note_judged();
+    let marker = carry_over(core, connection, &facts).await?;
+    // The scripts contain the marker. A server without ids may be a proxy, whose shards have different scripts.
+    let lacks_scripts =
+        connection.take_missing_script() || marker != facts.marker || facts.server.missing_id().is_some();
+    facts.marker = marker;
+    connection.allow_batches(facts.server.accepts_batches());
+    let bundle = Bundle::new(core, &facts.server, &facts.marker);
+    let open = |must_load| open(core, config, connection, &facts, &bundle, must_load);
+    let mut session = None;
+    if !lacks_scripts {
+        session = core.dialer.step("the test for the scripts", open(false)).await?;
+    }
+    if session.is_none() {
+        // If all clients of a slow server gave up and loaded again, it would stay too slow for any to succeed.
+        let patience = core.patience.load(Ordering::Relaxed);
+        let loaded = core.dialer.long_step(patience, "SCRIPT LOAD", open(true).map(Ok::<_, Failure>)).await;
+        let next = if loaded.is_ok() { 1 } else { MAX_PATIENCE.min(patience * 4) };
+        core.patience.store(next, Ordering::Relaxed);
+        session = loaded??;
+    }
+    let session = session.ok_or_else(|| not_redis("it has lost a script"))?;
+    core.is_new.store(false, Ordering::Relaxed);
+    if session.server.missing_id().is_some() {
+        let detection = detect_shards(connection, &session.hashes).map(Ok::<_, Failure>);
+        core.dialer.step("the test for shards", detection).await?;
+    }
+    Ok(session)
+}
+
+async fn read(core: &Core, connection: &Arc<Connection>) -> Result<Facts, Failure> {
+    let (config, db) = (&core.config, i64::from(core.config.database()));
+    let select = OptionFuture::from((db != 0).then(|| connection.command("SELECT", vec![db.into()])));
+    let stored = OptionFuture::from(config.restart_guard.then(|| marker::read_text(connection)));
+    let evidence = (config.restart_guard && config.trust_aof)
+        .then(|| join(aof::read_settings(connection), aof::read_replay(connection)));
+    let identify = join3(select, read_clock(core, connection), judge(connection));
+    let ((selected, clock, server), stored, evidence) =
+        join3(identify, stored, OptionFuture::from(evidence)).await;
+    // The server's identity comes first, since it explains why other commands fail.
+    let server = server?;
+    let clock = selected.transpose().and(clock)?;
+    if config.restart_guard {
+        server.require_ids()?;
+    }
+    let (settings, replay) = evidence.unzip();
+    let aof = settings.transpose()?.map_or(AofMode::Unsynced, |settings| settings.mode(&server));
+    let compare = |stored| marker::compare(stored, &server.run_id, &server.history);
+    let marker = stored.transpose()?.map_or(Marker::Unguarded, compare);
+    Ok(Facts { server, marker, aof, replay, clock })
+}
+
+/// Returns `None` if the server lacks the scripts, and `must_load` is not set.
+async fn open(
+    core: &Core,
+    config: &RedisConfig,
+    connection: &Arc<Connection>,
+    facts: &Facts,
+    bundle: &Bundle,
+    must_load: bool,
+) -> Result<Option<Session>, Failure> {
+    let Facts { server, marker, aof, .. } = facts;
+    let scripts = async {
+        if must_load {
+            return bundle.load(connection).await.map(Some);
+        }
+        // A user that may not load scripts must fail now, and not only after the server's next restart.
+        let trial = core.is_new.load(Ordering::Relaxed).then(|| load(connection, "-- redlock\n".to_owned()));
+        let (trial, is_loaded) = join(OptionFuture::from(trial), bundle.is_loaded(connection)).await;
+        trial.transpose().map(|_| is_loaded.then(|| bundle.hashes.clone()))
+    };
+    // These may fail. `keep_signed`, the probe and the examination then ask again.
+    let calls = join3(
+        aof::sign(connection, server, &bundle.hashes, marker, *aof),
+        probe(connection, facts, &bundle.hashes),
+        examine::permissions(connection, server),
+    );
+    let (sent, again) = (core.env.now(), connection.command("INFO", vec!["server".into()]));
+    let (clock, hashes, (_, identity, permissions), again) =
+        join4(read_clock(core, connection), scripts, calls, again).await;
+    // A proxy may have led the connection to another server meanwhile, which must not get or run these scripts.
+    if !reply::text(&again?).is_some_and(|info| server.is_described_by(info)) {
+        let detail = "another server took over while the connection was being set up";
+        return Err(Failure::new(NodeErrorKind::NotReady, detail));
+    }
+    let clocks = [facts.clock, clock?];
+    let Some(hashes) = hashes? else { return Ok(None) };
+    // A server or proxy that edits scripts names other hashes than those that were called.
+    let (identity, permissions) = if hashes == bundle.hashes {
+        (identity, permissions)
+    } else {
+        let _ = aof::sign(connection, server, &hashes, marker, *aof).await;
+        (None, None)
+    };
+    Ok(Some(Session {
+        connection: Arc::clone(connection),
+        config: config.clone(),
+        server: server.clone(),
+        process: server.process(),
+        hashes,
+        marker: marker.clone(),
+        aof: *aof,
+        first_probe: identity.map(|identity| (sent, identity)),
+        preview: Mutex::new(permissions.map(|permissions| Preview { clocks, permissions })),
+    }))
+}
+
+/// The server's identity, if its marker is unchanged.
+async fn probe(connection: &Arc<Connection>, facts: &Facts, hashes: &Hashes) -> Option<Identity> {
+    if facts.marker == Marker::Unguarded {
+        return Some(facts.server.identity());
+    }
+    let look = connection.command("EVALSHA", marking::look_arguments(hashes));
+    let (looked, roster) = join(look, roster::read(connection)).await;
+    let ScriptReply::Returned(returned) = ScriptReply::of_one(&looked.ok()?) else { return None };
+    Some(Identity { ceiling: returned.ceiling().ok()?, roster: roster.ok()?, ..facts.server.identity() })
+}
+
+/// Reads keys of several slots, so that the connection learns of a sharding proxy before a lock is refused.
+async fn detect_shards(connection: &Connection, hashes: &Hashes) {
+    let keys = [b"0", b"1", b"2"].map(|name| keys::auxiliary(name)[..].into());
+    let arguments = [hashes.of(Script::Inspect).clone().into(), 3.into()].into_iter().chain(keys);
+    connection.call_script(arguments.collect()).await;
+}
