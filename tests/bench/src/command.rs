@@ -9,8 +9,8 @@ use crate::peers::Peers;
 use crate::section::Section;
 use crate::yardstick::Effort;
 use crate::{
-    Result, contention, cost, failover, hung, instructions, latency, machine, maintenance, nodes, one_key,
-    overload, production, renewal, stores, throughput,
+    Result, contention, cost, failover, hung, instructions, latency, machine, maintenance, one_key, overload,
+    production, renewal, stores, throughput,
 };
 
 /// Measures on servers that it starts itself on loopback; tables go to stdout, progress to stderr
@@ -39,9 +39,7 @@ enum What {
     Latency(Effort),
     /// Acquire and release of free locks by many tasks
     Throughput(throughput::Effort),
-    /// Acquire and release of free locks on more and fewer nodes
-    Nodes(nodes::Effort),
-    /// Free and contended locks on distant nodes that sync every write, beside rslock and etcd
+    /// Free locks, contended locks and cold starts on distant nodes that sync every write, beside rslock and etcd
     Production(production::Effort),
     /// Many tasks of one process that want one lock, with hand-over and without
     OneKey(one_key::Effort),
@@ -80,16 +78,15 @@ enum What {
 impl What {
     /// Whether node-redlock is measured, too.
     fn has_peers(&self) -> bool {
-        matches!(self, Self::Latency(_) | Self::Throughput(_) | Self::Nodes(_))
+        matches!(self, Self::Latency(_) | Self::Throughput(_))
     }
 }
 
 /// Every benchmark in the order in which they run, and how little of it is enough to see that it works.
-const ALL: [(&str, &str); 14] = [
+const ALL: [(&str, &str); 13] = [
     ("production", "--blocks 1 --for 50ms --tasks 2 --processes 2"),
     ("latency", "--blocks 5 --cycles 10"),
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
-    ("nodes", "--blocks 5 --cycles 5 --nodes 1,3 --tasks 1,2"),
     (
         "contention",
         "--blocks 5 --handovers 1 --processes 2 --always 2 --flood 2 --crowd 2 --contend-millis 20",
@@ -167,7 +164,6 @@ fn run(what: &What, peers: &Peers) -> Result<Section> {
         | What::InstructionsClient(_) => Err("not one benchmark".into()),
         What::Latency(effort) => latency::run(effort, peers),
         What::Throughput(effort) => throughput::run(effort, peers),
-        What::Nodes(effort) => nodes::run(effort, peers),
         What::Production(effort) => production::run(effort),
         What::Contention(effort) => contention::run(effort),
         What::OneKey(effort) => one_key::run(effort),

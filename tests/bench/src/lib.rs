@@ -22,7 +22,6 @@ mod layout;
 mod lines;
 pub mod machine;
 pub mod maintenance;
-pub mod nodes;
 pub mod one_key;
 pub mod overload;
 pub mod peers;

@@ -1,4 +1,4 @@
-//! Free and contended locks on the recommended set-up, beside rslock and etcd's own lock API.
+//! Free locks, contended locks and cold starts on the recommended set-up, beside rslock and etcd's own lock API.
 
 use std::time::Duration;
 
@@ -29,6 +29,9 @@ pub struct Effort {
     /// Processes that want one lock
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(2..))]
     pub processes: u16,
+    /// Measure only the rows whose label contains this text
+    #[arg(long, value_name = "TEXT", conflicts_with = "write")]
+    pub only: Option<String>,
 }
 
 /// Round trips in milliseconds, the shortest first.
@@ -49,25 +52,38 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let waits = ["median acquire, ms", "p99 acquire, ms"].map(String::from);
     let mut table = Table::new(["cycles/s".to_owned()].into_iter().chain(names()).chain(ratios).chain(waits));
     let (lasts_millis, hold_micros) = (lasts.as_millis().try_into()?, HOLD.as_micros().try_into()?);
+    let free = |&tasks: &u32| (counted(tasks as usize, "task"), 1, Order::Free { tasks, lasts_millis });
+    let contended = Order::Always { name: "contended".to_owned(), lasts_millis, hold_micros };
+    let mut loads: Vec<_> = effort.tasks.iter().map(free).collect();
+    loads.push(("one lock".to_owned(), usize::from(processes), contended));
+    loads.push(("cold start".to_owned(), 1, Order::Cold { lasts_millis }));
+    let only = effort.only.as_deref().unwrap_or_default();
+    let rows = |layout: &'static str| {
+        let all = loads.iter().map(move |(load, count, order)| (format!("{layout}, {load}"), *count, order));
+        all.filter(|(label, ..)| label.contains(only))
+    };
+    let layouts: Vec<_> = LAYOUTS.into_iter().filter(|(layout, _)| rows(layout).next().is_some()).collect();
+    if layouts.is_empty() {
+        return Err(format!("no row's label contains `{only}`; try `cold` or `2+2+80`").into());
+    }
     // The fixture's timeouts are shorter than etcd's defaults.
     let etcd =
         EtcdEnsemble::options().args(["--heartbeat-interval=100", "--election-timeout=1000"]).start(NODES)?;
-    for (layout, round_trips) in LAYOUTS {
+    for (layout, round_trips) in layouts {
         let fleet = SyncedFleet::start(round_trips)?;
         let to_etcd = delayed(&[etcd.member(etcd.leader()?).address()], &round_trips)?;
         let urls = [&fleet.urls, &fleet.urls, &to_etcd.reached_at(0)];
         let start = |count| -> Result<Vec<_>> {
             CLIENTS.iter().zip(urls).map(|((way, _), urls)| Crowd::start(*way, count, urls)).collect()
         };
-        let mut crowds = start(1)?;
+        let (mut size, mut crowds) = (1, start(1)?);
         std::thread::sleep(FLOOR_LEAD);
-        for &tasks in &effort.tasks {
-            let label = format!("{layout}, {}", counted(tasks as usize, "task"));
-            table.row(row(label, blocks, &mut crowds, &Order::Free { tasks, lasts_millis })?);
+        for (label, count, order) in rows(layout) {
+            if count != size {
+                (size, crowds) = (count, start(count)?);
+            }
+            table.row(row(label, blocks, &mut crowds, order)?);
         }
-        crowds = start(processes.into())?;
-        let order = Order::Always { name: "contended".to_owned(), lasts_millis, hold_micros };
-        table.row(row(format!("{layout}, one lock"), blocks, &mut crowds, &order)?);
     }
     let about_etcd = match cfg!(feature = "etcd") {
         true => {
@@ -80,7 +96,8 @@ pub fn run(effort: &Effort) -> Result<Section> {
         .text(format!(
             "{NODES} Redis have `appendfsync always`, and redlock has `trustAof`. Proxies add the round trips. Tasks take free locks. \
              \"One lock\" is wanted by {processes} processes, and held for {HOLD:?}. Rates are medians of {blocks} blocks of {lasts:?}. \
-             Times are in the order of the columns."
+             Times are in the order of the columns. A cold start builds a new client for each lock, which on etcd includes a lease. \
+             Its time counts from before the TCP connect, which the proxies do not delay."
         ))
         .text(about_etcd)
         .table(table))

@@ -78,6 +78,10 @@ pub(crate) enum Order {
         tasks: u32,
         lasts_millis: u64,
     },
+    /// One new client after the other connects, and acquires and releases a new name.
+    Cold {
+        lasts_millis: u64,
+    },
     Acquire {
         name: String,
     },
@@ -120,6 +124,10 @@ pub fn run(options: &Options) -> Result<()> {
 
 async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, rounds: Rounds) -> Result<()> {
     let client = Arc::new(Client::connect(options).await?);
+    if options.way == Way::Rslock {
+        // It connects with its first lock.
+        client.acquire(&std::process::id().to_string()).await?.0.release().await?;
+    }
     say(&())?;
     let mut held = None;
     while let Some(line) = orders.recv().await {
@@ -155,6 +163,17 @@ async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, r
             Order::Free { tasks, lasts_millis } => {
                 account.waits_micros =
                     take_free_locks(Arc::clone(&client), tasks, Duration::from_millis(lasts_millis)).await?;
+                account.at = Instant::now().as_nanos();
+            }
+            Order::Cold { lasts_millis } => {
+                let until = Instant::now().saturating_add(Duration::from_millis(lasts_millis));
+                while Instant::now() < until {
+                    let started = Instant::now();
+                    let client = Client::connect(options).await?;
+                    let (held, _) = client.acquire(&format!("cold:{}", started.as_nanos())).await?;
+                    account.waits_micros.push(since(started));
+                    held.release().await?;
+                }
                 account.at = Instant::now().as_nanos();
             }
             Order::Acquire { name } => {
@@ -214,8 +233,6 @@ impl Client {
         let way = options.way;
         if way == Way::Rslock {
             let mut manager = LockManager::new(options.urls.clone());
-            // It connects with its first lock.
-            manager.lock(std::process::id().to_string().as_str(), TTL).await?.release().await;
             manager.set_retry(1, PAUSE);
             return Ok(Self::Rslock(manager));
         }
