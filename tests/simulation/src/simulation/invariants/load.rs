@@ -115,8 +115,10 @@ pub(super) fn backlog_drains(scene: &Scene, event: &Event<'_>) -> Verdict {
         return Ok(());
     }
     let is_late = scene.leases.get(&owner).is_some_and(|lease| {
-        lease.hold.is_none_or(|hold| scene.holds[hold].let_go.is_some_and(|at| at < since))
-            && scene.is_faultless(lease.process, node, lease.sent)
+        // The holds are dropped at the end of a run, while releases may still be repeated.
+        lease.hold.is_none_or(|hold| {
+            scene.holds.get(hold).and_then(|hold| hold.let_go).is_some_and(|at| at < since)
+        }) && scene.is_faultless(lease.process, node, lease.sent)
     });
     forbid(is_late, || {
         format!("node {node} gets a request of {} long after its burst", journal::owner(scene, owner))
