@@ -130,7 +130,7 @@ pub(crate) fn run_keeper(args: &Args) -> ExitCode {
     exit::block_on_supervising(async {
         let mut keeper = Keeper::connect(&args.signals, Workload::Service)?;
         let name = args.election_name()?;
-        args.telemetry.observe(&name, args.verbose, args.elect(&name, &mut keeper)).await
+        args.telemetry.observe(&name, args.verbose, Box::pin(args.elect(&name, &mut keeper))).await
     })
 }
 
