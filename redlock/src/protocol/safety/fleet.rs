@@ -40,6 +40,8 @@ pub(super) struct Candidate {
     pub(super) fleet: u64,
     /// For each node, its sighting if it is a distinct server of that fleet.
     pub(super) nodes: Vec<Option<Sighting>>,
+    /// For each node, its marker if that names the fleet. A probe need not have confirmed it.
+    pub(super) markers: Vec<Option<Marker>>,
     /// The number of marked nodes in a quorum. Nodes without markers serve every fleet.
     pub(super) needed: usize,
     /// The client's node set in that fleet's roster.
@@ -104,10 +106,10 @@ impl Home {
     /// Whether a node of the new fleet may have granted our locks to others. A memory that we know in that very
     /// fleet has kept its keys.
     fn may_have_granted(&self, new: &Candidate) -> bool {
-        let memory = |seen: Sighting| (seen.marker.incarnation, seen.marker.charter.fleet);
-        new.nodes.iter().enumerate().any(|(node, seen)| {
-            seen.is_some_and(|seen| seen.marker.floor.is_some())
-                && seen.map(memory) != self.sighting(node).map(memory)
+        let memory = |marker: Marker| (marker.incarnation, marker.charter.fleet);
+        new.markers.iter().enumerate().any(|(node, marker)| {
+            marker.is_some_and(|marker| marker.floor.is_some())
+                && marker.map(memory) != self.sighting(node).map(|seen| memory(seen.marker))
         })
     }
 

@@ -216,15 +216,17 @@ impl Verdicts {
 
     fn candidate(&self, seen: &[ObservedNode], judgement: &Judgement) -> Candidate {
         let NodeSetConfig { fleet, epoch, .. } = judgement.agreed.ours;
+        let marker =
+            |member: &ObservedNode| member.status.marker().filter(|marker| marker.charter.fleet == fleet);
         let sighting = |(node, member): (usize, &ObservedNode)| {
-            let marker = member.status.marker().filter(|marker| marker.charter.fleet == fleet)?;
-            Some(Sighting { marker, ..self.sighting(node, member.status)? })
+            Some(Sighting { marker: marker(member)?, ..self.sighting(node, member.status)? })
         };
         let unguarded = seen.iter().filter(|seen| seen.status == MemoryStatus::Unguarded).count();
         let roster = membership::merged(fleet, &self.list(seen)).set(epoch).cloned();
         Candidate {
             fleet,
             nodes: judgement.seen.iter().enumerate().map(sighting).collect(),
+            markers: judgement.seen.iter().map(marker).collect(),
             needed: self.guard.quorum.size().saturating_sub(unguarded).max(1),
             list: self.members(),
             roster,

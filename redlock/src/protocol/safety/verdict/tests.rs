@@ -206,3 +206,12 @@ fn split_without_a_quorum_waits_for_the_third_node() {
     client.second += 1;
     assert_eq!(client.quarantined(), [1]);
 }
+
+#[test]
+fn admitted_node_of_a_new_fleet_ends_leases_before_its_probe() {
+    let mut client = Client::after_probes(3, OURS);
+    client.see(0, MemoryStatus::Marked(admitted(7, 2, 100)));
+    let quarantined = |server| Marker { floor: None, ..admitted(server, 2, 130) };
+    client.connect(1, quarantined(8), OURS);
+    assert!(client.connect(2, quarantined(9), OURS).ends_leases);
+}
