@@ -30,7 +30,7 @@ impl Dispatcher {
             _ if state.flow.has_replied_since(node, since) || state.flow.has_outage() => {
                 return NodeVote::Pending;
             }
-            _ if !state.flow.owes_reply(node) => return NodeVote::Pending,
+            _ if !state.flow.owes_reply(node, since.saturating_add(waited / 4)) => return NodeVote::Pending,
             _ => waited,
         };
         let detail = format!("no reply within {silence:.1?}");

@@ -233,8 +233,10 @@ impl<T> Flow<T> {
         stall.end.saturating_since(stall.start.max(since))
     }
 
-    pub(crate) fn owes_reply(&self, node: usize) -> bool {
-        self.nodes[node].outbox.in_flight() > 0
+    /// Whether the node owes a reply, and was asked by this time.
+    pub(crate) fn owes_reply(&self, node: usize, asked_by: Instant) -> bool {
+        let NodeFlow { outbox, unanswered_at, .. } = &self.nodes[node];
+        outbox.in_flight() > 0 && unanswered_at.unwrap_or(outbox.busy_since) <= asked_by
     }
 
     /// Whether too few nodes reply for a quorum.

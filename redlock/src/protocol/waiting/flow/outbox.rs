@@ -88,6 +88,8 @@ pub(crate) type Departures<T> = Vec<(T, Option<Sent>)>;
 /// `T` is the request itself.
 pub(super) struct Outbox<T> {
     pub(super) window: Window,
+    /// The time from which a request has always been in flight, if one is.
+    pub(super) busy_since: Instant,
     /// By class.
     in_flight: [usize; 3],
     unsent: [BTreeMap<Key, (LockName, Envelope, T)>; 3],
@@ -98,8 +100,8 @@ pub(super) struct Outbox<T> {
 
 impl<T> Outbox<T> {
     pub(super) fn new() -> Self {
-        let (window, in_flight, unsent, by_name) = Default::default();
-        Self { window, in_flight, unsent, by_name, serial: 0 }
+        let (window, busy_since, in_flight, unsent, by_name) = Default::default();
+        Self { window, busy_since, in_flight, unsent, by_name, serial: 0 }
     }
 
     pub(super) fn in_flight(&self) -> usize {
@@ -143,6 +145,9 @@ impl<T> Outbox<T> {
     fn send(&mut self, envelope: &Envelope, now: Instant) -> Sent {
         let (class, node_timeout) = (envelope.kind.class(), envelope.node_timeout);
         self.window.on_send(node_timeout, envelope.wait_limit, now);
+        if self.in_flight() == 0 {
+            self.busy_since = now;
+        }
         self.in_flight[class as usize] += 1;
         let follow_ups = self.in_flight[Class::FollowUps as usize];
         Sent { at: now, node_timeout, position: self.in_flight(), follow_ups, class }

@@ -70,6 +70,8 @@ fn saturated_node_keeps_a_short_queue() {
 fn distance_does_not_shrink_the_window() {
     let mut fixture = Fixture::new(1);
     fixture.saturate(MS, MS / 5);
+    // Ten round trips suffice to drain, and to pass the first window of a new client.
+    assert!(fixture.saturate(100 * MS, Duration::ZERO) > 200);
     assert_eq!(fixture.saturate(100 * MS, Duration::ZERO), 4_096);
     assert!(Fixture::new(1).saturate(400 * MS, Duration::ZERO) > 100);
 }
