@@ -1,5 +1,6 @@
 //! Records when connections, nodes and clients were free of faults. Promises of progress depend on that.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use redlock::Instant;
@@ -32,6 +33,8 @@ pub(crate) struct Health {
     links: Vec<Vec<(Link, Instant)>>,
     /// By client and node: the time until which a late request holds up the connection.
     held_up: Vec<Vec<Instant>>,
+    /// By client and node: the delays of the next probes.
+    late_probes: Vec<Vec<VecDeque<Duration>>>,
     /// By node: the time until which requests may wait in a queue.
     pub(crate) congested: Vec<Instant>,
     /// By node: whether it may grant, and since when that is so.
@@ -51,6 +54,7 @@ impl Health {
         Self {
             links: vec![vec![(Link::Good, now); nodes]; clients],
             held_up: vec![vec![now; nodes]; clients],
+            late_probes: vec![vec![VecDeque::new(); nodes]; clients],
             congested: vec![now; nodes],
             admitted: vec![(false, now); nodes],
             lost: vec![now; nodes],
@@ -71,7 +75,19 @@ impl Health {
         self.links[client][node].1 = now;
     }
 
-    pub(crate) fn hold_up(&mut self, client: usize, node: usize, until: Instant) {
+    pub(crate) fn delay_probe(&mut self, client: usize, node: usize, delay: Duration, now: Instant) {
+        self.late_probes[client][node].push_back(delay);
+        self.hold_up(client, node, now + delay);
+    }
+
+    /// A delay begins with its probe, which may be sent much later.
+    pub(crate) fn on_probe(&mut self, client: usize, node: usize, now: Instant) {
+        if let Some(delay) = self.late_probes[client][node].pop_front() {
+            self.hold_up(client, node, now + delay);
+        }
+    }
+
+    fn hold_up(&mut self, client: usize, node: usize, until: Instant) {
         self.held_up[client][node] = self.held_up[client][node].max(until);
     }
 

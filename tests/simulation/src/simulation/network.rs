@@ -99,7 +99,7 @@ impl World {
         }
         self.ledger.tell(&Event::Fault(format_args!("client {client} to node {node}: late by {delay:.1?}")));
         self.ledger.count("a node late at a start");
-        self.ledger.now().scene.health.hold_up(client, node, now + delay);
+        self.ledger.now().scene.health.delay_probe(client, node, delay, now);
         let is_foreign = |address| self.setting.other_fleet().any(|other| other == address);
         if self.list_of(client).addresses.into_iter().any(is_foreign) && self.below(4) != 0 {
             // A start waits for the slow server of a mixed list, unless its first connection fails.

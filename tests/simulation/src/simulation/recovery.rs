@@ -206,11 +206,14 @@ impl Scene {
     /// | A list was edited by hand | all nodes of that list |
     /// | An address leads to another member | that address |
     /// | A server is set to evict keys, or `redlock wait` has made it a fleet of its own | that server |
-    /// | `redlock nodes` was not run to its end on every node, or a client was not given the new list | the nodes that belong to another set |
+    /// | `redlock nodes` was not run to its end on every node, or a client was not given the new list | the nodes that belong to another set, or that a replaced list would have to admit |
     fn healthy_members(&self, list: &List) -> Vec<usize> {
+        let mut members = self.resolver.nodes_of(list);
+        // The clients of a replaced list must not admit any node.
+        let is_replaced = members.iter().any(|&node| self.refuses(node, list));
         let is_in_other_set = |node| {
-            !self.sets.proposed.is_empty()
-                && self.marker(node).is_some_and(|marker| !marker.charter.serves(list.number as u64))
+            let is_other = self.marker(node).is_some_and(|marker| !marker.charter.serves(list.number as u64));
+            !self.sets.proposed.is_empty() && (is_other || (is_replaced && !self.serves(node, list)))
         };
         let is_excused = |node| {
             !self.sets.is_issued(list)
@@ -218,7 +221,6 @@ impl Scene {
                 || self.is_astray(node)
                 || is_in_other_set(node)
         };
-        let mut members = self.resolver.nodes_of(list);
         members.retain(|&node| !self.faulty.contains(&node) && !is_excused(node));
         members
     }

@@ -209,6 +209,10 @@ impl NodeWrapper for Spy {
             if self.ledger.now().scene.faulty.contains(&self.address.binding().node) {
                 return Err(self.fail_to_connect().await);
             }
+            if let Some(process) = self.process {
+                let (node, scene) = (self.address.binding().node, &mut self.ledger.now().scene);
+                scene.health.on_probe(scene.processes[process].client, node, scene.now);
+            }
             let identity = self.address.send(|node| node.probe()).await?;
             let status = self.address.server().standing();
             let is_admitted = matches!(status, MemoryStatus::Marked(marker) if marker.floor.is_some());
