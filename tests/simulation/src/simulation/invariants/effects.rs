@@ -116,9 +116,10 @@ pub(super) fn shutdown(scene: &Scene, event: &Event<'_>) -> Verdict {
             let is_clean = report.open_guards + report.unsettled == 0 && scene.setting.tracks_health;
             // A shutdown does not wait for a minority that has failed.
             let is_given_up = |node, owner, lease: &Lease| {
-                let (list, key) = (scene.list_of(process), lease.group.key(&lease.name));
+                let (list, keys) =
+                    (scene.list_of(process), scene.stored().filter(|key| key.2 == owner).count());
                 !scene.health.link_was(scene.calls[*call].client, node, Link::Good, lease.sent)
-                    && scene.nodes_of(&key, owner) + list.quorum() <= list.addresses.len()
+                    && keys + list.quorum() <= list.addresses.len()
             };
             match scene.stored_leases().find(|&(node, owner, lease)| {
                 is_clean
