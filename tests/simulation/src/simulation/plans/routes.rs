@@ -58,6 +58,8 @@ fn setting(dice: &Dice<'_>) -> Setting {
         client.distances = vec![MS / 2; 3];
         // A campaign takes three round trips.
         client.ttl.start = 600;
+        // A client may have room for only one round at a time.
+        client.traffic.wait = 1_500 * MS;
     }
     let busy = &mut setting.clients[0];
     (busy.lifetime, busy.max_rounds) = (Lifetime::Service, None);
