@@ -138,7 +138,11 @@ pub(super) fn no_idle_waiter() -> Rule {
                 let since = blocked.map_or(call.began, |&taken| taken.max(call.began));
                 let idle = scene.now.saturating_since(since);
                 let is_queued = scene.setting.tells && scene.setting.clients[call.client].wait_queue;
-                let limit = if is_queued { MAX_IDLE_IN_QUEUE } else { MAX_IDLE };
+                // With few rounds at a time, each other call of the process can take a turn in between.
+                let others =
+                    scene.open_calls().filter(|(_, other)| other.process == call.process).count() - 1;
+                let turns = scene.setting.clients[call.client].max_rounds.map_or(0, |_| others as u32);
+                let limit = turns * MAX_ROUND_TRIP + if is_queued { MAX_IDLE_IN_QUEUE } else { MAX_IDLE };
                 let is_idle = idle > limit
                     && (!(scene.setting.clients[call.client].wait_queue || target.is_shared())
                         || idle > limit + queue_delay(scene, key, since));
