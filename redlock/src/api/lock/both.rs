@@ -2,6 +2,8 @@
 //!
 //! Such a lock is never handed over, because its token was raised above its span.
 
+use std::sync::Arc;
+
 use futures::future::{BoxFuture, FutureExt as _, pending};
 
 use super::Lock;
@@ -11,6 +13,7 @@ use crate::engine::acquire::Position;
 use crate::engine::acquire::sequence::acquire_sequence;
 use crate::engine::hold::error::ExtendError;
 use crate::engine::hold::lease::LockState;
+use crate::env::Env;
 use crate::id::Instant;
 
 impl Lock {
@@ -51,7 +54,13 @@ impl Lock {
                 joined => Ok(joined.ok()),
             }
         };
-        acquire_sequence(2, acquire, loss_of_first, combine).await
+        acquire_sequence(
+            2,
+            acquire,
+            |held| loss_of_first(held, give_up_at, Arc::clone(&core.driver.env)),
+            combine,
+        )
+        .await
     }
 
     /// Tries both once. `None` if either is not available now.
@@ -79,8 +88,15 @@ impl Lock {
     }
 }
 
-fn loss_of_first(guards: &[LockGuard]) -> BoxFuture<'_, ()> {
-    guards.first().map_or_else(|| pending().boxed(), |first| first.lost().map(drop).boxed())
+/// Completes if the first guard is lost before the deadline. A later start would only delay the error.
+fn loss_of_first(guards: &[LockGuard], deadline: Option<Instant>, env: Arc<dyn Env>) -> BoxFuture<'_, ()> {
+    let Some(first) = guards.first() else { return pending().boxed() };
+    Box::pin(async move {
+        first.lost().await;
+        if deadline.is_some_and(|deadline| env.now() >= deadline) {
+            pending::<()>().await;
+        }
+    })
 }
 
 /// Combines two guards into one, with one fencing token that a quorum of each group stores. Both must still

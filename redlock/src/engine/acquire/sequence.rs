@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 pub(crate) async fn acquire_sequence<G, T, E, Acquire, Combine>(
     count: usize,
     acquire: impl Fn(&[G]) -> Acquire,
-    abort: fn(&[G]) -> BoxFuture<'_, ()>,
+    abort: impl Fn(&[G]) -> BoxFuture<'_, ()>,
     combine: impl Fn(Vec<G>, u32) -> Combine,
 ) -> Result<T, E>
 where
