@@ -108,14 +108,18 @@ async fn a_wild_hint_moves_a_counter_by_a_second(bench: Bench) -> Verdict {
         let (least, doubt) = bench.one().node_micros();
         let counter = acquired(&bench, bench.one(), &claim, fence(hint, 1)).await?;
         let (most, more_doubt) = bench.one().node_micros();
-        let allowed = least.saturating_sub(SECOND + doubt)..=most + SECOND + more_doubt;
+        // On some stores the client applies the limit, by any of its readings during the request.
+        let error = 2 * (doubt + more_doubt) + most.abs_diff(least);
+        let allowed = least.saturating_sub(SECOND + error)..=most + SECOND + error;
         demand!(allowed.contains(&counter), "a counter within a second of the node's time";
             "{counter} with the hint {hint}, at {least}");
         bench.one().release(&claim).await?;
         // Nor does what is not wild push it.
+        let (before, earlier_doubt) = bench.other().node_micros();
         let next = acquired(&bench, bench.other(), &bench.rival(&claim)?, fence(least + HOUR, 1)).await?;
         let (most, doubt) = bench.other().node_micros();
-        demand!(next <= most + SECOND + doubt + 2, "a counter within a second of the node's time";
+        let error = error + 2 * (earlier_doubt + doubt) + most.abs_diff(before.max(least));
+        demand!(next <= most + SECOND + error + 2, "a counter within a second of the node's time";
             "{next} with a hint an hour ahead, at {most}");
     }
     Ok(())
