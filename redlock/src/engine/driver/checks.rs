@@ -38,6 +38,8 @@ pub(crate) enum CheckState {
 #[derive(Debug, Default)]
 struct Record {
     passed: Option<Probed>,
+    /// The server that the latest checks have refused.
+    refused: Option<Probed>,
     state: CheckState,
 }
 
@@ -64,12 +66,18 @@ impl Checks {
         }
     }
 
-    /// Whether a reply comes from processes that have passed. If not, their checks become due.
+    /// Whether a reply comes from processes that have passed. If they are new, their checks become due.
     pub(crate) fn observe(&self, node: usize, reply: Processes<'_>) -> bool {
         let mut records = lock(&self.records);
         let record = &mut records[node];
-        let is_checked = is_checked(record.passed.as_ref().map(Probed::processes), reply, &self.on);
-        if !is_checked && record.state == CheckState::Passed {
+        let is_from = |server: Option<&Probed>| is_checked(server.map(Probed::processes), reply, &self.on);
+        let is_checked = is_from(record.passed.as_ref());
+        let is_new = match record.state {
+            CheckState::Passed => !is_checked,
+            CheckState::Unfit(_) => record.refused.take_if(|refused| !is_from(Some(refused))).is_some(),
+            CheckState::Due | CheckState::Away(_) => false,
+        };
+        if is_new {
             record.state = CheckState::Due;
             drop(records);
             self.request(node);
@@ -93,8 +101,13 @@ impl Checks {
         if let Some(twin) = twin {
             return Err(twin);
         }
-        records[node] = Record { passed: Some(server), state: CheckState::Passed };
+        records[node] = Record { passed: Some(server), refused: None, state: CheckState::Passed };
         Ok(())
+    }
+
+    /// Records which server is unfit, so that the result does not apply to its successor.
+    pub(crate) fn refuse(&self, node: usize, server: Probed) {
+        lock(&self.records)[node].refused = Some(server);
     }
 
     /// Records a failed attempt, unless the latest process needs no check.
@@ -131,4 +144,19 @@ impl Checks {
     pub(crate) async fn requested(&self, node: usize) {
         self.wake[node].notified().await;
     }
+}
+
+#[test]
+fn refusal_ends_with_its_server() {
+    use crate::node::NodeErrorKind;
+
+    let server = |memory| Probed { identity: Identity::default(), memory: Some(Incarnation::new(memory)) };
+    let error = NodeError::without_effect(&"a".into(), NodeErrorKind::Unsupported, "evicts keys");
+    let checks = Checks::new(1, Protections::default());
+    checks.refuse(0, server(1));
+    checks.fail(0, CheckState::Unfit(error));
+    assert!(!checks.observe(0, server(1).processes()));
+    assert!(checks.is_unfit(0));
+    assert!(!checks.observe(0, server(2).processes()));
+    assert_eq!(checks.state(0), CheckState::Due);
 }

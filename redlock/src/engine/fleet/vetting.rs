@@ -122,17 +122,18 @@ pub(crate) fn conclude(
     let nodes = driver.nodes();
     let error = |kind, why| NodeError::without_effect(&nodes[node].address().into(), kind, why);
     if let Some(report) = report.map(|report| report.clone().about(nodes[node].address())) {
+        if let Some(examined) = report.processes(nodes[node].address()) {
+            server.identity.processes = examined.to_vec();
+        }
         let refused = report.refused(strict);
         if !refused.is_empty() {
+            driver.checks.refuse(node, server);
             return CheckState::Unfit(error(NodeErrorKind::Unsupported, OneLine(&refused).to_string()));
         }
         for finding in report.findings() {
             if let FindingKind::Unreachable { error: cause } = &finding.kind {
                 return CheckState::Away(error(NodeErrorKind::NotReady, cause.detail.clone()));
             }
-        }
-        if let Some(examined) = report.processes(nodes[node].address()) {
-            server.identity.processes = examined.to_vec();
         }
     }
     let is_connected: Vec<_> = nodes.iter().map(|node| node.standing() != MemoryStatus::Unknown).collect();

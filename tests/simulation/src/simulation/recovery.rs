@@ -205,7 +205,7 @@ impl Scene {
     /// |---|---|
     /// | A list was edited by hand | all nodes of that list |
     /// | An address leads to another member | that address |
-    /// | A server is set to evict keys, or `redlock wait` has made it a fleet of its own | that server |
+    /// | A server is set to evict keys, or `redlock wait` or a failed `redlock init` has made it a fleet of its own | that server |
     /// | `redlock nodes` was not run to its end on every node, or a client was not given the new list | the nodes that belong to another set, or that a replaced list would have to admit |
     fn healthy_members(&self, list: &List) -> Vec<usize> {
         let mut members = self.resolver.nodes_of(list);
@@ -219,6 +219,7 @@ impl Scene {
             !self.sets.is_issued(list)
                 || self.has_evicted(node, self.now.saturating_sub(RECOVERY))
                 || self.is_astray(node)
+                || self.is_left_by_init(node)
                 || is_in_other_set(node)
         };
         members.retain(|&node| !self.faulty.contains(&node) && !is_excused(node));

@@ -169,6 +169,9 @@ impl Scene {
                 }
             }
             Event::Switched => (self.fleets.switched, self.fleets.changed) = (Some(self.now), Some(self.now)),
+            Event::RosterWritten { node, roster } if !roster.is_empty() => {
+                self.fleets.with_roster.insert(*node);
+            }
             Event::Initialising { visible } => self.fleets.visible = visible.to_vec(),
             Event::EvictionSet { node, evicts } => self.eviction[*node] = (*evicts, self.now),
             Event::Replayed { node, is_trusted: false } => {
@@ -223,6 +226,7 @@ impl Scene {
                 if self.is_astray(*node) {
                     self.fleets.changed = Some(self.now);
                 }
+                self.fleets.with_roster.remove(node);
                 self.promises[*node].clear();
                 self.counters[*node].clear();
                 self.forgot[*node] = Some(self.now);

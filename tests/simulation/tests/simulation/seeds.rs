@@ -50,11 +50,14 @@ fn bursts_keep_all_invariants() {
 /// In 2168, a hung node made waiters pause for seconds. In 7847, an error blamed a node that was only just asked.
 /// In 8233, a lease followed a new fleet whose admitted node was not probed yet.
 /// In 29615, a lock of two groups started over after its wait limit.
+/// In 37456, a node that had just disconnected counted as ready. In 38907, a server inherited the refusal of another.
+/// In 42485, a failed `init` left a node out.
 #[test]
 fn seeds_of_past_faults_pass() {
-    for seed in
-        [338, 362, 663, 2_168, 2_409, 6_203, 7_077, 7_847, 8_190, 8_233, 12_660, 16_280, 29_615, 46_932]
-    {
+    for seed in [
+        338, 362, 663, 2_168, 2_409, 6_203, 7_077, 7_847, 8_190, 8_233, 12_660, 16_280, 29_615, 37_456,
+        38_907, 42_485, 46_932,
+    ] {
         assert_eq!(simulation::violation_of(seed, Protections::default()), None);
     }
 }

@@ -7,7 +7,7 @@ use crate::engine::driver::objection;
 use crate::engine::fleet::readiness::{NodeOutlook, Obstacle, ObstacleKind, Outlook, Usage};
 use crate::env::Env;
 use crate::id::{Instant, MemoryStatus};
-use crate::node::{Grant, Node};
+use crate::node::{Grant, Node, NodeError, NodeErrorKind};
 use crate::protocol::Trust;
 use crate::protocol::safety::admit::{Evidence, Facts, GrantFacts, Purpose, Servers, admit};
 
@@ -52,8 +52,7 @@ impl NodeHealth {
         }
     }
 
-    /// The nodes that would not grant now, with the reasons, by their settings, markers and clocks. Nodes of unknown
-    /// state are left out.
+    /// The nodes that would not grant now, with the reasons, by their settings, markers and clocks.
     pub(crate) fn obstacles(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Vec<Obstacle> {
         self.observe_clocks(nodes);
         let foreign = self.errors(nodes, &self.exclusions(nodes));
@@ -66,7 +65,12 @@ impl NodeHealth {
             }
             let kind = match ObstacleKind::of_marker(status, reading.map(|reading| reading.at(now))) {
                 Some(kind) => kind,
-                None if status == MemoryStatus::Unknown => return None,
+                // The connection may have ended after a successful probe.
+                None if status == MemoryStatus::Unknown => ObstacleKind::Failed(NodeError::without_effect(
+                    &address,
+                    NodeErrorKind::Disconnected,
+                    "not connected",
+                )),
                 // Check whether a grant of this node would count.
                 None => {
                     let grant = Grant { counter: self.has_fencing.then_some(u64::MAX), ..Grant::default() };

@@ -89,7 +89,9 @@ impl World {
                     }
                     self.reconfigure(client);
                 }
-                Advice::EmptyStray => self.nodes_where(Scene::is_astray).for_each(|node| self.flush(node)),
+                Advice::EmptyStray => self
+                    .nodes_where(|scene, node| scene.is_astray(node) || scene.is_left_by_init(node))
+                    .for_each(|node| self.flush(node)),
                 Advice::StopEviction => {
                     // An evicted lock may be held for this long.
                     self.sim.sleep(self.setting.longest_ttl).await;

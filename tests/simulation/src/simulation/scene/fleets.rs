@@ -18,6 +18,8 @@ pub(crate) struct Fleets {
     pub(super) admitted_in: BTreeMap<usize, u64>,
     /// The servers that were ever [astray](Scene::is_astray).
     pub(crate) strays: BTreeSet<usize>,
+    /// The servers that store a roster.
+    pub(super) with_roster: BTreeSet<usize>,
     /// No process starts before this time.
     pub(crate) next_start: Instant,
     /// The owners whose keys the latest `redlock init` could see.
@@ -58,6 +60,14 @@ impl Scene {
         let fleets = self.nodes().filter_map(fleet_of);
         fleets.clone().any(|fleet| fleet != own)
             && fleets.filter(|&fleet| fleet == own).count() < self.sets.latest().quorum()
+    }
+
+    /// Whether a failed `redlock init` has left a member in a fleet of its own, and the operator has not repeated it.
+    /// Only that command writes a marker before the roster.
+    pub(crate) fn is_left_by_init(&self, node: usize) -> bool {
+        self.setting.has_chore(Chore::InitCommand)
+            && self.is_outvoted(node)
+            && !self.fleets.with_roster.contains(&node)
     }
 
     pub(crate) fn has_stray(&self) -> bool {
