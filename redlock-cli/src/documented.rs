@@ -77,14 +77,14 @@ fn assert_understood(usages: &[Usage]) {
 }
 
 #[test]
-fn every_use_in_the_documentation_is_understood() {
+fn documented_commands_parse() {
     let usages = pages::usages();
     assert!(usages.iter().any(|usage| usage.is_whole) && usages.iter().any(|usage| !usage.is_whole));
     assert_understood(&usages);
 }
 
 #[test]
-fn every_use_in_the_examples_of_deployment_is_understood() {
+fn deployment_commands_parse() {
     let usages = deployed::usages();
     for file in ["reports.service", "reports.yaml", "Dockerfile"] {
         assert!(usages.iter().any(|usage| usage.at.contains(file)), "nothing of {file}: {usages:?}");
@@ -93,7 +93,7 @@ fn every_use_in_the_examples_of_deployment_is_understood() {
 }
 
 #[test]
-fn every_help_lists_exit_codes_and_examples_that_are_understood() {
+fn help_has_exit_codes_and_valid_examples() {
     let redlock = Cli::command();
     let mut examples = Vec::new();
     for command in redlock.get_subcommands().filter(|command| !command.is_hide_set()) {
@@ -106,7 +106,7 @@ fn every_help_lists_exit_codes_and_examples_that_are_understood() {
 }
 
 #[test]
-fn a_flag_or_subcommand_that_does_not_exist_is_found() {
+fn unknown_flag_or_subcommand_is_detected() {
     let usage = |words: &str, is_whole| Usage {
         at: "here".to_owned(),
         words: words.split_whitespace().map(str::to_owned).collect(),

@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_with_units_add_up_and_a_bare_one_is_seconds() {
+    fn units_add_up_and_default_to_seconds() {
         for (text, millis) in [
             ("30", 30_000),
             ("0", 0),
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn malformed_durations_are_refused() {
         for text in [
             "",
             "s",

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_line_goes_on_below_its_text_and_loses_no_word() {
+    fn long_line_wraps_without_losing_words() {
         let [text, below] = ["         ", "            "];
         let advice = format!("{text}-> the restart guard covers it; without that, appendfsync always");
         let expected = "         -> the restart guard covers it;\n            without that, appendfsync\n            always";

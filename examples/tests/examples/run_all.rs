@@ -61,7 +61,7 @@ fn due_redis_counts_to_the_number_of_tasks() {
 }
 
 #[test]
-fn due_redis_takes_a_file_as_it_is() {
+fn due_redis_loads_an_unchanged_file() {
     let server = RedisServer::options().persistent().start().unwrap();
     let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/etc/etc.toml");
     let text = std::fs::read_to_string(shipped).unwrap().replace("127.0.0.1:6379", &server.address());
@@ -122,7 +122,7 @@ fn semaphore_lets_three_workers_in_at_a_time() {
 }
 
 #[test]
-fn fenced_resource_refuses_the_write_of_a_holder_that_woke_too_late() {
+fn fenced_resource_refuses_a_late_write() {
     let ran = run(env!("CARGO_BIN_EXE_fenced_resource"));
     ran.prints_in_order(&[
         "first: reads 100",
@@ -158,7 +158,7 @@ fn run_with_cancellation_cancels_the_work_when_the_servers_crash() {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn leader_election_passes_the_leadership_on_and_the_watcher_sees_both() {
+fn leader_election_shows_both_leaders() {
     let ran = run(env!("CARGO_BIN_EXE_leader_election"));
     ran.prints_in_order(&[
         "nodes: 5 started",
@@ -188,7 +188,7 @@ fn blocking_lets_one_thread_in_at_a_time() {
 }
 
 #[test]
-fn in_process_lock_counts_right_with_the_lock_alone() {
+fn in_process_lock_prevents_lost_updates() {
     let ran = succeed(&mut Command::new(env!("CARGO_BIN_EXE_in_process_lock")));
     ran.prints_in_order(&["without the lock: ", "with the lock: 1000 of 1000", "latency: "]);
     assert!(!ran.stdout.contains("without the lock: 1000 "), "{}", ran.stdout);
@@ -203,7 +203,7 @@ fn in_process_trylock_lets_one_of_ten_in() {
 }
 
 #[test]
-fn process_wide_default_says_when_it_is_missing_and_serves_all() {
+fn process_wide_default_works_once_set() {
     let ran = run(env!("CARGO_BIN_EXE_process_wide_default"));
     ran.prints_in_order(&[
         "too early: no process-wide default is set: call redlock::set_default",
@@ -215,7 +215,7 @@ fn process_wide_default_says_when_it_is_missing_and_serves_all() {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn file_lock_counts_right_and_survives_a_killed_holder() {
+fn file_lock_survives_a_killed_holder() {
     let ran = succeed(&mut Command::new(env!("CARGO_BIN_EXE_file_lock")));
     ran.prints_in_order(&[
         "4 processes, 25 rounds each: the counter is 100",
@@ -231,7 +231,7 @@ fn due_memcache_counts_to_the_number_of_tasks() {
 }
 
 #[test]
-fn due_memcache_takes_a_file_with_both_tables_as_it_is() {
+fn due_memcache_loads_a_file_with_both_tables() {
     let server = MemcachedServer::start().unwrap();
     let shipped = |name| {
         let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("etc").join(name);
@@ -262,7 +262,7 @@ fn etcd_keeps_the_lock_when_a_member_crashes() {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn zookeeper_serves_those_who_wait_with_rising_tokens() {
+fn zookeeper_gives_waiters_rising_tokens() {
     let ran = succeed(&mut Command::new(env!("CARGO_BIN_EXE_zookeeper")));
     ran.prints_in_order(&[
         "three members",
@@ -276,7 +276,7 @@ fn zookeeper_serves_those_who_wait_with_rising_tokens() {
 
 #[test]
 #[ignore = "second tier: needs real time, for the default timeouts"]
-fn mixed_quorum_goes_on_when_one_of_its_nodes_crashes() {
+fn mixed_quorum_survives_a_node_crash() {
     let ran = run(env!("CARGO_BIN_EXE_mixed_quorum"));
     ran.prints_in_order(&[
         "quorum: 2 of 3",

@@ -94,7 +94,7 @@ impl Instance {
 
 #[test]
 #[ignore = "second tier: needs real time, for the default timeouts"]
-fn transfers_through_two_instances_lose_no_money_and_a_stop_leaves_no_lock() {
+fn two_instances_lose_no_money_and_leave_no_lock() {
     let stage = Stage::new();
     let instances = [stage.start_instance(), stage.start_instance()];
     for account in 1..=3 {
@@ -128,7 +128,7 @@ fn transfers_through_two_instances_lose_no_money_and_a_stop_leaves_no_lock() {
 
 #[test]
 #[ignore = "second tier: needs real time, for the default timeouts"]
-fn callers_learn_whether_an_account_is_busy_or_locks_are_down_and_when_to_come_back() {
+fn responses_distinguish_busy_from_unavailable() {
     let stage = Stage::new();
     let instance = stage.start_instance();
     instance.open(1, 10);
@@ -168,7 +168,7 @@ fn hold_writes(network: &Arc<Network>, client: usize) -> mpsc::Receiver<()> {
 }
 
 #[test]
-fn a_late_write_between_the_next_holders_read_and_write_creates_no_money() {
+fn late_write_creates_no_money() {
     let stage = Stage::new();
     stage.accounts.command(&["HSET", "account:1", "value", "100"]).unwrap();
     let network = Arc::new(Network::start(&[stage.accounts.address()], 2).unwrap());

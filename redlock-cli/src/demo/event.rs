@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_no_event_is_quoted() {
+    fn malformed_line_is_quoted() {
         for line in [
             "",
             "hol",

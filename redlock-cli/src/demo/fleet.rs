@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_redis_the_nodes_are_in_this_process_and_the_reason_says_how_to_install_it() {
+    fn missing_redis_falls_back_to_memory_nodes() {
         let missing = |_| {
             Err(ServerError::NotInstalled {
                 programs: &["redis-server"],
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_does_not_start_is_an_error_and_not_replaced() {
+    fn failed_server_start_is_an_error() {
         let broken = |_| Err(ServerError::NotRunning { server: "redis".to_owned() });
         assert!(matches!(Started::best(5, 1, broken), Err(FleetError::Server(_))));
     }

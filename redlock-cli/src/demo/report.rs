@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_must_rise_in_the_order_of_the_holds_not_of_the_lines() {
+    fn tokens_are_checked_in_hold_order() {
         let mut holds = holds([(20, 30), (0, 10), (10, 20)]);
         assert_eq!(repeats(&holds), 0);
         holds[0].token = 11;
@@ -215,12 +215,12 @@ mod tests {
     }
 
     #[test]
-    fn holds_that_follow_each_other_do_not_overlap_in_whatever_order_they_are_told() {
+    fn consecutive_holds_never_count_as_overlapping() {
         assert_eq!(overlaps(&holds([(20, 30), (0, 10), (10, 20)])), 0);
     }
 
     #[test]
-    fn a_hold_inside_a_long_one_is_found_also_behind_a_short_one() {
+    fn nested_holds_count_as_overlapping() {
         assert_eq!(overlaps(&holds([(0, 100), (10, 20), (30, 40)])), 2);
         assert_eq!(overlaps(&holds([(0, 100), (100, 101), (99, 102)])), 2);
     }

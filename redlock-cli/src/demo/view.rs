@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn it_says_how_far_who_has_the_lock_and_which_nodes_are_up() {
+    fn view_shows_progress_holder_and_nodes() {
         let lines = view(3).lines(100, Colours::NONE);
         assert_eq!(
             lines,

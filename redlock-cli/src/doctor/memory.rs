@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_forgot_is_a_warning_and_a_new_fleet_is_not() {
+    fn data_loss_warns_but_a_new_fleet_does_not() {
         let config = NodeSetConfig::new(1, 0, 3, 2, Duration::from_secs(30));
         let marked = |floor| MemoryStatus::Marked(Marker::new(Incarnation::new(1), config, 0, floor));
         let severity = |memory, has_markers| judge(memory, has_markers).map(|(severity, _)| severity);

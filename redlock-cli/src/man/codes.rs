@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_are_read_over_lines_and_past_what_stands_in_parentheses() {
+    fn codes_are_parsed_across_lines_and_parentheses() {
         let codes = parsed(
             "Examples:\n  x\n\nExit codes: that of CMD, 1 no (or -E, 2 at\nmost), or nothing, 64 usage; 128 + N signal N\n\nMore.",
         );
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn notes_are_all_but_the_codes() {
+    fn notes_omit_the_exit_codes() {
         let command = Command::new("x").after_help("Before.\n\nExit codes: 0 good,\n1 bad\n\nBehind.");
         assert_eq!(notes(&command), "Before.\n\nBehind.");
     }

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_state_has_its_words() {
+    fn every_state_has_a_description() {
         let config = NodeSetConfig::new(0xabc, 0, 3, 2, Duration::from_secs(30));
         let marker =
             |until, floor| MemoryStatus::Marked(Marker::new(Incarnation::new(1), config, until, floor));

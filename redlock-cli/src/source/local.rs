@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_directory_of_this_user_alone_is_accepted() {
+    fn only_a_private_directory_is_accepted() {
         let user = geteuid().as_raw();
         let place = tempfile::tempdir().unwrap();
         let directory = place.path().join("locks");

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everything_below_is_found_and_nothing_else() {
+    fn only_descendants_are_found() {
         let process = |pid, parent| Process { pid, parent, ..Process::default() };
         let all = [process(5, 4), process(2, 1), process(3, 2), process(4, 3), process(6, 1), process(7, 7)];
         let mut found: Vec<_> = below(2, &all, |_| Vec::new()).iter().map(|process| process.pid).collect();

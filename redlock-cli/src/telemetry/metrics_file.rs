@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_several_processes_count_adds_up_and_gauges_are_those_of_now() {
+    fn counters_add_up_and_gauges_are_replaced() {
         let text = |counter: u32, gauge: u32| {
             format!(
                 "# HELP a_total Of a\n# TYPE a_total counter\na_total{{of=\"x y\"}} {counter}\n\

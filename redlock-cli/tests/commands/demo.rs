@@ -21,7 +21,7 @@ fn verdict(ran: &Finished) -> &str {
 }
 
 #[test]
-fn a_hundred_contenders_count_to_a_hundred_while_two_of_five_servers_are_killed() {
+fn demo_survives_two_of_five_servers_killed() {
     let ran = demo(&[])
         .exits(0)
         .prints("counter  100, expected 100")
@@ -34,7 +34,7 @@ fn a_hundred_contenders_count_to_a_hundred_while_two_of_five_servers_are_killed(
 }
 
 #[test]
-fn with_json_stdout_is_one_object_and_stderr_tells_the_run() {
+fn json_goes_to_stdout_and_progress_to_stderr() {
     let ran =
         demo(&["--json", "--contenders", "10", "--processes", "2"]).exits(0).reports("node 1 killed after ");
     let result = ran.json();
@@ -72,7 +72,7 @@ fn without_the_lock_increments_are_lost_and_the_demo_fails() {
 }
 
 #[test]
-fn a_worker_cannot_use_a_server_that_the_demo_did_not_start() {
+fn worker_refuses_a_foreign_server() {
     let server = RedisServer::start().unwrap();
     let keys = server.command(&["DBSIZE"]).unwrap();
     let sandbox = Sandbox::new();
@@ -85,13 +85,13 @@ fn a_worker_cannot_use_a_server_that_the_demo_did_not_start() {
 }
 
 #[test]
-fn without_a_majority_nothing_moves_and_the_demo_ends_all_the_same() {
+fn demo_times_out_without_a_majority() {
     let ran = demo(&["--nodes", "3", "--kill", "2", "--limit", "3"]).exits(1);
     ran.prints("0 of them overlapping").prints("not finished after 3 s");
 }
 
 #[test]
-fn however_the_demo_is_ended_it_leaves_no_process_and_no_directory_behind() {
+fn ended_demo_leaves_no_process_or_directory() {
     for (signal, code) in
         [(Signal::INT, Some(130)), (Signal::TERM, Some(143)), (Signal::HUP, Some(129)), (Signal::KILL, None)]
     {

@@ -35,7 +35,7 @@ fn assert_no_view_is_left(lines: &[String]) {
 }
 
 #[test]
-fn a_view_is_redrawn_in_place_and_only_the_events_are_left() {
+fn view_redraws_in_place_and_leaves_only_events() {
     let shown = demo(100, &[], &[]);
     assert!(sequences(&shown.written, 'A') > 1, "{}", shown.written);
     for part in [VIEW[0], VIEW[1], VIEW[2], " of 200", "\x1b[1;32m2 up", "10 done"] {
@@ -48,14 +48,14 @@ fn a_view_is_redrawn_in_place_and_only_the_events_are_left() {
 }
 
 #[test]
-fn a_narrow_terminal_has_a_view_without_wrapped_lines_and_without_colours_if_wanted() {
+fn view_respects_width_and_colour_settings() {
     let shown = demo(24, &[], &[("NO_COLOR", "1")]);
     assert!(sequences(&shown.written, 'A') > 1 && sequences(&shown.written, 'm') == 0, "{}", shown.written);
     assert_no_view_is_left(&shown.lines());
 }
 
 #[test]
-fn with_plain_or_on_a_dumb_terminal_there_is_no_view() {
+fn plain_flag_or_dumb_terminal_disables_the_view() {
     for (options, environment) in [(&["--plain"][..], ("NO_COLOR", "1")), (&[], ("TERM", "dumb"))] {
         let shown = demo(80, options, &[environment]);
         assert!(!shown.written.contains('\x1b'), "{}", shown.written);
@@ -66,7 +66,7 @@ fn with_plain_or_on_a_dumb_terminal_there_is_no_view() {
 }
 
 #[test]
-fn ctrl_c_removes_the_view_and_leaves_the_terminal_as_it_was() {
+fn ctrl_c_restores_the_terminal() {
     let mut terminal = Terminal::new(80);
     let modes = |terminal: &Terminal| {
         let modes = terminal.modes();

@@ -52,7 +52,7 @@ impl Fleet {
 }
 
 #[test]
-fn new_servers_that_are_set_up_well_are_good_and_nothing_is_written_on_them() {
+fn healthy_new_servers_pass_without_writes() {
     let fleet = Fleet::new(3);
     let ran = fleet.examine(&[]).exits(0).prints("redlock wait");
     assert!(ran.stdout.starts_with("preflight of 3 nodes, 2 must grant: all good\n"), "{ran}");
@@ -61,7 +61,7 @@ fn new_servers_that_are_set_up_well_are_good_and_nothing_is_written_on_them() {
 }
 
 #[test]
-fn a_fleet_in_use_is_good_and_its_locks_stay_held() {
+fn busy_fleet_passes_and_keeps_its_locks() {
     let fleet = Fleet::admitted(3);
     let locks = fleet.client().build_blocking().unwrap();
     let guard = locks.lock("a").acquire().unwrap();
@@ -91,7 +91,7 @@ fn an_error_comes_first_with_its_node_and_advice() {
 }
 
 #[test]
-fn one_server_that_is_down_is_a_warning_and_a_majority_of_them_is_69() {
+fn dead_minority_warns_and_dead_majority_exits_69() {
     let fleet = Fleet::admitted(3);
     fleet.servers.server(2).kill();
     let ran = fleet.examine(&[]).exits(1).prints("-> start it, or check its address and the network");
@@ -108,7 +108,7 @@ fn one_server_that_is_down_is_a_warning_and_a_majority_of_them_is_69() {
 }
 
 #[test]
-fn what_may_not_be_read_is_unknown_and_only_a_failure_if_asked_for() {
+fn unreadable_setting_fails_only_on_request() {
     let fleet = Fleet::new(3);
     for server in &fleet.servers {
         server.command(&["ACL", "SETUSER", "locker", "-config"]).unwrap();
@@ -120,7 +120,7 @@ fn what_may_not_be_read_is_unknown_and_only_a_failure_if_asked_for() {
 }
 
 #[test]
-fn a_node_that_forgot_is_a_warning_and_a_majority_of_them_means_that_locks_do_not_work() {
+fn data_loss_warns_on_a_minority_and_fails_on_a_majority() {
     let fleet = Fleet::admitted(3);
     let flush = |index| drop(fleet.servers.server(index).command(&["FLUSHALL"]).unwrap());
     let quarantine = || drop(fleet.client().build_blocking().unwrap());
@@ -159,7 +159,7 @@ fn a_lock_is_tried_if_asked_for() {
 }
 
 #[test]
-fn colours_are_for_terminals_that_want_them() {
+fn colours_follow_the_terminal_settings() {
     // A single server is a warning.
     let fleet = Fleet::new(1);
     let on_terminal = |name: &str, no_color: &str| {
@@ -179,7 +179,7 @@ fn colours_are_for_terminals_that_want_them() {
 }
 
 #[test]
-fn a_reader_that_goes_away_does_not_change_the_exit_code() {
+fn closed_pipe_keeps_the_exit_code() {
     let fleet = Fleet::new(1);
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);

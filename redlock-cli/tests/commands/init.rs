@@ -48,7 +48,7 @@ fn new_nodes_are_listed_and_admitted_at_once() {
 }
 
 #[test]
-fn without_it_nodes_are_in_quarantine_and_it_says_for_how_long() {
+fn remaining_quarantine_is_shown_and_skipped() {
     let fleet = RedisFleet::start(3).unwrap();
     drop(client(&fleet.urls()).build_blocking().unwrap());
     assert!(!is_usable(&fleet));
@@ -60,7 +60,7 @@ fn without_it_nodes_are_in_quarantine_and_it_says_for_how_long() {
 }
 
 #[test]
-fn on_a_terminal_it_asks_and_only_yes_is_a_yes() {
+fn terminal_prompt_accepts_only_yes() {
     let fleet = RedisFleet::start(3).unwrap();
     let answer = |typed: &str| {
         let mut terminal = Terminal::new(80);
@@ -77,7 +77,7 @@ fn on_a_terminal_it_asks_and_only_yes_is_a_yes() {
 }
 
 #[test]
-fn without_a_terminal_it_refuses_unless_told_yes() {
+fn yes_flag_is_required_without_a_terminal() {
     let fleet = RedisFleet::start(1).unwrap();
     let mut piped = Process::start(on(&fleet, &["init"]));
     // The command may end before it reads this.
@@ -87,7 +87,7 @@ fn without_a_terminal_it_refuses_unless_told_yes() {
 }
 
 #[test]
-fn every_node_must_be_there_and_none_is_changed_otherwise() {
+fn missing_node_prevents_all_changes() {
     let fleet = RedisFleet::start(3).unwrap();
     fleet.server(2).kill();
     let ran = init(&fleet).exits(69).reports(&fleet.server(2).address());
@@ -115,7 +115,7 @@ fn the_longest_ttl_comes_from_the_file_or_an_option() {
 }
 
 #[test]
-fn nodes_without_a_restart_guard_and_a_ttl_of_0_are_refused() {
+fn missing_restart_guard_and_zero_ttl_are_refused() {
     let fleet = RedisFleet::start(1).unwrap();
     let sandbox = Sandbox::new();
     let text = format!("[lock.redis]\naddrs = ['{}']\n", fleet.server(0).address());
@@ -165,7 +165,7 @@ fn servers_in_a_quorum_with_a_directory_are_admitted() {
 }
 
 #[test]
-fn a_longer_list_of_nodes_is_refused_with_the_cure() {
+fn longer_node_list_is_refused_with_advice() {
     let fleet = RedisFleet::start(3).unwrap();
     finish(at(&fleet.urls()[..1], &["init", "--yes"])).exits(0);
     let ran = finish(on(&fleet, &["run", "-n", "a", "true"])).exits(78);
@@ -252,7 +252,7 @@ fn leader_is_shown_in_words() {
 }
 
 #[test]
-fn lock_from_the_time_of_the_question_is_seen() {
+fn lock_taken_during_the_prompt_is_detected() {
     let (fleet, mut terminal) = (RedisFleet::start(1).unwrap(), Terminal::new(80));
     let mut command = at(&fleet.admin_urls(), &["init"]);
     let _asking =

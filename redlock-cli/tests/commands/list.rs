@@ -38,7 +38,7 @@ fn all_locks_that_are_held_are_shown_with_their_holders() {
 }
 
 #[test]
-fn locks_of_a_directory_are_listed_and_those_of_memcached_cannot_be() {
+fn listing_works_on_a_directory_but_not_memcached() {
     let sandbox = Sandbox::new();
     let locks = client(&[sandbox.nodes()]).build_blocking().unwrap();
     let _guard = locks.lock("a b/\u{e9}").acquire().unwrap();

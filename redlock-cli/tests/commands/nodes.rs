@@ -44,7 +44,7 @@ fn markers(fleet: &RedisFleet) -> Vec<Option<String>> {
 }
 
 #[test]
-fn a_dead_node_is_replaced_while_a_lock_is_held_in_three_runs_of_one_command() {
+fn dead_node_is_replaced_under_a_held_lock() {
     let fleet = start(3, 1);
     let replace = ["replace", &fleet.server(0).address(), &fleet.server(3).url(), "--yes"];
     let replace = || run(&fleet, &[0, 1, 2], 0, &replace);
@@ -83,7 +83,7 @@ fn a_dead_node_is_replaced_while_a_lock_is_held_in_three_runs_of_one_command() {
 }
 
 #[test]
-fn a_node_is_added_and_removed_and_an_interrupted_change_goes_on_where_it_was() {
+fn interrupted_add_resumes_and_a_remove_follows() {
     let fleet = start(2, 1);
     let add = ["add", &fleet.server(2).url(), "--yes"];
     let status = || run(&fleet, &[0, 1], 0, &["status"]).exits(0);
@@ -103,7 +103,7 @@ fn a_node_is_added_and_removed_and_an_interrupted_change_goes_on_where_it_was() 
 }
 
 #[test]
-fn one_node_becomes_two_and_clients_with_the_new_list_get_locks_at_once() {
+fn one_node_grows_to_two_without_a_wait() {
     let fleet = start(1, 1);
     let add = ["add", &fleet.server(1).url(), "--yes"];
     run(&fleet, &[0], 0, &add).exits(75).prints("nodeSet = 1").prints("Waiting for ");
@@ -151,7 +151,7 @@ fn a_dead_node_of_two_is_replaced() {
 }
 
 #[test]
-fn a_node_that_is_away_must_come_back_or_be_gone_for_good_before_the_old_clients_are_shut_out() {
+fn unreachable_node_blocks_a_change_until_declared_gone() {
     let fleet = start(3, 1);
     let (away, new) = (fleet.server(0).address(), fleet.server(3).url());
     fleet.server(0).kill();
@@ -166,7 +166,7 @@ fn a_node_that_is_away_must_come_back_or_be_gone_for_good_before_the_old_clients
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_and_changes_nothing() {
+fn invalid_change_is_refused_without_effect() {
     let fleet = start(3, 2);
     let [first, spare] = [fleet.server(0).address(), fleet.server(3).url()];
     let before = fleet.all_keys().unwrap();

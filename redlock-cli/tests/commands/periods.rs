@@ -29,7 +29,7 @@ fn caller(url: &str) -> impl Fn(&[&str]) -> Finished {
 }
 
 #[test]
-fn redis_keeps_a_period_with_the_usual_acl_rule_and_a_node_down() {
+fn redis_keeps_a_period_with_acl_and_a_node_down() {
     let fleet = fleet(3);
     fleet.iter().take(1).for_each(|server| server.kill());
     runs_again_only_after_a_reset(|arguments| finish(on(&fleet, arguments)));

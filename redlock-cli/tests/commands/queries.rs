@@ -20,7 +20,7 @@ fn allow_scan(fleet: &RedisFleet) {
 }
 
 #[test]
-fn nodes_that_have_lost_their_data_do_not_prove_that_a_lock_is_free() {
+fn nodes_that_lost_data_prove_no_lock_free() {
     let fleet = fleet(3);
     allow_scan(&fleet);
     for server in fleet.iter().take(2) {
@@ -99,7 +99,7 @@ fn contents(path: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
 }
 
 #[test]
-fn readers_leave_a_missing_an_empty_and_a_used_directory_unchanged() {
+fn readers_leave_any_directory_unchanged() {
     let sandbox = Sandbox::new();
     let assert_unchanged = || {
         let before = contents(&sandbox.path(""));

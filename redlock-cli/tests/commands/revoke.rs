@@ -6,7 +6,7 @@ use crate::processes::is_alive;
 use crate::support::{Process, at, finish, fleet, on};
 
 #[test]
-fn a_command_on_a_machine_that_nobody_reaches_is_ended_and_the_next_one_runs() {
+fn revoked_command_ends_and_the_next_runs() {
     let fleet = fleet(3);
     let script = "trap 'echo told; exit 0' TERM; echo $$; while :; do sleep 0.2; done";
     let mut stuck = Process::start(on(&fleet, &["run", "nightly", "bash", "-c", script]));
@@ -24,7 +24,7 @@ fn a_command_on_a_machine_that_nobody_reaches_is_ended_and_the_next_one_runs() {
 }
 
 #[test]
-fn a_command_that_does_not_listen_is_killed_before_the_next_one_runs() {
+fn stubborn_command_is_killed_before_the_next_runs() {
     let fleet = fleet(3);
     let script = "trap '' TERM; echo $$; while :; do sleep 1000; done";
     let mut deaf = Process::start(on(&fleet, &["run", "--slots", "2", "import", "bash", "-c", script]));
@@ -38,7 +38,7 @@ fn a_command_that_does_not_listen_is_killed_before_the_next_one_runs() {
 }
 
 #[test]
-fn what_was_not_revoked_is_said_to_be_so() {
+fn failed_revocation_is_reported() {
     let fleet = fleet(3);
     fleet.iter().take(2).for_each(|server| server.kill());
     finish(on(&fleet, &["revoke", "a"]))

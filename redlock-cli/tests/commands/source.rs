@@ -9,7 +9,7 @@ use crate::support::{
 };
 
 #[test]
-fn a_password_comes_from_a_file_or_a_variable_and_the_command_does_not_inherit_it() {
+fn password_is_read_but_not_inherited() {
     // The password has characters with a meaning in URLs.
     let server = RedisServer::options().arg("--requirepass", "a#b/c").start().unwrap();
     let url = format!("redis://{}", server.address());
@@ -48,7 +48,7 @@ fn no_subcommand_prints_a_password() {
 }
 
 #[test]
-fn the_longest_ttl_is_that_of_the_nodes_if_nothing_says_another() {
+fn max_ttl_defaults_to_that_of_the_nodes() {
     let fleet = RedisFleet::start(3).unwrap();
     let max_ttl = Duration::from_secs(300);
     drop(client(&fleet.urls()).max_ttl(max_ttl).init_blocking().unwrap());
@@ -71,7 +71,7 @@ fn status_and_doctor_read_the_longest_ttl_as_run_does() {
 }
 
 #[test]
-fn the_option_states_the_longest_ttl_or_else_the_variable() {
+fn max_ttl_option_overrides_the_variable() {
     let fleet = RedisFleet::start(1).unwrap();
     let with =
         |value: &str, command: &[&str]| finish(on(&fleet, command).env("REDLOCK_MAX_EXPIRATION", value));
@@ -106,7 +106,7 @@ fn one_replica_or_refused_login_among_three_nodes_stops_no_command() {
 }
 
 #[test]
-fn a_waiting_run_reads_the_longest_ttl_again_when_it_has_changed() {
+fn waiting_run_rereads_a_changed_max_ttl() {
     let fleet = RedisFleet::start(1).unwrap();
     let waiting = Process::start(listed(&fleet, &["run", "-w", "60", "a", "true"]));
     eventually("the quarantine has begun", || !fleet.server(0).keys().unwrap().is_empty());

@@ -10,7 +10,7 @@ fn status(fleet: &RedisFleet, arguments: &[&str]) -> Finished {
 }
 
 #[test]
-fn five_servers_of_which_one_is_killed_show_who_holds_a_lock() {
+fn holder_is_shown_with_one_server_down() {
     let fleet = fleet(5);
     let locks = client(&fleet.urls()).build_blocking().unwrap();
     let guard = locks.lock("invoice:42").description("nightly\nrun").acquire().unwrap();
@@ -56,7 +56,7 @@ fn a_node_that_hangs_is_shown_as_not_reached() {
 }
 
 #[test]
-fn without_a_quorum_it_shows_what_is_known_and_ends_with_69() {
+fn missing_quorum_shows_partial_status_and_exits_69() {
     let fleet = fleet(3);
     fleet.iter().take(2).for_each(|server| server.kill());
     let ran = status(&fleet, &["a"]).exits(69).reports("no quorum: 1 of 3 nodes reached, 2 needed");
@@ -66,7 +66,7 @@ fn without_a_quorum_it_shows_what_is_known_and_ends_with_69() {
 }
 
 #[test]
-fn new_nodes_and_their_quarantine_are_shown_and_a_look_changes_nothing() {
+fn quarantine_is_shown_without_writes() {
     let fleet = RedisFleet::start(3).unwrap();
     status(&fleet, &[]).exits(0).prints("  new");
     assert!(fleet.all_keys().unwrap().iter().all(Vec::is_empty));
@@ -81,7 +81,7 @@ fn new_nodes_and_their_quarantine_are_shown_and_a_look_changes_nothing() {
 }
 
 #[test]
-fn a_foreign_client_and_a_split_name_are_shown_as_they_are() {
+fn foreign_holders_and_split_locks_are_shown() {
     let fleet = fleet(3);
     for (server, owner) in fleet.iter().zip(["one\u{1b}[2J", "two"]) {
         server.command(&["SET", "redlock:split", owner, "PX", "600000"]).unwrap();

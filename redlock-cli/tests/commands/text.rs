@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use crate::support::{Sandbox, finish, redlock};
 
 #[test]
-fn nothing_that_was_typed_controls_the_terminal() {
+fn control_characters_in_input_are_escaped() {
     const TITLE: &str = "\u{1b}]0;gone\u{7}\u{202e}";
     let long = format!("{TITLE}{}", "x".repeat(10_000));
     let config = format!("/no/{TITLE}.toml");
@@ -29,7 +29,7 @@ fn nothing_that_was_typed_controls_the_terminal() {
 }
 
 #[test]
-fn json_has_a_name_as_it_is_whatever_its_bytes_are() {
+fn json_preserves_any_name() {
     let sandbox = Sandbox::new();
     fs::create_dir(sandbox.path("locks")).unwrap();
     let names = [&b"a\nb"[..], b"a\\nb", b"\xff", "\u{202e}".as_bytes()];

@@ -96,7 +96,7 @@ fn a_wrong_environment_is_no_configuration() {
 }
 
 #[test]
-fn options_that_name_no_usable_nodes_are_78_without_telling_a_password() {
+fn unusable_node_options_exit_78_and_hide_passwords() {
     let sandbox = Sandbox::new();
     let twice = "redis://u:s3cret@h:1,redis://u:s3cret@h:1";
     for (options, expected) in [

@@ -30,7 +30,7 @@ fn states(fleet: &RedisFleet) -> Vec<String> {
 }
 
 #[test]
-fn ready_nodes_end_it_quietly() {
+fn ready_nodes_end_the_wait_quietly() {
     let ran = finish(on(&fleet(3), &["wait"])).exits(0).prints("Every node can grant: 3 of 3, after ");
     assert!(!ran.stderr.contains("quarantine"), "{ran}");
     let ran = finish(Sandbox::new().redlock("wait", &["--timeout", "99999999999"])).exits(0);
@@ -115,7 +115,7 @@ fn max_expiration_is_read_from_nodes_that_come_later() {
 }
 
 #[test]
-fn wrong_settings_end_it_at_once() {
+fn wrong_settings_end_the_wait_at_once() {
     let fleet = fleet(3);
     let ran = finish(quick(&fleet.urls(), &["wait", "--timeout", "1h", "--json"]))
         .exits(78)
@@ -128,7 +128,7 @@ fn wrong_settings_end_it_at_once() {
 }
 
 #[test]
-fn eviction_on_a_returning_node_ends_it() {
+fn eviction_on_a_returning_node_ends_the_wait() {
     let sandbox = Sandbox::new();
     let settings = sandbox.write("redis.conf", "");
     let fleet =
@@ -153,7 +153,7 @@ fn edited_address_never_becomes_ready() {
 }
 
 #[test]
-fn list_that_turns_out_wrong_ends_it() {
+fn wrong_node_list_ends_the_wait() {
     let (ours, theirs) = (fleet(3), fleet(3));
     let (stranger, twin) = (theirs.server(0), ours.server(0));
     for (late, reason) in [(stranger, "another set of nodes"), (twin, "same server")] {
@@ -179,7 +179,7 @@ fn restart_during_a_change_of_nodes_ends() {
 }
 
 #[test]
-fn signal_kills_it_and_leaves_the_quarantine() {
+fn signal_ends_the_wait_and_leaves_the_quarantine() {
     let fleet = fleet(3);
     fleet.server(0).restart().unwrap();
 

@@ -87,7 +87,7 @@ fn rules() -> Vec<[String; 3]> {
 }
 
 #[test]
-fn each_alarm_uses_metrics_that_exist_and_has_a_row_that_says_what_to_do_and_how_urgent_it_is() {
+fn alarms_use_real_metrics_and_are_documented() {
     let rows: BTreeMap<String, String> = page::table("monitoring.md", "| alert |")
         .into_iter()
         .map(|row| (row[0].clone(), row[1].clone()))

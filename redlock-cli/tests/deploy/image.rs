@@ -15,7 +15,7 @@ fn instructions() -> Vec<(String, String)> {
 }
 
 #[test]
-fn it_is_built_in_one_stage_and_runs_without_root_in_another() {
+fn image_is_multi_stage_and_runs_without_root() {
     let all = instructions();
     assert_eq!(all.iter().filter(|(word, _)| word == "FROM").count(), 2);
     let last = all.iter().rposition(|(word, _)| word == "FROM").unwrap();
@@ -31,7 +31,7 @@ fn it_is_built_in_one_stage_and_runs_without_root_in_another() {
 }
 
 #[test]
-fn its_compiler_is_the_one_that_the_sources_ask_for() {
+fn image_uses_the_required_compiler() {
     let cargo = read(&root().join("Cargo.toml"));
     let wanted =
         cargo.lines().find_map(|line| line.strip_prefix("rust-version = \"")).unwrap().trim_end_matches('"');

@@ -119,7 +119,7 @@ pub(crate) fn one_off_pod(arguments: &[String]) -> Value {
 }
 
 #[test]
-fn nodes_stand_apart_and_stop_one_at_a_time() {
+fn nodes_are_spread_out_and_stop_one_at_a_time() {
     let redis = &object("StatefulSet", "redlock-redis")["spec"];
     let affinity = &redis["template"]["spec"]["affinity"]["podAntiAffinity"];
     let apart = &affinity["requiredDuringSchedulingIgnoredDuringExecution"][0];

@@ -86,7 +86,7 @@ impl fmt::Display for Seconds {
 }
 
 #[test]
-fn times_are_for_people() {
+fn durations_are_human_readable() {
     let shown = |millis| Seconds(Duration::from_millis(millis)).to_string();
     assert_eq!(
         [2_140, 185_000, 7_800_000, 442_800_000].map(shown),

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused_and_never_becomes_zero() {
+    fn malformed_duration_is_refused() {
         for text in [
             "",
             " ",
@@ -158,7 +158,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_written_in_mixed_units_is_read_back(nanos: u64, parts in prop::collection::vec(0..UNITS.len(), 0..4)) {
+        fn mixed_units_survive_a_round_trip(nanos: u64, parts in prop::collection::vec(0..UNITS.len(), 0..4)) {
             let (mut text, mut left) = (String::new(), u128::from(nanos));
             for part in parts {
                 let (name, unit) = UNITS[part];
@@ -170,7 +170,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_written_with_decimals_is_read_back(nanos: u64) {
+        fn decimals_survive_a_round_trip(nanos: u64) {
             let text = format!("{}.{:09}s", nanos / 1_000_000_000, nanos % 1_000_000_000);
             prop_assert_eq!(parse(&text), Some(Duration::from_nanos(nanos)));
         }

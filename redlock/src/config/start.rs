@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_of_redis_is_refused_where_redis_is_not_built_in() {
+    fn redis_table_needs_the_redis_feature() {
         for text in ["[lock.redis]", "[lock.redlock]\nnodes = ['a:1']"] {
             let config = Config::from_toml_str(text, Path::new("etc.toml")).unwrap();
             let refused = config.into_builder().unwrap_err();

@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_of_a_quarantine_is_said_until_its_end_and_then_until_the_latest_admission() {
+    fn remaining_wait_counts_to_quarantine_end_then_latest_admission() {
         let charter = NodeSetConfig::new(1, 1, 3, 2, Duration::from_secs(30));
         let marker = Marker::new(Incarnation::new(1), charter, 100_000_000, None);
         let left = |marker: Marker, seconds: u64| {

@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_may_have_any_bytes_but_not_none_and_not_too_many() {
+    fn name_accepts_any_bytes_within_length_limits() {
         assert_eq!(LockName::new(""), Err(InvalidName::Empty));
         assert_eq!(LockName::new([7; 513]), Err(InvalidName::TooLong { len: 513 }));
         assert!(LockName::new([0; 512]).is_ok());
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_compared_with_text_byte_by_byte_and_made_of_it() {
+    fn name_converts_from_and_compares_with_text() {
         let name: LockName = "Zürich".parse().unwrap();
         assert_eq!(name, "Zürich");
         assert_eq!(&name, "Zürich");

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_token_is_read_as_it_is_stored_and_in_no_other_form() {
+    fn owner_token_parses_only_its_stored_form() {
         let token = OwnerToken::from_bytes(std::array::from_fn(|at| at as u8 * 13));
         let hex = token.to_hex();
         assert_eq!(OwnerToken::from_hex(hex.as_bytes()), Some(token));
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tombstone_names_its_owner_and_is_its_own() {
+    fn tombstone_identifies_its_owner_and_is_idempotent() {
         let [one, other] = [1, 2].map(|byte| OwnerToken::from_bytes([byte; 20]));
         assert!(!one.is_tombstone() && one.tombstone().is_tombstone());
         assert_ne!(one.tombstone(), other.tombstone());

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_is_never_later_in_the_nodes_time_than_it_should_be() {
+    fn deadline_is_never_late_in_node_time() {
         let mut clock = NodeClock::default();
         assert_eq!(clock.deadline(at(5)), None);
         // The true offset is 1,000,000. The request took 300 us, and the reply 100 us.
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sample_with_the_smallest_round_trip_wins_while_it_is_fresh() {
+    fn fastest_fresh_sample_wins() {
         let mut clock = NodeClock::default();
         clock.sample(1_000_050, at(0), at(100));
         clock.sample(1_000_400, at(200), at(900));
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn another_server_has_another_clock_however_close_and_old_deadlines_count_in_the_old_one() {
+    fn new_server_resets_the_clock_but_keeps_old_deadlines() {
         let mut clock = NodeClock::default();
         clock.sample(1_000_050, at(0), at(100));
         assert_eq!(clock.deadline(at(0)), Some(999_950));

@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_a_store_has_can_be_shown() {
+    fn any_stored_description_can_be_shown() {
         let stored = Description::from_stored(b"a\x1b[2J\n\xff\xe2\x80\xaeb").unwrap();
         assert_eq!(stored.to_string(), "a\\u{1b}[2J\\n\u{fffd}\\u{202e}b");
         assert!(Description::from_stored(b"").is_none());

@@ -458,7 +458,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_advice_on_missing_rights_is_the_command_that_gives_them() {
+    fn advice_is_the_command_that_grants_missing_permissions() {
         let missing =
             ["SET", "SCRIPT LOAD", "SET on keys a:*", "GET on keys a:*"].map(str::to_owned).to_vec();
         let kind = FindingKind::NotPermitted { user: "locker".to_owned(), missing };

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_measured_comes_to_its_end() {
+    fn benchmarked_rounds_complete() {
         for nodes in [1, 3, 5, 9] {
             let quorum = Quorum::majority(nodes).unwrap();
             for course in [granted_round, refused_round, settled_claim, confirmed_release] {

@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_are_all_and_the_least_of_each_can_be_asked_for() {
+    fn all_covers_every_benchmark_with_valid_minimal_options() {
         let subcommands = Command::command();
         let shown = subcommands.get_subcommands().filter(|one| !one.is_hide_set());
         let mut named: Vec<_> = shown.map(|one| one.get_name()).collect();

@@ -207,6 +207,6 @@ fn redis_version() -> Result<String> {
 }
 
 #[test]
-fn five_percent_more_fail() {
+fn five_percent_more_instructions_fail() {
     assert!(compare(1_049.0, 1_000).is_ok() && compare(1_051.0, 1_000).is_err());
 }

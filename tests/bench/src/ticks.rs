@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_lie_around_all_values_and_are_few() {
+    fn few_labels_span_all_values() {
         let linear = Ticks::of(Scale::Linear, &[3.0, 41_000.0], false);
         assert_eq!(labels(&linear), ["0", "10,000", "20,000", "30,000", "40,000", "50,000"]);
         let logarithmic = Ticks::of(Scale::Logarithmic, &[70.0, 1_709.0], false);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_to_draw_is_no_reason_to_fail() {
+    fn empty_data_does_not_fail() {
         assert!(Ticks::of(Scale::Logarithmic, &[0.0, -1.0, f64::NAN], true).at.is_empty());
         for scale in [Scale::Linear, Scale::Logarithmic, Scale::Percentile] {
             let ticks = Ticks::of(scale, &[0.5], false);

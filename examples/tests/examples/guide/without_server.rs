@@ -35,7 +35,7 @@ async fn a_test_can_cause_a_loss_and_an_outage() -> Result<()> {
 }
 
 #[test]
-fn an_own_store_conforms() -> Result<()> {
+fn custom_store_conforms() -> Result<()> {
     let table = Table::default();
     use redlock::testing::{conformance, real_env};
 

@@ -22,7 +22,7 @@ fn lines(sandbox: &Sandbox, file: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_leader_that_fails_its_check_makes_way() {
+fn leader_steps_down_after_a_failed_check() {
     let sandbox = Sandbox::new();
     let check = "echo $REDLOCK_NAME >> checks; test ! -e broken || { echo >> failures; exit 7; }";
     let options = every_moment(check, &["--metrics-file", "m.prom", "--log", "text", "--stop-timeout", "60"]);
@@ -116,7 +116,7 @@ fn failures_count_after_the_start_period() {
 }
 
 #[test]
-fn with_restart_a_stalled_leader_stands_again() {
+fn stalled_leader_campaigns_again_with_restart() {
     let sandbox = Sandbox::new();
     let options = every_moment(r#"["test", "!", "-e", "broken"]"#, &["--restart"]);
     let mut leader = candidate(&sandbox, "health", &options, "rm -f broken; echo $$; read go");

@@ -20,7 +20,7 @@ fn the_exit_code_is_that_of_the_command() {
 }
 
 #[test]
-fn a_lock_that_was_not_acquired_is_1_or_another_code_without_a_message() {
+fn busy_lock_exits_silently_with_the_conflict_code() {
     let sandbox = Sandbox::new();
     let _holder = hold(&sandbox);
     for (options, code) in [
@@ -43,7 +43,7 @@ fn a_lock_that_was_not_acquired_is_1_or_another_code_without_a_message() {
 }
 
 #[test]
-fn the_lock_is_waited_for_and_is_free_when_the_command_has_ended() {
+fn run_waits_for_the_lock_and_releases_it() {
     let sandbox = Sandbox::new();
     let mut holder = hold(&sandbox);
     let waiter = Process::start(sandbox.run(&["-w", "1000", "a", "echo", "next"]));
@@ -55,7 +55,7 @@ fn the_lock_is_waited_for_and_is_free_when_the_command_has_ended() {
 }
 
 #[test]
-fn the_command_is_told_the_name_and_a_token_that_rises() {
+fn command_receives_the_name_and_a_rising_token() {
     let sandbox = Sandbox::new();
     let print = "echo \"$REDLOCK_NAME/$REDLOCK_FENCING_TOKEN\"";
     let tokens = [(); 3].map(|()| {
@@ -71,7 +71,7 @@ fn the_command_is_told_the_name_and_a_token_that_rises() {
 }
 
 #[test]
-fn stdin_output_and_arguments_are_the_command_s() {
+fn stdio_and_arguments_pass_through() {
     let sandbox = Sandbox::new();
     let mut cat = Process::start(sandbox.run(&["a", "cat"]));
     cat.say("through");
@@ -111,7 +111,7 @@ fn command_lines_that_were_written_for_flock_work() {
 }
 
 #[test]
-fn a_command_for_the_shell_is_run_by_that_of_the_user() {
+fn shell_command_uses_the_shell_of_the_user() {
     let sandbox = Sandbox::new();
     let shell = |shell: &str| {
         finish(sandbox.run(&["a", "-c", "readlink /proc/$$/exe; true"]).env("SHELL", shell)).exits(0).stdout
@@ -121,14 +121,14 @@ fn a_command_for_the_shell_is_run_by_that_of_the_user() {
 }
 
 #[test]
-fn a_command_that_wants_the_lock_it_runs_under_is_told_so() {
+fn nested_run_on_the_same_lock_is_reported() {
     let sandbox = Sandbox::new();
     let inner = format!("{} run -w 0.5 a true", env!("CARGO_BIN_EXE_redlock"));
     finish(sandbox.run(&["a", "-c", &inner])).exits(1).reports("waits for itself: it runs under a already");
 }
 
 #[test]
-fn many_at_once_lose_no_update() {
+fn concurrent_runs_lose_no_update() {
     let sandbox = Sandbox::new();
     sandbox.write("counter", "0\n");
     let add = "n=$(cat counter); echo $((n + 1)) > counter";

@@ -16,7 +16,7 @@ fn epoch(line: &str) -> u64 {
 }
 
 #[test]
-fn one_leads_at_a_time_and_the_next_one_follows_when_the_command_has_ended() {
+fn candidates_lead_one_after_another() {
     let sandbox = Sandbox::new();
     let mut first = Process::start(sandbox.redlock("elect", LEAD));
     let first_epoch = epoch(&first.line());
@@ -35,7 +35,7 @@ fn one_leads_at_a_time_and_the_next_one_follows_when_the_command_has_ended() {
 }
 
 #[test]
-fn with_restart_it_stands_again_until_it_is_told_to_end() {
+fn restart_campaigns_again_until_stopped() {
     let sandbox = Sandbox::new();
     let script = "echo run; test -e again && exec sleep 1000; touch again";
     let mut elect = Process::start(sandbox.redlock("elect", &["--restart", "a", "sh", "-c", script]));
@@ -46,7 +46,7 @@ fn with_restart_it_stands_again_until_it_is_told_to_end() {
 }
 
 #[test]
-fn when_the_leadership_is_lost_the_command_ends_and_it_stands_again() {
+fn deposed_leader_stops_its_command_and_campaigns_again() {
     let fleet = fleet(3);
     let script = "trap '' TERM; echo $$; while :; do sleep 1000; done";
     let mut elect = Process::start(on(&fleet, &["elect", "a", "bash", "-c", script]));
@@ -61,7 +61,7 @@ fn when_the_leadership_is_lost_the_command_ends_and_it_stands_again() {
 }
 
 #[test]
-fn a_probe_tells_healthy_candidates_from_those_that_hang() {
+fn probe_detects_a_hung_candidate() {
     let sandbox = Sandbox::new();
     let probe = |file: &str| finish(redlock(["elect", "--probe", sandbox.path(file).to_str().unwrap()]));
     probe("leader").exits(1);
@@ -104,7 +104,7 @@ fn every_change_of_the_leader_is_observed() {
 }
 
 #[test]
-fn observe_once_prints_the_leader_and_tells_by_its_exit_code_whether_there_is_one() {
+fn observe_once_reports_the_leader_and_exit_code() {
     let sandbox = Sandbox::new();
     let once = || finish(sandbox.redlock("observe", &["--once", "--json", "a"]));
     assert_eq!(once().exits(1).json()["event"], "no_leader");
@@ -119,7 +119,7 @@ fn observe_once_prints_the_leader_and_tells_by_its_exit_code_whether_there_is_on
 }
 
 #[test]
-fn an_observer_ends_when_its_reader_has_gone() {
+fn observer_exits_on_a_closed_pipe() {
     let sandbox = Sandbox::new();
     let (mut reader, writer) = std::io::pipe().unwrap();
     let mut observer = Process::spawn(sandbox.redlock("observe", &["a"]).stdout(writer));
@@ -129,7 +129,7 @@ fn an_observer_ends_when_its_reader_has_gone() {
 }
 
 #[test]
-fn a_takeover_delay_makes_the_nodes_keep_the_leadership_beyond_its_ttl() {
+fn takeover_delay_keeps_the_key_beyond_its_ttl() {
     let sandbox = Sandbox::new();
     let elect = |delay| {
         sandbox.redlock(
@@ -148,7 +148,7 @@ fn a_takeover_delay_makes_the_nodes_keep_the_leadership_beyond_its_ttl() {
 }
 
 #[test]
-fn a_candidate_ends_with_an_error_when_the_nodes_get_other_settings() {
+fn candidate_fails_when_node_settings_change() {
     let fleet = fleet(3);
     let mut leader = Process::start(on(&fleet, &[&["elect", "--log", "text"], LEAD].concat()));
     leader.line();

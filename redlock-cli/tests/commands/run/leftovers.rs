@@ -8,7 +8,7 @@ use crate::processes::{is_alive, send};
 use crate::support::{Process, Sandbox, finish};
 
 #[test]
-fn leftovers_are_named_and_ended_before_the_lock_is_free() {
+fn remaining_processes_are_named_and_ended_before_the_release() {
     let sandbox = Sandbox::new();
     // A daemon in a session of its own, without a parent or an open file, that ignores SIGTERM.
     let daemon = "trap \"\" TERM; (while :; do sleep 1000; done) & echo $! > daemon";
@@ -25,7 +25,7 @@ fn leftovers_are_named_and_ended_before_the_lock_is_free() {
 }
 
 #[test]
-fn leftovers_have_the_grace_period_to_end_by_themselves() {
+fn remaining_processes_get_the_grace_period() {
     let sandbox = Sandbox::new();
     // `exec > >(tee log)` leaves such a process.
     let script = "(read wait < fifo; echo written > log) & (echo go > fifo) & exit 4";
@@ -36,7 +36,7 @@ fn leftovers_have_the_grace_period_to_end_by_themselves() {
 }
 
 #[test]
-fn with_close_a_service_goes_on_and_the_lock_is_free() {
+fn close_frees_the_lock_and_spares_the_service() {
     let sandbox = Sandbox::new();
     let mut command =
         Process::start(sandbox.run(&["-o", "a", "-c", "nohup sleep 1000 >/dev/null 2>&1 & echo $!"]));

@@ -19,7 +19,7 @@ fn steal(fleet: &RedisFleet) {
 }
 
 #[test]
-fn when_renewal_fails_the_command_is_told_to_end_and_the_exit_code_is_75_whatever_its_own_is() {
+fn failed_renewal_stops_the_command_and_exits_75() {
     let fleet = fleet(3);
     let script = "trap 'echo told; exit 0' TERM; echo ready; while :; do sleep 0.2; done";
     let mut command = Process::start(on(&fleet, &["run", "a", "bash", "-c", script]));
@@ -67,7 +67,7 @@ fn a_rotated_password_file_causes_no_loss() {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn a_command_that_ignores_sigterm_is_dead_before_somebody_else_has_the_lock() {
+fn command_ignoring_sigterm_dies_before_a_takeover() {
     let fleet = fleet(3);
     let deaf = "trap \"\" TERM; echo $$; while :; do sleep 1000; done";
     let script = format!("setsid bash -c '{deaf}' & exec bash -c '{deaf}'");
@@ -83,7 +83,7 @@ fn a_command_that_ignores_sigterm_is_dead_before_somebody_else_has_the_lock() {
 }
 
 #[test]
-fn when_somebody_else_has_the_lock_the_command_is_killed() {
+fn takeover_kills_the_command() {
     let fleet = fleet(3);
     let script = "trap '' TERM; echo $$; while :; do sleep 1000; done";
     let mut command = Process::start(on(&fleet, &["run", "a", "bash", "-c", script]));
@@ -94,7 +94,7 @@ fn when_somebody_else_has_the_lock_the_command_is_killed() {
 }
 
 #[test]
-fn a_command_that_ends_well_after_the_loss_is_75() {
+fn success_after_a_loss_exits_75() {
     let fleet = fleet(3);
     let script = "echo ready; read go; exit 0";
     let mut holder = Process::start(on(&fleet, &["run", "--ttl", "30", "a", "sh", "-c", script]));

@@ -9,7 +9,7 @@ fn run(fleet: &RedisFleet, options: &[&str]) -> Finished {
 }
 
 #[test]
-fn a_wait_with_a_limit_begins_without_a_quorum_and_says_what_it_waits_for() {
+fn limited_wait_starts_without_a_quorum_and_says_why() {
     let fleet = RedisFleet::start(3).unwrap();
     fleet.iter().take(2).for_each(RedisServer::kill);
     let waiting = Process::start(unguarded(&fleet, &["run", "-v", "-w", "1000", "a", "echo", "done"]));
@@ -21,7 +21,7 @@ fn a_wait_with_a_limit_begins_without_a_quorum_and_says_what_it_waits_for() {
 }
 
 #[test]
-fn too_few_nodes_are_69_at_once_or_at_the_end_of_the_wait() {
+fn missing_quorum_exits_69() {
     let fleet = fleet(3);
     fleet.server(0).kill();
     run(&fleet, &[]).exits(0);
@@ -33,7 +33,7 @@ fn too_few_nodes_are_69_at_once_or_at_the_end_of_the_wait() {
 }
 
 #[test]
-fn a_key_that_is_no_lock_ends_every_wait_at_once_with_78() {
+fn key_of_the_wrong_type_exits_78_at_once() {
     let fleet = fleet(3);
     for server in fleet.iter().take(2) {
         server.command(&["HSET", "redlock:a", "4e3f:1", "1"]).unwrap();

@@ -95,7 +95,7 @@ fn highest_goes_first_and_equals_in_order() {
 const CRASH: &str = "read go; exit 3";
 
 #[test]
-fn crashed_leader_goes_behind_the_waiting() {
+fn crashed_leader_queues_behind_the_waiters() {
     let replicas = Replicas::new();
     let mut broken = replicas.start_with("broken", &["--priority", "9", "--restart"], CRASH, 0);
     let mut second = replicas.start("second", "9", CRASH, 1);

@@ -7,7 +7,7 @@ use redlock::testing::servers::ZooKeeperEnsemble;
 use crate::support::{Process, Sandbox, at, finish, fleet, on, redlock};
 
 #[test]
-fn so_many_run_at_a_time_as_there_are_slots_each_with_its_own() {
+fn each_concurrent_run_has_its_own_slot() {
     let sandbox = Sandbox::new();
     let script = "echo $REDLOCK_NAME $REDLOCK_SLOT; read go";
     let import = ["--slots", "3", "import", "sh", "-c", script];
@@ -27,7 +27,7 @@ fn so_many_run_at_a_time_as_there_are_slots_each_with_its_own() {
 }
 
 #[test]
-fn a_job_that_three_hosts_start_within_some_seconds_runs_once() {
+fn job_started_on_three_hosts_runs_once() {
     let fleet = fleet(3);
     let job = ["run", "--at-least", "30", "nightly", "sh", "-c", "sleep 0.05; echo ran"];
     let hosts = [(); 3].map(|()| Process::start(on(&fleet, &job)));
@@ -41,7 +41,7 @@ fn a_job_that_three_hosts_start_within_some_seconds_runs_once() {
 }
 
 #[test]
-fn local_jobs_may_be_kept_apart_for_longer_and_zookeeper_cannot_do_it() {
+fn minimum_hold_works_locally_but_not_on_zookeeper() {
     let name = format!("test-{}", std::process::id());
     finish(redlock(["run", "--local", "--at-least", "2m", "-w", "60", &name, "true"])).exits(0);
     finish(redlock(["run", "--local", "--at-least", "2m", "-w", "3", &name, "true"])).exits(1);

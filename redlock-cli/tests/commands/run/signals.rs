@@ -67,7 +67,7 @@ fn signals_are_forwarded() {
 }
 
 #[test]
-fn a_signal_ends_the_command_with_its_children_and_shows_in_the_exit_code() {
+fn signal_ends_all_children_and_sets_the_exit_code() {
     let sandbox = Sandbox::new();
     for (signal, code) in [(Signal::TERM, 143), (Signal::INT, 130), (Signal::HUP, 129), (Signal::USR1, 138)] {
         let script = "sh -c 'echo $$; exec sleep 1000' & wait";
@@ -81,7 +81,7 @@ fn a_signal_ends_the_command_with_its_children_and_shows_in_the_exit_code() {
 }
 
 #[test]
-fn the_command_is_told_first_so_that_its_workers_can_finish() {
+fn command_is_signalled_before_its_workers() {
     let sandbox = Sandbox::new();
     let worker = "trap 'echo cut; exit 1' TERM; echo ready; until [ -e told ]; do sleep 0.1; done; sleep 0.3; echo worked";
     let script = format!("trap 'echo told; : >told' TERM; ({worker}) & while ! wait $!; do :; done");
@@ -155,7 +155,7 @@ fn ctrl_c_ends_the_wait_at_every_moment_of_the_start() {
 }
 
 #[test]
-fn when_the_front_is_killed_nothing_is_left_running_and_the_lock_is_released() {
+fn killed_front_stops_everything_and_releases_the_lock() {
     let sandbox = Sandbox::new();
     let (command, family) = start_family(&sandbox, "10");
     command.signal(Signal::KILL);
@@ -165,7 +165,7 @@ fn when_the_front_is_killed_nothing_is_left_running_and_the_lock_is_released() {
 }
 
 #[test]
-fn when_the_keeper_is_killed_nothing_is_left_running_and_the_lock_is_lost() {
+fn killed_keeper_stops_everything_and_loses_the_lock() {
     let sandbox = Sandbox::new();
     let (command, family) = start_family(&sandbox, "30");
     send(keeper(&command), Signal::KILL);
@@ -199,7 +199,7 @@ fn stopped_keeper_is_killed_with_the_command() {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn when_the_keeper_is_stopped_everything_is_killed_before_somebody_else_has_the_lock() {
+fn command_of_a_stopped_keeper_dies_before_a_takeover() {
     let sandbox = Sandbox::new();
     // The longer the TTL, the earlier everything is killed.
     let (command, family) = start_family(&sandbox, "10");

@@ -48,7 +48,7 @@ fn drain_behind_a_shell_outlasts_grace() {
 }
 
 #[test]
-fn killed_leftover_is_named() {
+fn killed_background_process_is_named() {
     let script = format!("trap exit TERM; sh -c '{DEAF}' & wait");
     let sandbox = Sandbox::new();
     let mut leader = Process::start(sandbox.run(&["--grace", "0.1", "a", "sh", "-c", &script]));
@@ -72,7 +72,7 @@ fn lease_wins_over_stop_timeout() {
 }
 
 #[test]
-fn reloaded_leader_stands_again_after_a_loss() {
+fn reloaded_leader_campaigns_again_after_a_loss() {
     let fleet = fleet(1);
     let script = "trap 'echo reloaded' HUP; echo ready; while :; do sleep 0.05; done";
     let mut leader = Process::start(on(&fleet, &["elect", "a", "sh", "-c", script]));

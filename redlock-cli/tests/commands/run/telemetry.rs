@@ -48,7 +48,7 @@ fn metrics_of_all_runs_add_up_in_one_file() {
 }
 
 #[test]
-fn the_log_is_text_or_json_and_has_the_messages_of_the_command() {
+fn text_and_json_logs_include_command_messages() {
     let fleet = fleet(3);
     fleet.server(0).kill();
     let ran = finish(on(&fleet, &["run", "-v", "--log", "json", "a", "true"])).exits(0);

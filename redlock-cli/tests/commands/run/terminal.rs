@@ -41,7 +41,7 @@ impl Session {
 }
 
 #[test]
-fn the_command_has_the_terminal_and_afterwards_the_caller_has_it_again() {
+fn terminal_passes_to_the_command_and_back() {
     let sandbox = Sandbox::new();
     // Fields 5 and 8 are the process group and the terminal's foreground group.
     let script = "$RUN a sh -c 'set -- $(cat /proc/$$/stat); echo foreground-$(($5 == $8)); read x; echo got-$x'; \
@@ -55,7 +55,7 @@ fn the_command_has_the_terminal_and_afterwards_the_caller_has_it_again() {
 }
 
 #[test]
-fn ctrl_c_ends_the_command_or_the_wait_and_the_lock_is_free() {
+fn ctrl_c_ends_command_or_wait_and_frees_the_lock() {
     let sandbox = Sandbox::new();
     for (options, script) in [
         (NO_JOB_CONTROL, "$RUN a sh -c 'echo ready; exec sleep 1000'; echo code-$?"),
@@ -83,7 +83,7 @@ fn a_command_may_handle_ctrl_c() {
 }
 
 #[test]
-fn ctrl_z_stops_the_command_and_the_lock_is_kept_until_it_goes_on() {
+fn ctrl_z_suspends_the_command_and_keeps_the_lock() {
     let sandbox = Sandbox::new();
     let script = "$RUN a sh -c 'echo ready; read x; echo got-$x'; echo stopped-$?; read y; echo typed-$y; fg; echo code-$?";
     let mut session = Session::start(&sandbox, JOB_CONTROL, script);
@@ -113,7 +113,7 @@ fn in_the_background_the_command_leaves_the_terminal_alone() {
 }
 
 #[test]
-fn a_command_in_a_pipeline_can_ask_for_something_on_the_terminal() {
+fn piped_command_can_prompt_on_the_terminal() {
     for options in [NO_JOB_CONTROL, JOB_CONTROL] {
         let sandbox = Sandbox::new();
         let script = "echo data | $RUN a sh -c 'echo ready; read x </dev/tty; read y; echo got-$x-$y'; read z; echo then-$z";

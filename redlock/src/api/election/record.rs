@@ -104,7 +104,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_record_comes_back_as_it_was(
+        fn record_survives_a_round_trip(
             value in "\\PC{0,300}",
             said in "([:; ]| for |\\PC){0,40}",
             epoch in 1_u64..1 << 53,
@@ -116,7 +116,7 @@ mod tests {
         }
 
         #[test]
-        fn anything_can_be_read(text in "\\PC{0,100}") {
+        fn any_text_parses(text in "\\PC{0,100}") {
             let _ = Record::parse(&text);
             let _ = Record::parse(&format!("leads {text}"));
         }

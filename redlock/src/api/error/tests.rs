@@ -67,7 +67,7 @@ fn all() -> Vec<AcquireError> {
 }
 
 #[test]
-fn an_error_says_whether_the_lock_is_busy_or_the_nodes_are_down() {
+fn error_distinguishes_busy_from_unavailable() {
     let kinds = |error: AcquireError| {
         let (run, campaign) = (RunError::from(error.clone()), CampaignError::from(error.clone()));
         let kind = (error.is_busy(), error.is_unavailable());
@@ -84,7 +84,7 @@ fn an_error_says_whether_the_lock_is_busy_or_the_nodes_are_down() {
 }
 
 #[test]
-fn another_try_is_worth_it_when_the_holder_can_have_ended_or_enough_quarantines_have() {
+fn retry_time_follows_holder_ttl_and_quarantines() {
     let after = |error: AcquireError| {
         assert_eq!(RunError::from(error.clone()).retry_after(), error.retry_after(), "{error}");
         assert_eq!(CampaignError::from(error.clone()).retry_after(), error.retry_after(), "{error}");
@@ -104,7 +104,7 @@ fn another_try_is_worth_it_when_the_holder_can_have_ended_or_enough_quarantines_
 }
 
 #[test]
-fn strangers_are_told_no_address_no_holder_and_no_name() {
+fn public_text_hides_address_holder_and_name() {
     for error in all() {
         let text = RunError::from(error.clone()).public_text();
         assert_eq!(text, error.public_text());
@@ -119,7 +119,7 @@ fn chain(error: &(dyn Error + 'static)) -> Vec<String> {
 }
 
 #[test]
-fn the_cause_is_in_the_chain_and_nothing_is_said_twice_there() {
+fn source_chain_has_the_cause_without_repetition() {
     for error in all() {
         let (run, campaign) = (RunError::from(error.clone()), CampaignError::from(error.clone()));
         for outer in [&run as &(dyn Error + 'static), &campaign] {
@@ -140,7 +140,7 @@ fn the_cause_is_in_the_chain_and_nothing_is_said_twice_there() {
 }
 
 #[test]
-fn an_error_says_what_has_happened_to_which_lock_without_its_source_too() {
+fn message_names_lock_and_failure_without_its_source() {
     let [busy, unavailable, name, ..] = &all()[..] else { panic!() };
     let shown = |error: &AcquireError| RunError::from(error.clone()).to_string();
     assert_eq!(shown(busy), "the work under account:9 did not run: the lock is busy");

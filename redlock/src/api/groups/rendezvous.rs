@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_are_the_published_functions() {
+    fn hashes_match_the_published_functions() {
         assert_eq!(fnv1a(b""), 0xcbf2_9ce4_8422_2325);
         assert_eq!(fnv1a(b"a"), 0xaf63_dc4c_8601_ec8c);
         assert_eq!(fnv1a(b"foobar"), 0x8594_4171_f739_67e8);
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn one_group_more_takes_its_share_and_no_more() {
+    fn added_group_takes_only_its_share() {
         const NAMES: u32 = 30_000;
         let moved = (0..NAMES)
             .filter(|number| {
@@ -115,7 +115,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_name_moves_only_to_the_new_group_or_from_the_one_that_went(
+        fn names_move_only_with_an_added_or_removed_group(
             groups in proptest::collection::hash_set("[a-z0-9-]{1,8}", 2..8),
             name in proptest::collection::vec(any::<u8>(), 1..40),
         ) {

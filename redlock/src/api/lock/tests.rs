@@ -41,7 +41,7 @@ fn an_acquisition_waits_until_a_quorum_is_back() {
 }
 
 #[test]
-fn what_waiting_does_not_heal_is_an_error_at_once_if_it_keeps_a_quorum_away() {
+fn permanent_failure_of_a_quorum_fails_at_once() {
     use NodeErrorKind::{Denied, Tls, Unsupported, WrongType};
     for kind in [Denied, Tls, Unsupported, WrongType] {
         let (sim, links, locks) = world(3);

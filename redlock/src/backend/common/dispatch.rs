@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_about_one_name_run_in_the_order_of_their_first_polls_and_others_do_not_wait() {
+    fn requests_are_ordered_per_name_by_first_poll() {
         let dispatch = dispatch();
         let (go, gate) = oneshot::channel::<()>();
         let log = Arc::new(Mutex::new(Vec::new()));
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_takes_too_long_is_given_up_with_an_unknown_effect_and_does_not_hold_up_the_next() {
+    fn timed_out_request_has_unknown_effect_and_blocks_nothing() {
         let dispatch = dispatch();
         let never = dispatch.run::<()>(Some(name("a")), Instant::now(), std::future::pending());
         let error = block_on(never).unwrap_err();
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_than_so_many_requests_wait() {
+    fn pending_requests_are_bounded() {
         let dispatch = dispatch();
         let mut waiting: Vec<_> = (0..MOST_WAITING)
             .map(|_| dispatch.run::<()>(Some(name("a")), soon(), std::future::pending()))

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_more_or_less_than_a_host_and_a_port_is_refused() {
+    fn only_host_and_port_are_accepted() {
         for text in [
             "",
             ":1",
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_server_tells_must_be_a_place_to_connect_to() {
+    fn endpoint_from_a_server_is_validated() {
         let told = |host, port| Endpoint::from_server(host, port).map(|endpoint| endpoint.to_string());
         assert_eq!(told("Host-1", 1).as_deref(), Some("host-1:1"));
         assert_eq!(told("::1", 7).as_deref(), Some("[::1]:7"));

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_admitted_when_its_quarantine_is_over_and_without_others_so_much_later() {
+    fn provisional_admission_waits_beyond_the_quarantine() {
         let (certain, from) = after(&quarantined(), Mark::Admit { floor: 7 }).unwrap();
         assert_eq!((certain.marker.floor, certain.marker.provisional, from), (Some(7), false, Some(UNTIL)));
         let alone = Mark::AdmitProvisionally { floor: 7, after: LONGEST };
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_provisional_floor_stays_so_when_it_is_raised_and_is_made_certain_at_any_time_and_never_lower() {
+    fn provisional_floor_is_raised_and_confirmed_but_never_lowered() {
         let alone = Mark::AdmitProvisionally { floor: 7, after: LONGEST };
         let (provisional, _) = after(&quarantined(), alone).unwrap();
         let (raised, _) = after(&provisional, Mark::Raise { floor: 9 }).unwrap();

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_marker_is_none() {
+    fn malformed_marker_is_rejected() {
         let good = text();
         for bad in [
             "",
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_version_is_told_from_this_one_and_from_what_is_no_marker() {
+    fn later_marker_version_is_recognised() {
         assert!(is_of_a_later_version(&text().replacen("1 ", "2 ", 1)));
         for other in ["", "2", "x", "1 x", "0 x", "-2 x", " 2", &text()] {
             assert!(!is_of_a_later_version(other), "{other}");
@@ -265,7 +265,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_that_is_read_can_leave_its_quotes(text in ".{0,120}") {
+        fn parsed_marker_is_safe_to_quote(text in ".{0,120}") {
             if parse(&text).is_some() {
                 prop_assert!(!text.contains(['\'', '\\', '\n']));
             }

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_read_as_editors_write_it_or_refused_with_the_line() {
+    fn editor_text_is_read_or_refused_with_its_line() {
         let good = "a = 'Zürich'\r\n";
         let wide = |mark: &[u8], bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
             mark.iter().copied().chain(good.encode_utf16().flat_map(bytes)).collect()
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_ends_and_what_is_too_long_are_refused() {
+    fn endless_and_oversized_files_are_refused() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         let file = File::create(&path).unwrap();

@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_etcd_says_has_a_kind_and_an_effect() {
+    fn etcd_errors_map_to_kind_and_effect() {
         use Effect::{None, Unknown};
         use NodeErrorKind::{Denied, NotReady, Overloaded, ReadOnly};
         for (said, kind, effect, elsewhere) in [

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn those_that_have_ended_by_themselves_are_thrown_out() {
+    fn expired_leases_are_pruned() {
         let leases = Leases::default();
         for n in 0..200 {
             leases.begun(&holder("a", n), lease(1), at(0));

@@ -32,7 +32,7 @@ fn run<T: Send + 'static>(core: &Arc<Core>, work: impl Future<Output = T> + Send
 }
 
 #[test]
-fn a_transaction_that_runs_late_takes_no_lock_that_nobody_knows_of() {
+fn late_transaction_leaves_no_orphaned_lock() {
     let ensemble = EtcdEnsemble::start(1).unwrap();
     let env: Arc<dyn Env> = Arc::new(RealEnv::start(|_| ()).unwrap());
     let config = EtcdConfig::from_url(&ensemble.url()).unwrap().connect_timeout(MINUTE);

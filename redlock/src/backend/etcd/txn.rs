@@ -350,7 +350,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counters_compare_as_bytes_as_they_do_as_numbers() {
+    fn counter_byte_order_matches_numeric_order() {
         for (less, more) in [(0, 1), (9, 10), (1_700_000_000_000_000, FencingToken::MAX)] {
             assert!(digits(less) < digits(more));
             assert_eq!(number(digits(more).as_bytes()).unwrap(), more);

@@ -169,14 +169,14 @@ mod tests {
     }
 
     #[test]
-    fn no_file_system_that_machines_share_or_that_is_unknown_proves_whose_a_lock_is() {
+    fn locks_of_network_and_unknown_file_systems_are_untrusted() {
         assert!(EXT4.has_own_locks() && TMPFS.has_own_locks());
         assert!(!FileSystem(0).has_own_locks());
         assert!(NETWORK.iter().all(|(magic, _)| !FileSystem(*magic).has_own_locks()));
     }
 
     #[test]
-    fn a_directory_that_goes_with_a_login_or_a_boot_is_told_from_one_that_stays() {
+    fn volatile_directories_are_recognised() {
         let severity = |system: FileSystem, path: &str, user, has_logind| match system.lifetime(
             Path::new(path),
             user,

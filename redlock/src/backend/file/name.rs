@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_names_stay_as_they_are_and_all_others_are_escaped() {
+    fn only_special_names_are_escaped() {
         assert_eq!(Key::new("redlock", b"invoice:42").file, "redlock:invoice:42");
         assert_eq!(file("a/b %\n"), "a%2Fb%20%25%0A");
         assert_eq!(file("."), "%2E");
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_names_have_one_file_and_every_file_name_is_short_and_safe() {
+    fn file_names_are_unique_short_and_safe() {
         let long = "x".repeat(512);
         let names: Vec<Vec<u8>> = (0..=255u8)
             .map(|byte| vec![byte])

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_comes_back_as_it_was_and_has_one_length() {
+    fn record_round_trips_at_a_fixed_length() {
         let key = Key::new("p", b"a\nb");
         for record in records() {
             let bytes = record.encode(&key);
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_of_which_any_byte_is_changed_or_missing_is_none() {
+    fn damaged_record_is_rejected() {
         let key = Key::new("p", b"a");
         for record in records() {
             let good = record.encode(&key);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn half_an_old_and_half_a_new_record_is_none() {
+    fn torn_record_is_rejected() {
         let key = Key::new("p", b"a");
         let [_, old, new] = records().map(|record| record.encode(&key));
         let differ = |at: usize| old[..at] != new[..at] && old[at..] != new[at..];
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_comes_back_as_it_was_or_not_at_all() {
+    fn number_round_trips_or_is_rejected() {
         for number in [0, 1, u64::MAX] {
             let bytes = encode_number(number);
             assert_eq!(decode_number(&bytes), Some(number));

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_has_left_is_never_shortened_and_hardly_prolonged_beyond_what_is_wanted() {
+    fn extension_never_shortens_and_barely_overshoots() {
         assert_eq!(prolonged(Some(10), 120, 100, 102), Some(120));
         assert_eq!(prolonged(Some(20), 120, 100, 102), None);
         assert_eq!(prolonged(Some(19), 120, 100, 102), Some(121));

@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_too_long_is_skipped_and_takes_no_room() {
+    fn oversized_value_is_skipped_without_buffering() {
         let mut decoder = Decoder::default();
         decoder.feed(b"VA 1000000 c1 t5\r\n");
         for _ in 0..1_000 {

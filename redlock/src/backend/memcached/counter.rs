@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_is_read_as_it_is_written_and_nothing_else_is() {
+    fn only_well_formed_counters_parse() {
         let read = |text: &str| Counter::read(Some(&item(text)));
         let counter = |said: Option<&str>| Counter {
             value: 7,
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repetition_counts_once_and_a_token_that_was_counted_for_another_is_never_taken() {
+    fn token_is_reused_only_for_the_same_owner() {
         let count = Count::Up(Fence::new(NOW, 1, Duration::ZERO), Duration::from_secs(1));
         let of = |owner: &str| Counter { value: NOW + 5, owner: owner.to_owned(), said: None };
         let next = |owner| count.next(&of(owner), Duration::ZERO, "me", NOW, 0, &Default::default());
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_raise_stores_a_counter_anew_only_where_it_is_too_low_or_would_end_too_soon() {
+    fn raise_rewrites_only_a_low_or_expiring_counter() {
         let (ttl, retention) = (Duration::from_secs(10), Duration::from_secs(600));
         let count = Count::To(Raise::new(NOW, retention), ttl);
         let next = |value, left| {
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_begin_above_the_floor_and_end() {
+    fn counters_start_above_the_floor_and_are_bounded() {
         let count = Count::Up(Fence::new(NOW, 1, Duration::ZERO), Duration::from_secs(1));
         let next =
             |floor| count.next(&Counter::default(), Duration::ZERO, "me", NOW, floor, &Default::default());

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_main_key_is_what_due_uses_wherever_memcached_takes_it() {
+    fn valid_main_keys_match_due() {
         assert_eq!(main("due:lock", &name("x")), b"due:lock:x");
         assert_eq!(main("", &name("x%20y")), b"x%20y");
         assert_eq!(main("", &name([b'x'; 250])), [b'x'; 250]);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_memcached_does_not_take_is_written_otherwise() {
+    fn invalid_keys_are_encoded() {
         assert_eq!(main("p", &name("a b")), b"#redlock:esc:p:a%20b");
         assert_eq!(main("", &name("#redlock:marker")), b"#redlock:esc:#redlock:marker");
         assert_eq!(main("#redlock", &name("marker")), b"#redlock:esc:#redlock:marker");

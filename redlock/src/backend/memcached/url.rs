@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_whatever_the_server_does_is_refused() {
+    fn invalid_configuration_is_refused() {
         let good = || MemcachedConfig::new("h");
         assert_eq!(good().validate(), Ok(()));
         for bad in [

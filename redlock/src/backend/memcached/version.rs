@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_takes_no_flush_spares_nothing() {
+    fn quirks_follow_version_and_settings() {
         let settings = |value: &str| vec![("flush_enabled".to_owned(), value.to_owned())];
         assert!(Quirks::of((1, 6, 25), &settings("yes")).flush_spares_what_is_read);
         assert!(!Quirks::of((1, 6, 25), &settings("no")).flush_spares_what_is_read);

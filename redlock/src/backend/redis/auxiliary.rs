@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_description_is_that_of_the_owner_it_was_written_for() {
+    fn description_belongs_to_one_owner() {
         let owner = |byte| OwnerToken::from_bytes([byte; OwnerToken::BYTES]);
         let said = Description::new("web-3 1 2");
         let stored = with_counter_text(7, &owner(1), Some(&said), |parts| parts.concat());

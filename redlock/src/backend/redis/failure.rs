@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn people_are_told_the_reason_and_nothing_about_our_scripts() {
+    fn errors_show_the_reason_without_script_details() {
         let full = "OOM command not allowed when used memory > 'maxmemory'";
         for text in [
             "OOM command not allowed when used memory > 'maxmemory'. script: 0a, on @user_script:2.",
@@ -304,7 +304,7 @@ mod tests {
 
     /// The exact error replies of Redis 6.2, 7.0 and 8.2 and Valkey 9.1.
     #[test]
-    fn a_reply_that_changes_nothing_is_known_by_its_reason_wherever_that_stands() {
+    fn refusal_reason_is_found_in_every_reply_format() {
         use NodeErrorKind::{Denied, Moved, NotReady, ReadOnly, Unsupported, WrongType};
         for (text, kind) in [
             ("WRONGTYPE Operation against a key holding the wrong kind of value", WrongType),
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_the_servers_reason_says_nothing_of_the_effect() {
+    fn unrecognised_error_has_an_unknown_effect() {
         for text in [
             "",
             "ERR",

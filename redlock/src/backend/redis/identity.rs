@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_that_others_may_know_looks_at_the_process_first() {
+    fn script_checks_the_run_id_before_redis_7() {
         let bound = |version| {
             Server::judge(&server(version), MASTER).unwrap().bind("-- redlock\nreturn 1".to_owned())
         };
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promoted_replica_is_told_by_the_history_that_it_took_over() {
+    fn promoted_replica_is_detected_by_replication_history() {
         let promoted = MASTER.replace("replid2:00", "replid2:0c");
         assert!(Server::judge(&server("7.0.0"), &promoted).unwrap().was_promoted);
     }
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn an_info_that_lacks_a_field_or_would_change_the_script_is_refused() {
+    fn incomplete_or_unsafe_info_is_refused() {
         let odd = "redis_version:7.0.0\r\nrun_id:a b\r\n";
         for (server, replication) in [("", MASTER), (odd, MASTER), (&server("7.0.0")[..], "")] {
             assert_eq!(Server::judge(server, replication).unwrap_err().kind, NodeErrorKind::Protocol);

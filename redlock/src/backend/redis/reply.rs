@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_a_server_is_read_exactly_or_not_at_all() {
+    fn server_time_is_parsed_exactly_or_rejected() {
         assert_eq!(time(&array(vec![string("1700000000"), string("5")])), Some(1_700_000_000_000_005));
         for (seconds, micros) in
             [("-1", "0"), ("1", "1000000"), ("18446744073709551615", "0"), ("", "0"), ("0", "0")]

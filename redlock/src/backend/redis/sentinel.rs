@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_most_of_all_sentinels_name_counts_and_not_what_comes_first() {
+    fn sentinel_majority_beats_the_first_reply() {
         assert_eq!(replies(3, &[1, 2, 2]).named_by_most(), Some(address(2)));
         assert_eq!(replies(3, &[1, 2, 2]).master(0).unwrap(), address(2));
         assert_eq!(replies(3, &[1, 2]).named_by_most(), None, "one is still missing");
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_the_most_frequent_is_tried_and_among_equals_one_after_the_other() {
+    fn most_frequent_master_is_tried_and_ties_rotate() {
         assert_eq!(replies(5, &[1, 2, 2]).master(0).unwrap(), address(2));
         assert_eq!(replies(3, &[1]).master(7).unwrap(), address(1));
         assert_eq!(replies(3, &[1, 2]).master(0).unwrap(), address(1));

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_address_of_a_node_names_all_that_it_was_given_and_no_secret() {
+    fn node_address_is_complete_and_hides_secrets() {
         let config =
             RedisConfig::sentinel("my.master-1", ["10.0.0.1", "Redis-2:7000", "[::1]:26380"]).unwrap();
         let config = config.password("s3cret").sentinel_username("watcher").sentinel_password("s3cret");
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_do_not_go_together_are_refused() {
+    fn conflicting_settings_are_refused() {
         let refused = |config: RedisConfig| config.validate().unwrap_err();
         assert_eq!(refused(RedisConfig::new("h").sentinel_password("x")), RedisConfigError::NoSentinels);
         let cluster = RedisConfig::cluster(["h"]).unwrap();

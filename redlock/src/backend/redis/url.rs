@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_host_stands_in_brackets_only_where_a_port_follows() {
+    fn ipv6_host_has_brackets_only_before_a_port() {
         let config = parse("redis://[::1]:7000/1").unwrap();
         assert_eq!(config.host, "::1");
         assert_eq!(config.address(), "[::1]:7000/1");
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_database_that_is_named_is_told_from_none() {
+    fn explicit_database_differs_from_none() {
         assert_eq!(parse("redis://h").unwrap().db, None);
         assert_eq!(parse("redis://h/").unwrap().db, None);
         assert_eq!(parse("redis://h/0").unwrap().db, Some(0));

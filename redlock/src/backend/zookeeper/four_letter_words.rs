@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_is_read_and_a_refusal_is_none() {
+    fn version_is_parsed_unless_refused() {
         let text = "Zookeeper version: 3.8.0-5a02a05, built on 2022-02-25 08:49 UTC\nOutstanding: 0\nMode: follower\n";
         assert_eq!(parse(text).unwrap(), "3.8.0");
         assert!(parse("srvr is not executed because it is not in the whitelist.\n").is_err());

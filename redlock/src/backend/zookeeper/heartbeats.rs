@@ -68,12 +68,12 @@ mod tests {
     }
 
     #[test]
-    fn a_new_session_counts_from_before_it_was_asked_for() {
+    fn new_session_counts_from_its_request() {
         assert_eq!(heartbeats().lives_until(at(150)), at(10_100));
     }
 
     #[test]
-    fn a_sign_counts_only_once_it_has_reached_the_leader_for_certain() {
+    fn heartbeat_counts_only_after_reaching_the_leader() {
         let mut heartbeats = heartbeats();
         heartbeats.confirmed(at(2_000));
         assert_eq!(heartbeats.lives_until(at(2_999)), at(10_100));
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_covers_the_delay_and_does_not_grow() {
+    fn history_is_bounded_and_covers_the_delay() {
         let mut heartbeats = heartbeats();
         for sign in 0..1_000 {
             heartbeats.confirmed(at(sign * 250));

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_end_is_never_taken_back_and_what_is_due_is_told() {
+    fn lease_is_due_at_its_latest_expiry() {
         let at = |millis: u64| Instant::from_nanos(millis * 1_000_000);
         let (leases, name) = (Leases::default(), LockName::new("a").unwrap());
         let (one, two) = (OwnerToken::from_bytes([1; 20]), OwnerToken::from_bytes([2; 20]));

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_called_as_a_lock_below_another_name_is_known() {
+    fn paths_that_resemble_lock_znodes_are_detected() {
         let above = |prefix, name: &str| Tree::new("", prefix).name(&LockName::new(name).unwrap()).above;
         assert_eq!(above("app/jobs", "lock").as_deref(), Some("/app/jobs"));
         assert_eq!(above("app", "wait-0000000007").as_deref(), Some("/app"));

@@ -237,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_waits_for_the_last_one_before_it() {
+    fn waiter_watches_its_predecessor() {
         let children = ["lock", "wait-0000000009", "wait-0000000011", "wait-x", "wait-0000000002"];
         let children = children.map(str::to_owned);
         let before = |mine| before(&children, mine).map(String::as_str);

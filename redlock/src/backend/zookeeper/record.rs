@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_can_be_read_back() {
+    fn records_survive_a_round_trip() {
         let counter = Counter { value: u64::MAX, keep_until: 1_700_000_000_000 };
         assert_eq!(Counter::parse(counter.text().as_bytes()), Some(counter));
         let owner = OwnerToken::from_bytes([7; 20]);
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_lock_has_written_is_not_taken_for_one() {
+    fn malformed_records_are_rejected() {
         for data in [&b""[..], b"1", b"1 x", b"-1 0", b"1 2 3", b"\xff 1"] {
             assert_eq!(Counter::parse(data), None);
         }

@@ -17,7 +17,7 @@ fn settings(seconds: u64) -> Settings {
 }
 
 #[test]
-fn the_file_of_the_due_manual_loads_unchanged_and_means_the_same() {
+fn sample_of_the_due_manual_loads_unchanged() {
     let config = load(DUE).unwrap();
     let node = RedisConfig::new("127.0.0.1").port(6379).db(0).prefix("due:lock");
     assert_eq!(config.nodes, [NodeConfig::Redis(Box::new(node))]);
@@ -108,7 +108,7 @@ fn redis(text: &str) -> RedisConfig {
 }
 
 #[test]
-fn several_addresses_are_a_cluster_whose_database_is_ignored_as_due_does() {
+fn several_addresses_mean_a_cluster_without_a_database() {
     let cluster = RedisConfig::cluster(["a:7000", "b"]).unwrap();
     let of_due = |node: RedisConfig| node.db(0).prefix("due:lock").username("app").password("hunter2");
     let text = "addrs = ['a:7000', 'b']\ndb = 3\nusername = 'app'\npassword = 'hunter2'";
@@ -116,7 +116,7 @@ fn several_addresses_are_a_cluster_whose_database_is_ignored_as_due_does() {
 }
 
 #[test]
-fn a_master_name_makes_the_addresses_sentinels_however_many() {
+fn master_name_turns_addresses_into_sentinels() {
     let text = "masterName = 'm'\ndb = 2\npassword = 'a'\nsentinelUsername = 'u'\nsentinelPassword = 'b'";
     for addresses in [&["s1"][..], &["s1", "s2:7000"]] {
         let node = RedisConfig::sentinel("m", addresses).unwrap().prefix("due:lock");
@@ -128,7 +128,7 @@ fn a_master_name_makes_the_addresses_sentinels_however_many() {
 }
 
 #[test]
-fn a_user_and_a_password_are_one_pair_and_never_mixed_from_url_and_table() {
+fn credentials_of_url_and_table_are_never_mixed() {
     let nodes = redlock(
         "[lock.redlock]\nnodes = ['redis://u@a', 'redis://:p@b', 'redis://:@c']\n\
          username = 'app'\npassword = 'hunter2'",
@@ -142,7 +142,7 @@ fn a_user_and_a_password_are_one_pair_and_never_mixed_from_url_and_table() {
 }
 
 #[test]
-fn a_database_of_a_url_goes_before_that_of_the_table_even_if_it_is_0() {
+fn database_in_the_url_overrides_the_table() {
     let nodes = redlock("[lock.redlock]\nnodes = ['redis://a/0', 'redis://a/', 'redis://a/300']\ndb = 299");
     assert_eq!(
         nodes.iter().map(RedisConfig::address).collect::<Vec<_>>(),
@@ -170,7 +170,7 @@ fn a_drift_factor_may_be_written_as_an_integer() {
 }
 
 #[test]
-fn no_retries_below_one_means_without_limit() {
+fn retry_limit_below_one_means_unlimited() {
     for retries in ["0", "-1", "-9223372036854775808"] {
         let config = load(&format!("[lock.redis]\nacquireMaxRetries = {retries}")).unwrap();
         assert_eq!(config.settings.max_retries, None, "{retries}");
@@ -184,7 +184,7 @@ fn the_longest_ttl_follows_an_expiration_above_its_default() {
 }
 
 #[test]
-fn default_picks_one_of_several_tables_and_the_others_need_not_be_usable() {
+fn default_selects_one_table_and_ignores_the_others() {
     let text =
         "[lock]\ndefault = 'memory'\n[lock.memory]\n[lock.redis]\naddrs = ['a:1', 'b:2']\ncaFile = 'no'";
     assert_eq!(load(text).unwrap().nodes, [NodeConfig::Memory]);
@@ -285,7 +285,7 @@ fn variable_replaces_trust_aof() {
 }
 
 #[test]
-fn a_list_of_nodes_is_read_as_that_of_the_environment_and_errors_name_where_it_is_from() {
+fn node_list_is_parsed_and_errors_name_its_source() {
     let list = "redis://u:s3cret@a,zookeeper://b,c:1";
     let from_environment = from_variables(|name| (name == "REDLOCK_NODES").then(|| OsString::from(list)));
     assert_eq!(Config::from_nodes(list, "--nodes").map(Some), from_environment);
@@ -294,7 +294,7 @@ fn a_list_of_nodes_is_read_as_that_of_the_environment_and_errors_name_where_it_i
 }
 
 #[test]
-fn a_password_that_is_kept_elsewhere_is_that_of_all_nodes_without_one() {
+fn external_password_applies_to_nodes_without_one() {
     let reader = Reader::new().password("s3:cr@t");
     let list =
         "redis://a,redis://u@b,redis://u:own@c,d:1,memcached://u@e,memcached://f,zookeeper://u@g,etcd://u@h";
@@ -334,7 +334,7 @@ fn a_password_that_is_kept_elsewhere_is_that_of_all_nodes_without_one() {
 }
 
 #[test]
-fn characters_that_only_look_right_are_named_with_their_line() {
+fn look_alike_characters_are_named_with_their_line() {
     for (text, cause) in [
         (
             "[lock.redis]\nprefix = \u{201c}a\u{201d}",

@@ -32,7 +32,7 @@ fn a_table_says_how_to_reach_the_ensemble() {
 }
 
 #[test]
-fn each_mistake_is_named_with_its_key_and_line_and_without_the_password() {
+fn errors_name_key_and_line_but_no_password() {
     for (text, expected) in [
         (
             "addrs = []",

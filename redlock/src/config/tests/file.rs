@@ -12,7 +12,7 @@ fn file(text: &str, origin: &str) -> FileConfig {
 }
 
 #[test]
-fn a_directory_is_read_with_its_prefix_and_begins_in_the_folder_of_the_file() {
+fn directory_is_relative_to_the_configuration_file() {
     let text = "[lock.file]\ndirectory = '/run/lock/orders'";
     assert_eq!(file(text, "/etc/app/etc.toml"), FileConfig::new("/run/lock/orders").prefix("due:lock"));
     let text = "[lock.file]\ndirectory = 'locks'\nprefix = ''\nexpiration = '5s'";
@@ -44,7 +44,7 @@ fn without_a_directory_there_is_no_lock() {
 }
 
 #[test]
-fn a_directory_may_be_a_node_by_its_url_and_a_relative_one_may_not() {
+fn directory_url_must_be_absolute() {
     let config = load("[lock.redlock]\nnodes = ['file:///run/a', 'redis://10.0.0.1', 'redis://10.0.0.2']");
     match config {
         Ok(config) => assert!(config.nodes.contains(&NodeConfig::File(Box::new(FileConfig::new("/run/a"))))),

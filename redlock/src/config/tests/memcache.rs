@@ -27,7 +27,7 @@ fn node(text: &str) -> MemcachedConfig {
 }
 
 #[test]
-fn the_file_of_the_due_manual_loads_unchanged_and_means_the_same() {
+fn sample_of_the_due_manual_loads_unchanged() {
     assert_eq!(node(DUE), MemcachedConfig::new("127.0.0.1").port(11_211).prefix("due:lock"));
     let config = load(DUE).unwrap();
     assert_eq!(config.settings.ttl.get(), std::time::Duration::from_secs(3));

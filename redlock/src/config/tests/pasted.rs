@@ -25,7 +25,7 @@ fn a_no_break_space_is_named_wherever_it_causes_an_error() {
 }
 
 #[test]
-fn a_look_alike_in_a_string_or_comment_is_not_blamed_for_a_syntax_error() {
+fn look_alike_in_a_string_or_comment_is_not_blamed() {
     for line in ["password = 'a\u{a0}' x", "db = # \u{2013}"] {
         let error = load(&format!("[lock.redis]\n{line}")).unwrap_err().to_string();
         assert!(!error.contains("U+"), "{error}");

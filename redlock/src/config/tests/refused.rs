@@ -16,7 +16,7 @@ fn check(text: &str, kind: ConfigErrorKind, message: &str) {
 }
 
 #[test]
-fn a_duration_that_does_not_parse_is_named_with_file_line_and_key() {
+fn invalid_duration_names_file_line_and_key() {
     use ConfigErrorKind::{InvalidValue, WrongType};
     let expected = "expected a duration such as \"3s\" or \"500ms\" (units ns, us, ms, s, m, h, d)";
     for (value, kind, shown) in [
@@ -103,7 +103,7 @@ fn a_value_of_the_wrong_type_is_named_with_both_types() {
 }
 
 #[test]
-fn a_safeguard_of_the_guard_needs_the_guard() {
+fn trust_aof_needs_the_restart_guard() {
     check(
         "[lock.redis]\ntrustAof = true",
         ConfigErrorKind::InvalidValue,
@@ -112,7 +112,7 @@ fn a_safeguard_of_the_guard_needs_the_guard() {
 }
 
 #[test]
-fn an_unknown_key_is_refused_with_what_may_have_been_meant() {
+fn unknown_key_gets_a_suggestion() {
     for (table, key, hint) in [
         ("lock.redis", "acquire_interval", "did you mean acquireInterval?"),
         ("lock.redis", "expirationn", "did you mean expiration?"),
@@ -147,13 +147,13 @@ fn a_key_belongs_to_its_own_table_alone() {
 }
 
 #[test]
-fn a_key_cannot_write_to_the_terminal() {
+fn control_characters_in_a_key_are_escaped() {
     let (_, message) = refused("[lock.redis]\n\"a\\u001b[2Jb\" = 1");
     assert!(message.contains("\"a\\u{1b}[2Jb\"") && !message.contains('\u{1b}'), "{message:?}");
 }
 
 #[test]
-fn a_table_of_an_unknown_backend_is_refused_with_those_that_exist() {
+fn unknown_backend_lists_the_known_ones() {
     let known = unknown::tables();
     for (name, hint) in [
         ("paper", format!("known are {known}")),
@@ -225,7 +225,7 @@ fn the_keys_of_sentinels_need_each_other() {
 }
 
 #[test]
-fn a_cluster_is_not_guarded_in_name_alone() {
+fn cluster_refuses_the_restart_guard() {
     let text = "[lock.redis]\naddrs = ['a:1', 'b:1']\nrestartGuard =";
     check(
         &format!("{text} true"),

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_latest_names_are_remembered_and_not_for_long() {
+    fn only_recent_names_are_remembered() {
         let (hot, now) = (HotNames::default(), Instant::from_nanos(0));
         let name = |index: usize| LockName::new(format!("job-{index}")).unwrap();
         (0..MAX_NAMES).chain([0, MAX_NAMES]).for_each(|index| hot.record(&name(index), now));

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_is_read() {
+    fn holder_description_is_parsed() {
         let mut said = HolderInfo { by: Some("web-3 812".into()), text: None, since: 1_700_000_000_000 };
         let holder = Holder::from(&said.description().unwrap());
         assert_eq!((holder.host.as_str(), holder.pid, holder.since), ("web-3", Some(812), Some(said.since)));
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_odd_is_text_and_shown_escaped() {
+    fn malformed_description_is_shown_as_escaped_text() {
         assert_eq!(read("a b c d").text, "a b c d");
         assert_eq!(read("h 1 2 \u{1b}[2Jx\n").to_string(), "h pid 1 (\\u{1b}[2Jx\\n)");
         assert_eq!(read("h\u{7} 1 2").to_string(), "h\\u{7} pid 1");
@@ -132,7 +132,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn anything_can_be_read_and_shown(bytes in proptest::collection::vec(any::<u8>(), 0..2_000)) {
+        fn any_description_parses_and_displays(bytes in proptest::collection::vec(any::<u8>(), 0..2_000)) {
             if let Some(description) = Description::from_stored(&bytes) {
                 let shown = Holder::from(&description).to_string();
                 prop_assert!(!shown.chars().any(char::is_control));
@@ -140,7 +140,7 @@ mod tests {
         }
 
         #[test]
-        fn a_text_comes_back_as_it_was(text in "\\PC{1,300}", with_host in any::<bool>()) {
+        fn text_survives_a_round_trip(text in "\\PC{1,300}", with_host in any::<bool>()) {
             let by = with_host.then(|| "h 1".into());
             let said = HolderInfo { by, ..HolderInfo::default() }.says(text.clone().into());
             prop_assert_eq!(Holder::from(&said.description().unwrap()).text, text);

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hint_that_is_an_hour_off_is_followed_for_a_second_at_most() {
+    fn wrong_hint_moves_a_counter_one_second_at_most() {
         let hour = 3_600_000_000;
         assert_eq!(next(0, NOW + hour, 1), Some(NOW + LARGEST_LEAD));
         assert_eq!(next(0, NOW - hour, 1), Some(NOW - LARGEST_LEAD));
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_at_its_end_gives_nothing() {
+    fn exhausted_counter_gives_no_token() {
         assert_eq!(next(FencingToken::MAX - 1, NOW, 1), Some(FencingToken::MAX));
         assert_eq!(next(FencingToken::MAX, NOW, 1), None);
         assert_eq!(next(5, NOW, u64::MAX), None);
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_ahead_of_the_nodes_time_is_kept_for_that_long_too() {
+    fn counter_ahead_of_node_time_is_kept_longer() {
         let (ttl, retention) = (Duration::from_secs(10), Duration::from_secs(600));
         assert_eq!(keep_for(NOW - LARGEST_LEAD, NOW, ttl, retention), ttl + retention);
         assert_eq!(keep_for(NOW + 2_000_000, NOW, ttl, retention), Duration::from_secs(613));

@@ -323,7 +323,7 @@ proptest! {
 }
 
 #[test]
-fn only_a_new_memory_is_restored() {
+fn only_a_new_incarnation_is_restored() {
     let (now, keeps_for) = (at(1_000), Duration::from_secs(10));
     let ask = RoundRequest { deadline: at(2_000), keeps_for, valid_until: at(9_000) };
     let [one, other] = [1, 2].map(|number| Some(Incarnation::new(number)));

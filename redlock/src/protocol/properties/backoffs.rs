@@ -61,7 +61,7 @@ fn takes_any_of(backoff: &mut Backoff, why: RoundFailure, longest: Duration) {
 }
 
 #[test]
-fn a_holders_remaining_ttl_caps_the_pause_and_the_interval_does_otherwise() {
+fn remaining_ttl_or_interval_caps_the_pause() {
     let mut backoff = Backoff::new(20 * MS);
     for (remaining, longest) in
         [(None, 20), (Some(0), 1), (Some(5), 6), (Some(18), 19), (Some(19), 20), (Some(5_000), 20)]
@@ -72,7 +72,7 @@ fn a_holders_remaining_ttl_caps_the_pause_and_the_interval_does_otherwise() {
 }
 
 #[test]
-fn pauses_after_split_votes_double_and_shrink_again_when_somebody_was_first() {
+fn split_votes_double_the_pause_and_holders_shrink_it() {
     let mut backoff = Backoff::new(20 * MS);
     for longest in [1, 2, 4, 8, 16, 32, 64, 128, 256, 256] {
         takes_any_of(&mut backoff, RoundFailure::Split, longest * MS);
@@ -94,7 +94,7 @@ fn outage_pauses_double_up_to_a_limit() {
 }
 
 #[test]
-fn a_hundred_thousand_failures_in_a_row_change_nothing_more() {
+fn backoff_saturates_after_many_failures() {
     for (why, longest) in [(RoundFailure::Split, 256), (RoundFailure::Unreachable, 500)] {
         let mut backoff = Backoff::new(20 * MS);
         (0..100_000).for_each(|_| assert!(backoff.pause(why, u64::MAX) <= longest * MS));

@@ -101,7 +101,7 @@ proptest! {
 
     /// By the time a vote is counted, the lock that the node forgot has ended.
     #[test]
-    fn a_vote_that_counts_comes_too_late_to_harm(
+    fn trusted_clock_hides_no_harmful_jump(
         pause in 0..1_000_000_u64,
         (there, back) in (way(), way()),
         by in 0..1_500_000_i64,

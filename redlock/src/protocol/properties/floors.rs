@@ -75,7 +75,7 @@ proptest! {
     #![proptest_config(super::cases(4_000))]
 
     #[test]
-    fn a_floor_is_above_every_token_that_a_quorum_stored_while_enough_nodes_remember(
+    fn floor_exceeds_every_token_stored_by_a_quorum(
         (quorum, mut fates, lows, order) in case(),
     ) {
         fates[0] = Fate::Forgot;

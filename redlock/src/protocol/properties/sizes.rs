@@ -19,7 +19,7 @@ fn any_two_quorums_of_a_node_set_share_a_node() {
 }
 
 #[test]
-fn a_quorum_is_built_exactly_from_a_majority_up_to_all_nodes() {
+fn quorum_ranges_from_a_majority_to_all_nodes() {
     for nodes in 0..=Quorum::MAX_NODES + 2 {
         for size in 0..=nodes + 2 {
             let expected = if nodes == 0 {

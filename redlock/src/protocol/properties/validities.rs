@@ -42,7 +42,7 @@ proptest! {
     }
 
     #[test]
-    fn the_allowance_is_at_least_2_ms_and_at_least_its_share((factor, ttl) in (factor(), ttl())) {
+    fn allowance_covers_2_ms_and_the_drift((factor, ttl) in (factor(), ttl())) {
         let allowance = factor.allowance(ttl);
         prop_assert!(allowance >= Duration::from_millis(2));
         prop_assert!(allowance <= ttl.get() / 2 + Duration::from_millis(2) + Duration::from_nanos(1));
@@ -69,7 +69,7 @@ fn the_default_leaves_99_percent_less_2_ms() {
 }
 
 #[test]
-fn what_is_not_a_number_is_no_factor() {
+fn nan_and_extreme_factors_are_refused() {
     for factor in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY, -f64::MIN_POSITIVE, 0.500_001] {
         assert!(matches!(DriftFactor::new(factor), Err(InvalidDriftFactor { .. })), "{factor}");
     }

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn each_doubt_means_quarantine() {
+    fn incomplete_evidence_means_quarantine() {
         for (evidence, verdict) in [
             (AofEvidence { was_synced: false, ..COMPLETE }, AofVerdict::NotDurable),
             (AofEvidence { mode: AofMode::Unsynced, ..COMPLETE }, AofVerdict::NotDurable),

@@ -34,7 +34,7 @@ fn an_hour_passes_without_waiting() {
 }
 
 #[test]
-fn timers_fire_in_the_order_of_time_and_then_of_making() {
+fn timers_fire_by_deadline_then_creation_order() {
     let sim = VirtualEnv::new(1);
     let notes = Notes::default();
     let note = |delay, what| {
@@ -106,7 +106,7 @@ fn a_simulation_is_not_driven_from_within_itself() {
 }
 
 #[test]
-fn a_sleep_until_the_end_of_time_is_no_reason_to_go_on() {
+fn endless_sleep_counts_as_a_deadlock() {
     let sim = VirtualEnv::new(1);
     let sleep = sim.env().sleep_until(Instant::from_nanos(u64::MAX));
     let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| sim.block_on(sleep)));
@@ -115,7 +115,7 @@ fn a_sleep_until_the_end_of_time_is_no_reason_to_go_on() {
 }
 
 #[test]
-fn a_clients_clock_has_a_rate_and_an_offset_of_its_own() {
+fn client_clock_has_its_own_rate_and_offset() {
     let sim = VirtualEnv::new(1);
     let fast = sim.client(ClientClock { rate_ppm: 5_000, offset: 10 * SECOND });
     let slow = sim.client(ClientClock::with_rate(-5_000));
@@ -129,7 +129,7 @@ fn a_clients_clock_has_a_rate_and_an_offset_of_its_own() {
 }
 
 #[test]
-fn a_sleep_ends_at_the_first_moment_at_which_its_clock_has_come_to_it() {
+fn sleep_ends_exactly_on_its_own_clock() {
     for rate_ppm in [-900_000, -333_333, -1, 0, 1, 7, 333_333, 5_000_000] {
         let clock = ClientClock { rate_ppm, offset: Duration::from_nanos(12_345) };
         for nanos in [0, 1, 2, 3, 999, 1_000_001, 86_400_000_000_007] {
@@ -142,7 +142,7 @@ fn a_sleep_ends_at_the_first_moment_at_which_its_clock_has_come_to_it() {
 }
 
 #[test]
-fn a_paused_client_does_nothing_until_the_pause_ends_while_time_goes_on() {
+fn paused_client_runs_nothing_until_resumed() {
     let sim = VirtualEnv::new(1);
     let client = sim.client(ClientClock::default());
     let beats = Arc::new(AtomicUsize::new(0));
@@ -171,7 +171,7 @@ fn a_paused_client_does_nothing_until_the_pause_ends_while_time_goes_on() {
 }
 
 #[test]
-fn a_clock_that_was_stopped_goes_on_where_it_stood() {
+fn stopped_clock_resumes_without_a_jump() {
     let sim = VirtualEnv::new(1);
     let client = sim.client(ClientClock::with_rate(1_000_000));
     let begun = client.now();

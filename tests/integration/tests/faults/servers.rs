@@ -64,7 +64,7 @@ fn an_error_reply_names_the_command_but_not_its_arguments() {
 }
 
 #[test]
-fn nothing_is_left_after_a_panic_also_of_servers_that_are_paused() {
+fn panic_cleans_up_even_paused_servers() {
     let fleet = RedisFleet::start(2).unwrap();
     let traces: Vec<_> = fleet.iter().map(Traces::of).collect();
     let result = panic::catch_unwind(panic::AssertUnwindSafe(move || {
@@ -119,7 +119,7 @@ fn nothing_is_left_after_the_program_was_killed() {
 }
 
 #[test]
-fn a_killed_server_is_gone_until_it_is_restarted_on_the_same_port() {
+fn killed_server_restarts_on_the_same_port() {
     let server = RedisServer::start().unwrap();
     let (first, port) = (server.pid().unwrap(), server.port());
     server.command(&["SET", "a", "1"]).unwrap();
@@ -138,7 +138,7 @@ fn a_killed_server_is_gone_until_it_is_restarted_on_the_same_port() {
 }
 
 #[test]
-fn a_server_that_ended_by_itself_is_seen_and_can_be_restarted() {
+fn exited_server_is_detected_and_can_restart() {
     let server = RedisServer::start().unwrap();
     assert!(server.is_running());
     assert!(server.command(&["SHUTDOWN", "NOSAVE"]).is_err(), "it closes the connection without a reply");
@@ -158,7 +158,7 @@ fn a_persistent_server_remembers_every_answered_write_over_a_crash() {
 }
 
 #[test]
-fn a_server_with_a_password_is_asked_with_it() {
+fn commands_use_the_server_password() {
     let server = RedisServer::options().arg("--requirepass", "hush hush").start().unwrap();
     server.command(&["PING"]).unwrap();
     let mut stranger = TcpStream::connect(server.address()).unwrap();
@@ -172,7 +172,7 @@ fn a_server_with_a_password_is_asked_with_it() {
 }
 
 #[test]
-fn a_rejected_directive_is_an_error_with_the_end_of_the_log() {
+fn rejected_directive_shows_the_end_of_the_log() {
     let error = RedisServer::options().arg("--no-such-directive", "1").start().unwrap_err();
     assert!(
         matches!(&error, ServerError::NotStarted { log, .. } if log.contains("no-such-directive")),

@@ -16,7 +16,7 @@ const TTL: Duration = SHORT_TTL;
 
 /// Won, announced, observed, refused to others, resigned, won by the next; and lost by whoever renews no more.
 #[test]
-fn an_election_takes_its_course_on_nodes_of_every_kind() {
+fn election_works_on_every_kind_of_node() {
     let (redis, memcached) = (RedisServer::start().unwrap(), MemcachedServer::start().unwrap());
     let zookeeper = ZooKeeperEnsemble::start(1).unwrap();
     let directory = tempfile::tempdir().unwrap();

@@ -79,7 +79,7 @@ fn a_waiting_writer_goes_between_earlier_and_later_readers() {
 }
 
 #[test]
-fn a_restarted_node_gets_its_readers_back_and_admits_no_new_one() {
+fn restarted_node_restores_readers_but_admits_no_new_one() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = connect(&fleet);
     let guards = [read(&locks), read(&locks)];

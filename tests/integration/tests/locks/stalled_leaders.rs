@@ -17,7 +17,7 @@ fn candidate(fleet: &RedisFleet) -> Election {
 }
 
 #[test]
-fn a_leader_with_a_deadlocked_runtime_makes_way() {
+fn leader_with_a_deadlocked_runtime_steps_down() {
     let fleet = RedisFleet::start(3).unwrap();
     let stuck = candidate(&fleet).heartbeat_timeout(TIMEOUT);
     let ((began, terms), (unblock, blocked)) = (mpsc::channel(), mpsc::channel::<()>());
@@ -44,7 +44,7 @@ fn a_leader_with_a_deadlocked_runtime_makes_way() {
 }
 
 #[test]
-fn a_blocking_leader_is_told_of_its_stall() {
+fn blocking_leader_is_notified_of_its_stall() {
     let fleet = RedisFleet::start(3).unwrap();
     let election = candidate(&fleet).ttl(Duration::from_secs(10)).heartbeat_timeout(TIMEOUT).blocking();
     let mut leadership = election.campaign().unwrap();

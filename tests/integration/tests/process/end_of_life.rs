@@ -34,7 +34,7 @@ fn assert_nothing_is_left(fleet: &RedisFleet) {
 }
 
 #[test]
-fn dropping_all_locks_and_guards_closes_all_connections_and_ends_all_threads() {
+fn last_drop_closes_connections_and_ends_threads() {
     isolated(|| {
         let fleet = RedisFleet::start(5).unwrap();
         let (locks, other) = (connect(&fleet), connect(&fleet));
@@ -57,7 +57,7 @@ fn dropping_all_locks_and_guards_closes_all_connections_and_ends_all_threads() {
 }
 
 #[test]
-fn what_is_still_to_be_released_is_released_before_the_threads_end() {
+fn pending_releases_finish_before_the_threads_end() {
     isolated(|| {
         let fleet = RedisFleet::start(5).unwrap();
         let locks = connect(&fleet);
@@ -72,7 +72,7 @@ fn what_is_still_to_be_released_is_released_before_the_threads_end() {
 }
 
 #[test]
-fn after_a_shutdown_everything_ends_too() {
+fn shutdown_closes_connections_and_ends_threads() {
     isolated(|| {
         let fleet = RedisFleet::start(5).unwrap();
         let locks = connect(&fleet);

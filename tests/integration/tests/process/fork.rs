@@ -90,7 +90,7 @@ fn in_child(work: impl FnOnce() -> String) -> String {
 }
 
 #[test]
-fn a_child_is_told_to_build_its_locks_after_the_fork_instead_of_hanging() {
+fn inherited_locks_fail_with_advice_after_a_fork() {
     isolated(|| {
         let fleet = RedisFleet::start(3).unwrap();
         let locks = connect(&fleet);
@@ -114,7 +114,7 @@ fn a_child_is_told_to_build_its_locks_after_the_fork_instead_of_hanging() {
 }
 
 #[test]
-fn what_a_child_drops_of_its_parents_locks_stays_held_by_the_parent() {
+fn drop_in_the_child_keeps_the_lock_of_the_parent() {
     isolated(|| {
         let fleet = RedisFleet::start(3).unwrap();
         let (locks, other) = (connect(&fleet), connect(&fleet));

@@ -14,7 +14,7 @@ fn in_memory() -> Locks {
 }
 
 #[test]
-fn without_a_default_acquiring_is_an_error_that_says_what_to_call() {
+fn missing_default_fails_with_advice() {
     isolated(|| {
         assert!(redlock::default_locks().is_none());
         let lock = redlock::lock("a").ttl(Duration::from_secs(1)).retries(3);
@@ -34,7 +34,7 @@ fn without_a_default_acquiring_is_an_error_that_says_what_to_call() {
 }
 
 #[test]
-fn whoever_asks_by_name_shares_one_set_of_locks() {
+fn free_functions_share_the_default_locks() {
     isolated(|| {
         let locks = in_memory();
         assert!(redlock::set_default(locks.clone()).is_none());
@@ -51,7 +51,7 @@ fn whoever_asks_by_name_shares_one_set_of_locks() {
 }
 
 #[test]
-fn a_default_that_is_replaced_acquires_nothing_any_more_and_keeps_what_is_held() {
+fn replaced_default_refuses_acquires_and_keeps_held_locks() {
     isolated(|| {
         redlock::set_default(in_memory());
         let first = redlock::lock("a");
@@ -100,7 +100,7 @@ fn setting_the_same_locks_again_closes_nothing() {
 }
 
 #[test]
-fn a_close_that_is_abandoned_leaves_no_default_and_what_is_held_stays_held() {
+fn cancelled_close_removes_the_default_and_keeps_held_locks() {
     isolated(|| {
         redlock::set_default(in_memory());
         let guard = block_on(redlock::lock("a").acquire()).unwrap();

@@ -56,7 +56,7 @@ impl Witness {
 }
 
 #[test]
-fn no_secret_is_printed_or_logged_in_the_life_of_a_client() {
+fn client_never_prints_or_logs_a_secret() {
     redlock_testkit::isolated(|| {
         if scenario::is_the_child() {
             return scenario::read_the_environment();

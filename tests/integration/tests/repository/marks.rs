@@ -3,7 +3,7 @@
 use redlock_testkit::marked::Marks;
 
 #[test]
-fn a_part_takes_the_place_of_the_one_before_and_nothing_else_changes() {
+fn replace_changes_only_the_marked_part() {
     let marks = Marks::new("figures", "count --write");
     let around = |part: &str| {
         format!(

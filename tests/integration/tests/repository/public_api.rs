@@ -56,7 +56,7 @@ fn values_can_be_shared_between_threads() {
 }
 
 #[test]
-fn errors_are_errors_that_can_be_passed_on_and_kept() {
+fn errors_have_the_standard_traits() {
     error::<AcquireError>();
     error::<BuildError>();
     error::<ConfigError>();

@@ -104,7 +104,7 @@ fn assert_repeatable(seeds: impl IntoIterator<Item = u64>) {
 }
 
 #[test]
-fn a_bad_run_names_the_command_that_shows_it_again_and_a_poor_set_what_it_lacks() {
+fn failure_report_names_replay_command_and_missing_coverage() {
     let protections = Protections::without("adopt_stragglers").unwrap();
     let (seed, what) = simulation::first_violation_in("mixed", &["Cancel"], protections, 20).unwrap();
     let (run, journal) = simulation::replay(seed, protections);

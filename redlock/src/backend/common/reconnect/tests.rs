@@ -61,7 +61,7 @@ impl Outage {
 }
 
 #[test]
-fn pauses_double_up_to_a_limit_and_are_drawn_from_zero_up() {
+fn pauses_double_up_to_a_limit_with_full_jitter() {
     for (failures, longest) in [(0, 50), (1, 100), (5, 1_600), (6, 2_000), (u32::MAX, 2_000)] {
         let longest = Duration::from_millis(longest);
         assert_eq!(pause(failures, longest.as_nanos() as u64), Duration::ZERO);

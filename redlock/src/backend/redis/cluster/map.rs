@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn every_slot_is_found_with_its_master_and_those_without_one_are_not() {
+    fn only_assigned_slots_have_a_master() {
         let slots = array(vec![
             entry(10, 16_383, text("B"), 7),
             entry(0, 4, text("a"), 7),
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_does_not_know_its_own_host_is_where_it_was_asked() {
+    fn member_without_a_host_uses_the_queried_host() {
         let unknown = described(text("?"), &["ip", ""]);
         for slots in
             [text(""), Resp3Frame::Null].map(|host| described(host, &[])).into_iter().chain([unknown])
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_without_the_name_that_clients_are_to_use_is_at_its_ip_address() {
+    fn member_without_a_hostname_uses_its_ip_address() {
         let ranges = read(&described(text("?"), &["ip", "10.0.0.7"]), &asked()).unwrap();
         assert_eq!(ranges[0].master.to_string(), "10.0.0.7:7");
         let failure = read(&described(text("?"), &[]), &asked()).unwrap_err();

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_set_back_has_its_deadlines_pass_later() {
+    fn backward_clock_step_delays_deadlines() {
         let at = |micros: u64| Instant::from_nanos(micros * 1_000);
         let mut clock = NodeClock::default();
         clock.sample(60_000_000, at(0), at(0));
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_without_cluster_support_is_told_where_it_belongs() {
+    fn server_without_cluster_support_gets_advice() {
         let refused = "the server refused CLUSTER: ERR This instance has cluster support disabled";
         let unreachable = failed(NodeErrorKind::Unreachable, "connection refused");
         let failure = no_map(&[unreachable, failed(NodeErrorKind::Protocol, refused)]);
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_must_change_goes_before_what_may_heal() {
+    fn permanent_error_outranks_a_transient_one() {
         let unreachable = failed(NodeErrorKind::Unreachable, "connection refused");
         let denied = failed(NodeErrorKind::Denied, "NOAUTH");
         assert_eq!(no_map(&[unreachable.clone(), denied]).kind, NodeErrorKind::Denied);

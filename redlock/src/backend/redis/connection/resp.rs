@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_is_read_when_all_of_it_is_there() {
+    fn reply_is_decoded_only_when_complete() {
         let whole = b"*5\r\n:-12\r\n$5\r\na\r\nbc\r\n+OK\r\n*-1\r\n*1\r\n-ERR no\r\n";
         assert!((0..whole.len()).all(|part| read(&whole[..part]).is_none()));
         let Some(Resp3Frame::Array { data, .. }) = read(whole) else { panic!() };
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_reply_or_has_no_bound_is_refused() {
+    fn malformed_or_unbounded_reply_is_refused() {
         let nested = b"*1\r\n".repeat(DEEPEST + 1);
         for input in [
             &b"HTTP/1.1 400\r\n"[..],

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_the_command_or_the_keys_that_are_missing() {
+    fn missing_permission_names_the_command_or_keys() {
         assert_eq!(missing_where(|_, _| true), [""; 0]);
         assert_eq!(missing_where(|name, _| name != "SET"), ["SET"]);
         assert_eq!(missing_where(|name, _| name != "PTTL"), ["PTTL"]);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_refused_is_not_asked_for() {
+    fn possibly_denied_command_is_not_sent() {
         let told = |may| CheckResult::ScriptReply(Checked { refusal: None, may });
         let ask = |config: &RedisConfig, may| may_ask(config, &told(may), 0, CONFIG_GET).is_ok();
         assert!(ask(&config(), Some(vec![May::Yes])) && ask(&config(), Some(vec![May::NoSuchCommand])));

@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn looks_are_free_at_first_and_then_spaced_until_time_has_passed() {
+    fn inspections_are_rate_limited_after_a_burst() {
         let at = |millis: u64| Instant::from_nanos(1_000_000_000_000 + millis * 1_000_000);
         let mut pace = Pace::default();
         for now in [0, 10_000] {

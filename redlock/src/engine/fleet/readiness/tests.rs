@@ -96,7 +96,7 @@ fn wait_ends_with_a_quorum() {
 }
 
 #[test]
-fn people_are_needed_where_no_wait_brings_a_quorum() {
+fn permanent_loss_of_quorum_needs_an_operator() {
     let denied = |node| fails(node, NodeErrorKind::Denied, "WRONGPASS");
     assert!(of(3, [denied(1), denied(2)]).needs_people());
     assert!(!of(3, [denied(1), refuses(2)]).needs_people(), "two of three are enough once it is back");

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn the_grid_is_never_late_and_at_most_a_sixty_fourth_of_the_ttl_early() {
+    fn grid_is_never_late_and_only_slightly_early() {
         for phase in [0, 1, 5_000_000, u64::MAX] {
             let grid = Grid::new(phase);
             for ttl in [10, 100, 3_000, 86_400_000].map(Duration::from_millis) {

@@ -92,7 +92,7 @@ fn new_fleet_extends_without_a_wait() {
 }
 
 #[test]
-fn queries_doubt_only_clocks_that_are_ahead() {
+fn queries_distrust_only_clocks_that_are_ahead() {
     let counts =
         |distance| PURPOSES.map(|purpose| alone(judged(purpose, MEMBER, Trust::Unwatched(distance))).is_ok());
     assert_eq!(counts(Some(5)), [false, false, true]);

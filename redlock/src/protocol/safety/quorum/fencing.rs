@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_grant_does_not_move_the_token_and_helps_if_it_stores_enough() {
+    fn late_grant_can_confirm_but_not_change_the_token() {
         let mut fencing = fencing(&[(0, 7), (1, 9), (2, 9)]);
         assert_eq!(fencing.settled(true), None);
         fencing.record(3, 100);

@@ -141,7 +141,7 @@ fn a_waiter_that_expects_rivals_polls_first() {
 }
 
 #[test]
-fn a_long_sleep_without_a_quorum_leaves_time_for_a_last_round() {
+fn sleep_without_a_quorum_leaves_time_for_a_last_round() {
     let end = |retries, ttl, deadline: Option<u64>, now| {
         let ttl = Duration::from_millis(ttl);
         begin(3, 1, retries).sleep_without_quorum(at(now + 20), ttl, deadline.map(at), at(now))

@@ -47,7 +47,7 @@ impl World {
 }
 
 #[test]
-fn at_the_first_look_after_a_sleep_is_valid_is_exact() {
+fn is_valid_is_exact_right_after_a_suspend() {
     let validity = {
         let world = World::new();
         world.try_acquire(&world.machine()).unwrap().remaining()
@@ -113,7 +113,7 @@ fn work_over_a_sleep(counts_sleep: bool) -> (Option<LostReason>, Duration, usize
 }
 
 #[test]
-fn work_under_a_lock_takes_no_step_after_its_validity_was_overslept() {
+fn work_stops_after_a_suspend_beyond_the_validity() {
     // A timer that came due in the sleep rings when the machine wakes: the loss is told then, before any work goes on.
     assert_eq!(work_over_a_sleep(true), (Some(LostReason::Expired), Duration::ZERO, 0));
     let (_, _, late_steps) = work_over_a_sleep(false);

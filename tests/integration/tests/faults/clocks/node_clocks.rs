@@ -68,7 +68,7 @@ fn a_vote_that_does_not_count_says_why() {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn a_holder_is_not_disturbed_by_a_minority_of_clocks_that_go_wrong_and_right_again() {
+fn holder_survives_a_minority_of_wrong_clocks() {
     // Renewals must get through on a busy machine too.
     let longest = 2 * TTL;
     let fleet = start(5);

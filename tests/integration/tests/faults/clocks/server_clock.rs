@@ -43,7 +43,7 @@ fn assert_ahead(server: &RedisServer, least: i64, most: i64) {
 }
 
 #[test]
-fn a_server_has_a_clock_of_its_own_only_where_that_was_asked_for() {
+fn fake_clock_is_opt_in() {
     let has_shim = |server: &RedisServer| {
         let libraries = fs::read_to_string(format!("/proc/{}/maps", server.pid().unwrap())).unwrap();
         libraries.contains("libredlock_clock")
@@ -103,7 +103,7 @@ fn time_follows_steps_at_once_and_outlasts_a_restart() {
 }
 
 #[test]
-fn time_follows_a_slew_as_long_as_it_lasts_also_over_a_step() {
+fn slew_continues_across_a_step() {
     let server = options().start().unwrap();
     for (rate, sign) in [(80_000, 1), (-80_000, -1)] {
         let slew = |rate| {
@@ -140,7 +140,7 @@ fn times_in_a_row(server: &RedisServer, count: usize) -> Vec<i64> {
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn a_clock_that_is_stepped_forward_is_never_seen_to_go_back_on_the_way() {
+fn forward_step_never_shows_time_going_back() {
     /// Ends the other thread also when this one panics: a scope waits for all of its threads.
     struct StopOnDrop<'a>(&'a AtomicBool);
     impl Drop for StopOnDrop<'_> {

@@ -32,7 +32,7 @@ fn take_step(holder: &mut Process) {
 }
 
 #[test]
-fn a_holder_that_stood_still_beyond_its_validity_sees_it_at_the_first_look_and_works_no_more() {
+fn holder_stops_after_a_pause_beyond_its_validity() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = connect(&fleet);
     let mut holder = start(SHORT_TTL, &fleet);
@@ -60,7 +60,7 @@ fn a_holder_that_stood_still_beyond_its_validity_sees_it_at_the_first_look_and_w
 }
 
 #[test]
-fn a_holder_that_stood_still_within_its_validity_goes_on_with_its_work() {
+fn holder_continues_after_a_pause_within_its_validity() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = connect(&fleet);
     let mut holder = start(LIMIT, &fleet);

@@ -71,7 +71,7 @@ fn connected(server: &HostileServer, env: &Arc<dyn Env>) -> Arc<RedisNode> {
 }
 
 #[test]
-fn no_chosen_lie_is_a_grant_or_hangs_or_stays() {
+fn malformed_replies_never_grant_hang_or_leak() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
     // Each lie for a third of the operations, in turn.
@@ -94,7 +94,7 @@ fn no_chosen_lie_is_a_grant_or_hangs_or_stays() {
 }
 
 #[test]
-fn an_answer_that_never_ends_fails_and_the_server_is_found_again() {
+fn endless_reply_fails_and_the_client_reconnects() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     // All at once, since each takes as long as the node's patience with silence.
     let nodes: Vec<_> = silences()
@@ -131,7 +131,7 @@ fn an_answer_that_never_ends_fails_and_the_server_is_found_again() {
 
 #[test]
 #[ignore = "second tier: needs much CPU time"]
-fn a_connection_that_ends_at_any_byte_of_an_answer_fails_the_request() {
+fn truncated_reply_fails_the_request() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
     for (what, run) in OPERATIONS.into_iter().take(6) {
@@ -151,7 +151,7 @@ fn a_connection_that_ends_at_any_byte_of_an_answer_fails_the_request() {
 
 #[test]
 #[ignore = "second tier: needs much CPU time"]
-fn answers_to_nobody_make_no_grant_of_a_refusal() {
+fn unsolicited_replies_never_grant() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
     for lie in lies() {
@@ -248,7 +248,7 @@ fn is_grant(bytes: &[u8]) -> bool {
 }
 
 #[test]
-fn random_answers_are_no_grants_unless_they_are() {
+fn random_reply_grants_only_if_it_is_a_valid_grant() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
     let answer = prop_oneof![frame(), damaged(), vec(any::<u8>(), 1..80)];

@@ -163,17 +163,17 @@ fn read(text: &str) -> Result<Result<Config, redlock::config::ConfigError>, Test
 }
 
 #[test]
-fn no_file_of_random_tables_panics_or_is_refused_without_its_name() {
+fn random_tables_load_or_fail_with_the_file_name() {
     TestRunner::new(cases(400)).run(&file(), |text| read(&text).map(drop)).unwrap();
 }
 
 #[test]
-fn no_random_text_panics_or_is_refused_without_the_files_name() {
+fn random_text_loads_or_fails_with_the_file_name() {
     TestRunner::new(cases(400)).run(&any::<String>(), |text| read(&text).map(drop)).unwrap();
 }
 
 #[test]
-fn one_bad_line_in_a_good_file_is_told_without_the_secrets_beside_it() {
+fn bad_line_is_reported_without_nearby_secrets() {
     TestRunner::new(cases(400)).run(&almost(), |(text, _)| read(&text).map(drop)).unwrap();
 }
 
@@ -192,7 +192,7 @@ fn files_that_are_not_text_are_refused_by_their_name() {
 }
 
 #[test]
-fn no_more_is_read_than_a_configuration_has_whatever_the_path_names() {
+fn read_size_is_bounded_for_any_path() {
     let directory = tempfile::tempdir().unwrap();
     let long = directory.path().join("long.toml");
     // A comment without end would be good TOML.
@@ -213,7 +213,7 @@ fn a_configuration_may_come_through_a_pipe() {
 }
 
 #[test]
-fn deep_and_huge_files_are_refused_and_do_not_exhaust_the_stack() {
+fn deep_and_huge_files_are_refused() {
     let deep = |open: &str, close: &str| {
         format!("[lock.redlock]\nnodes = {}1{}\n", open.repeat(20_000), close.repeat(20_000))
     };

@@ -16,7 +16,7 @@ use crate::hostile::{acquire, assert_heals, assert_no_panic, ends, environment, 
 const SURVIVED: usize = 1_000;
 
 #[test]
-fn an_answer_of_a_thousand_levels_is_refused() {
+fn deeply_nested_reply_is_refused() {
     isolated(|| refuses_nesting(SURVIVED));
 }
 

@@ -31,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[test]
 #[ignore = "second tier: needs much CPU time"]
-fn a_lie_while_connecting_is_told_and_an_honest_server_is_found() {
+fn bad_handshake_is_reported_and_the_client_recovers() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let url = real.url();
     let password = url.split([':', '@']).nth(2).unwrap();
@@ -61,7 +61,7 @@ fn a_lie_while_connecting_is_told_and_an_honest_server_is_found() {
 }
 
 #[test]
-fn a_connection_that_ends_or_falls_silent_while_it_is_set_up_is_given_up() {
+fn closed_or_silent_handshake_is_abandoned() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let mut deeds = silences();
     deeds.extend((0..60).step_by(3).map(Deed::CutAfter).chain([LATE]));
@@ -83,7 +83,7 @@ fn a_connection_that_ends_or_falls_silent_while_it_is_set_up_is_given_up() {
 
 #[test]
 #[ignore = "second tier: needs much CPU time"]
-fn lies_under_examination_are_findings_and_no_panic() {
+fn malformed_preflight_replies_become_findings() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
     for (index, command) in ["CONFIG GET", "INFO", "ACL", "TIME"].into_iter().enumerate() {

@@ -62,7 +62,7 @@ fn deeds() -> Vec<Deed> {
 }
 
 #[test]
-fn a_hostile_minority_keeps_nobody_from_a_lock() {
+fn hostile_minority_blocks_no_lock() {
     let besieged = Besieged::start(2, NODE_TIMEOUT);
     let env = environment();
     for deed in deeds().into_iter().chain([LATE]) {
@@ -79,7 +79,7 @@ fn a_hostile_minority_keeps_nobody_from_a_lock() {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn a_hostile_majority_grants_nothing_by_what_is_no_grant() {
+fn malformed_replies_of_a_majority_grant_nothing() {
     let besieged = Besieged::start(3, Duration::from_millis(200));
     let env = environment();
     for deed in deeds() {

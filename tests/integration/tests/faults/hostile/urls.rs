@@ -30,7 +30,7 @@ fn url() -> impl Strategy<Value = String> {
 }
 
 #[test]
-fn no_url_panics_or_comes_back_with_its_password() {
+fn no_url_panics_or_leaks_its_password() {
     let run = TestRunner::new(cases(2_000)).run(&url(), |url| {
         let read = RedisConfig::from_url(&url);
         // What stands where a host stands is none.

@@ -17,7 +17,7 @@ use crate::hostile::{assert_no_panic, count_panics, ends, environment, name, sta
 
 #[test]
 #[ignore = "second tier: needs much CPU time"]
-fn a_waiter_gets_its_lock_whatever_the_server_tells_about_changes() {
+fn waiter_acquires_despite_malformed_notifications() {
     count_panics();
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let replaced = lies().into_iter().step_by(2).map(Deed::Replace);
@@ -50,7 +50,7 @@ fn a_waiter_gets_its_lock_whatever_the_server_tells_about_changes() {
 
 #[test]
 #[ignore = "second tier: needs much CPU time"]
-fn a_watch_ends_or_is_told_and_leaves_nothing() {
+fn watch_ends_cleanly_after_malformed_replies() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     real.command(&["SET", "redlock:a", "theirs", "PX", "600000"]).unwrap();
     for command in ["PTTL", "CLIENT TRACKING", "HELLO"] {

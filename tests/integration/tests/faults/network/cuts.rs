@@ -9,7 +9,7 @@ use redlock_testkit::support::eventually;
 use super::{Raw, exists, server_and_way};
 
 #[test]
-fn requests_of_a_way_that_is_cut_are_held_and_arrive_late() {
+fn cut_requests_are_buffered_and_arrive_late() {
     let (server, network) = server_and_way();
     let way = network.way(0, 0);
     let mut client = Raw::connect(way);
@@ -26,7 +26,7 @@ fn requests_of_a_way_that_is_cut_are_held_and_arrive_late() {
 }
 
 #[test]
-fn a_request_that_was_held_arrives_though_its_client_has_gone() {
+fn buffered_request_outlives_its_client() {
     let (server, network) = server_and_way();
     let way = network.way(0, 0);
     let mut client = Raw::connect(way);
@@ -41,7 +41,7 @@ fn a_request_that_was_held_arrives_though_its_client_has_gone() {
 }
 
 #[test]
-fn replies_of_a_way_that_is_cut_are_held_and_commands_are_run() {
+fn cut_replies_are_buffered_while_commands_run() {
     let (server, network) = server_and_way();
     let way = network.way(0, 0);
     let mut client = Raw::connect(way);
@@ -56,7 +56,7 @@ fn replies_of_a_way_that_is_cut_are_held_and_commands_are_run() {
 }
 
 #[test]
-fn a_connection_that_is_begun_behind_a_cut_hangs_until_that_is_mended() {
+fn new_connection_hangs_until_the_cut_is_mended() {
     let (server, network) = server_and_way();
     let way = network.way(0, 0);
     way.cut(Direction::Replies);
@@ -77,7 +77,7 @@ fn a_connection_that_is_begun_behind_a_cut_hangs_until_that_is_mended() {
 }
 
 #[test]
-fn what_is_held_is_bounded() {
+fn buffer_is_bounded() {
     const ENOUGH: usize = 64 * 1024 * 1024;
     let (_server, network) = server_and_way();
     let way = network.way(0, 0);

@@ -7,7 +7,7 @@ use redlock_testkit::support::LIMIT;
 use super::{Raw, server_and_way};
 
 #[test]
-fn every_message_is_late_and_their_order_stays() {
+fn delay_keeps_the_message_order() {
     let (_server, network) = server_and_way();
     let way = network.way(0, 0);
     let mut client = Raw::connect(way);
@@ -25,7 +25,7 @@ fn every_message_is_late_and_their_order_stays() {
 }
 
 #[test]
-fn a_delay_that_ends_ends_for_what_is_late_already() {
+fn ending_a_delay_releases_pending_messages() {
     let (_server, network) = server_and_way();
     let way = network.way(0, 0);
     let mut client = Raw::connect(way);

@@ -47,7 +47,7 @@ fn echo() -> (String, JoinHandle<()>) {
 }
 
 #[test]
-fn what_is_not_resp_passes_as_it_is() {
+fn non_resp_bytes_pass_unchanged() {
     let (address, echoing) = echo();
     let network = Network::start(&[address], 1).unwrap();
     let mut client = Raw::connect(network.way(0, 0));
@@ -64,7 +64,7 @@ fn what_is_not_resp_passes_as_it_is() {
 }
 
 #[test]
-fn of_another_protocol_nothing_is_taken_for_resp() {
+fn byte_protocol_is_not_parsed_as_resp() {
     let (address, echoing) = echo();
     let network = Network::start_for(Protocol::Bytes, &[address], 1).unwrap();
     let mut client = Raw::connect(network.way(0, 0));
@@ -79,7 +79,7 @@ fn of_another_protocol_nothing_is_taken_for_resp() {
 }
 
 #[test]
-fn a_server_that_leaves_leaves_the_client_too() {
+fn server_disconnect_reaches_the_client() {
     let (server, network) = server_and_way();
     let mut client = Raw::connect(network.way(0, 0));
     assert_eq!(client.ask(&["PING"]), "+PONG");
@@ -94,7 +94,7 @@ fn a_server_that_leaves_leaves_the_client_too() {
 }
 
 #[test]
-fn a_network_that_is_dropped_leaves_no_connection_and_no_port() {
+fn dropped_network_frees_connections_and_ports() {
     let (_server, network) = server_and_way();
     let address = network.way(0, 0).reached_at();
     let mut client = Raw::connect(network.way(0, 0));

@@ -6,7 +6,7 @@ use redlock_testkit::support::eventually;
 use super::{Raw, encoded, exists, server_and_way};
 
 #[test]
-fn a_lost_reply_is_that_of_a_command_that_was_run() {
+fn command_runs_although_its_reply_is_lost() {
     let (server, network) = server_and_way();
     let way = network.way(0, 0);
     let mut client = Raw::connect(way);
@@ -21,7 +21,7 @@ fn a_lost_reply_is_that_of_a_command_that_was_run() {
 }
 
 #[test]
-fn what_a_server_sends_unasked_is_no_reply() {
+fn push_message_is_not_a_reply() {
     let (server, network) = server_and_way();
     let way = network.way(0, 0);
     let mut client = Raw::connect(way);
@@ -47,7 +47,7 @@ fn what_a_server_sends_unasked_is_no_reply() {
 }
 
 #[test]
-fn a_way_leads_to_another_server_from_the_next_request_on() {
+fn redirect_applies_from_the_next_request() {
     let (server, network) = server_and_way();
     let other = RedisServer::start().unwrap();
     let way = network.way(0, 0);

@@ -11,7 +11,7 @@ use redlock_testkit::support::{
 use crate::quorum_under_faults::{Failure, first};
 
 #[test]
-fn nobody_waits_for_two_of_five_that_do_not_answer() {
+fn silent_minority_delays_nothing() {
     for failure in Failure::ALL {
         let fleet = RedisFleet::start(5).unwrap();
         let locks = connect(&fleet);
@@ -37,7 +37,7 @@ fn nobody_waits_for_two_of_five_that_do_not_answer() {
 }
 
 #[test]
-fn three_of_five_that_do_not_answer_are_named_and_nothing_hangs() {
+fn silent_majority_is_named_without_a_hang() {
     for failure in Failure::ALL {
         let fleet = RedisFleet::start(5).unwrap();
         let locks = connect(&fleet);

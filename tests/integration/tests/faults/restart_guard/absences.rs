@@ -22,7 +22,7 @@ fn write(server: &RedisServer, fields: &[String]) {
 
 /// An earlier version reads thirteen fields, and writes the times back as it has read them when it raises a floor.
 #[test]
-fn a_client_of_an_earlier_version_reads_an_admitted_node_and_leaves_its_floor_provisional() {
+fn older_client_leaves_a_floor_provisional() {
     let fleet = start(3);
     let locks = connect(&fleet);
     fleet.server(0).kill();
@@ -44,7 +44,7 @@ fn a_client_of_an_earlier_version_reads_an_admitted_node_and_leaves_its_floor_pr
 
 /// An earlier version has put the node in quarantine, and waits for a node that is dead.
 #[test]
-fn a_node_that_a_client_of_an_earlier_version_keeps_in_quarantine_is_admitted() {
+fn node_quarantined_by_an_older_client_is_admitted() {
     let fleet = start(3);
     drop(connect(&fleet));
     fleet.server(0).kill();

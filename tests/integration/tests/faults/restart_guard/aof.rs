@@ -47,7 +47,7 @@ fn is_noted(server: &RedisServer) -> bool {
 }
 
 #[test]
-fn both_sides_of_the_restart_must_write_through() {
+fn aof_must_be_synced_before_and_after_the_restart() {
     for (before, after) in
         [("always", "always"), ("everysec", "always"), ("always", "everysec"), ("everysec", "everysec")]
     {
@@ -71,7 +71,7 @@ fn both_sides_of_the_restart_must_write_through() {
 }
 
 #[test]
-fn a_server_that_stops_to_write_through_is_trusted_no_longer() {
+fn server_that_stops_syncing_loses_trust() {
     let server = durable(RedisKind::Installed).start().unwrap();
     let locks = locks_on(&server, true, true);
     let earlier = incarnation(&locks);
@@ -87,12 +87,9 @@ fn a_server_that_stops_to_write_through_is_trusted_no_longer() {
     eventually_forgotten(&locks, earlier);
 }
 
-on_every_redis!(
-    a_server_that_does_not_sync_while_it_saves_is_not_trusted,
-    a_replica_that_was_promoted_is_not_trusted,
-);
+on_every_redis!(server_without_sync_during_saves_is_untrusted, a_replica_that_was_promoted_is_not_trusted,);
 
-fn a_server_that_does_not_sync_while_it_saves_is_not_trusted(redis: RedisKind) {
+fn server_without_sync_during_saves_is_untrusted(redis: RedisKind) {
     let server = durable(redis).arg("--no-appendfsync-on-rewrite", "yes").start().unwrap();
     let earlier = incarnation(&locks_on(&server, true, true));
     server.restart().unwrap();
@@ -115,7 +112,7 @@ fn a_replica_that_was_promoted_is_not_trusted(redis: RedisKind) {
 }
 
 #[test]
-fn a_server_that_may_not_be_asked_how_it_writes_is_an_error() {
+fn unreadable_aof_settings_are_an_error() {
     let server = durable(RedisKind::Installed).start().unwrap();
     server
         .command(&["ACL", "SETUSER", "locker", "on", ">secret-of-the-test", "~*", "+@all", "-config"])

@@ -11,7 +11,7 @@ use redlock_testkit::support::{LIMIT, LONG, SHORT_TTL};
 use super::{builder, start};
 
 #[test]
-fn a_new_fleet_waits_once_and_then_no_more() {
+fn new_fleet_waits_only_once() {
     let fleet = start(3);
     let builder = || builder_of(fleet.urls(), SHORT_TTL);
     let started = Instant::now();
@@ -27,7 +27,7 @@ fn a_new_fleet_waits_once_and_then_no_more() {
 }
 
 #[test]
-fn initialising_needs_every_node_and_then_nobody_waits() {
+fn init_needs_every_node_and_skips_the_wait() {
     let fleet = start(3);
     // No test would outlive such a quarantine.
     let builder = || builder_of(fleet.urls(), LONG);
@@ -51,7 +51,7 @@ fn refused(builder: LocksBuilder) -> (String, Vec<String>) {
 }
 
 #[test]
-fn a_client_that_disagrees_with_the_others_is_refused_and_disturbs_nobody() {
+fn client_with_other_settings_is_refused_harmlessly() {
     let (fleet, strangers) = (start(3), start(3));
     // A start waits only for a quorum, and each node must be heard here.
     let client = |urls| builder_of(urls, LIMIT).quorum(3);
@@ -79,7 +79,7 @@ fn a_client_that_disagrees_with_the_others_is_refused_and_disturbs_nobody() {
 }
 
 #[test]
-fn fleets_of_every_size_and_quorum_give_locks_again_after_a_restart() {
+fn every_fleet_size_and_quorum_recovers_from_a_restart() {
     for (nodes, quorum) in [(1, 1), (2, 2), (4, 3), (5, 4)] {
         let fleet = start(nodes);
         let locks = block_on(builder(&fleet).quorum(quorum).init()).unwrap();

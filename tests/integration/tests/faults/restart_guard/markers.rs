@@ -8,7 +8,7 @@ use redlock_testkit::support::{LIMIT, eventually};
 use super::{MARKER, builder, connect, eventually_forgotten, incarnation, is_admitted, start};
 
 #[test]
-fn a_marker_that_somebody_has_overwritten_or_deleted_is_a_loss_of_memory() {
+fn overwritten_or_deleted_marker_means_data_loss() {
     let fleet = start(3);
     let locks = connect(&fleet);
     for change in [&["SET", MARKER, "x' .. 'y"][..], &["DEL", MARKER]] {
@@ -20,7 +20,7 @@ fn a_marker_that_somebody_has_overwritten_or_deleted_is_a_loss_of_memory() {
 }
 
 #[test]
-fn a_marker_that_is_no_string_is_an_error_until_it_is_deleted() {
+fn marker_of_the_wrong_type_fails_until_deleted() {
     let fleet = start(3);
     let locks = connect(&fleet);
     let delete = |server: &RedisServer| drop(server.command(&["DEL", MARKER]).unwrap());
@@ -42,7 +42,7 @@ fn a_marker_that_is_no_string_is_an_error_until_it_is_deleted() {
 }
 
 #[test]
-fn a_marker_of_a_later_version_is_left_alone_and_is_an_error() {
+fn later_marker_version_fails_and_is_left_alone() {
     let fleet = start(3);
     let locks = connect(&fleet);
     let later = "2 some later version knows what this means";

@@ -8,7 +8,7 @@ use super::start;
 
 #[test]
 #[ignore = "second tier: needs real time, because an attempt waits only 2 s for a connection"]
-fn the_first_attempt_after_all_connections_were_closed_gets_a_free_lock() {
+fn first_attempt_succeeds_after_all_connections_close() {
     let fleet = start(3);
     let locks = block_on(builder_of(fleet.urls(), LONG).init()).unwrap();
     for name in ["a", "b", "c"] {

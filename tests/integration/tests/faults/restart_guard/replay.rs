@@ -121,7 +121,7 @@ fn start_with_eviction_means_quarantine() {
 }
 
 #[test]
-fn start_without_log_means_quarantine() {
+fn start_without_aof_means_quarantine() {
     let server = Server::with_clock();
     let earlier = init_and_leave(&server.redis);
     server.restart_with("appendonly no");

@@ -14,9 +14,9 @@ use redlock_testkit::support::eventually;
 use super::{MARKER, incarnation, judged, locks_on};
 
 on_every_redis!(
-    a_backup_and_a_replica_that_came_and_went_are_no_loss_of_memory,
-    a_spell_as_a_replica_is_a_loss_of_memory,
-    a_spell_as_a_replica_that_the_server_has_forgotten_is_a_loss_of_memory,
+    backup_and_temporary_replica_are_no_data_loss,
+    time_as_a_replica_means_data_loss,
+    forgotten_time_as_a_replica_means_data_loss,
 );
 
 /// A server that may be asked for its settings: Redis 6.2 shows only there for how long it remembers a spell as a replica.
@@ -38,7 +38,7 @@ fn back_up(server: &RedisServer) {
 }
 
 /// Clients go on afterwards, those who knew the server before and new ones.
-fn a_backup_and_a_replica_that_came_and_went_are_no_loss_of_memory(redis: RedisKind) {
+fn backup_and_temporary_replica_are_no_data_loss(redis: RedisKind) {
     let comes_and_goes = |server: &RedisServer| drop(server.start_replica().unwrap());
     for happens in [&back_up as &dyn Fn(&RedisServer), &comes_and_goes] {
         let server = options(redis).start().unwrap();
@@ -76,13 +76,13 @@ fn follow_for_a_while(server: &RedisServer) -> Option<Incarnation> {
     earlier
 }
 
-fn a_spell_as_a_replica_is_a_loss_of_memory(redis: RedisKind) {
+fn time_as_a_replica_means_data_loss(redis: RedisKind) {
     let server = options(redis).start().unwrap();
     let earlier = follow_for_a_while(&server);
     assert_ne!(judged(&locks_on(&server, false, false)), earlier);
 }
 
-fn a_spell_as_a_replica_that_the_server_has_forgotten_is_a_loss_of_memory(redis: RedisKind) {
+fn forgotten_time_as_a_replica_means_data_loss(redis: RedisKind) {
     let server = options(redis).arg("--repl-backlog-ttl", "1").start().unwrap();
     let earlier = follow_for_a_while(&server);
     let former = || replication(&server, "master_replid2");
@@ -91,7 +91,7 @@ fn a_spell_as_a_replica_that_the_server_has_forgotten_is_a_loss_of_memory(redis:
 }
 
 /// Nothing else shows there that the server was no replica.
-mod a_backup_of_a_server_that_does_not_tell_its_settings_costs_a_quarantine {
+mod backup_with_hidden_settings_costs_a_quarantine {
     use super::*;
 
     #[test]

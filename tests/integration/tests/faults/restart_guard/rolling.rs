@@ -88,7 +88,7 @@ impl NodeWrapper for Counted {
 }
 
 #[test]
-fn only_callers_that_need_a_node_hasten_it() {
+fn only_callers_that_need_a_node_speed_up_its_reconnect() {
     let (fleet, builder) = start();
     let nodes = block_on(builder.init()).unwrap().nodes().to_vec();
     let demands = Arc::new(AtomicUsize::new(0));

@@ -93,7 +93,7 @@ fn roster_of_a_later_version_is_left_alone() {
 }
 
 #[test]
-fn copied_log_makes_no_member() {
+fn copied_aof_makes_no_member() {
     let fleet = RedisFleet::start_with(4, &durable(RedisKind::Installed)).unwrap();
     let client = |nodes: &[usize]| builder_of(urls(&fleet, nodes), LONG).trust_aof(true);
     let _members = block_on(client(&[0, 1, 2]).init()).unwrap();

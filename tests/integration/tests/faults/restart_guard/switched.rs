@@ -10,11 +10,11 @@ use redlock_testkit::support::{LONG, eventually};
 
 use super::incarnation;
 
-on_every_redis!(a_promoted_replica_that_lacks_the_last_lock_does_not_grant_it);
+on_every_redis!(promoted_replica_does_not_grant_a_lock_it_missed);
 
 /// Clients may be disconnected, as by a failover of an address, or not, as behind a proxy. A replica of Redis 6.2 knows the scripts that its
 /// master was given, so that no answer shows them the change.
-fn a_promoted_replica_that_lacks_the_last_lock_does_not_grant_it(redis: RedisKind) {
+fn promoted_replica_does_not_grant_a_lock_it_missed(redis: RedisKind) {
     for disconnects in [true, false] {
         assert_one_holder_after_failover(redis, disconnects);
     }

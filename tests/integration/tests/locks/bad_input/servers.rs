@@ -18,7 +18,7 @@ fn closed() -> String {
 }
 
 #[test]
-fn nodes_none_of_which_can_be_reached_are_named_each_with_its_reason() {
+fn each_unreachable_node_is_named_with_its_reason() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let addresses =
         [closed(), "no-such-host.invalid:6379".to_owned(), silent.local_addr().unwrap().to_string()];
@@ -38,7 +38,7 @@ fn nodes_none_of_which_can_be_reached_are_named_each_with_its_reason() {
 }
 
 #[test]
-fn a_minority_that_cannot_be_reached_is_no_error_and_a_majority_is() {
+fn only_an_unreachable_majority_is_an_error() {
     let fleet = RedisFleet::start(2).unwrap();
     let [first, second] = [fleet.server(0).url(), fleet.server(1).url()];
     let [gone, gone_too] = [closed(), closed()].map(|address| format!("redis://{address}"));
@@ -64,7 +64,7 @@ fn a_start_without_quorum_waits_for_nodes_that_come_later() {
 }
 
 #[test]
-fn a_password_that_is_wrong_on_one_node_names_that_node_and_no_password() {
+fn wrong_password_names_the_node_but_not_the_password() {
     let fleet = RedisFleet::start(2).unwrap();
     let guarded = RedisServer::options().arg("--requirepass", "the-right-one").start().unwrap();
     let wrong = format!("redis://:a-wrong-one@{}", guarded.address());

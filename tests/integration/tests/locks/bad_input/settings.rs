@@ -80,7 +80,7 @@ fn two_addresses_or_databases_of_one_server_are_refused() {
 }
 
 #[test]
-fn settings_that_no_servers_make_good_are_refused() {
+fn invalid_settings_are_refused() {
     let error = refused(patient());
     assert!(matches!(error, BuildError::Quorum(InvalidQuorum::NoNodes)), "{error}");
     let nodes = || urls(["redis://a", "redis://b", "redis://c"]);
@@ -103,7 +103,7 @@ fn settings_that_no_servers_make_good_are_refused() {
 }
 
 #[test]
-fn a_quorum_that_is_no_majority_or_cannot_be_reached_is_refused() {
+fn quorum_out_of_range_is_refused() {
     let five = || urls(["redis://a", "redis://b", "redis://c", "redis://d", "redis://e"]);
     for quorum in [0, 1, 2, 6, usize::MAX] {
         let error = refused(five().quorum(quorum));
@@ -119,7 +119,7 @@ fn a_quorum_that_is_no_majority_or_cannot_be_reached_is_refused() {
 }
 
 #[test]
-fn a_ttl_out_of_range_is_refused_for_all_locks_and_for_one() {
+fn ttl_out_of_range_is_refused_by_builder_and_lock() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = block_on(builder(&fleet).ttl(Duration::from_secs(10)).build()).unwrap();
     for ttl in [Duration::ZERO, Duration::from_millis(9), Duration::MAX] {
@@ -144,7 +144,7 @@ fn a_ttl_out_of_range_is_refused_for_all_locks_and_for_one() {
 }
 
 #[test]
-fn limits_without_end_are_as_good_as_none() {
+fn huge_limits_mean_no_limit() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = block_on(builder(&fleet).acquire_interval(Duration::MAX).node_timeout(Duration::MAX).build());
     let lock = locks.unwrap().lock("a").wait_at_most(Duration::MAX).renew_at_most(Duration::MAX);
@@ -154,7 +154,7 @@ fn limits_without_end_are_as_good_as_none() {
 }
 
 #[test]
-fn a_name_without_bytes_or_with_too_many_is_refused() {
+fn empty_or_oversized_name_is_refused() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = connect(&fleet);
     for (name, expected) in
@@ -169,7 +169,7 @@ fn a_name_without_bytes_or_with_too_many_is_refused() {
 }
 
 #[test]
-fn an_address_that_is_none_is_refused_without_its_password() {
+fn invalid_address_is_refused_without_its_password() {
     for url in [
         "",
         "127.0.0.1:port",

@@ -17,7 +17,7 @@ const MOST_LATER_KIB: u64 = 8 * 1_024;
 /// In a process of its own: the memory of other tests would be counted too.
 #[test]
 #[ignore = "second tier: needs much CPU time"]
-fn thousands_of_cycles_past_a_hung_server_take_bounded_memory_and_leave_no_key() {
+fn hung_server_leaks_neither_memory_nor_keys() {
     isolated(|| tokio::runtime::Runtime::new().unwrap().block_on(measure()));
 }
 

@@ -11,7 +11,7 @@ use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::{Certificates, patient, with_timeouts};
 
 #[test]
-fn a_duration_that_cannot_be_meant_is_an_error_in_every_key() {
+fn invalid_duration_is_refused_in_every_key() {
     let wrong = ["''", "'3 parsecs'", "'3'", "'s'", "'-3s'", "'3s!'", "'1e3s'", "'three seconds'", "'٣s'"];
     let too_short = ["0", "'0s'", "'999us'"];
     for key in
@@ -39,7 +39,7 @@ fn a_host_that_does_not_resolve_is_named_with_the_reason() {
 }
 
 #[test]
-fn tls_files_never_mean_plain_text_and_those_that_cannot_be_used_are_named() {
+fn unusable_tls_files_fail_without_a_plain_text_fallback() {
     let server = RedisServer::start().unwrap();
     let files = Certificates::new();
     fs::write(files.path("torn.crt"), "-----BEGIN CERTIFICATE-----\nAAAA").unwrap();

@@ -103,7 +103,7 @@ const NO_COUNTERS: [&str; 14] = [
 ];
 
 #[test]
-fn a_counter_that_is_none_refuses_every_token_and_prolongs_nothing() {
+fn damaged_counter_refuses_acquires_and_extensions() {
     let single = Single::start();
     let command = |command: &[&str]| single.server.command(command).unwrap();
     let is_wrong = |reply: Result<Reply, NodeError>| {
@@ -138,7 +138,7 @@ fn a_counter_that_is_none_refuses_every_token_and_prolongs_nothing() {
 }
 
 #[test]
-fn a_counter_is_kept_for_the_ttl_and_the_retention_from_its_last_use() {
+fn counter_lasts_ttl_plus_retention_after_its_last_use() {
     /// Beyond all else: a hint may be a second late, and a counter is taken for a second ahead.
     const SLACK: i64 = 2_001;
     let single = Single::start();
@@ -161,7 +161,7 @@ fn a_counter_is_kept_for_the_ttl_and_the_retention_from_its_last_use() {
 }
 
 #[test]
-fn a_fleet_whose_counters_are_at_their_end_says_so_and_holds_nothing() {
+fn exhausted_counters_are_reported_and_leave_no_lock() {
     let fleet = RedisFleet::start(5).unwrap();
     let last = FencingToken::MAX.to_string();
     fleet.iter().for_each(|server| drop(server.command(&["SET", COUNTER, &last]).unwrap()));

@@ -22,7 +22,7 @@ fn used_memory(server: &RedisServer) -> u64 {
 }
 
 #[test]
-fn the_counters_of_names_that_are_not_used_again_go_away() {
+fn unused_counters_expire() {
     let fleet = RedisFleet::start_with(1, &RedisServer::options().clock_shim(clock_shim())).unwrap();
     let server = fleet.server(0);
     let locks = block_on(builder(&fleet).fencing_retention(LONG).build()).unwrap();

@@ -70,7 +70,7 @@ fn run(world: &World, sets: &Sets, waiting: Waiting, course: impl Fn(u32, &Clien
 }
 
 #[test]
-fn a_group_comes_and_goes_again_without_two_holders_and_with_tokens_that_rise() {
+fn adding_and_removing_a_group_keeps_exclusion_and_token_order() {
     for (seed, sets) in (0..).zip(&Sets::both()) {
         let world = World::with_clocks_an_hour_apart(seed);
         let ledger = run(&world, sets, Waiting::ForAll, |number, client| {
@@ -103,14 +103,14 @@ fn two_hold(sets: &Sets, in_between: Duration) -> bool {
 }
 
 #[test]
-fn a_change_in_which_clients_of_the_first_and_the_last_step_meet_has_two_holders() {
+fn mixing_first_and_last_step_gives_two_holders() {
     for sets in &Sets::both() {
         assert!(two_hold(sets, Duration::ZERO) && two_hold(sets, STEP / 4));
     }
 }
 
 #[test]
-fn tokens_of_a_name_that_nobody_locks_during_the_change_follow_the_clocks_of_the_new_group() {
+fn tokens_of_an_idle_name_follow_the_new_clocks() {
     let sets = &Sets::both()[0];
     for is_locked in [true, false] {
         let world = World::with_clocks_an_hour_apart(1);

@@ -49,7 +49,7 @@ fn a_lock_is_taken_in_its_group_alone() {
 }
 
 #[test]
-fn a_function_can_take_locks_and_groups_of_them() {
+fn function_accepts_both_locks_and_groups() {
     async fn is_held_as(locks: &impl LockSource, guard: &LockGuard) -> bool {
         locks.lock(guard.name()).try_acquire().await.unwrap().is_none()
     }
@@ -75,7 +75,7 @@ fn several_names_are_acquired_together_across_groups() {
 }
 
 #[test]
-fn a_group_that_is_down_keeps_its_own_names_from_being_locked_and_no_others() {
+fn dead_group_blocks_only_its_own_names() {
     let (up, down) = (RedisFleet::start(1).unwrap(), RedisFleet::start(1).unwrap());
     let groups = LockGroups::new([("a", connect(&up)), ("b", connect(&down))]).unwrap();
     down.server(0).kill();

@@ -11,7 +11,7 @@ fn locks() -> Locks {
 }
 
 #[test]
-fn groups_that_do_not_go_together_are_refused() {
+fn incompatible_groups_are_refused() {
     let none: [(&str, Locks); 0] = [];
     assert_eq!(LockGroups::new(none).unwrap_err(), GroupsError::NoGroups);
     assert_eq!(LockGroups::new([("a", locks()), ("", locks())]).unwrap_err(), GroupsError::EmptyName);
@@ -26,7 +26,7 @@ fn groups_that_do_not_go_together_are_refused() {
 }
 
 #[test]
-fn a_change_is_between_two_sets_that_share_their_locks() {
+fn change_needs_two_compatible_group_sets() {
     let (a, b) = (locks(), locks());
     let old = LockGroups::new([("a", a.clone())]).unwrap();
     let new = LockGroups::new([("a", a.clone()), ("b", b)]).unwrap();
@@ -44,7 +44,7 @@ fn a_change_is_between_two_sets_that_share_their_locks() {
 }
 
 #[test]
-fn a_shutdown_ends_all_groups_and_counts_what_is_open() {
+fn shutdown_ends_all_groups_and_counts_open_guards() {
     let groups = LockGroups::new([("a", locks()), ("b", locks()), ("c", locks())]).unwrap();
     let _guard = block_on(groups.lock("invoice:1").acquire()).unwrap();
     let report = groups.blocking().shutdown(Duration::ZERO);

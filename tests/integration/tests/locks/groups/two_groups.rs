@@ -19,7 +19,7 @@ fn holders(world: &World, name: &str) -> [usize; 2] {
 }
 
 #[test]
-fn a_name_that_moves_is_held_in_both_groups_and_others_in_one() {
+fn only_a_moving_name_is_held_in_both_groups() {
     for sets in &Sets::both() {
         let (world, client) = setting(sets);
         let guard = world.sim.block_on(client.changing.lock(&sets.name).acquire()).unwrap();
@@ -45,7 +45,7 @@ fn a_name_that_moves_is_held_in_both_groups_and_others_in_one() {
 }
 
 #[test]
-fn both_are_renewed_and_the_loss_of_either_is_the_loss_of_the_lock() {
+fn both_groups_are_renewed_and_either_loss_counts() {
     for sets in &Sets::both() {
         for lost_in in 0..2 {
             let (world, client) = setting(sets);
@@ -85,7 +85,7 @@ fn a_released_lock_ends_for_all_who_watch_it() {
 }
 
 #[test]
-fn who_does_not_get_both_keeps_neither() {
+fn partial_acquire_is_rolled_back() {
     for sets in &Sets::both() {
         let (world, client) = setting(sets);
         let other = world.client(sets);
@@ -119,7 +119,7 @@ fn who_does_not_get_both_keeps_neither() {
 }
 
 #[test]
-fn what_was_acquired_first_and_lost_while_the_second_was_waited_for_is_acquired_anew() {
+fn first_lock_is_reacquired_if_lost_during_the_wait() {
     for sets in &Sets::both() {
         let (world, client) = setting(sets);
         let other = world.client(sets);

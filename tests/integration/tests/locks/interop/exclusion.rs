@@ -38,7 +38,7 @@ fn excludes_both_ways(library: Library) {
     assert!(ours.fencing_token() > token, "theirs in between does not matter to our tokens");
 }
 
-fn leaves_what_came_after_its_expiry_alone(library: Library) {
+fn expired_holder_spares_its_successor(library: Library) {
     let fleet = RedisFleet::start(5).unwrap();
     let locks = connect(&fleet);
     let mut rival = library.lock(&fleet, library.name_of("redlock:a"), LONG);
@@ -97,7 +97,7 @@ macro_rules! with_each_library {
     })+};
 }
 
-with_each_library!(excludes_both_ways, leaves_what_came_after_its_expiry_alone);
+with_each_library!(excludes_both_ways, expired_holder_spares_its_successor);
 
 #[test]
 fn with_an_empty_prefix_the_key_is_the_name() {

@@ -29,7 +29,7 @@ fn the_same_name_is_not_the_same_key() {
 }
 
 #[test]
-fn a_key_that_is_no_string_keeps_us_out() {
+fn key_of_the_wrong_type_blocks_the_lock() {
     let fleet = RedisFleet::start(3).unwrap();
     // As Redisson stores a lock.
     for server in &fleet {

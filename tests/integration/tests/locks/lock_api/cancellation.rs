@@ -11,7 +11,7 @@ use redlock_testkit::support::{LIMIT, assert_no_key_is_left, connect};
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn acquires_and_releases_dropped_at_random_points_leave_nothing_on_any_node() {
+fn random_cancellation_leaves_no_keys() {
     let fleet = RedisFleet::start(5).unwrap();
     let (locks, env) = (connect(&fleet), real_env().unwrap());
     let mut dropped = 0;

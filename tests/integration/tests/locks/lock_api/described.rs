@@ -18,7 +18,7 @@ fn text_of(locks: &Locks, name: &str) -> Option<String> {
 }
 
 #[test]
-fn a_holder_is_shown_with_its_machine_its_process_and_what_it_says() {
+fn holder_shows_host_process_and_description() {
     let fleet = RedisFleet::start(5).unwrap();
     let (locks, other) = (connect(&fleet), connect(&fleet));
     let view = block_on(other.look("a")).unwrap();
@@ -43,7 +43,7 @@ fn a_holder_is_shown_with_its_machine_its_process_and_what_it_says() {
 }
 
 #[test]
-fn who_does_not_get_it_is_told_who_has_it() {
+fn busy_error_names_the_holder() {
     let fleet = RedisFleet::start(5).unwrap();
     let (locks, other) = (connect(&fleet), connect(&fleet));
     let _guard = block_on(locks.lock("a").description("nightly run").acquire()).unwrap();
@@ -64,7 +64,7 @@ fn who_does_not_get_it_is_told_who_has_it() {
 }
 
 #[test]
-fn what_is_said_can_be_changed_while_it_is_held() {
+fn description_can_change_during_a_hold() {
     let fleet = RedisFleet::start(5).unwrap();
     let (locks, other) = (connect(&fleet), connect(&fleet));
     let guard = block_on(locks.lock("a").acquire()).unwrap();
@@ -90,7 +90,7 @@ fn what_is_said_can_be_changed_while_it_is_held() {
 }
 
 #[test]
-fn what_is_said_touches_no_key_that_others_wait_for() {
+fn describe_does_not_touch_the_lock_key() {
     let fleet = RedisFleet::start(3).unwrap();
     let (locks, other) = (connect(&fleet), connect(&fleet));
     // Far from its first renewal.
@@ -110,7 +110,7 @@ fn what_is_said_touches_no_key_that_others_wait_for() {
 }
 
 #[test]
-fn a_node_that_lost_the_lock_is_told_again_with_it() {
+fn description_is_restored_with_the_lock() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = connect(&fleet);
     let guard = block_on(locks.lock("a").description("nightly run").acquire()).unwrap();
@@ -126,7 +126,7 @@ fn a_node_that_lost_the_lock_is_told_again_with_it() {
 }
 
 #[test]
-fn the_next_holder_of_the_process_is_shown_with_its_first_renewal() {
+fn next_local_holder_is_shown_after_its_first_renewal() {
     let fleet = RedisFleet::start(3).unwrap();
     let (locks, other) = (connect(&fleet), connect(&fleet));
     let first = block_on(locks.lock("a").description("the first").acquire()).unwrap();
@@ -141,7 +141,7 @@ fn the_next_holder_of_the_process_is_shown_with_its_first_renewal() {
 }
 
 #[test]
-fn machine_and_process_can_be_kept_back() {
+fn host_and_process_can_be_hidden() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = block_on(builder(&fleet).describe_holder(false).build()).unwrap();
     let guard = block_on(locks.lock("a").acquire()).unwrap();

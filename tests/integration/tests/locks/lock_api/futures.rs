@@ -14,7 +14,7 @@ async fn locks() -> Locks {
 }
 
 #[tokio::test]
-async fn a_lock_is_acquired_beside_other_things_without_a_variable_for_it() {
+async fn acquire_future_outlives_a_temporary_lock() {
     let locks = locks().await;
     tokio::select! {
         guard = locks.lock("a").acquire() => drop(guard.unwrap()),
@@ -29,7 +29,7 @@ async fn a_lock_is_acquired_beside_other_things_without_a_variable_for_it() {
 }
 
 #[tokio::test]
-async fn many_locks_are_acquired_at_a_time_without_variables_for_them() {
+async fn temporary_locks_are_acquired_concurrently() {
     let locks = locks().await;
     let names = ["a", "b", "c"];
     let guards = join_all(names.map(|name| locks.lock(name).acquire())).await;
@@ -41,7 +41,7 @@ async fn many_locks_are_acquired_at_a_time_without_variables_for_them() {
 }
 
 #[tokio::test]
-async fn acquisitions_and_work_are_spawned_as_they_are() {
+async fn acquire_and_run_futures_can_be_spawned() {
     let locks = locks().await;
     let guard = tokio::spawn(locks.lock("a").acquire()).await.unwrap().unwrap();
     assert!(tokio::spawn(locks.lock("a").try_acquire()).await.unwrap().unwrap().is_none());
@@ -51,7 +51,7 @@ async fn acquisitions_and_work_are_spawned_as_they_are() {
 }
 
 #[tokio::test]
-async fn elections_and_looks_need_no_variable_either() {
+async fn election_and_query_futures_outlive_temporaries() {
     let locks = locks().await;
     let leadership = tokio::spawn(locks.election("a").campaign()).await.unwrap().unwrap();
     let (again, leader) = tokio::join!(locks.election("a").try_campaign(), locks.election("a").leader());
@@ -84,7 +84,7 @@ async fn twice(lock: &Lock, acquire: impl AsyncFn(&Lock) -> Result<LockGuard, Ac
 }
 
 #[tokio::test]
-async fn methods_are_handed_on_by_name_and_through_traits() {
+async fn methods_can_be_passed_by_name_and_through_traits() {
     let lock = locks().await.lock("a");
     twice(&lock, Lock::acquire).await;
     lock.guard().await.unwrap().finish().await;
@@ -93,7 +93,7 @@ async fn methods_are_handed_on_by_name_and_through_traits() {
 }
 
 #[tokio::test]
-async fn work_that_stays_on_its_thread_and_borrows_runs_under_a_lock() {
+async fn borrowing_non_send_work_runs_under_a_lock() {
     let locks = locks().await;
     let (mut sum, one) = (0, Rc::new(1));
     locks.lock("a").run(async |_| sum += *Rc::clone(&one)).await.unwrap();

@@ -55,7 +55,7 @@ fn the_last_drop_waits_until_the_release_has_arrived() {
 }
 
 #[test]
-fn it_waits_no_longer_than_it_was_told_and_by_default_not_at_all() {
+fn linger_is_bounded_and_off_by_default() {
     for linger in [Duration::from_millis(10), Duration::ZERO] {
         let World { store, link, locks } = World::new(linger);
         let guard = block_on(locks.lock("a").acquire()).unwrap();

@@ -20,7 +20,7 @@ fn eventually_free(lock: &Lock) {
 }
 
 #[test]
-fn the_lock_is_released_when_the_work_returns_panics_or_is_dropped() {
+fn lock_is_released_on_return_panic_and_drop() {
     let locks = block_on(patient().memory().build()).unwrap();
     let lock = locks.lock("a");
     let value = block_on(lock.run(async |held| {

@@ -38,7 +38,7 @@ fn a_guard_outlives_the_runtime_and_the_locks_that_made_it() {
 }
 
 #[test]
-fn blocking_calls_inside_a_runtime_come_to_their_end_however_many_they_are() {
+fn many_blocking_calls_inside_a_runtime_complete() {
     let fleet = RedisFleet::start(5).unwrap();
     let (done, finished) = std::sync::mpsc::channel();
     let builder = builder(&fleet);

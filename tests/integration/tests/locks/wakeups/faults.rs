@@ -26,7 +26,7 @@ fn without_right(fleet: &RedisFleet, right: &str) -> Locks {
 }
 
 #[test]
-fn without_the_right_to_be_told_a_waiter_polls_and_is_told_once_it_has_it() {
+fn waiter_polls_until_tracking_is_permitted() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = without_right(&fleet, "client|tracking");
     fleet.iter().for_each(occupy);
@@ -49,7 +49,7 @@ fn without_the_right_to_be_told_a_waiter_polls_and_is_told_once_it_has_it() {
 }
 
 #[test]
-fn a_server_that_does_not_let_us_be_told_is_left_alone_with_connections() {
+fn denied_tracking_causes_no_reconnect_loop() {
     let fleet = RedisFleet::start(1).unwrap();
     let locks = without_right(&fleet, "client");
     let connections = || info(fleet.server(0), "stats", "total_connections_received");
@@ -65,7 +65,7 @@ fn a_server_that_does_not_let_us_be_told_is_left_alone_with_connections() {
 }
 
 #[test]
-fn a_minority_that_hangs_does_not_keep_a_waiter_from_being_told() {
+fn hung_minority_blocks_no_notification() {
     let fleet = RedisFleet::start(5).unwrap();
     fleet.iter().for_each(occupy);
     let locks = client(&fleet);
@@ -78,7 +78,7 @@ fn a_minority_that_hangs_does_not_keep_a_waiter_from_being_told() {
 }
 
 #[test]
-fn a_server_that_hung_was_restarted_or_has_closed_its_connections_tells_again() {
+fn notifications_resume_after_hang_restart_or_disconnect() {
     let fleet = RedisFleet::start(1).unwrap();
     let locks = connect(&fleet);
     let hangs = |server: &RedisServer| {

@@ -14,7 +14,7 @@ use crate::wakeups::watched::{
 };
 
 #[test]
-fn who_watches_a_lock_is_told_in_whatever_way_a_stranger_frees_it() {
+fn any_foreign_release_notifies_the_watcher() {
     let fleet = RedisFleet::start(1).unwrap();
     let (server, locks) = (fleet.server(0), connect(&fleet));
     for command in [&["DEL", KEY][..], &["PEXPIRE", KEY, "-1"], &["PEXPIRE", KEY, "50"]] {
@@ -29,7 +29,7 @@ fn who_watches_a_lock_is_told_in_whatever_way_a_stranger_frees_it() {
 }
 
 #[test]
-fn a_quorum_that_becomes_free_is_enough_and_less_is_not() {
+fn waiter_needs_a_free_quorum() {
     let fleet = RedisFleet::start(5).unwrap();
     let locks = client(&fleet);
     fleet.iter().for_each(occupy);
@@ -84,7 +84,7 @@ fn a_waiter_that_gives_up_leaves_nothing_behind() {
 
 #[test]
 #[ignore = "second tier: needs real time, because a waiter also asks every few seconds"]
-fn a_renewal_by_the_holder_makes_no_waiter_ask() {
+fn renewal_triggers_no_attempt_by_waiters() {
     let fleet = RedisFleet::start(3).unwrap();
     let holder = connect(&fleet);
     let held = block_on(holder.lock("a").ttl(Duration::from_secs(1)).acquire()).unwrap();

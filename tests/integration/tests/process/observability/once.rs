@@ -17,7 +17,7 @@ use crate::observability::stage::Stage;
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn that_a_process_waits_for_itself_is_not_said_where_the_lock_goes_from_hand_to_hand() {
+fn handoffs_cause_no_self_wait_warning() {
     let stage = Stage::new();
     let fleet = RedisFleet::start(3).unwrap();
     let locks = stage.build(support::builder(&fleet));
@@ -40,7 +40,7 @@ fn that_a_process_waits_for_itself_is_not_said_where_the_lock_goes_from_hand_to_
 }
 
 #[test]
-fn a_jump_of_a_nodes_clock_is_said_once_however_often_its_marker_cannot_be_changed() {
+fn clock_jump_is_logged_once() {
     const TTL: Duration = Duration::from_secs(10);
     let (stage, sim) = (Stage::new(), VirtualEnv::new(1));
     let nodes: Vec<_> = (0..3)
@@ -64,7 +64,7 @@ fn a_jump_of_a_nodes_clock_is_said_once_however_often_its_marker_cannot_be_chang
 }
 
 #[test]
-fn nodes_that_are_there_from_the_beginning_are_not_worth_a_line() {
+fn initial_connections_are_not_logged() {
     let stage = Stage::new();
     let fleet = RedisFleet::start(3).unwrap();
     let locks = stage.build(support::builder(&fleet));
@@ -80,7 +80,7 @@ fn nodes_that_are_there_from_the_beginning_are_not_worth_a_line() {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn an_acquisition_is_one_span_and_one_value_whatever_becomes_of_it() {
+fn each_acquisition_records_one_span_and_one_sample() {
     let stage = Stage::new();
     let fleet = RedisFleet::start(3).unwrap();
     let locks = stage.build(support::builder(&fleet));
@@ -115,7 +115,7 @@ fn an_acquisition_is_one_span_and_one_value_whatever_becomes_of_it() {
 }
 
 #[test]
-fn an_acquisition_whose_limit_no_round_trip_can_meet_is_not_counted_as_an_outage() {
+fn limit_below_the_round_trip_counts_as_no_outage() {
     let stage = Stage::new();
     let fleet = RedisFleet::start(3).unwrap();
     let locks = stage.build(support::builder(&fleet));
@@ -127,7 +127,7 @@ fn an_acquisition_whose_limit_no_round_trip_can_meet_is_not_counted_as_an_outage
 }
 
 #[test]
-fn a_recorder_that_comes_after_the_locks_were_built_is_told_nothing() {
+fn recorder_installed_after_the_build_gets_nothing() {
     let fleet = RedisFleet::start(1).unwrap();
     let locks = Stage::new().build(support::builder(&fleet));
     let late = Recorder::default();

@@ -43,10 +43,10 @@ scenarios! {
         #[ignore = "second tier: needs real time"]
         nobody_can_have_it,
         counters_are_behind,
-        a_node_does_not_tell,
+        node_sends_no_notifications,
         a_lock_is_handed_over,
         #[ignore = "second tier: needs real time"]
-        a_lock_is_acquired_again_by_who_holds_it,
+        holder_acquires_its_own_lock,
         a_blocking_call_is_made_in_an_async_task,
     }
     clocks {
@@ -79,21 +79,21 @@ scenarios! {
         a_node_goes_and_comes_back,
         #[ignore = "second tier: needs real time"]
         a_new_fleet,
-        a_node_forgets,
-        a_node_forgets_while_another_is_away,
+        node_loses_data,
+        node_loses_data_while_another_is_down,
         a_marker_cannot_be_changed,
     }
     settings {
         a_node_becomes_foreign,
         idle_client_reports_a_full_node,
-        a_latecomer_cannot_be_a_node,
+        late_node_is_unsupported,
         two_latecomers_are_one_server,
         duplicate_server_is_reported_once,
         a_node_is_several_servers,
         a_node_is_a_cluster,
         a_prefix_has_no_effect,
-        a_cluster_is_not_there,
-        nodes_are_not_set_up_well,
+        cluster_is_unreachable,
+        nodes_are_misconfigured,
     }
 }
 

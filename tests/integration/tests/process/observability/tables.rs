@@ -15,7 +15,7 @@ const AT_ONCE: usize = 8;
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn everything_in_the_tables_happens_and_nothing_else_does() {
+fn telemetry_matches_the_documented_tables() {
     // One warning is logged only once in a process.
     redlock_testkit::isolated(play_all_and_compare);
 }

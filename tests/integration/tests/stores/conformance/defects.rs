@@ -450,7 +450,7 @@ fn remembering() -> Vec<Defect> {
 }
 
 #[test]
-fn every_check_finds_the_defect_that_it_is_for() {
+fn every_check_detects_its_defect() {
     let suite = conformance::suite();
     let run = |name: &str, on: &Defect| {
         let check = suite.iter().find(|check| check.name() == name);

@@ -65,7 +65,7 @@ impl Tables {
 }
 
 #[test]
-fn a_table_behind_a_link_without_faults_conforms_on_real_time() {
+fn memory_node_conforms_on_real_time() {
     let env = real_env().unwrap();
     let tables = Tables::new(&env, true, Protections::default());
     let clients = Arc::clone(&tables);
@@ -77,7 +77,7 @@ fn a_table_behind_a_link_without_faults_conforms_on_real_time() {
 }
 
 #[test]
-fn a_table_conforms_on_virtual_time_for_every_kind_of_client() {
+fn memory_node_conforms_on_virtual_time_for_every_client() {
     type Reach = fn(&VirtualEnv, &Tables, &str) -> Arc<dyn Node>;
     // The suite's own time is the true one: the last client's clock differs, and does not run away.
     let kinds: [Reach; 3] = [
@@ -96,7 +96,7 @@ fn a_table_conforms_on_virtual_time_for_every_kind_of_client() {
 
 /// The short locks of the suite last 200 ms, so they can expire between two requests here.
 #[test]
-fn a_slow_table_conforms() {
+fn slow_memory_node_conforms() {
     for (before, after) in [(150, 150), (300, 0), (0, 300)] {
         let simulation = Arc::new(VirtualEnv::new(1));
         let tables = Tables::new(&simulation.env(), true, Protections::default());

@@ -25,7 +25,7 @@ fn every_check_has_a_name_of_its_own_and_a_clause() {
 }
 
 #[test]
-fn a_report_is_a_table_and_the_failures_at_length() {
+fn report_has_a_table_and_failure_details() {
     let report = conformance::run(&subject());
     assert_eq!(report.failed().collect::<Vec<_>>(), ["namespaces_are_separate"]);
     let text = report.to_string();
@@ -44,12 +44,12 @@ fn a_report_is_a_table_and_the_failures_at_length() {
 
 #[test]
 #[should_panic(expected = "the node does not keep the contract")]
-fn a_node_that_does_not_conform_fails_a_test_with_the_report() {
+fn nonconforming_node_fails_with_the_report() {
     conformance::assert_conforms(&subject());
 }
 
 #[test]
-fn a_store_that_cannot_be_opened_fails_every_check_and_says_why() {
+fn open_error_fails_every_check_with_its_reason() {
     let simulation = Arc::new(VirtualEnv::new(1));
     let subject = Subject::on_virtual_time(simulation, |_| panic!("no such store"));
     let report = conformance::run(&subject);

@@ -103,7 +103,7 @@ fn a_redis_without_a_marker() {
 
 /// Requests go alone as long as few are under way; those of callers who do not look after them are so for ever.
 #[test]
-fn a_redis_that_is_asked_in_batches_alone() {
+fn a_redis_with_only_batched_requests() {
     let server = RedisServer::start().unwrap();
     let (url, starved) = (server.admin_url(), Mutex::new(Vec::new()));
     keeps_the_contract(

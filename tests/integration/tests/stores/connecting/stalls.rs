@@ -59,7 +59,7 @@ fn requests_outlast_a_stall_of_zookeeper() {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn quarantine_ends_on_a_node_with_a_round_trip_above_a_second() {
+fn quarantine_ends_despite_a_long_round_trip() {
     let server = RedisServer::start().unwrap();
     let network = Network::start_for(Protocol::Bytes, &[server.address()], 1).unwrap();
     network.way(0, 0).delay(Some(Duration::from_millis(600)..Duration::from_millis(601)), 0);

@@ -12,7 +12,7 @@ fn denied(config: EtcdConfig) -> NodeError {
 }
 
 #[test]
-fn a_user_with_the_documented_rights_locks_and_others_are_told_what_they_lack() {
+fn documented_permissions_suffice_and_missing_ones_are_named() {
     let ensemble = EtcdEnsemble::options().auth().start(1).unwrap();
     let config = config(&ensemble);
     let node = start(config.clone());

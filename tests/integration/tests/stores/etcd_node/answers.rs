@@ -7,7 +7,7 @@ use super::*;
 use crate::etcd_node::relay::{Answer, Relay};
 
 #[test]
-fn a_member_that_says_it_cannot_serve_is_passed_over() {
+fn unavailable_member_is_skipped() {
     let ensemble = EtcdEnsemble::start(1).unwrap();
     let good = ensemble.member(0).address();
     for error in ["etcdserver: too many requests", "etcdserver: not capable"] {
@@ -34,7 +34,7 @@ fn a_member_that_says_it_cannot_serve_is_passed_over() {
 }
 
 #[test]
-fn an_extension_that_was_carried_out_and_answered_with_an_error_loses_no_lock() {
+fn applied_extension_with_an_error_reply_keeps_the_lock() {
     let ensemble = EtcdEnsemble::start(1).unwrap();
     let good = ensemble.member(0).address();
     let relay = Relay::to(good.clone());
@@ -69,7 +69,7 @@ fn an_extension_that_was_carried_out_and_answered_with_an_error_loses_no_lock() 
 }
 
 #[test]
-fn a_change_of_anybodys_rights_fails_no_request() {
+fn permission_change_fails_no_request() {
     let ensemble = start_with_signed_tokens("5m");
     let node = start(config(&ensemble));
     block_on(Arc::clone(&node).probe()).unwrap();

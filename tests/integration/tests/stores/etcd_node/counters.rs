@@ -36,7 +36,7 @@ fn kept(ensemble: &EtcdEnsemble, lock: &str) -> u64 {
 }
 
 #[test]
-fn counters_rise_whatever_the_clocks_show_and_whoever_is_restarted() {
+fn counters_rise_despite_clocks_and_restarts() {
     let ensemble = EtcdEnsemble::start(1).unwrap();
     let off_by = |seconds| {
         let env = Arc::new(Off(real_env().unwrap(), seconds));

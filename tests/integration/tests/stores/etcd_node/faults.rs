@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 #[ignore = "second tier: needs real time, because a stall starts an election"]
-fn a_member_that_hangs_costs_no_request_and_too_few_of_them_say_why() {
+fn hung_member_is_skipped_and_lost_quorum_is_reported() {
     let ensemble = EtcdEnsemble::start(3).unwrap();
     let leader = ensemble.leader().unwrap();
     let [follower, leader, third] = [leader + 1, leader, leader + 2].map(|index| ensemble.member(index % 3));

@@ -5,7 +5,7 @@ use redlock::testing::servers::RedisFleet;
 use super::*;
 
 #[test]
-fn tokens_of_a_quorum_of_redis_and_etcd_rise_whichever_is_away() {
+fn tokens_rise_with_redis_or_etcd_down() {
     let (redis, ensemble) = (RedisFleet::start(2).unwrap(), EtcdEnsemble::start(1).unwrap());
     let nodes: Vec<_> = redis.urls().into_iter().chain([ensemble.url()]).collect();
     // A Redis that was restarted would not vote for the longest TTL.

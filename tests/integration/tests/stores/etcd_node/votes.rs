@@ -5,7 +5,7 @@ use redlock::node::Released;
 use super::*;
 
 #[test]
-fn a_lock_is_a_key_on_a_lease_and_an_extension_moves_it_to_another() {
+fn extension_moves_the_key_to_a_new_lease() {
     let ensemble = EtcdEnsemble::start(1).unwrap();
     let [node, another] = [(); 2].map(|()| start(config(&ensemble)));
     assert!(is_granted(&acquire(&node, "a", 0xab, 60_000)));

@@ -13,7 +13,7 @@ fn watch(node: &Arc<EtcdNode>, lock: &str) -> Watch {
 }
 
 #[test]
-fn a_watch_that_has_gone_with_the_server_says_so_and_the_next_one_stands() {
+fn broken_watch_fails_and_the_next_one_works() {
     let ensemble = EtcdEnsemble::start(1).unwrap();
     let node = start(config(&ensemble));
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
@@ -31,7 +31,7 @@ fn a_watch_that_has_gone_with_the_server_says_so_and_the_next_one_stands() {
 }
 
 #[test]
-fn a_waiter_is_told_although_the_token_of_the_stream_has_ended() {
+fn waiter_is_notified_after_its_auth_token_expires() {
     // etcd rounds the end of a token down to a whole second. So a token of 1 s can expire as soon as it is issued.
     let ensemble = start_with_signed_tokens("3s");
     let [node, other] = [(); 2].map(|()| start(config(&ensemble)));

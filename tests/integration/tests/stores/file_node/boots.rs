@@ -10,7 +10,7 @@ fn on_boot(directory: &Directory, boot: &str, env: &Arc<MovedEnv>) -> Arc<FileNo
 }
 
 #[test]
-fn after_a_reboot_all_locks_are_free_and_tokens_go_on_whatever_the_wall_clock_shows() {
+fn reboot_frees_locks_and_tokens_keep_rising() {
     let directory = Directory::new();
     let env = MovedEnv::new();
     let before = on_boot(&directory, "first", &env);
@@ -28,7 +28,7 @@ fn after_a_reboot_all_locks_are_free_and_tokens_go_on_whatever_the_wall_clock_sh
 }
 
 #[test]
-fn tokens_go_on_when_a_power_failure_leaves_but_what_was_synced() {
+fn tokens_rise_after_a_power_failure() {
     let directory = Directory::new();
     let env = MovedEnv::new();
     let before = on_boot(&directory, "first", &env);
@@ -48,7 +48,7 @@ fn tokens_go_on_when_a_power_failure_leaves_but_what_was_synced() {
 }
 
 #[test]
-fn no_counter_is_above_what_was_synced() {
+fn counters_never_exceed_the_synced_mark() {
     let directory = Directory::new();
     let env = MovedEnv::new();
     let node = on_boot(&directory, "first", &env);
@@ -64,7 +64,7 @@ fn no_counter_is_above_what_was_synced() {
 }
 
 #[test]
-fn a_record_that_was_written_in_the_future_is_not_read() {
+fn record_from_the_future_is_rejected() {
     let directory = Directory::new();
     let env = MovedEnv::new();
     token(&start(directory.config(), Arc::clone(&env) as _), "a", 1, 20);
@@ -87,7 +87,7 @@ fn small_backward_step_is_tolerated() {
 }
 
 #[test]
-fn a_period_survives_a_reboot_and_its_file_is_swept_after_its_end() {
+fn period_survives_a_reboot_and_is_swept_after_expiry() {
     let (directory, env) = (Directory::new(), MovedEnv::new());
     let runs = |boot: &str, name: &str| {
         let builder = patient().node(on_boot(&directory, boot, &env));

@@ -26,7 +26,7 @@ const LOSSES: [(&str, Loss); 4] = [
 ];
 
 #[test]
-fn a_holder_whose_directory_is_gone_loses_the_lock_with_its_next_renewal() {
+fn deleted_directory_loses_the_lock_at_renewal() {
     for (loss, lose) in LOSSES {
         let directory = Directory::new();
         let (first, waiting) = (directory.node(), directory.node());
@@ -44,7 +44,7 @@ fn a_holder_whose_directory_is_gone_loses_the_lock_with_its_next_renewal() {
 }
 
 #[test]
-fn tokens_rise_over_the_loss_of_the_directory_whatever_clients_think_of_the_time() {
+fn tokens_rise_after_the_directory_is_deleted() {
     let directory = Directory::new();
     let ask = |hint, number| {
         let mut request = acquisition("a", number, 60_000);
@@ -57,7 +57,7 @@ fn tokens_rise_over_the_loss_of_the_directory_whatever_clients_think_of_the_time
 }
 
 #[test]
-fn a_directory_in_use_is_locked_against_those_who_take_old_files_away() {
+fn directory_in_use_is_locked_against_cleaners() {
     let directory = Directory::new();
     let node = directory.node();
     // systemd-tmpfiles asks for this, and leaves alone what it does not get.
@@ -68,7 +68,7 @@ fn a_directory_in_use_is_locked_against_those_who_take_old_files_away() {
 }
 
 #[test]
-fn a_look_says_how_long_the_directory_lasts() {
+fn preflight_reports_how_long_the_directory_lasts() {
     let folder = tempfile::tempdir_in("/dev/shm").unwrap();
     let node = start(FileConfig::new(folder.path()), real_env().unwrap());
     let found = block_on(node.examine()).unwrap().findings;

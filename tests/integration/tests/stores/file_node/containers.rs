@@ -19,7 +19,7 @@ fn holder_in_container(directory: &Directory) -> Command {
 }
 
 #[test]
-fn a_container_with_a_boot_id_of_its_own_shares_the_locks_of_its_machine() {
+fn container_with_its_own_boot_id_shares_locks() {
     let directory = Directory::new();
     let machine = directory.node();
     token(&machine, "redlock:machines", 1, 60_000);
@@ -34,7 +34,7 @@ fn a_container_with_a_boot_id_of_its_own_shares_the_locks_of_its_machine() {
 }
 
 #[test]
-fn whoever_opens_the_directory_first_decides_on_the_folder_for_all_with_its_clock() {
+fn first_opener_chooses_the_folder_for_its_clock() {
     let directory = Directory::new();
     let env = MovedEnv::new();
     let start = |boot: &str, namespace| {

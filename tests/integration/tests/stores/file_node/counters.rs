@@ -10,7 +10,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const HOUR: i64 = 3_600_000_000;
 
 #[test]
-fn counters_follow_the_wall_clock_and_rise_when_it_is_set_back() {
+fn counters_follow_the_wall_clock_but_never_fall() {
     let directory = Directory::new();
     let env = MovedEnv::new();
     let node = start(directory.config(), Arc::clone(&env) as _);
@@ -23,7 +23,7 @@ fn counters_follow_the_wall_clock_and_rise_when_it_is_set_back() {
 }
 
 #[test]
-fn a_counter_that_was_raised_far_beyond_what_is_reserved_is_followed_by_greater_ones_up_to_its_end() {
+fn counter_keeps_rising_after_a_large_raise() {
     let directory = Directory::new();
     let (node, other) = (directory.node(), directory.node());
     let far = token(&node, "a", 1, 60_000) + 10_000_000_000_000;
@@ -34,7 +34,7 @@ fn a_counter_that_was_raised_far_beyond_what_is_reserved_is_followed_by_greater_
 }
 
 #[test]
-fn files_that_are_not_needed_any_more_go_and_their_counters_do_not_begin_again_below() {
+fn unused_files_are_swept_without_lowering_counters() {
     let directory = Directory::new();
     let env = MovedEnv::new();
     let node = start(directory.config(), Arc::clone(&env) as _);

@@ -7,7 +7,7 @@ use redlock::node::NodeErrorKind;
 use super::*;
 
 #[test]
-fn a_record_that_is_not_whole_is_never_taken_for_a_free_lock() {
+fn damaged_record_never_counts_as_free() {
     let directory = Directory::new();
     let node = directory.node();
     token(&node, "a", 1, 60_000);
@@ -39,7 +39,7 @@ fn a_record_that_is_not_whole_is_never_taken_for_a_free_lock() {
 }
 
 #[test]
-fn the_record_of_another_lock_and_a_link_are_none() {
+fn foreign_record_and_link_are_rejected() {
     let directory = Directory::new();
     let node = directory.node();
     token(&node, "a", 1, 60_000);

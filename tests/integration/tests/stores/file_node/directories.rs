@@ -15,7 +15,7 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[test]
-fn a_directory_that_is_made_here_is_for_its_user_alone() {
+fn new_directory_is_private() {
     let directory = Directory::new();
     let node = directory.node();
     token(&node, "a", 1, 60_000);
@@ -38,7 +38,7 @@ fn files_get_the_permissions_of_the_directory() {
 }
 
 #[test]
-fn who_may_not_use_the_directory_is_told_what_to_do() {
+fn denied_access_comes_with_advice() {
     let directory = Directory::new();
     token(&directory.node(), "a", 1, 60_000);
     // The way there is open.
@@ -63,7 +63,7 @@ fn who_may_not_use_the_directory_is_told_what_to_do() {
 }
 
 #[test]
-fn one_directory_is_one_node_whatever_it_is_called() {
+fn directory_aliases_are_one_node() {
     let directory = Directory::new();
     drop(directory.node());
     let alias = directory.parent.path().join("alias");
@@ -75,7 +75,7 @@ fn one_directory_is_one_node_whatever_it_is_called() {
 }
 
 #[test]
-fn what_can_be_no_directory_of_locks_is_refused_when_it_is_built() {
+fn unusable_directory_fails_the_build() {
     let directory = Directory::new();
     fs::write(directory.path(), "").unwrap();
     for (url, expected) in [
@@ -89,7 +89,7 @@ fn what_can_be_no_directory_of_locks_is_refused_when_it_is_built() {
 }
 
 #[test]
-fn what_a_killed_process_has_left_is_removed() {
+fn files_of_a_killed_process_are_removed() {
     let directory = Directory::new();
     let node = directory.node();
     token(&node, "a", 1, 60_000);
@@ -104,7 +104,7 @@ fn what_a_killed_process_has_left_is_removed() {
 }
 
 #[test]
-fn every_name_has_a_file_however_long_it_is_with_its_prefix() {
+fn long_names_and_prefixes_get_a_file() {
     let directory = Directory::new();
     let node = directory.node();
     let long = "é/".repeat(170);
@@ -123,7 +123,7 @@ fn every_name_has_a_file_however_long_it_is_with_its_prefix() {
 }
 
 #[test]
-fn a_release_settles_only_what_is_past_its_deadline() {
+fn release_settles_only_expired_requests() {
     let directory = Directory::new();
     let node = directory.node();
     let is_settled = |deadline| release_behind(&node, "a", 1, Some(deadline)).unwrap().settled;

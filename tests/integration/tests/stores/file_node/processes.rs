@@ -27,7 +27,7 @@ fn eight_processes_that_count_lose_no_update() {
 }
 
 #[test]
-fn a_process_that_stands_still_with_a_file_locked_hangs_nobody() {
+fn paused_process_with_a_file_lock_hangs_nobody() {
     let directory = Directory::new();
     let node = directory.node();
     token(&node, "a", 1, 60_000);
@@ -54,7 +54,7 @@ fn a_process_that_stands_still_with_a_file_locked_hangs_nobody() {
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn a_process_that_is_killed_at_any_moment_leaves_a_whole_record() {
+fn killed_process_leaves_an_intact_record() {
     let directory = Directory::new();
     let node = directory.node();
     for round in 0..12 {

@@ -23,7 +23,7 @@ fn in_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
 }
 
 #[test]
-fn nobody_waits_for_the_one_who_opens_the_directory() {
+fn unpolled_first_request_blocks_no_other() {
     let directory = Directory::new();
     let node = begin(directory.config(), real_env().unwrap());
     let mut first = Arc::clone(&node).acquire(acquisition("a", 1, 60_000));
@@ -35,7 +35,7 @@ fn nobody_waits_for_the_one_who_opens_the_directory() {
 }
 
 #[test]
-fn nobody_waits_for_the_one_who_waits_for_another_process() {
+fn unpolled_wait_for_a_file_lock_blocks_no_other() {
     let directory = Directory::new();
     let node = directory.node();
     token(&node, "a", 1, 60_000);

@@ -11,7 +11,7 @@ use super::*;
 const DAY: i64 = 86_400;
 
 #[test]
-fn a_process_of_another_time_namespace_does_not_share_the_directory_with_us() {
+fn other_time_namespace_cannot_share_the_directory() {
     let directory = Directory::new();
     let program = env!("CARGO_BIN_EXE_holder");
     let elsewhere = || in_time_namespace(DAY, 0, program);

@@ -5,7 +5,7 @@ use redlock_testkit::asking::{counter, fenced, owner};
 use super::*;
 
 #[test]
-fn a_counter_outlives_its_lock_and_one_that_was_lost_begins_anew_by_the_servers_time() {
+fn counter_outlives_its_lock_and_restarts_from_server_time() {
     let (server, node) = server();
     let hint = stat(&server, "time") * 1_000_000;
     let first = counter(fenced(&node, "a", 1, hint, 3));
@@ -18,7 +18,7 @@ fn a_counter_outlives_its_lock_and_one_that_was_lost_begins_anew_by_the_servers_
 }
 
 #[test]
-fn a_lock_that_was_stored_without_its_counter_is_not_granted_with_the_token_of_the_holder_before() {
+fn missed_counter_write_never_reuses_the_previous_token() {
     let (server, node) = server();
     let before = counter(fenced(&node, "a", 1, stat(&server, "time") * 1_000_000, 1));
     assert!(release(&node, "a", 1).unwrap().was_held);

@@ -13,7 +13,7 @@ fn fill(server: &MemcachedServer) {
 }
 
 #[test]
-fn a_full_server_that_evicts_nothing_refuses_and_an_attempt_at_a_lock_does_not_free_it() {
+fn full_server_refuses_acquires_and_keeps_held_locks() {
     let server = MemcachedServer::options().args(["-M", "-m", "2"]).start().unwrap();
     let node = probe(config(&server)).unwrap();
     assert!(is_granted(&acquire(&node, "a", 1, 600_000)));
@@ -39,7 +39,7 @@ fn a_full_server_that_evicts_nothing_refuses_and_an_attempt_at_a_lock_does_not_f
 }
 
 #[test]
-fn a_server_that_evicts_loses_locks_without_a_word() {
+fn evicting_server_loses_locks_silently() {
     let server = MemcachedServer::options().args(["-m", "2"]).start().unwrap();
     let node = probe(config(&server)).unwrap();
     assert!(is_granted(&acquire(&node, "a", 1, 600_000)));

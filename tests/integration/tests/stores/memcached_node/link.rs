@@ -10,7 +10,7 @@ use redlock_testkit::resolver::Resolver;
 use super::*;
 
 #[test]
-fn a_killed_server_fails_at_once_and_nothing_is_left_of_nodes_that_were_dropped() {
+fn killed_server_fails_fast_and_dropped_nodes_leak_nothing() {
     let (server, node) = server();
     server.kill();
     eventually("it is noticed", || {
@@ -28,7 +28,7 @@ fn a_killed_server_fails_at_once_and_nothing_is_left_of_nodes_that_were_dropped(
 }
 
 #[test]
-fn a_server_with_users_lets_in_those_it_knows() {
+fn server_authenticates_its_users() {
     let server = MemcachedServer::options().user("locker", "pw:#/").start().unwrap();
     let node = probe(config(&server)).unwrap();
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
@@ -61,7 +61,7 @@ fn listen(serve: impl Fn(TcpStream) + Copy + Send + 'static) -> MemcachedConfig 
 }
 
 #[test]
-fn what_is_no_memcached_is_told_and_does_no_harm() {
+fn non_memcached_server_is_reported() {
     const OLD: &[u8] =
         b"STAT pid 1\r\nSTAT uptime 1\r\nSTAT time 1700000000\r\nSTAT version 1.4.39\r\nEND\r\nSTAT a b\r\nEND\r\n";
     for (answer, closes, kind) in [
@@ -112,7 +112,7 @@ fn betray(stream: TcpStream, answer: &[u8]) {
 }
 
 #[test]
-fn a_vote_that_is_answered_with_nonsense_or_not_at_all_counts_for_nothing_and_may_have_had_an_effect() {
+fn malformed_or_missing_reply_has_an_unknown_effect() {
     let answers: [&[u8]; 8] = [
         b"STORED\r\nSTORED\r\n",
         b"STORED\r\nVA 40 c1 t9\r\nxx\r\n\r\n",
@@ -136,7 +136,7 @@ fn a_vote_that_is_answered_with_nonsense_or_not_at_all_counts_for_nothing_and_ma
 }
 
 #[test]
-fn the_clock_is_read_with_bounds_that_hold() {
+fn clock_reading_has_correct_bounds() {
     let (_server, node) = server();
     let reading = node.clock().unwrap();
     assert!(reading.most - reading.least >= 1_000_000);

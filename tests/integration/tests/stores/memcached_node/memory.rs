@@ -23,7 +23,7 @@ pub(crate) fn quarantine(lasts: u64) -> Mark {
 }
 
 #[test]
-fn after_a_restart_an_older_marker_says_nothing() {
+fn marker_from_before_a_restart_grants_nothing() {
     let server = MemcachedServer::start().unwrap();
     let node = guarded(&server);
     init(&node, 0);
@@ -43,7 +43,7 @@ fn after_a_restart_an_older_marker_says_nothing() {
 }
 
 #[test]
-fn of_two_clients_that_change_a_marker_one_is_first() {
+fn concurrent_marker_changes_have_one_winner() {
     let server = MemcachedServer::start().unwrap();
     let (one, other) = (guarded(&server), guarded(&server));
     init(&one, 0);

@@ -135,7 +135,7 @@ fn knows_no_settings(line: &str) -> Option<String> {
 }
 
 #[test]
-fn a_service_that_hides_its_settings_is_told_what_it_lacks() {
+fn service_with_hidden_settings_gets_advice() {
     let (server, _) = server();
     let config = config(relay(&server, knows_no_settings, AS_IT_IS));
     let error = probe(config).unwrap_err();

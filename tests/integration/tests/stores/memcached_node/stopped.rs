@@ -7,7 +7,7 @@ use redlock_testkit::asking::{acquisition, from_now, release_behind};
 use super::*;
 
 #[test]
-fn a_request_that_was_never_answered_is_settled_when_its_lock_would_have_ended_and_not_before() {
+fn unanswered_request_settles_only_when_its_lock_would_expire() {
     let (server, node) = server();
     let deadline = from_now(30_000);
     server.pause().unwrap();

@@ -16,7 +16,7 @@ fn server(files: &Certificates, verify_clients: bool) -> (MemcachedServer, Memca
 }
 
 #[test]
-fn a_lock_can_be_held_over_tls_and_only_with_those_who_are_trusted() {
+fn tls_works_only_with_trusted_servers() {
     let (files, others) = (Certificates::new(), Certificates::new());
     let (server, config) = server(&files, false);
     assert!(server.url().starts_with("memcacheds://"));
@@ -35,7 +35,7 @@ fn a_lock_can_be_held_over_tls_and_only_with_those_who_are_trusted() {
 }
 
 #[test]
-fn a_server_that_wants_a_certificate_gets_it_or_refuses() {
+fn required_client_certificate_is_enforced() {
     let files = Certificates::new();
     let (_server, config) = server(&files, true);
     assert!(probe(config.clone().tls(files.mutual())).is_ok());
@@ -44,7 +44,7 @@ fn a_server_that_wants_a_certificate_gets_it_or_refuses() {
 }
 
 #[test]
-fn a_file_that_cannot_be_used_is_named_with_what_should_be_in_it() {
+fn unusable_file_is_named_with_its_expected_content() {
     let files = Certificates::new();
     fs::write(files.path("empty"), "").unwrap();
     let refused = |tls| {

@@ -7,7 +7,7 @@ use redlock_testkit::asking::{name, owner};
 use super::*;
 
 #[test]
-fn a_lock_is_stored_as_due_stores_it_and_creeps_no_further_than_asked_for() {
+fn lock_matches_due_and_its_ttl_does_not_creep() {
     let (server, node) = server();
     for _ in 0..20 {
         assert!(is_granted(&acquire(&node, "a", 1, 200_000)));
@@ -58,7 +58,7 @@ fn a_ttl_that_memcached_cannot_keep_is_refused() {
 }
 
 #[test]
-fn a_restarted_server_gives_out_the_same_cas_values_and_nobody_is_taken_for_another() {
+fn reused_cas_values_do_not_confuse_owners() {
     let (server, node) = server();
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
     let before = ask(&server, "mg redlock:a c");
@@ -71,7 +71,7 @@ fn a_restarted_server_gives_out_the_same_cas_values_and_nobody_is_taken_for_anot
 }
 
 #[test]
-fn what_others_keep_under_the_name_of_a_lock_is_left_alone() {
+fn foreign_value_under_a_lock_name_is_left_alone() {
     let (server, node) = server();
     store(&server, "redlock:a", &"x".repeat(100_000));
     assert_eq!(refusal(acquire(&node, "a", 1, 60_000), RefusalReason::Held), None);

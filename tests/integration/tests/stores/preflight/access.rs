@@ -23,12 +23,12 @@ fn urls(fleet: &RedisFleet, user: impl Fn(&RedisServer) -> String) -> Vec<String
 }
 
 on_every_redis!(
-    what_the_documented_rights_do_not_let_us_read_is_unknown_and_never_good,
+    unreadable_settings_are_unknown,
     preflight_and_locks_leave_nothing_in_the_acl_log,
-    a_password_for_a_server_that_has_none_is_a_warning_and_is_not_printed,
+    unneeded_password_warns_without_being_printed,
 );
 
-fn what_the_documented_rights_do_not_let_us_read_is_unknown_and_never_good(redis: RedisKind) {
+fn unreadable_settings_are_unknown(redis: RedisKind) {
     let fleet = RedisFleet::start_with(3, &redis.options().persistent()).unwrap();
     let urls = urls(&fleet, |server| user(server, "locker", "pw", &[]));
     // In strict mode too: unknown is no warning.
@@ -68,7 +68,7 @@ fn preflight_and_locks_leave_nothing_in_the_acl_log(redis: RedisKind) {
     assert!(matches!(&log, Reply::Array(entries) if entries.is_empty()), "{log:?}");
 }
 
-fn a_password_for_a_server_that_has_none_is_a_warning_and_is_not_printed(redis: RedisKind) {
+fn unneeded_password_warns_without_being_printed(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     let unused = |kind: &FindingKind| matches!(kind, FindingKind::UnusedPassword);
     let with_password = server.admin_url().replace("redis://", "redis://:s3cret@");
@@ -80,7 +80,7 @@ fn a_password_for_a_server_that_has_none_is_a_warning_and_is_not_printed(redis: 
 }
 
 #[test]
-fn what_a_server_has_no_command_for_is_unknown() {
+fn missing_command_makes_a_setting_unknown() {
     // As managed services have it.
     let options = RedisServer::options().persistent();
     let options = ["CONFIG", "ACL"]
@@ -96,7 +96,7 @@ fn what_a_server_has_no_command_for_is_unknown() {
 }
 
 #[test]
-fn with_the_rights_to_read_nothing_is_unknown() {
+fn read_permissions_leave_nothing_unknown() {
     let fleet = good_fleet(3);
     let urls = urls(&fleet, |server| user(server, "locker", "pw", &["+config|get"]));
     let report = block_on(build(urls).preflight());
@@ -108,7 +108,7 @@ fn with_the_rights_to_read_nothing_is_unknown() {
 }
 
 #[test]
-fn each_right_that_is_missing_is_named_and_refuses_the_build() {
+fn each_missing_permission_is_named_and_fails_the_build() {
     let server = RedisServer::start().unwrap();
     for (change, expected) in [
         ("-set", "SET"),
@@ -141,7 +141,7 @@ fn keys_that_are_not_allowed_are_named() {
 }
 
 #[test]
-fn plain_text_and_a_server_without_a_password_are_warnings_but_on_this_machine() {
+fn missing_tls_or_password_warns_except_on_loopback() {
     let server = RedisServer::start().unwrap();
     let exposed = |kind: &FindingKind| matches!(kind, FindingKind::PlainText | FindingKind::NoPassword);
     none(&look_at(&server), exposed);
@@ -155,7 +155,7 @@ fn plain_text_and_a_server_without_a_password_are_warnings_but_on_this_machine()
 }
 
 #[test]
-fn what_goes_over_tls_is_no_plain_text() {
+fn tls_gets_no_plain_text_warning() {
     let files = Certificates::for_server("0.0.0.0");
     let server = RedisServer::options().tls(files.server(false)).rights("~* +@all").start().unwrap();
     let config = redis_config(&as_if_remote(&server.tls_url().unwrap()));
@@ -168,7 +168,7 @@ fn what_goes_over_tls_is_no_plain_text() {
 }
 
 #[test]
-fn a_default_user_without_a_password_is_found_by_another_user_that_may_ask_and_unknown_to_one_that_may_not() {
+fn open_default_user_is_detected_only_with_permission() {
     let server = RedisServer::start().unwrap();
     let open = |kind: &FindingKind| matches!(kind, FindingKind::NoPassword);
     let may_ask = user(&server, "asker", "pw", &["+acl|getuser"]);
@@ -182,7 +182,7 @@ fn a_default_user_without_a_password_is_found_by_another_user_that_may_ask_and_u
 }
 
 #[test]
-fn a_user_without_tracking_gets_a_note_about_the_order_of_waiters() {
+fn denied_tracking_gets_a_note_about_waiter_order() {
     let server = RedisServer::start().unwrap();
     let locks =
         block_on(builder(vec![user(&server, "locker", "pw", &["-client|tracking"])]).build()).unwrap();

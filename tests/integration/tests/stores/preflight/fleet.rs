@@ -16,7 +16,7 @@ use redlock_testkit::support::{NODE_TIMEOUT, patient};
 use crate::preflight::{build, builder, good_fleet, look_at, none, only, set};
 
 #[test]
-fn servers_that_are_as_they_should_be_are_found_good_and_build_in_strict_mode() {
+fn healthy_servers_pass_strict_mode() {
     let fleet = good_fleet(3);
     let locks = block_on(builder(fleet.admin_urls()).strict(true).build()).unwrap();
     let report = block_on(locks.preflight());
@@ -30,7 +30,7 @@ fn servers_that_are_as_they_should_be_are_found_good_and_build_in_strict_mode() 
 }
 
 #[test]
-fn nodes_that_fail_together_or_differ_are_told() {
+fn correlated_or_differing_nodes_are_reported() {
     // One clock has nothing to be compared with.
     let report = look_at(&RedisServer::start().unwrap());
     only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::SingleNode));
@@ -57,7 +57,7 @@ fn nodes_that_fail_together_or_differ_are_told() {
 }
 
 #[test]
-fn a_report_has_the_worst_first_and_says_what_to_do() {
+fn report_is_sorted_by_severity_and_gives_advice() {
     let fleet = good_fleet(3);
     let [first, second, third] = [0, 1, 2].map(|index| fleet.server(index));
     let locks = build(fleet.admin_urls());
@@ -83,7 +83,7 @@ fn a_report_has_the_worst_first_and_says_what_to_do() {
 }
 
 #[test]
-fn a_node_that_is_down_or_hangs_is_a_warning_with_its_reason_and_one_too_many_is_an_error() {
+fn dead_minority_warns_and_dead_majority_fails() {
     let fleet = good_fleet(3);
     let locks = block_on(builder(fleet.admin_urls()).node_timeout(NODE_TIMEOUT).init()).unwrap();
     fleet.server(1).pause().unwrap();
@@ -108,7 +108,7 @@ fn a_node_that_is_down_or_hangs_is_a_warning_with_its_reason_and_one_too_many_is
 }
 
 #[test]
-fn a_node_in_this_process_is_good_and_nothing_else() {
+fn memory_node_has_only_good_findings() {
     let locks = block_on(patient().memory().strict(true).build()).unwrap();
     let report = block_on(locks.preflight());
     assert_eq!(report.worst(), Severity::Good, "{report}");
@@ -120,7 +120,7 @@ fn a_node_in_this_process_is_good_and_nothing_else() {
 }
 
 #[test]
-fn a_node_that_fails_when_it_is_looked_at_is_a_warning_with_its_reason() {
+fn failed_inspection_warns_with_its_reason() {
     let env = real_env().unwrap();
     let node = FaultyNode::new(MemoryNode::new("memory", Arc::clone(&env)), env);
     node.set_for(Op::Examine, Fault::fail(NodeErrorKind::NotReady, Effect::None));
@@ -134,7 +134,7 @@ fn a_node_that_fails_when_it_is_looked_at_is_a_warning_with_its_reason() {
 }
 
 #[test]
-fn a_node_that_never_says_how_it_is_set_up_holds_nobody_up_for_long() {
+fn hung_inspection_times_out() {
     let sim = VirtualEnv::new(7);
     let node = FaultyNode::new(MemoryNode::new("memory", sim.env()), sim.env());
     node.set_for(Op::Examine, Fault::drop_reply());

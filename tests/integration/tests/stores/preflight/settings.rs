@@ -87,7 +87,7 @@ fn a_server_that_evicts_is_refused_whatever_its_policy() {
 }
 
 #[test]
-fn strict_mode_refuses_what_is_a_warning_otherwise_and_says_it_once_for_all_nodes() {
+fn strict_mode_refuses_warnings_and_reports_each_once() {
     let fleet = good_fleet(3);
     fleet.iter().for_each(|server| set(server, "appendfsync", "no"));
     block_on(builder(fleet.admin_urls()).build()).unwrap();
@@ -99,7 +99,7 @@ fn strict_mode_refuses_what_is_a_warning_otherwise_and_says_it_once_for_all_node
 }
 
 #[test]
-fn a_server_whose_snapshot_failed_takes_no_locks_and_that_is_a_warning() {
+fn failed_snapshot_blocks_locks_and_warns() {
     let server = RedisServer::start().unwrap();
     let locks = build([server.admin_url()]);
     let reader = user(&server, "reader", "pw", &[]);
@@ -133,7 +133,7 @@ fn a_server_whose_snapshot_failed_takes_no_locks_and_that_is_a_warning() {
 }
 
 #[test]
-fn what_is_no_independent_master_is_refused_or_warned_of() {
+fn server_that_is_no_independent_master_is_reported() {
     let fleet = good_fleet(3);
     let master = fleet.server(0);
     let locks = build(fleet.admin_urls());

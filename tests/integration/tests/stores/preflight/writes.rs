@@ -9,7 +9,7 @@ use redlock_testkit::redis_kind::RedisKind;
 use crate::preflight::{build, builder, none, only, refused, set, user};
 
 on_every_redis!(
-    a_server_that_lacks_replicas_is_refused_by_the_name_of_the_setting,
+    missing_replicas_fail_with_the_name_of_the_setting,
     a_full_memory_is_an_error_and_refuses_no_build,
 );
 
@@ -18,7 +18,7 @@ fn refuses_writes(kind: &FindingKind) -> bool {
 }
 
 /// Also where the configuration may not be read.
-fn a_server_that_lacks_replicas_is_refused_by_the_name_of_the_setting(redis: RedisKind) {
+fn missing_replicas_fail_with_the_name_of_the_setting(redis: RedisKind) {
     let fleet = RedisFleet::start_with(3, &redis.options().persistent()).unwrap();
     let urls = || fleet.iter().map(|server| user(server, "locker", "pw", &[]));
     set(fleet.server(0), "min-replicas-to-write", "1");

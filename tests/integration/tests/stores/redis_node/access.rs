@@ -7,9 +7,9 @@ use redlock_testkit::redis_kind::RedisKind;
 
 use super::*;
 
-on_every_redis!(a_probe_says_which_process_it_is_and_of_which_version);
+on_every_redis!(probe_reports_process_and_version);
 
-fn a_probe_says_which_process_it_is_and_of_which_version(redis: RedisKind) {
+fn probe_reports_process_and_version(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     let identity = probe(config(&server)).unwrap();
     let (version, run_id) = (identity.version.unwrap(), identity.instance.unwrap());
@@ -26,7 +26,7 @@ fn a_probe_says_which_process_it_is_and_of_which_version(redis: RedisKind) {
 }
 
 #[test]
-fn locks_lie_in_the_database_and_under_the_prefix_of_the_configuration() {
+fn keys_use_the_configured_database_and_prefix() {
     let server = RedisServer::options().arg("--databases", "300").start().unwrap();
     let node = connected(admin(&server).db(299).prefix(""));
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));

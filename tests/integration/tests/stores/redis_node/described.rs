@@ -29,7 +29,7 @@ fn shown(node: &Arc<RedisNode>) -> Option<String> {
 }
 
 #[test]
-fn it_lies_behind_the_counter_in_the_one_key_beside_the_lock() {
+fn description_is_stored_in_the_counter_key() {
     let (server, node) = server();
     let counter = acquire(&node, 1, u64::MAX, said("web-3 812 5 nightly run"));
     assert_eq!(say(&server, &["GET", COUNTER]), format!("{counter} 01010101 web-3 812 5 nightly run"));
@@ -40,7 +40,7 @@ fn it_lies_behind_the_counter_in_the_one_key_beside_the_lock() {
 }
 
 #[test]
-fn a_counter_counts_on_exactly_whether_anything_is_said_or_not() {
+fn description_does_not_affect_the_counter() {
     let (server, node) = server();
     let stored = || say(&server, &["GET", COUNTER]);
     let store = |text: &str| drop(server.command(&["SET", COUNTER, text]).unwrap());
@@ -72,7 +72,7 @@ fn a_counter_counts_on_exactly_whether_anything_is_said_or_not() {
 }
 
 #[test]
-fn what_others_have_written_is_not_taken_for_what_the_owner_says_and_is_shown_escaped_and_in_part() {
+fn foreign_description_is_ignored_or_sanitised() {
     let (server, node) = server();
     acquire(&node, 1, u64::MAX, said("the first"));
     release(&node, "a", 1).unwrap();
@@ -93,7 +93,7 @@ fn what_others_have_written_is_not_taken_for_what_the_owner_says_and_is_shown_es
 }
 
 #[test]
-fn it_costs_the_server_no_command_more() {
+fn description_costs_no_extra_command() {
     let (server, node) = server();
     let commands = |description: Option<&str>| {
         server.command(&["CONFIG", "RESETSTAT"]).unwrap();

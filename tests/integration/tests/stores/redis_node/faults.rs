@@ -10,7 +10,7 @@ use redlock_testkit::support::eventually;
 use super::*;
 
 #[test]
-fn a_server_that_has_forgotten_the_scripts_learns_them_again() {
+fn flushed_scripts_are_reloaded() {
     let (server, node) = server();
     let before = connections(&server);
     server.command(&["SCRIPT", "FLUSH"]).unwrap();
@@ -22,7 +22,7 @@ fn a_server_that_has_forgotten_the_scripts_learns_them_again() {
 }
 
 #[test]
-fn a_server_that_is_away_is_found_when_it_comes_as_another_process() {
+fn node_reconnects_to_a_restarted_server() {
     let (server, node) = server();
     let before = block_on(Arc::clone(&node).probe()).unwrap();
     server.kill();
@@ -41,7 +41,7 @@ fn a_server_that_is_away_is_found_when_it_comes_as_another_process() {
 }
 
 #[test]
-fn a_connection_that_the_server_closes_is_made_anew() {
+fn closed_connection_is_reopened() {
     let (server, node) = server();
     assert_eq!(say(&server, &["CLIENT", "KILL", "TYPE", "normal"]), "1");
     eventually("it is connected again", || acquire(&node, "a", 1, 60_000).is_ok());
@@ -89,7 +89,7 @@ fn a_server_that_loads_scripts_slowly_gets_more_time() {
 }
 
 #[test]
-fn a_caller_that_does_not_take_its_answer_costs_nobody_the_connection() {
+fn unread_reply_keeps_the_connection_open() {
     let (server, node) = server();
     let before = connections(&server);
     let mut reply = Arc::clone(&node).acquire(acquisition("a", 1, 60_000));
@@ -102,7 +102,7 @@ fn a_caller_that_does_not_take_its_answer_costs_nobody_the_connection() {
 }
 
 #[test]
-fn a_node_that_is_dropped_closes_its_connection_and_ends_its_tasks_whatever_it_waits_for() {
+fn dropped_node_closes_its_connection_and_ends_its_tasks() {
     let env = real_env().unwrap();
     let server = RedisServer::start().unwrap();
     let start = |config| RedisNode::start(config, Arc::clone(&env), Protections::default()).unwrap();

@@ -14,8 +14,8 @@ use super::*;
 
 on_every_redis!(
     locks_are_renewed_and_released_over_a_new_connection,
-    locks_are_renewed_and_released_where_it_takes_no_scripts_either,
-    a_server_that_does_not_know_our_scripts_and_takes_none_says_so,
+    locks_are_renewed_and_released_without_script_load,
+    refused_script_load_is_reported,
     its_marker_can_be_changed,
 );
 
@@ -63,7 +63,7 @@ fn takes_no_scripts(server: &RedisServer, way: &HostileServer) {
     way.on("SCRIPT LOAD", Deed::Replace(refusal.into()));
 }
 
-fn locks_are_renewed_and_released_where_it_takes_no_scripts_either(redis: RedisKind) {
+fn locks_are_renewed_and_released_without_script_load(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     let way = HostileServer::before(&server);
     let node = connected(redis_config(&way.url()));
@@ -75,7 +75,7 @@ fn locks_are_renewed_and_released_where_it_takes_no_scripts_either(redis: RedisK
     renew_and_release(&server, &connected(redis_config(&way.url())));
 }
 
-fn a_server_that_does_not_know_our_scripts_and_takes_none_says_so(redis: RedisKind) {
+fn refused_script_load_is_reported(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     let way = HostileServer::before(&server);
     fill(&server);

@@ -10,12 +10,12 @@ use super::together::{crowd, together};
 use super::*;
 
 on_every_redis!(
-    a_right_that_is_missing_in_a_script_is_denied_and_the_rule_shown,
-    keys_that_are_not_allowed_are_denied_and_the_rule_shown,
-    a_key_of_another_type_is_an_error_that_no_waiting_heals,
-    a_server_that_lacks_replicas_says_so_to_every_vote,
+    denied_script_command_shows_the_acl_rule,
+    denied_keys_show_the_acl_rule,
+    wrong_key_type_is_a_permanent_error,
+    missing_replicas_fail_every_vote,
     a_new_server_whose_marker_cannot_be_written_says_why,
-    what_never_heals_by_itself_is_told_when_connecting,
+    permanent_errors_are_reported_on_connect,
 );
 
 /// Of one request that is sent alone, and of others that are sent in one call.
@@ -27,7 +27,7 @@ fn errors(node: &Arc<RedisNode>, lock: &str) -> Vec<NodeError> {
     [alone].into_iter().chain(in_a_batch).collect()
 }
 
-fn a_right_that_is_missing_in_a_script_is_denied_and_the_rule_shown(redis: RedisKind) {
+fn denied_script_command_shows_the_acl_rule(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     let node = connected(config(&server));
     server.command(&["ACL", "SETUSER", "locker", "-set"]).unwrap();
@@ -37,7 +37,7 @@ fn a_right_that_is_missing_in_a_script_is_denied_and_the_rule_shown(redis: Redis
     }
 }
 
-fn keys_that_are_not_allowed_are_denied_and_the_rule_shown(redis: RedisKind) {
+fn denied_keys_show_the_acl_rule(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     let node = connected(config(&server));
     server.command(&["ACL", "SETUSER", "locker", "resetkeys", "~#redlock:*"]).unwrap();
@@ -47,7 +47,7 @@ fn keys_that_are_not_allowed_are_denied_and_the_rule_shown(redis: RedisKind) {
     }
 }
 
-fn a_key_of_another_type_is_an_error_that_no_waiting_heals(redis: RedisKind) {
+fn wrong_key_type_is_a_permanent_error(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     let node = connected(config(&server));
     // Its name is no reason to set the connection up anew.
@@ -59,7 +59,7 @@ fn a_key_of_another_type_is_an_error_that_no_waiting_heals(redis: RedisKind) {
     }
 }
 
-fn a_server_that_lacks_replicas_says_so_to_every_vote(redis: RedisKind) {
+fn missing_replicas_fail_every_vote(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     let node = connected(config(&server));
     server.command(&["CONFIG", "SET", "min-replicas-to-write", "1"]).unwrap();
@@ -105,7 +105,7 @@ pub(crate) fn mark(node: &Arc<RedisNode>) -> Result<MemoryStatus, NodeError> {
     block_on(Arc::clone(node).mark(MarkRequest::new(charter, mark)))
 }
 
-fn what_never_heals_by_itself_is_told_when_connecting(redis: RedisKind) {
+fn permanent_errors_are_reported_on_connect(redis: RedisKind) {
     let server = redis.options().arg("--databases", "2").start().unwrap();
     for (config, kind) in [
         (config(&server).password("wr0ng-one"), NodeErrorKind::Denied),

@@ -83,12 +83,12 @@ const FOR_THE_LOG: &str = "+client|id";
 const FOR_REDIS_6_0: &str = "+hello";
 
 on_every_redis!(
-    the_documented_rights_are_enough_and_nothing_is_asked_for_beyond_them,
-    without_any_one_of_the_documented_rights_an_error_names_it,
-    preflight_names_the_missing_right_alone,
+    documented_permissions_cover_every_request,
+    each_missing_permission_is_named,
+    preflight_names_only_the_missing_permission,
 );
 
-fn the_documented_rights_are_enough_and_nothing_is_asked_for_beyond_them(redis: RedisKind) {
+fn documented_permissions_cover_every_request(redis: RedisKind) {
     for config in settings() {
         let server = redis.options().start().unwrap();
         let rule = config.acl_rule();
@@ -101,7 +101,7 @@ fn the_documented_rights_are_enough_and_nothing_is_asked_for_beyond_them(redis: 
     }
 }
 
-fn without_any_one_of_the_documented_rights_an_error_names_it(redis: RedisKind) {
+fn each_missing_permission_is_named(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     for config in settings() {
         let rule = config.acl_rule();
@@ -121,7 +121,7 @@ fn without_any_one_of_the_documented_rights_an_error_names_it(redis: RedisKind) 
     }
 }
 
-fn preflight_names_the_missing_right_alone(redis: RedisKind) {
+fn preflight_names_only_the_missing_permission(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     for config in settings() {
         let rule = config.acl_rule();
@@ -169,7 +169,7 @@ fn added(with: &RedisConfig, without: &RedisConfig) -> Vec<String> {
 }
 
 #[test]
-fn the_documents_say_what_the_rule_is() {
+fn manual_shows_the_acl_rule() {
     let guarded = plain().restart_guard(true);
     let rows = [
         ("always", rights_in(&plain().acl_rule())),

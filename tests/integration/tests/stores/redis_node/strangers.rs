@@ -12,7 +12,7 @@ use redlock_testkit::support::eventually;
 use super::*;
 
 #[test]
-fn a_server_that_takes_over_while_a_connection_is_set_up_is_not_taken_for_the_first() {
+fn server_change_during_the_handshake_is_detected() {
     // The id is read again after the test for the scripts, and after their load.
     for (has_scripts, read) in [(true, 1), (false, 1), (false, 2)] {
         let server = RedisServer::start().unwrap();
@@ -35,7 +35,7 @@ fn assert_takeover_is_noticed(server: &RedisServer, read: u32) {
 }
 
 #[test]
-fn an_answer_that_makes_no_sense_is_an_error_with_an_unknown_effect() {
+fn malformed_reply_has_an_unknown_effect() {
     let server = RedisServer::start().unwrap();
     let way = HostileServer::before(&server);
     let node = connected(redis_config(&way.url()));
@@ -82,7 +82,7 @@ fn repeat(mut stream: TcpStream, answer: &str) {
 }
 
 #[test]
-fn a_server_that_is_not_redis_is_told_for_what_it_does() {
+fn non_redis_server_is_reported() {
     let silent = listen(|stream| {
         thread::park();
         drop(stream);

@@ -16,7 +16,7 @@ fn server(files: &Certificates, verify_clients: bool) -> (RedisServer, RedisConf
 }
 
 #[test]
-fn a_lock_is_held_over_tls_with_those_who_are_trusted_alone() {
+fn tls_works_only_with_trusted_servers() {
     let (files, others) = (Certificates::new(), Certificates::new());
     let (server, config) = server(&files, false);
     let node = connected(config.clone().tls(files.trusting()));
@@ -40,7 +40,7 @@ fn a_lock_is_held_over_tls_with_those_who_are_trusted_alone() {
 }
 
 #[test]
-fn a_server_that_wants_a_certificate_gets_it_or_refuses() {
+fn required_client_certificate_is_enforced() {
     let files = Certificates::new();
     let (_server, config) = server(&files, true);
     assert!(probe(config.clone().tls(files.mutual())).is_ok());
@@ -49,7 +49,7 @@ fn a_server_that_wants_a_certificate_gets_it_or_refuses() {
 }
 
 #[test]
-fn a_certificate_without_names_is_told_for_what_it_lacks() {
+fn certificate_without_names_is_explained() {
     let files = Certificates::without_names();
     let (_server, config) = server(&files, false);
     let error = probe(config.tls(files.trusting())).unwrap_err();
@@ -58,7 +58,7 @@ fn a_certificate_without_names_is_told_for_what_it_lacks() {
 }
 
 #[test]
-fn a_file_that_cannot_be_used_is_named_with_what_should_be_in_it() {
+fn unusable_file_is_named_with_its_expected_content() {
     let files = Certificates::new();
     let refused = |files: TlsFiles| {
         let config = RedisConfig::new("127.0.0.1").tls(files);

@@ -52,7 +52,7 @@ fn a_foreign_key_among_many_fails_alone() {
 }
 
 #[test]
-fn when_a_server_dies_what_was_only_collected_is_known_to_have_no_effect() {
+fn unsent_requests_have_no_effect_when_the_server_dies() {
     let (server, node) = server();
     server.pause().unwrap();
     let request = |number| Arc::clone(&node).acquire(acquisition(format!("a-{number}"), 1, 60_000));
@@ -66,7 +66,7 @@ fn when_a_server_dies_what_was_only_collected_is_known_to_have_no_effect() {
 }
 
 #[test]
-fn callers_who_look_after_nothing_or_have_gone_hold_up_nobody() {
+fn unpolled_and_dropped_requests_block_no_other() {
     let (server, node) = server();
     let starved = crowd(&node);
     for number in 0..20 {

@@ -13,7 +13,7 @@ fn pttl(server: &RedisServer, key: &str) -> i64 {
 }
 
 #[test]
-fn the_key_is_a_plain_string_with_the_owner_in_hexadecimal_and_a_ttl() {
+fn key_is_a_hex_owner_string_with_a_ttl() {
     let (server, node) = server();
     assert!(is_granted(&acquire(&node, "a", 0xab, 60_000)));
     assert_eq!(say(&server, &["TYPE", "redlock:a"]), "string");
@@ -27,7 +27,7 @@ fn the_key_is_a_plain_string_with_the_owner_in_hexadecimal_and_a_ttl() {
 }
 
 #[test]
-fn the_key_of_another_client_is_respected_and_ours_by_it() {
+fn foreign_keys_and_ours_exclude_each_other() {
     let (server, node) = server();
     assert_eq!(say(&server, &["SET", "redlock:a", "theirs", "NX", "PX", "60000"]), "OK");
     assert!(refusal(acquire(&node, "a", 1, 1_000), RefusalReason::Held).is_some());
@@ -42,7 +42,7 @@ fn the_key_of_another_client_is_respected_and_ours_by_it() {
 }
 
 #[test]
-fn a_key_of_another_type_is_an_error_that_leaves_it_alone() {
+fn key_of_another_type_fails_and_is_left_alone() {
     let (server, node) = server();
     server.command(&["HSET", "redlock:a", "holder", "1"]).unwrap();
     for error in [
@@ -58,7 +58,7 @@ fn a_key_of_another_type_is_an_error_that_leaves_it_alone() {
 }
 
 #[test]
-fn a_release_settles_only_what_can_no_longer_run() {
+fn release_settles_only_requests_that_cannot_run() {
     let (_server, node) = server();
     // A deadline must have been stated before.
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
@@ -70,7 +70,7 @@ fn a_release_settles_only_what_can_no_longer_run() {
 }
 
 #[test]
-fn an_extension_keeps_a_counter_that_is_stored_already_for_longer() {
+fn extension_prolongs_a_stored_counter() {
     const COUNTER: &str = "#redlock:aux:{redlock:a}";
     let (server, node) = server();
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));

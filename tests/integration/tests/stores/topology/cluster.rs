@@ -6,10 +6,10 @@ use redlock_testkit::redis_kind::RedisKind;
 
 use super::*;
 
-on_every_redis!(requests_that_come_together_are_granted);
+on_every_redis!(concurrent_requests_are_granted);
 
 #[test]
-fn each_name_lives_on_the_master_of_its_slot_and_a_probe_names_all_masters_whoever_is_asked_first() {
+fn names_route_by_slot_and_probes_list_all_masters() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let config = of_cluster(&cluster);
     assert_eq!(connected(config).address(), format!("cluster:{}", cluster.addresses().join(",")));
@@ -32,7 +32,7 @@ fn each_name_lives_on_the_master_of_its_slot_and_a_probe_names_all_masters_whoev
 }
 
 /// They are in other slots: no server runs them in one call.
-fn requests_that_come_together_are_granted(redis: RedisKind) {
+fn concurrent_requests_are_granted(redis: RedisKind) {
     let cluster = RedisCluster::start_with(1, &redis.options()).unwrap();
     let node = connected(of_cluster(&cluster));
     let requests = (0..200).map(|number| {
@@ -87,7 +87,7 @@ fn when_a_master_dies_its_replica_is_found() {
 }
 
 #[test]
-fn there_is_one_connection_to_each_master_and_none_is_left() {
+fn each_master_has_one_connection_until_the_drop() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     cluster.masters().for_each(add_locker);
     let node = connected(of_cluster(&cluster).username("locker").password("pw"));
@@ -122,7 +122,7 @@ fn a_user_with_the_documented_rights_can_lock() {
 
 /// What was sent to one master is not settled by another's word.
 #[test]
-fn a_request_to_a_master_that_is_gone_is_not_settled_by_its_successor() {
+fn successor_does_not_settle_requests_to_a_dead_master() {
     let cluster = steady_cluster(RedisCluster::start_with_replica(3).unwrap());
     let node = connected(of_cluster(&cluster));
     let lock = &names(&cluster)[0];

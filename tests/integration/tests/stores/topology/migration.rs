@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_request_that_comes_to_the_former_master_is_sent_once_more_to_the_new_one() {
+fn moved_request_is_resent_to_the_new_master() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let lock = &names(&cluster)[0];
     let slot = cluster.slot(&format!("redlock:{lock}")).unwrap();
@@ -19,7 +19,7 @@ fn a_request_that_comes_to_the_former_master_is_sent_once_more_to_the_new_one() 
 }
 
 #[test]
-fn while_a_slot_is_migrated_its_free_names_are_refused_without_effect() {
+fn migrating_slot_refuses_free_names_without_effect() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let lock = &names(&cluster)[0];
     let other = format!("x{{redlock:{lock}}}");

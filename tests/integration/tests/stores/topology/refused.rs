@@ -16,7 +16,7 @@ fn configured(text: &str) -> Result<Locks, BuildError> {
 }
 
 #[test]
-fn independent_masters_are_no_cluster_and_the_error_says_where_they_belong() {
+fn independent_masters_are_refused_with_advice() {
     let fleet = RedisFleet::start(2).unwrap();
     let addrs: Vec<_> = fleet.iter().map(RedisServer::address).collect();
     let text = format!("[lock.redis]\naddrs = {addrs:?}");
@@ -54,7 +54,7 @@ fn a_table_with_a_master_name_locks_behind_sentinels() {
 }
 
 #[test]
-fn one_member_of_a_cluster_by_itself_says_how_to_name_the_cluster() {
+fn single_cluster_member_is_refused_with_advice() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let node = connected(RedisConfig::from_url(&cluster.master(0).url()).unwrap());
     let names = names(&cluster);
@@ -66,7 +66,7 @@ fn one_member_of_a_cluster_by_itself_says_how_to_name_the_cluster() {
 }
 
 #[test]
-fn without_any_member_the_error_says_what_happened_at_each() {
+fn error_lists_each_unreachable_member() {
     let seeds = [nobody(), nobody()];
     let error = probe(RedisConfig::cluster(&seeds).unwrap()).unwrap_err();
     assert_eq!((error.kind, error.effect), (NodeErrorKind::Unreachable, Effect::None), "{error}");
@@ -76,7 +76,7 @@ fn without_any_member_the_error_says_what_happened_at_each() {
 }
 
 #[test]
-fn a_cluster_in_which_nobody_has_slots_is_no_node_yet() {
+fn cluster_without_slots_is_not_ready() {
     let server = RedisServer::options().arg("--cluster-enabled", "yes").start().unwrap();
     let error = probe(RedisConfig::cluster([server.address()]).unwrap()).unwrap_err();
     assert!(error.to_string().contains("it knows no slots"), "{error}");
@@ -113,7 +113,7 @@ fn one_cluster_has_one_vote_whichever_of_its_members_are_named() {
 }
 
 #[test]
-fn a_configuration_of_the_other_kind_is_refused() {
+fn mismatched_topology_is_refused() {
     let cluster = RedisConfig::cluster(["a:1", "b:1"]).unwrap();
     let error = RedisNode::start(cluster, real_env().unwrap(), Protections::default()).unwrap_err();
     assert!(matches!(error, RedisConfigError::Topology { .. }), "{error}");

@@ -7,7 +7,7 @@ use redlock_testkit::hostile::{Deed, HostileServer};
 use super::*;
 
 #[test]
-fn nodes_of_a_quorum_may_be_a_cluster_and_a_master_that_sentinels_name() {
+fn quorum_can_mix_cluster_and_sentinel_nodes() {
     let (sentinels, cluster) =
         (steady_sentinels(RedisSentinels::start().unwrap()), steady_cluster(RedisCluster::start(3).unwrap()));
     let other = RedisServer::start().unwrap();
@@ -37,7 +37,7 @@ fn nodes_of_a_quorum_may_be_a_cluster_and_a_master_that_sentinels_name() {
 
 #[test]
 #[ignore = "second tier: needs real time, because a stall suspends the sentinels"]
-fn when_the_master_dies_its_successor_is_found_and_is_another_process() {
+fn failover_finds_the_new_master_process() {
     let sentinels = RedisSentinels::start().unwrap();
     let node = connected(by_sentinels(&sentinels));
     let before = block_on(Arc::clone(&node).probe()).unwrap();
@@ -65,7 +65,7 @@ fn when_the_master_dies_its_successor_is_found_and_is_another_process() {
 }
 
 #[test]
-fn a_master_that_was_made_a_replica_refuses_the_old_session_and_its_successor_is_found() {
+fn demoted_master_refuses_and_its_successor_is_found() {
     let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let node = connected(by_sentinels(&sentinels));
     assert!(is_granted(&acquire(&node, "a", 1)));
@@ -87,7 +87,7 @@ fn a_master_that_was_made_a_replica_refuses_the_old_session_and_its_successor_is
 }
 
 #[test]
-fn an_idle_connection_is_given_up_when_the_sentinels_name_another_master() {
+fn idle_connection_closes_when_the_master_changes() {
     let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let node = connected(by_sentinels(&sentinels));
     let other = RedisServer::start().unwrap();
@@ -188,7 +188,7 @@ fn a_lock_that_was_replicated_outlives_its_master() {
 }
 
 #[test]
-fn a_lock_that_was_not_replicated_is_lost_with_its_master_and_the_holder_is_told() {
+fn failover_loses_an_unreplicated_lock_and_notifies_the_holder() {
     let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let [holder, other] = [(); 2].map(|()| locks(by_sentinels(&sentinels)));
     let guard = block_on(holder.lock("a").acquire()).unwrap();

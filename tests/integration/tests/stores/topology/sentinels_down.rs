@@ -13,7 +13,7 @@ fn one_sentinel_that_answers_is_enough() {
 }
 
 #[test]
-fn without_any_sentinel_the_error_says_what_happened_at_each_and_they_are_asked_again() {
+fn unreachable_sentinels_are_listed_and_retried() {
     let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let node = connected(by_sentinels(&sentinels));
     (0..3).for_each(|index| sentinels.sentinel(index).kill());

@@ -15,7 +15,7 @@ const KINDS: [fn(&str) -> RedisConfig; 2] = [
 ];
 
 #[test]
-fn a_server_that_answers_nothing_costs_an_attempt_and_a_node_that_is_dropped_meanwhile_hangs_up() {
+fn silent_server_times_out_and_a_drop_disconnects() {
     for config in KINDS {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -44,7 +44,7 @@ fn looks(server: &RedisServer) -> u64 {
 }
 
 #[test]
-fn however_many_requests_fail_the_slots_are_not_looked_at_all_the_time() {
+fn slot_refreshes_are_rate_limited() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let node = connected(of_cluster(&cluster));
     let lock = &names(&cluster)[0];
@@ -64,7 +64,7 @@ fn however_many_requests_fail_the_slots_are_not_looked_at_all_the_time() {
 }
 
 #[test]
-fn a_probe_of_a_cluster_tells_which_of_its_masters_cannot_be_reached() {
+fn probe_names_unreachable_masters() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let node = connected(of_cluster(&cluster));
     cluster.master(2).kill();

@@ -10,7 +10,7 @@ fn by_name(addresses: Vec<String>) -> Vec<String> {
 }
 
 #[test]
-fn sentinels_and_the_master_that_they_name_are_spoken_to_over_tls() {
+fn sentinels_and_master_use_tls() {
     let files = Certificates::new();
     let sentinels = steady_sentinels(RedisSentinels::start_with_tls(files.server(false)).unwrap());
     let config = RedisConfig::sentinel("mymaster", sentinels.sentinel_tls_addresses()).unwrap();
@@ -25,7 +25,7 @@ fn sentinels_and_the_master_that_they_name_are_spoken_to_over_tls() {
 }
 
 #[test]
-fn every_master_of_a_cluster_is_spoken_to_over_tls() {
+fn every_cluster_master_uses_tls() {
     let files = Certificates::new();
     let options = RedisServer::options().tls(files.server(false));
     let cluster = steady_cluster(RedisCluster::start_with(3, &options).unwrap());
@@ -42,7 +42,7 @@ fn every_master_of_a_cluster_is_spoken_to_over_tls() {
 
 /// Sentinels tell IP addresses, which are in no certificate here.
 #[test]
-fn a_master_may_show_a_certificate_for_a_host_that_the_configuration_names() {
+fn master_certificate_may_name_a_configured_host() {
     let files = Certificates::for_server("localhost");
     let sentinels = steady_sentinels(RedisSentinels::start_with_tls(files.server(false)).unwrap());
     let addresses = sentinels.sentinel_tls_addresses();
@@ -55,7 +55,7 @@ fn a_master_may_show_a_certificate_for_a_host_that_the_configuration_names() {
 
 /// Only the first member's name is in the configuration.
 #[test]
-fn a_member_of_a_cluster_may_show_a_certificate_for_the_name_that_it_announces() {
+fn member_certificate_may_name_its_announced_host() {
     let files = Certificates::for_server("localhost");
     let cluster = steady_cluster(
         RedisCluster::start_with(3, &RedisServer::options().tls(files.server(false))).unwrap(),

@@ -12,7 +12,7 @@ fn probe(config: ZooKeeperConfig) -> Result<(), NodeError> {
 }
 
 #[test]
-fn znodes_belong_to_the_user_and_tls_is_mutual_and_what_fails_is_said_in_words() {
+fn acl_and_mutual_tls_work_and_explain_failures() {
     let (files, other) = (Certificates::new(), Certificates::new());
     let port = free_port("127.0.0.1").unwrap();
     let ensemble = ZooKeeperEnsemble::options()

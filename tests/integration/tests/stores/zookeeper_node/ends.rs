@@ -5,7 +5,7 @@ use futures::FutureExt as _;
 use super::*;
 
 #[test]
-fn what_is_not_extended_ends_and_nothing_is_left_of_it() {
+fn unrenewed_lock_expires_and_leaves_nothing() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     // Its sessions end by themselves far later than anything is waited for here.
     let long = || config(&ensemble, "ends");
@@ -55,7 +55,7 @@ fn what_is_not_extended_ends_and_nothing_is_left_of_it() {
 }
 
 #[test]
-fn a_client_does_not_end_what_another_client_of_the_owner_has_extended() {
+fn client_spares_a_lock_that_another_client_extended() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let lasting = || config(&ensemble, "moved");
     let [one, two] = [(); 2].map(|()| connected(lasting()));

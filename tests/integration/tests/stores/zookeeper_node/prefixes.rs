@@ -13,7 +13,7 @@ fn clash(reply: Result<Reply, NodeError>, path: &str) {
 }
 
 #[test]
-fn who_would_take_another_prefixs_lock_for_a_name_is_refused_and_harms_nobody() {
+fn name_that_clashes_with_an_outer_prefix_is_refused() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let (outer, inner) = (connected(config(&ensemble, "app")), connected(config(&ensemble, "app/jobs")));
     let first = counter(acquire(&outer, "jobs", 1, 40_000));
@@ -35,7 +35,7 @@ fn who_would_take_another_prefixs_lock_for_a_name_is_refused_and_harms_nobody() 
 }
 
 #[test]
-fn a_name_that_was_there_first_stays_and_the_other_prefix_is_told() {
+fn existing_name_wins_a_clash_of_prefixes() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let (outer, inner) = (connected(config(&ensemble, "app")), connected(config(&ensemble, "app/jobs")));
     let first = counter(acquire(&inner, "lock", 1, 40_000));

@@ -7,7 +7,7 @@ use super::*;
 
 #[test]
 #[ignore = "second tier: needs real time, because a woken waiter keeps its place only briefly"]
-fn a_release_wakes_one_of_those_who_wait_and_its_acquire_lets_the_next_one_wait_on() {
+fn release_wakes_one_waiter_at_a_time() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let clients: Vec<_> = (0..5).map(|_| connected(config(&ensemble, "queue"))).collect();
     let waiters =

@@ -6,7 +6,7 @@ use redlock_testkit::network::{Direction, Network};
 use super::*;
 
 #[test]
-fn a_lock_lasts_as_its_session_allows_and_moves_to_that_of_another_client_of_its_owner() {
+fn lock_is_limited_by_its_session_and_can_change_sessions() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let [one, two] = [(); 2].map(|()| connected(config(&ensemble, "votes").session_timeout(millis(30_000))));
     counter(acquire(&two, "a", 3, 20_000));
@@ -29,7 +29,7 @@ fn a_lock_lasts_as_its_session_allows_and_moves_to_that_of_another_client_of_its
 }
 
 #[test]
-fn what_was_given_up_while_the_way_was_cut_leaves_nothing_though_nobody_releases_it() {
+fn timed_out_acquire_leaves_no_lock_without_a_release() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let network = Network::start(&ensemble.addresses(), 1).unwrap();
     let config = ZooKeeperConfig::new(network.reached_at(0)).unwrap().prefix("cut").touch_delay(TOUCH_DELAY);

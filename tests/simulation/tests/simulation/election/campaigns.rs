@@ -14,7 +14,7 @@ use super::fixture::{NAME, Process, TTL};
 use crate::world::{MS, SECOND, World};
 
 #[test]
-fn whoever_waits_leads_as_soon_as_the_name_is_let_go_and_is_named_by_the_nodes() {
+fn waiting_candidate_leads_right_after_the_release() {
     let world = World::new(5);
     let (process, other) = (world.process(), world.process());
     let second = process.locks.election(NAME);
@@ -49,7 +49,7 @@ fn whoever_waits_leads_as_soon_as_the_name_is_let_go_and_is_named_by_the_nodes()
 }
 
 #[test]
-fn a_leader_whose_nodes_hang_is_suspect_and_told_to_stop_in_time() {
+fn leader_with_hung_nodes_is_stopped_in_time() {
     let world = World::new(5);
     let process = world.process();
     let leadership = world.campaign(&process);
@@ -66,7 +66,7 @@ fn a_leader_whose_nodes_hang_is_suspect_and_told_to_stop_in_time() {
 }
 
 #[test]
-fn a_term_that_was_lost_says_so_and_cannot_be_resigned() {
+fn lost_term_cannot_be_resigned() {
     let world = World::new(5);
     let process = world.process();
     let mut leadership = world.campaign(&process);
@@ -83,7 +83,7 @@ fn a_term_that_was_lost_says_so_and_cannot_be_resigned() {
 }
 
 #[test]
-fn a_resignation_that_nobody_confirms_can_be_asked_for_again() {
+fn unconfirmed_resignation_can_be_retried() {
     let world = World::new(5);
     let process = world.process();
     let mut leadership = world.campaign(&process);
@@ -100,7 +100,7 @@ fn a_resignation_that_nobody_confirms_can_be_asked_for_again() {
 }
 
 #[test]
-fn a_candidate_that_is_not_eligible_waits_and_a_leader_that_is_not_is_told() {
+fn ineligible_candidate_waits_and_ineligible_leader_is_notified() {
     let world = World::new(5);
     let (process, other) = (world.process(), world.process());
     let election = &process.election;
@@ -130,7 +130,7 @@ fn a_candidate_that_is_not_eligible_waits_and_a_leader_that_is_not_is_told() {
 }
 
 #[test]
-fn what_cannot_be_an_election_is_refused_by_whatever_needs_it() {
+fn invalid_election_settings_are_refused() {
     let world = World::new(5);
     let process = world.process_with(|builder| builder.fencing(false), |election| election);
     assert!(matches!(world.sim.block_on(process.election.campaign()), Err(CampaignError::NoFencing)));
@@ -148,7 +148,7 @@ fn what_cannot_be_an_election_is_refused_by_whatever_needs_it() {
 }
 
 #[test]
-fn a_value_that_is_too_long_is_refused_and_the_longest_is_kept_whole() {
+fn value_length_limit_is_exact() {
     let world = World::new(5);
     let process = world.process();
     let leadership = world.campaign(&process);
@@ -160,7 +160,7 @@ fn a_value_that_is_too_long_is_refused_and_the_longest_is_kept_whole() {
 }
 
 #[test]
-fn health_fails_while_somebody_holds_on_to_what_has_ended_or_renewal_stands_still() {
+fn overdue_leader_and_stalled_renewal_are_unhealthy() {
     let world = World::new(5);
     let process = world.process();
     let health = || process.election.health();
@@ -189,7 +189,7 @@ fn health_fails_while_somebody_holds_on_to_what_has_ended_or_renewal_stands_stil
 }
 
 #[test]
-fn the_next_leader_waits_for_the_delay_unless_the_former_one_has_let_go() {
+fn takeover_delay_applies_unless_the_leader_resigned() {
     let delay = Duration::from_secs(6);
     let world = World::new(5);
     let patient = || world.process_with(|builder| builder, |election| election.takeover_delay(delay));
@@ -226,7 +226,7 @@ fn the_next_leader_waits_for_the_delay_unless_the_former_one_has_let_go() {
 }
 
 #[test]
-fn who_holds_on_to_a_leadership_that_has_ended_overruns_and_nobody_else_does() {
+fn only_a_leadership_kept_after_its_end_overruns() {
     let world = World::new(5);
     let overruns = Arc::new(Mutex::new(Vec::new()));
     let (noted, clock) = (Arc::clone(&overruns), world.sim.env());

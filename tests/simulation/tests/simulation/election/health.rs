@@ -79,7 +79,7 @@ fn a_dropped_run_is_unhealthy() {
 }
 
 #[test]
-fn a_dropped_run_is_healthy_if_the_candidate_has_left_or_still_runs() {
+fn dropped_run_is_healthy_if_withdrawn_or_still_running() {
     let reasons: [fn(&World, &Process); 4] = [
         |_, process| process.election.retire(),
         |_, process| process.election.set_eligible(false),

@@ -175,7 +175,7 @@ fn a_stuck_candidate_can_retire() {
 }
 
 #[test]
-fn a_campaign_that_hangs_at_any_step_makes_way() {
+fn campaign_that_hangs_at_any_step_yields_the_lock() {
     // The shorter hang ends after the renewal has, but within the validity.
     for hang in [TTL + SECOND, 3 * TTL] {
         let mut hangs_with_the_lock = 0;

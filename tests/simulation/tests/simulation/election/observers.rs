@@ -22,7 +22,7 @@ fn quiet(world: &World, observer: &mut Observer, time: Duration) {
 }
 
 #[test]
-fn an_observer_sees_leaders_values_and_the_time_between() {
+fn observer_sees_leaders_values_and_vacancies() {
     let world = World::new(5);
     let (one, other, third) = (world.process(), world.process(), world.process());
     let mut observer = third.election.observe().unwrap();
@@ -53,7 +53,7 @@ fn an_observer_sees_leaders_values_and_the_time_between() {
 }
 
 #[test]
-fn an_observer_that_is_cut_off_says_so_and_names_nobody() {
+fn disconnected_observer_names_no_leader() {
     let world = World::new(5);
     let (one, other) = (world.process(), world.process());
     let leadership = world.campaign(&one);
@@ -74,7 +74,7 @@ fn an_observer_that_is_cut_off_says_so_and_names_nobody() {
 }
 
 #[test]
-fn who_holds_the_lock_without_leading_is_no_leader() {
+fn plain_lock_holder_is_no_leader() {
     let world = World::new(5);
     let (one, other) = (world.process(), world.process());
     let lock = one.locks.lock(NAME).description("leads me epoch rev");
@@ -85,7 +85,7 @@ fn who_holds_the_lock_without_leading_is_no_leader() {
 }
 
 #[test]
-fn a_node_that_hangs_is_not_waited_for_where_its_answer_changes_nothing() {
+fn observer_does_not_await_an_irrelevant_hung_node() {
     let world = World::new(5);
     let patient = || world.process_with(|builder| builder.node_timeout(TTL), |election| election);
     let (one, other) = (world.process(), patient());
@@ -105,7 +105,7 @@ fn a_node_that_hangs_is_not_waited_for_where_its_answer_changes_nothing() {
 }
 
 #[test]
-fn what_a_leader_proclaims_does_not_go_back_with_the_nodes_that_answer_first() {
+fn proclaimed_value_never_reverts() {
     let world = World::new(5);
     let (one, other) = (world.process(), world.process());
     let leadership = world.campaign(&one);

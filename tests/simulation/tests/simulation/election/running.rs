@@ -56,7 +56,7 @@ fn run<'a>(
 }
 
 #[test]
-fn what_the_work_breaks_with_is_returned_and_the_leadership_is_resigned() {
+fn break_returns_its_value_and_resigns() {
     let world = World::new(5);
     let process = world.process();
     let terms = AtomicUsize::new(0);
@@ -120,7 +120,7 @@ fn a_grace_ends_work_that_ignores_a_step_down() {
 }
 
 #[test]
-fn who_retires_while_it_waits_returns_at_once() {
+fn retiring_candidate_stops_waiting_at_once() {
     let world = World::new(5);
     let (one, other) = (world.process(), world.process());
     let _leadership = world.campaign(&one);
@@ -185,7 +185,7 @@ fn a_dropped_run_drops_its_work_first_and_resigns() {
 }
 
 #[test]
-fn a_shutdown_tells_the_leader_at_once_awaits_its_work_and_ends_the_run() {
+fn shutdown_notifies_the_leader_and_awaits_its_work() {
     let world = World::new(5);
     let process = world.process();
     let diary = Diary::default();
@@ -207,7 +207,7 @@ fn a_shutdown_tells_the_leader_at_once_awaits_its_work_and_ends_the_run() {
 }
 
 #[test]
-fn a_shutdown_ends_the_run_of_a_candidate_that_waits_eligible_or_not() {
+fn shutdown_ends_the_run_of_any_waiting_candidate() {
     for is_eligible in [true, false] {
         let world = World::new(5);
         let (process, leader) = (world.process(), world.process());

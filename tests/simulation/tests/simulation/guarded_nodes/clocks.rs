@@ -12,7 +12,7 @@ use crate::world::{World, millis};
 const SECOND: i64 = 1_000_000;
 
 #[test]
-fn a_client_that_has_just_begun_can_acquire_on_nodes_that_differ_by_a_second_each_after_the_longest_ttl() {
+fn new_client_trusts_offset_clocks_after_max_ttl() {
     for count in [2, 3, 4, 5] {
         let (world, _first) = World::initialised(count);
         for (node, ahead) in world.nodes.iter().zip(0..) {
@@ -27,7 +27,7 @@ fn a_client_that_has_just_begun_can_acquire_on_nodes_that_differ_by_a_second_eac
 }
 
 #[test]
-fn clocks_that_were_set_are_good_again_after_a_while_however_many_they_were() {
+fn stepped_clocks_regain_trust() {
     for (count, moves) in [
         (1, &[6][..]),
         (2, &[6]),
@@ -53,7 +53,7 @@ fn clocks_that_were_set_are_good_again_after_a_while_however_many_they_were() {
 }
 
 #[test]
-fn a_clock_that_is_further_from_the_others_than_the_longest_ttl_gives_no_token() {
+fn clock_offset_above_max_ttl_gives_no_token() {
     let (world, client) = World::initialised(3);
     world.nodes[0].step_clock(60 * SECOND);
     world.sim.advance(TTL * 4);
@@ -70,7 +70,7 @@ fn a_clock_that_is_further_from_the_others_than_the_longest_ttl_gives_no_token()
 }
 
 #[test]
-fn a_node_whose_marker_could_not_be_changed_when_its_clock_was_blamed_is_asked_again() {
+fn failed_quarantine_of_a_wrong_clock_is_retried() {
     let (world, client) = World::initialised(3);
     world.sim.advance(TTL * 2);
     world.nodes[0].step_clock(60 * SECOND);
@@ -84,7 +84,7 @@ fn a_node_whose_marker_could_not_be_changed_when_its_clock_was_blamed_is_asked_a
 
 /// The raise that it waits for takes long; meanwhile the machine stands still and another acquisition shows it.
 #[test]
-fn an_acquisition_that_was_under_way_when_our_clock_was_found_wrong_is_not_handed_out() {
+fn wrong_own_clock_voids_a_pending_acquisition() {
     let (world, client) = World::initialised(3);
     world.sim.advance(TTL * 2);
     // One node has counted further than the others.

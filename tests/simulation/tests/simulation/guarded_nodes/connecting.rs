@@ -10,7 +10,7 @@ use super::fixture::NAME;
 use crate::world::{World, millis};
 
 #[test]
-fn a_start_waits_for_a_slow_node_if_another_is_in_quarantine() {
+fn start_awaits_a_slow_node_if_another_is_quarantined() {
     for connects_in in [10, 6_000] {
         let world = World::with_max_ttl(3, Duration::from_secs(30));
         world.nodes[0].crash_losing_memory();

@@ -15,7 +15,7 @@ const LONG_TTL: Duration = Duration::from_secs(300);
 const MAX_TTL: Duration = Duration::from_secs(600);
 
 #[test]
-fn a_holder_that_only_read_the_value_stops_within_a_default_quarantine() {
+fn holder_with_learnt_max_ttl_stops_within_a_default_quarantine() {
     let world = World::with_max_ttl(3, MAX_TTL);
     let (sim, links) = (&world.sim, world.links(&[1; 3]));
     let first = sim.block_on(world.builder(&links).ttl(LONG_TTL).max_ttl_from_nodes().build()).unwrap();

@@ -9,7 +9,7 @@ use super::fixture::TTL;
 use crate::world::{World, millis};
 
 #[test]
-fn a_node_that_was_kept_waiting_says_for_how_long_it_still_is() {
+fn quarantined_node_reports_its_remaining_wait() {
     let (world, client) = World::initialised(3);
     client.cut(2);
     world.nodes[0].crash_losing_memory();
@@ -41,7 +41,7 @@ fn a_clock_that_is_set_ahead_does_not_end_a_quarantine() {
 
 /// A token that a vote from a lost memory has helped to win may be stored by the others only when the quarantine is over.
 #[test]
-fn others_are_asked_how_far_their_tokens_have_come_when_the_quarantine_is_over() {
+fn floor_is_read_after_the_quarantine_ends() {
     for late in (20..480).step_by(20) {
         let (world, client) = World::initialised(3);
         for link in &client.links {

@@ -21,7 +21,7 @@ fn held_on_two(world: &World, client: &Client) -> LockGuard {
 }
 
 #[test]
-fn an_extension_that_was_dropped_on_the_way_is_released_with_the_rest() {
+fn cancelled_extension_is_released_too() {
     let (world, client) = World::initialised(3);
     let guard = held_on_two(&world, &client);
     for link in &client.links {
@@ -40,7 +40,7 @@ fn an_extension_that_was_dropped_on_the_way_is_released_with_the_rest() {
 }
 
 #[test]
-fn nothing_is_given_back_after_the_validity_has_ended() {
+fn nothing_is_restored_after_the_validity_ends() {
     let (world, client) = World::initialised(3);
     let guard = held_on_two(&world, &client);
     client.links[2].next(Op::Extend, Fault::delay(TTL, Duration::ZERO));
@@ -52,7 +52,7 @@ fn nothing_is_given_back_after_the_validity_has_ended() {
 }
 
 #[test]
-fn a_node_whose_vote_is_still_on_its_way_is_not_given_a_key_that_it_has_lost() {
+fn node_with_a_pending_vote_is_not_restored() {
     let (world, client) = World::initialised(3);
     client.links[2].next(Op::Acquire, Fault::delay(Duration::ZERO, millis(100)));
     let guard = world.try_acquire(&client).unwrap().unwrap();

@@ -11,7 +11,7 @@ use redlock::{AcquireError, Instant, LockName, LockState, Locks, NodeVote, Owner
 use crate::world::{MS, SECOND, World};
 
 #[test]
-fn a_lock_that_is_held_is_busy_wherever_the_limit_cuts_a_round_short() {
+fn held_lock_is_busy_at_any_wait_limit() {
     let world = World::new(3);
     let (holder, waiter) = (world.client(), world.client());
     waiter.meets(&Fault::delay(5 * MS, 5 * MS));
@@ -53,7 +53,7 @@ fn a_short_limit_hides_no_outage() {
 }
 
 #[test]
-fn a_majority_that_is_silent_is_told_also_when_the_others_refuse() {
+fn silent_majority_is_reported_despite_refusals() {
     let world = World::new(5);
     (0..2).for_each(|node| world.occupy(node, 30 * SECOND));
     let client = world.client();
@@ -65,7 +65,7 @@ fn a_majority_that_is_silent_is_told_also_when_the_others_refuse() {
 }
 
 #[test]
-fn an_error_says_what_each_node_said() {
+fn error_lists_the_reply_of_each_node() {
     let world = World::new(5);
     let client = world.client_with(|builder| builder.node_timeout(50 * MS));
     world.occupy(0, 30 * SECOND);
@@ -133,7 +133,7 @@ fn a_key_that_is_lost_before_the_raise_shows_no_holder() {
 }
 
 #[test]
-fn an_acquisition_that_cannot_settle_its_token_names_the_nodes_that_do_not_store_it() {
+fn unsettled_token_names_the_nodes_that_lack_it() {
     let world = with_one_counter_ahead();
     let client = world.client();
     client.meets_for(Op::Raise, &Fault::fail(NodeErrorKind::Denied, Effect::None));
@@ -150,7 +150,7 @@ fn an_acquisition_that_cannot_settle_its_token_names_the_nodes_that_do_not_store
 
 /// On real time: a poll that never returns would stop a virtual clock.
 #[test]
-fn waiting_for_a_change_of_what_has_ended_waits_without_burning_the_processor() {
+fn waiting_on_an_ended_lock_does_not_spin() {
     let (done, ended) = mpsc::channel();
     thread::spawn(move || {
         let locks = Locks::builder().memory().build_blocking().unwrap();

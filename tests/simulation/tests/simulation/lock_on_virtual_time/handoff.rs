@@ -28,7 +28,7 @@ fn near(handoff: u32, fencing: bool) -> (World, Client) {
 }
 
 #[test]
-fn a_line_is_served_in_order_without_asking_the_nodes_and_every_token_is_greater() {
+fn handoffs_are_ordered_and_local_with_rising_tokens() {
     for fencing in [true, false] {
         let (world, client) = near(8, fencing);
         let mut guard = world.acquire(&client, "a", 30 * SECOND);
@@ -63,7 +63,7 @@ fn without_hand_over_every_holder_asks_the_nodes() {
 }
 
 #[test]
-fn each_hold_has_the_ttl_and_the_renew_limit_that_it_asked_for() {
+fn each_hold_has_its_own_ttl_and_renew_limit() {
     let (world, client) = near(8, true);
     let lock = |ttl| client.locks.lock("a").ttl(ttl);
     let guard = world.sim.block_on(lock(SECOND).renew_at_most(50 * MS).acquire()).unwrap();
@@ -82,7 +82,7 @@ fn each_hold_has_the_ttl_and_the_renew_limit_that_it_asked_for() {
 }
 
 #[test]
-fn a_waiter_who_does_not_get_to_run_keeps_the_lock_for_a_while_and_not_for_ever() {
+fn unpolled_waiter_keeps_the_lock_for_a_limited_time() {
     let (world, client) = near(8, true);
     let guard = world.acquire(&client, "a", SECOND);
     let stuck = waiter(client.locks.lock("a").ttl(SECOND));
@@ -94,7 +94,7 @@ fn a_waiter_who_does_not_get_to_run_keeps_the_lock_for_a_while_and_not_for_ever(
 }
 
 #[test]
-fn who_does_not_stand_in_line_is_handed_nothing_and_may_hand_over() {
+fn try_can_give_but_not_receive_a_handoff() {
     let (world, client) = near(8, true);
     let guard = world.sim.block_on(client.locks.lock("a").try_acquire()).unwrap().unwrap();
     let next = waiter(client.locks.lock("a"));
@@ -107,7 +107,7 @@ fn who_does_not_stand_in_line_is_handed_nothing_and_may_hand_over() {
 }
 
 #[test]
-fn another_process_gets_its_turn_after_so_many_hand_overs_or_so_long() {
+fn handoff_limits_give_another_process_its_turn() {
     // 100 ms are the longest: the sixth holder for 20 ms is the last who gets it within them.
     for (handoff, hold, expected) in [(3, MS, 4..=4), (256, 20 * MS, 5..=6)] {
         let world = World::new(3);

@@ -13,7 +13,7 @@ use crate::world::{MS, SECOND, World};
 const MOST_AHEAD: Duration = Duration::from_millis(5);
 
 #[test]
-fn a_lock_is_renewed_for_as_long_as_it_is_held_and_no_longer() {
+fn lock_is_renewed_only_while_held() {
     let world = World::new(3);
     let client = world.client();
     let lock = |name: &str| client.locks.lock(name).ttl(SECOND);
@@ -48,7 +48,7 @@ fn all_nodes_are_asked_at_once() {
 }
 
 #[test]
-fn a_renewal_that_fails_is_told_and_followed_by_another() {
+fn failed_renewal_is_reported_and_retried() {
     let world = World::new(3);
     let client = world.client();
     let guard = world.acquire(&client, "a", 3 * SECOND);
@@ -64,7 +64,7 @@ fn a_renewal_that_fails_is_told_and_followed_by_another() {
 }
 
 #[test]
-fn a_loss_is_told_ahead_of_the_end_of_the_validity() {
+fn loss_is_reported_before_the_validity_ends() {
     let world = World::new(5);
     let client = world.client();
     let guard = world.acquire(&client, "a", 3 * SECOND);
@@ -82,7 +82,7 @@ fn a_loss_is_told_ahead_of_the_end_of_the_validity() {
 }
 
 #[test]
-fn work_whose_lock_is_lost_is_cancelled_and_not_called_done() {
+fn loss_cancels_the_work() {
     let world = World::new(3);
     let client = world.client();
     client.meets_for(Op::Extend, &Fault::drop_request());
@@ -141,7 +141,7 @@ fn a_release_ends_a_renewal_that_is_under_way() {
 }
 
 #[test]
-fn a_shutdown_refuses_all_who_come_and_leaves_holders_what_they_have() {
+fn shutdown_refuses_acquires_and_keeps_held_locks() {
     let world = World::new(3);
     let client = world.client();
     let [open, closing] = ["open", "closing"].map(|name| world.acquire(&client, name, 3 * SECOND));
@@ -191,7 +191,7 @@ fn many_locks_outlast_a_short_outage() {
 }
 
 #[test]
-fn an_extension_succeeds_although_its_caller_is_not_polled_for_a_ttl() {
+fn extension_succeeds_while_its_caller_is_not_polled() {
     let world = World::new(3);
     let client = world.client();
     let guard = world.acquire(&client, "a", SECOND);

@@ -71,7 +71,7 @@ fn callers_of_a_full_semaphore_share_their_inspections() {
 }
 
 #[test]
-fn a_waiter_that_times_out_in_the_local_queue_reports_an_outage() {
+fn timeout_in_the_local_queue_reports_an_outage() {
     let world = World::new(3);
     let client = world.client();
     client.meets(&Fault::refuse());
@@ -81,7 +81,7 @@ fn a_waiter_that_times_out_in_the_local_queue_reports_an_outage() {
 }
 
 #[test]
-fn a_minimum_hold_time_does_not_apply_to_a_lock_that_no_caller_got() {
+fn undelivered_lock_has_no_minimum_hold_time() {
     let world = World::new(3);
     let _second = world.acquire(&world.client(), "b", 10 * SECOND);
     let client = world.client();

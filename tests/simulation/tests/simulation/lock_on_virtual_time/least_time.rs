@@ -8,7 +8,7 @@ use redlock::{AcquireError, LockState, LocksBuilder};
 use crate::world::{MS, SECOND, World};
 
 #[test]
-fn of_three_machines_that_start_a_job_within_some_seconds_one_runs_it() {
+fn job_started_on_three_machines_runs_once() {
     let world = World::new(5);
     let hosts = [(); 3].map(|()| world.client());
     let mut runs = 0;
@@ -36,7 +36,7 @@ fn of_three_machines_that_start_a_job_within_some_seconds_one_runs_it() {
 }
 
 #[test]
-fn who_is_dropped_and_who_waits_in_the_same_process_get_nothing_early() {
+fn minimum_hold_time_survives_a_drop_and_blocks_local_waiters() {
     let world = World::new(3);
     let client = world.client();
     let started = world.sim.now();
@@ -52,7 +52,7 @@ fn who_is_dropped_and_who_waits_in_the_same_process_get_nothing_early() {
 }
 
 #[test]
-fn more_than_a_restarted_node_keeps_others_out_for_is_refused() {
+fn minimum_hold_time_above_max_ttl_is_refused() {
     let world = World::new(3);
     let client = world.client_with(|builder: LocksBuilder| builder.max_ttl(60 * SECOND));
     let asks = |time: Duration| {

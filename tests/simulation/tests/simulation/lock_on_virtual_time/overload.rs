@@ -249,7 +249,7 @@ fn a_long_line_keeps_its_lock_busy() {
 }
 
 #[test]
-fn a_burst_of_looks_shares_requests() {
+fn burst_of_inspections_shares_requests() {
     let world = World::new(1);
     let (_held, client) = (world.acquire(&world.client(), "a", 10 * SECOND), client(&world, 10 * MS, None));
     let views = world.within(40 * MS, join_all((0..5_000).map(|_| client.locks.look("a"))));
@@ -335,7 +335,7 @@ fn a_burst_of_health_checks_shares_requests() {
 }
 
 #[test]
-fn many_observers_share_their_looks() {
+fn many_observers_share_their_inspections() {
     let world = World::new(1);
     let (candidate, client) = (world.client(), client(&world, MS, None));
     let mut observers: Vec<_> = (0..500).map(|_| client.locks.election("a").observe().unwrap()).collect();
@@ -369,7 +369,7 @@ fn renewals_outlast_the_queues_of_other_clients() {
 }
 
 #[test]
-fn own_leftover_key_is_no_holder() {
+fn own_stale_key_is_no_holder() {
     let world = World::new(1);
     let client = client(&world, MS, None);
     client.links[0].next(Op::Acquire, Fault::drop_reply());

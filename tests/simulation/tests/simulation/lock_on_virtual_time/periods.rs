@@ -73,7 +73,7 @@ fn copies_carry_a_period_through_a_rolling_restart_without_prolonging_it() {
 }
 
 #[test]
-fn a_node_that_missed_a_reset_does_not_bring_the_period_back() {
+fn missed_reset_does_not_revive_the_period() {
     let world = World::new(3);
     assert!(runs(&world, &[]));
     let client = world.client();
@@ -83,7 +83,7 @@ fn a_node_that_missed_a_reset_does_not_bring_the_period_back() {
 }
 
 #[test]
-fn a_cancelled_start_is_rolled_back_even_if_its_write_arrives_again_later() {
+fn cancelled_start_stays_cancelled_after_a_duplicate_write() {
     let world = World::new(3);
     let client = world.client();
     for way in &client.links {
@@ -99,7 +99,7 @@ fn a_cancelled_start_is_rolled_back_even_if_its_write_arrives_again_later() {
 }
 
 #[test]
-fn a_record_on_a_minority_is_an_error_and_uses_no_period() {
+fn minority_write_fails_and_uses_no_period() {
     let world = World::new(3);
     let client = world.client();
     client.links[1..].iter().for_each(|link| link.set_for(Op::Release, Fault::refuse()));

@@ -8,7 +8,7 @@ use redlock::{LostReason, Occupancy, RevokeError};
 use crate::world::{MS, SECOND, World};
 
 #[test]
-fn a_revoked_holder_is_told_and_others_get_the_lock_when_its_time_is_over() {
+fn revoked_holder_is_notified_and_its_lock_expires() {
     let world = World::new(5);
     let (holder, operator, other) = (world.client(), world.client(), world.client());
     let guard = world.acquire(&holder, "a", 9 * SECOND);
@@ -28,7 +28,7 @@ fn a_revoked_holder_is_told_and_others_get_the_lock_when_its_time_is_over() {
 }
 
 #[test]
-fn what_others_see_meanwhile_is_that_it_was_revoked_and_by_whom() {
+fn revoked_lock_shows_its_revoker() {
     let world = World::new(3);
     let (holder, operator, other) = (world.client(), world.client(), world.client());
     let guard = world.acquire(&holder, "a", 9 * SECOND);
@@ -47,7 +47,7 @@ fn what_others_see_meanwhile_is_that_it_was_revoked_and_by_whom() {
 }
 
 #[test]
-fn nobody_is_revoked_where_nobody_holds_or_too_few_nodes_are_reached() {
+fn revoke_needs_a_holder_and_enough_nodes() {
     let world = World::new(5);
     let (holder, operator) = (world.client(), world.client());
     assert!(world.within(SECOND, operator.locks.revoke("a")).unwrap().is_none());
@@ -80,7 +80,7 @@ fn all_locks_that_are_held_are_listed() {
 }
 
 #[test]
-fn a_holder_that_the_operator_sees_on_one_node_is_unknown_and_can_be_revoked() {
+fn holder_seen_on_one_node_is_unknown_but_revocable() {
     let world = World::new(3);
     let (holder, operator) = (world.client(), world.client());
     holder.links[2].set(Fault::refuse());
@@ -132,7 +132,7 @@ fn a_revocation_is_unconfirmed_if_the_nodes_stop_replying() {
 }
 
 #[test]
-fn a_revocation_tells_the_holder_but_does_not_wait_for_a_long_minimum_hold() {
+fn revocation_does_not_wait_for_a_long_minimum_hold() {
     let world = World::new(3);
     let long = 600 * SECOND;
     let [holder, operator] = [(); 2].map(|()| world.client_with(|builder| builder.max_ttl(long)));
@@ -163,7 +163,7 @@ fn replies_that_arrived_while_the_caller_was_blocked_beat_the_timeout() {
 }
 
 #[test]
-fn a_list_does_not_wait_for_a_node_that_it_does_not_need() {
+fn list_does_not_await_an_unneeded_node() {
     let world = World::new(3);
     let (holder, operator) = (world.client(), world.client());
     let _guard = world.acquire(&holder, "a", 9 * SECOND);
@@ -172,7 +172,7 @@ fn a_list_does_not_wait_for_a_node_that_it_does_not_need() {
 }
 
 #[test]
-fn half_of_the_nodes_cannot_confirm_that_a_revoked_lock_has_ended() {
+fn half_of_the_nodes_cannot_confirm_a_revocation() {
     let world = World::new(2);
     let (holder, operator) = (world.client(), world.client());
     let _guard = world.acquire(&holder, "a", 9 * SECOND);

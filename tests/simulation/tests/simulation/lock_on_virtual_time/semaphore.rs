@@ -9,7 +9,7 @@ use redlock::{AcquireError, InvalidName, LocksBuilder, RunError, Semaphore};
 use crate::world::{MS, SECOND, World};
 
 #[test]
-fn at_most_k_hold_it_each_with_a_slot_and_a_token() {
+fn at_most_k_holders_get_slots_and_tokens() {
     let world = World::new(5);
     let clients = [(); 4].map(|()| world.client());
     let take = |client: usize| {
@@ -33,7 +33,7 @@ fn at_most_k_hold_it_each_with_a_slot_and_a_token() {
 }
 
 #[test]
-fn who_waits_gets_whichever_permit_becomes_free() {
+fn waiter_gets_any_freed_permit() {
     let world = World::new(3);
     let (holder, waiter) = (world.client(), world.client());
     for _ in 0..10 {
@@ -61,7 +61,7 @@ fn who_waits_gets_whichever_permit_becomes_free() {
 }
 
 #[test]
-fn tasks_of_one_process_hand_permits_on_and_never_hold_more_than_there_are() {
+fn handoffs_never_exceed_the_number_of_permits() {
     let world = World::new(3);
     let client = world.client_with(|builder: LocksBuilder| builder.handoff(100));
     let held = std::cell::RefCell::new((BTreeSet::new(), 0));
@@ -95,7 +95,7 @@ fn a_dead_holder_gives_its_permit_back_in_time() {
 }
 
 #[test]
-fn work_under_a_permit_is_told_its_slot_and_ends_with_the_permit() {
+fn work_gets_its_slot_and_ends_with_the_permit() {
     let world = World::new(3);
     let client = world.client();
     let semaphore = client.locks.semaphore("a", 1).ttl(300 * MS);
@@ -109,7 +109,7 @@ fn work_under_a_permit_is_told_its_slot_and_ends_with_the_permit() {
 }
 
 #[test]
-fn names_and_numbers_that_cannot_be_are_refused() {
+fn invalid_names_and_counts_are_refused() {
     let world = World::new(1);
     let locks = world.client().locks;
     let refused = |semaphore: Semaphore| world.within(MS, semaphore.try_acquire()).unwrap_err();
@@ -135,7 +135,7 @@ fn nodes_are_not_asked_for_permits_that_this_process_holds() {
 }
 
 #[test]
-fn a_lost_permit_holds_up_nobody_in_its_process_although_its_guard_stays() {
+fn guard_of_a_lost_permit_blocks_no_local_waiter() {
     let world = World::new(3);
     let client = world.client();
     let semaphore = || client.locks.semaphore("a", 3).ttl(SECOND);
@@ -164,7 +164,7 @@ fn nobody_is_handed_a_slot_beyond_its_own_number_of_permits() {
 }
 
 #[test]
-fn a_permit_is_not_handed_to_a_waiter_for_the_lock_of_the_same_name() {
+fn permit_is_not_handed_to_a_lock_waiter() {
     let world = World::new(3);
     let _holder = world.acquire(&world.client(), "a", 10 * SECOND);
     let locks = world.client().locks;
@@ -187,7 +187,7 @@ fn a_lock_does_not_block_the_semaphore_of_the_same_name() {
 }
 
 #[test]
-fn a_waiter_for_a_full_semaphore_blocks_neither_a_wider_one_nor_the_lock() {
+fn semaphore_waiter_blocks_no_wider_semaphore_or_lock() {
     let world = World::new(3);
     let _permit = world.within(MS, world.client().locks.semaphore("a", 1).acquire()).unwrap();
     let locks = world.client().locks;

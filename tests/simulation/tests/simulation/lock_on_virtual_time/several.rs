@@ -15,7 +15,7 @@ fn names(guards: &[LockGuard]) -> Vec<String> {
 }
 
 #[test]
-fn guards_come_in_the_order_of_their_locks_or_of_their_names() {
+fn guards_follow_argument_or_name_order() {
     let world = World::new(3);
     let locks = world.client().locks;
     let wanted = |names: &[&str]| names.iter().map(|name| locks.lock(*name)).collect::<Vec<_>>();
@@ -31,7 +31,7 @@ fn guards_come_in_the_order_of_their_locks_or_of_their_names() {
 }
 
 #[test]
-fn callers_that_name_locks_in_opposite_orders_never_wait_in_a_circle() {
+fn opposite_lock_orders_never_deadlock() {
     let world = World::new(2);
     let client = || {
         let locks = |node: &Arc<_>| {
@@ -63,7 +63,7 @@ fn callers_that_name_locks_in_opposite_orders_never_wait_in_a_circle() {
 }
 
 #[test]
-fn a_lock_that_cannot_be_had_leaves_none_of_the_others() {
+fn failed_acquire_releases_the_other_locks() {
     let world = World::new(3);
     let (locks, other) = (world.client().locks, world.client());
     let _guard = world.acquire(&other, "b", 30 * SECOND);
@@ -101,7 +101,7 @@ fn one_wait_limit_holds_for_several_locks_together() {
 }
 
 #[test]
-fn a_lock_that_is_lost_while_the_next_one_is_waited_for_is_acquired_anew() {
+fn lock_lost_during_the_wait_is_reacquired() {
     let world = World::new(3);
     let (locks, other) = (world.client().locks, world.client());
     let guard = world.acquire(&other, "b", 30 * SECOND);

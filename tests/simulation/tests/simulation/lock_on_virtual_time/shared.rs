@@ -48,7 +48,7 @@ fn overlapping_readers_do_not_starve_a_writer() {
 }
 
 #[test]
-fn writers_with_hand_overs_do_not_starve_a_reader_of_their_process() {
+fn writer_handoffs_do_not_starve_a_local_reader() {
     let world = World::new(3);
     let client = world.client();
     let waited = wait_against(&world, &client.locks.lock("a").handoff(256), &reader(&client));
@@ -85,7 +85,7 @@ fn a_reader_beyond_the_limit_waits_for_room() {
 }
 
 #[test]
-fn acquire_all_takes_a_name_exclusively_if_it_is_given_in_both_modes() {
+fn name_in_both_modes_is_acquired_exclusively() {
     let world = World::new(3);
     let client = world.client();
     let guards = world.within(MS, Lock::acquire_all([reader(&client), client.locks.lock("a")])).unwrap();

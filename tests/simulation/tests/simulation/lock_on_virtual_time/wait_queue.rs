@@ -184,7 +184,7 @@ fn a_try_gets_a_free_lock_whatever_the_queue() {
 }
 
 #[test]
-fn a_task_keeps_its_rank_when_an_earlier_task_of_its_process_gives_up() {
+fn task_keeps_its_rank_when_an_earlier_one_cancels() {
     let world = World::new(3);
     (0..3).for_each(|node| world.occupy(node, SECOND));
     let (service, other) = (world.client(), world.client());

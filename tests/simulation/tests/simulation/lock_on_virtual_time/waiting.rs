@@ -35,7 +35,7 @@ fn n_retries_are_n_plus_one_attempts() {
 }
 
 #[test]
-fn a_release_and_an_expiry_wake_a_waiter_that_asks_once_in_an_hour() {
+fn release_and_expiry_wake_a_slowly_polling_waiter() {
     let world = World::new(5);
     let (holder, waiting) = (world.client(), world.client_with(|it| it.acquire_interval(HOUR)));
     let held = world.acquire(&holder, "a", 30 * SECOND);
@@ -54,7 +54,7 @@ fn a_release_and_an_expiry_wake_a_waiter_that_asks_once_in_an_hour() {
 }
 
 #[test]
-fn without_the_queue_a_waiter_asks_once_in_some_seconds() {
+fn waiter_without_the_queue_polls_every_few_seconds() {
     let world = World::new(5);
     let (holder, waiting) = (world.client(), world.client_with(|it| it.wait_queue(false)));
     let held = world.acquire(&holder, "a", SECOND);
@@ -82,7 +82,7 @@ fn a_waiter_goes_on_although_every_notification_is_lost() {
 }
 
 #[test]
-fn nodes_that_cannot_tell_are_polled_unless_the_others_are_enough() {
+fn nodes_without_notifications_are_polled_only_if_needed() {
     let world = World::new(5);
     let holder = world.client();
     let _held = world.acquire(&holder, "a", 30 * SECOND);
@@ -110,7 +110,7 @@ fn nodes_that_cannot_tell_are_polled_unless_the_others_are_enough() {
 }
 
 #[test]
-fn no_wake_up_is_lost_when_the_waiter_that_it_was_for_gives_up() {
+fn cancelled_waiter_passes_its_wake_up_on() {
     let world = World::new(3);
     // Only a wake-up brings a waiter on in time.
     let client = world.client_with(|builder| builder.acquire_interval(HOUR));
@@ -133,7 +133,7 @@ fn no_wake_up_is_lost_when_the_waiter_that_it_was_for_gives_up() {
 }
 
 #[test]
-fn the_next_waiter_of_a_process_asks_as_soon_as_the_release_is_there() {
+fn next_local_waiter_tries_right_after_the_release() {
     let release_that_nobody_waits_for = |guard: LockGuard| {
         let mut release = Box::pin(guard.release());
         assert!(release.as_mut().now_or_never().is_none());

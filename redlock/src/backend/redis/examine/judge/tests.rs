@@ -64,7 +64,7 @@ fn denied() -> Unread {
 }
 
 #[test]
-fn a_server_that_is_as_it_should_be_is_good() {
+fn healthy_server_passes() {
     let kinds = judge(&readings(info(&[])), &HERE);
     let texts: Vec<String> = kinds.iter().map(ToString::to_string).collect();
     let good = [
@@ -78,7 +78,7 @@ fn a_server_that_is_as_it_should_be_is_good() {
 }
 
 #[test]
-fn an_empty_info_is_unknown_and_nothing_else_is_made_of_it() {
+fn empty_info_is_only_unknown() {
     let readings = Readings {
         info: String::new(),
         settings: [(); 5].map(|()| Err(denied())),
@@ -107,7 +107,7 @@ fn an_empty_info_is_unknown_and_nothing_else_is_made_of_it() {
 }
 
 #[test]
-fn what_a_line_of_info_says_is_found() {
+fn info_fields_produce_findings() {
     for (line, expected) in [
         (("connected_slaves", "2"), "has 2 replicas"),
         (("cluster_enabled", "1"), "is part of a Cluster"),
@@ -123,7 +123,7 @@ fn what_a_line_of_info_says_is_found() {
 }
 
 #[test]
-fn nine_tenths_of_the_memory_are_nearly_all() {
+fn memory_is_nearly_full_at_90_percent() {
     let used = |used: &str| bad(&readings(info(&[("used_memory", used), ("maxmemory", "10000")])), &HERE);
     assert!(used("8999").is_empty());
     assert!(matches!(used("9000")[..], [FindingKind::MemoryNearlyFull { used: 9_000, maxmemory: 10_000 }]));
@@ -132,7 +132,7 @@ fn nine_tenths_of_the_memory_are_nearly_all() {
 }
 
 #[test]
-fn a_limit_of_connections_that_info_does_not_tell_is_read_from_the_configuration() {
+fn connection_limit_falls_back_to_config() {
     let old = |clients| info(&[("connected_clients", clients)]).replace("maxclients:10000\r\n", "");
     assert!(bad(&readings(old("3")), &HERE).is_empty());
     assert!(matches!(bad(&readings(old("9500")), &HERE)[..], [FindingKind::ClientsNearlyFull { .. }]));
@@ -144,7 +144,7 @@ fn a_limit_of_connections_that_info_does_not_tell_is_read_from_the_configuration
 }
 
 #[test]
-fn without_the_right_to_read_it_a_server_that_writes_an_append_only_file_is_not_called_durable() {
+fn aof_with_unreadable_settings_is_not_durable() {
     let mut unread = readings(info(&[]));
     unread.settings[0] = Err(denied());
     let kinds = judge(&unread, &HERE);
@@ -162,7 +162,7 @@ fn without_the_right_to_read_it_a_server_that_writes_an_append_only_file_is_not_
 }
 
 #[test]
-fn where_only_a_setting_tells_a_backup_from_a_loss_it_is_said_that_it_cannot_be_read() {
+fn unreadable_backlog_ttl_is_reported_where_it_matters() {
     let unread = |info: String, client: &Client<'_>| {
         let mut readings = readings(info);
         readings.settings[0] = Err(denied());
@@ -207,7 +207,7 @@ fn config_reply_must_name_the_setting() {
 }
 
 #[test]
-fn a_server_that_refuses_writes_is_an_error_that_names_the_setting() {
+fn write_refusal_names_the_setting() {
     let refuses = |text: &str| {
         let mut readings = readings(info(&[]));
         readings.refusal = Some(text.to_owned());
@@ -223,7 +223,7 @@ fn a_server_that_refuses_writes_is_an_error_that_names_the_setting() {
 }
 
 #[test]
-fn replicas_that_only_later_versions_insist_on_are_a_warning() {
+fn missing_good_replicas_are_a_warning() {
     let lacks = |good: &str| {
         let info = info(&[]) + &format!("min_slaves_good_slaves:{good}\r\n");
         bad(&readings(info), &HERE).iter().map(FindingKind::severity).collect::<Vec<_>>()
@@ -232,7 +232,7 @@ fn replicas_that_only_later_versions_insist_on_are_a_warning() {
 }
 
 #[test]
-fn a_password_for_a_server_that_has_none_is_a_warning_here_too() {
+fn unneeded_password_is_a_warning() {
     let mut readings = readings(info(&[]));
     readings.open = Some(Ok(true));
     let client = Client { has_password: true, ..HERE };
@@ -242,7 +242,7 @@ fn a_password_for_a_server_that_has_none_is_a_warning_here_too() {
 proptest! {
     /// A server may say anything.
     #[test]
-    fn durable_and_permitted_are_only_ever_what_was_read(
+    fn durable_and_permitted_need_evidence(
         lines in vec(("[a-z_]{1,5}|aof_enabled|maxmemory|used_memory|maxmemory_policy|maxclients", "[01]|-?[0-9]{1,22}|noeviction|[ -~]{0,9}"), 0..12),
         settings in vec(prop_oneof![Just(None), Just(Some("always".to_owned())), "[ -~]{0,9}".prop_map(Some)], 5),
         missing in prop_oneof![Just(None), vec("[A-Z]{3}", 0..2).prop_map(Some)],

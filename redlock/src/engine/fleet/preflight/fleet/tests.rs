@@ -143,7 +143,7 @@ fn transient_failure_is_a_warning() {
 }
 
 #[test]
-fn nothing_that_a_node_says_can_steer_a_terminal() {
+fn control_characters_from_nodes_are_escaped() {
     let evil = "\u{1b}[2J\u{9b}\r\n\t".to_owned();
     let error = NodeError::without_effect(&"n1".into(), NodeErrorKind::NotReady, evil.clone());
     let kinds = vec![

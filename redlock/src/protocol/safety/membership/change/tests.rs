@@ -70,7 +70,7 @@ fn closure_needs_every_staying_node() {
 }
 
 #[test]
-fn lost_memory_repeats_the_wait() {
+fn data_loss_repeats_the_wait() {
     let plan = plan(3, (2, Role::Leaves));
     let closed = |memories: [u64; 3]| view(&plan, &memories.map(|memory| at(memory, 1, Stage::Closed)));
     let closure = closed([1, 2, 3]).closure(NOW).unwrap();

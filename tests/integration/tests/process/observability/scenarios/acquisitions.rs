@@ -81,7 +81,7 @@ pub(super) fn counters_are_behind(stage: &Stage) {
 }
 
 /// Whoever waits on a node may not be told there when the lock becomes free.
-pub(super) fn a_node_does_not_tell(stage: &Stage) {
+pub(super) fn node_sends_no_notifications(stage: &Stage) {
     let fleet = fleet(1);
     let server = fleet.server(0);
     let rule = ["ACL", "SETUSER", "plain", "on", "nopass", "~*", "+@all", "-client|tracking"];
@@ -118,7 +118,7 @@ pub(super) fn a_lock_is_handed_over(stage: &Stage) {
 }
 
 /// By the task that waits for it.
-pub(super) fn a_lock_is_acquired_again_by_who_holds_it(stage: &Stage) {
+pub(super) fn holder_acquires_its_own_lock(stage: &Stage) {
     let fleet = fleet(3);
     let locks = stage.build(support::builder(&fleet));
     let lock = locks.lock(stage.name("again")).ttl(Duration::from_secs(1));

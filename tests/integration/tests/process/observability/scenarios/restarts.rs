@@ -52,7 +52,7 @@ pub(super) fn a_new_fleet(stage: &Stage) {
 }
 
 /// A node is away for a while, comes back without its memory, and is given the lock again.
-pub(super) fn a_node_forgets(stage: &Stage) {
+pub(super) fn node_loses_data(stage: &Stage) {
     let fleet = fleet(3);
     let ttl = OUTLASTS_STALL;
     let locks = stage.init(guarded(&fleet).ttl(ttl).max_ttl(ttl));
@@ -70,7 +70,7 @@ pub(super) fn a_node_forgets(stage: &Stage) {
 }
 
 /// One node is dead, and another one loses its memory.
-pub(super) fn a_node_forgets_while_another_is_away(stage: &Stage) {
+pub(super) fn node_loses_data_while_another_is_down(stage: &Stage) {
     let fleet = fleet(3);
     let locks = stage.init(guarded(&fleet));
     fleet.server(0).kill();

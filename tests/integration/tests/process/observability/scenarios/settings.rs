@@ -38,7 +38,7 @@ pub(super) fn a_node_becomes_foreign(stage: &Stage) {
 }
 
 /// It hangs when the client starts, and would lose locks.
-pub(super) fn a_latecomer_cannot_be_a_node(stage: &Stage) {
+pub(super) fn late_node_is_unsupported(stage: &Stage) {
     let fleet = fleet(3);
     let late = fleet.server(2);
     for (setting, value) in [("maxmemory", "1gb"), ("maxmemory-policy", "allkeys-lru")] {
@@ -123,7 +123,7 @@ pub(super) fn a_prefix_has_no_effect(stage: &Stage) {
     stage.only("setting has no effect", "reason", &reason);
 }
 
-pub(super) fn a_cluster_is_not_there(stage: &Stage) {
+pub(super) fn cluster_is_unreachable(stage: &Stage) {
     let fleet = fleet(1);
     fleet.server(0).kill();
     let config = RedisConfig::cluster([fleet.server(0).address()]).unwrap();
@@ -133,7 +133,7 @@ pub(super) fn a_cluster_is_not_there(stage: &Stage) {
 }
 
 /// Nodes without anything on disk are named together.
-pub(super) fn nodes_are_not_set_up_well(stage: &Stage) {
+pub(super) fn nodes_are_misconfigured(stage: &Stage) {
     let fleet = fleet(3);
     let _locks = stage.init(support::builder(&fleet));
     let nodes = fleet.iter().map(RedisServer::address).collect::<Vec<_>>().join(", ");
